@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 
 use node::metadata::record::{PartitionChangeRecord, PartitionRecord};
 
-/// What the metadata says of a partition.
+/// A partition's state in the metadata.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Standing {
+pub(crate) struct PartitionState {
     pub(crate) replicas: Vec<i32>,
     pub(crate) in_sync: Vec<i32>,
     pub(crate) eligible: Vec<i32>,
@@ -17,9 +17,9 @@ pub(crate) struct Standing {
     pub(crate) leader_epoch: i32,
 }
 
-/// How far the replica of a node is.
+/// Where a node's replica ends.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reach {
+pub(crate) struct ReplicaEnd {
     pub(crate) node: i32,
     /// That of its last batch.
     pub(crate) epoch: i32,
@@ -35,9 +35,9 @@ pub(crate) struct Choice {
     pub(crate) is_clean: bool,
 }
 
-impl Standing {
+impl PartitionState {
     pub(crate) fn new(record: &PartitionRecord, eligible: Option<Vec<i32>>) -> Self {
-        Standing {
+        PartitionState {
             replicas: record.replicas.clone(),
             in_sync: record.isr.clone(),
             eligible: eligible.unwrap_or_default(),
@@ -61,7 +61,7 @@ impl Standing {
     }
 
     /// Among the replicas that are at hand. Of those that are equally far it is the leader, else the one that Kafka prefers.
-    pub(crate) fn choose(&self, found: &[Reach]) -> Option<Choice> {
+    pub(crate) fn choose(&self, found: &[ReplicaEnd]) -> Option<Choice> {
         // All have crashed: Kafka waits for them all, and compares.
         let knows_none = self.in_sync.is_empty() && self.eligible.is_empty();
         let is_clean = |node| match knows_none {
@@ -75,7 +75,7 @@ impl Standing {
             .map(|it| it.end)
             .max()
             .unwrap_or(0);
-        let rank = |it: &Reach| {
+        let rank = |it: &ReplicaEnd| {
             let preference = self.replicas.iter().position(|node| *node == it.node);
             (
                 is_clean(it.node),

@@ -41,7 +41,7 @@ pub struct Manifest {
     pub(crate) decided: i64,
     /// The highest id of a producer that was met.
     pub(crate) producer_id: i64,
-    pub(crate) others: Others,
+    pub(crate) others: ClusterState,
 }
 
 /// A topic.
@@ -104,9 +104,9 @@ pub(crate) struct LastBatch {
     pub(crate) crc32c: u32,
 }
 
-/// What a cluster has beside its topics.
+/// A cluster's state other than its topics.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Others {
+pub struct ClusterState {
     /// Of all brokers, of groups and of subscriptions to clients' metrics: Kafka's code for the kind, the name, and what is set.
     pub(crate) settings: Vec<(i8, String, Settings)>,
     pub(crate) rules: Vec<Rule>,

@@ -59,9 +59,9 @@ pub struct AdoptArgs {
     output: OutputArgs,
 }
 
-/// What was found, and what was made of it.
+/// What was found, and what was written.
 #[derive(Debug, Serialize)]
-struct Adopted {
+struct AdoptReport {
     #[serde(flatten)]
     found: Found,
     written: Option<Written>,
@@ -75,7 +75,7 @@ pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
     let found = plan.found.clone();
     let is_refused = !found.losses.is_empty() && !args.accept_loss;
     let Some(data_dir) = args.data_dir.as_deref().filter(|_| !args.check && !is_refused) else {
-        args.output.show(&Adopted { found, written: None })?;
+        args.output.show(&AdoptReport { found, written: None })?;
         return match is_refused {
             true => Err(ToolError::Failed(
                 "records may be missing, so nothing was adopted\n  pass the directories that contain them, or add --accept-loss".to_owned(),
@@ -88,7 +88,7 @@ pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
         eprintln!("weir: {}", line.replace(char::is_control, " "));
     }
     let written = Some(args.write(plan, data_dir)?);
-    args.output.show(&Adopted { found, written })
+    args.output.show(&AdoptReport { found, written })
 }
 
 impl AdoptArgs {
@@ -150,7 +150,7 @@ impl AdoptArgs {
     }
 }
 
-impl Report for Adopted {
+impl Report for AdoptReport {
     fn draw(&self, page: &mut Page) {
         let it = &self.found;
         let size = match self.written {

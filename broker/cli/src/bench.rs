@@ -35,7 +35,7 @@ const ROOM: u64 = 3;
 pub struct BenchArgs {
     /// Workloads to run [default: all]
     #[arg(value_enum, value_name = "LOAD")]
-    loads: Vec<Load>,
+    loads: Vec<Workload>,
     /// Duration of each workload
     #[arg(long, default_value = "5", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
@@ -56,7 +56,7 @@ pub struct BenchArgs {
         value_name = "ACKS",
         allow_negative_numbers = true
     )]
-    acks: AcksOf,
+    acks: AcksName,
     /// Number of partitions
     #[arg(short = 'p', long, default_value = "4", value_name = "N", value_parser = clap::value_parser!(i32).range(1..=1000))]
     partitions: i32,
@@ -78,9 +78,9 @@ pub struct BenchArgs {
     output: OutputArgs,
 }
 
-/// What is measured.
+/// A workload to measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Load {
+enum Workload {
     /// Maximum write throughput
     Produce,
     /// Maximum read throughput
@@ -90,7 +90,7 @@ enum Load {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum AcksOf {
+enum AcksName {
     /// All in-sync replicas
     #[value(alias = "-1")]
     All,
@@ -100,7 +100,7 @@ enum AcksOf {
 }
 
 #[derive(Debug, Serialize)]
-struct Outcome {
+struct WorkloadResult {
     load: &'static str,
     seconds: f64,
     records: u64,
@@ -114,12 +114,12 @@ struct Outcome {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct Results(Vec<Outcome>);
+struct Results(Vec<WorkloadResult>);
 
 impl Report for Results {
     fn draw(&self, page: &mut Page) {
         let ms = |value: f64| Cell::plain(format!("{value:.2}"));
-        let row = |it: &Outcome| {
+        let row = |it: &WorkloadResult| {
             vec![
                 Cell::strong(it.load),
                 Cell::plain(format!("{:.0}", it.records_per_second)),
@@ -148,7 +148,7 @@ impl Report for Results {
 }
 
 impl BenchArgs {
-    fn wants(&self, load: Load) -> bool {
+    fn wants(&self, load: Workload) -> bool {
         self.loads.is_empty() || self.loads.contains(&load)
     }
 
@@ -164,8 +164,8 @@ impl BenchArgs {
 
     fn acks(&self) -> i16 {
         match self.acks {
-            AcksOf::All => -1,
-            AcksOf::Leader => 1,
+            AcksName::All => -1,
+            AcksName::Leader => 1,
         }
     }
 }
@@ -224,7 +224,7 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
     cluster.await_leaders(topic, count).await?;
     let mut results = Vec::new();
     // There has to be something to read.
-    if args.wants(Load::Produce) || args.wants(Load::Fetch) {
+    if args.wants(Workload::Produce) || args.wants(Workload::Fetch) {
         let load = ProduceLoad {
             topic: topic.to_owned(),
             leaders: leaders(cluster, topic).await?,
@@ -241,11 +241,11 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
             },
         };
         let measured = in_background(move || load.run()).await?;
-        if args.wants(Load::Produce) {
-            results.push(Outcome::of("produce", &measured));
+        if args.wants(Workload::Produce) {
+            results.push(WorkloadResult::of("produce", &measured));
         }
     }
-    if args.wants(Load::Fetch) {
+    if args.wants(Workload::Fetch) {
         let mut leaders = leaders(cluster, topic).await?;
         // With few records some partitions may have none.
         leaders
@@ -261,9 +261,9 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
             span: args.span(),
         };
         let measured = in_background(move || load.run()).await?;
-        results.push(Outcome::of("fetch", &measured));
+        results.push(WorkloadResult::of("fetch", &measured));
     }
-    if args.wants(Load::EndToEnd) {
+    if args.wants(Workload::EndToEnd) {
         let first = leaders(cluster, topic).await?.into_iter().next();
         let place = first.and_then(|leader| Some((leader.server, *leader.partitions.first()?)));
         let (server, partition) = place.ok_or_else(|| ToolError::Failed(format!("topic {topic} has no leader")))?;
@@ -277,7 +277,7 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
             span: args.span(),
         };
         let measured = in_background(move || load.run()).await?;
-        results.push(Outcome::of("end to end", &measured));
+        results.push(WorkloadResult::of("end to end", &measured));
     }
     Ok(Results(results))
 }
@@ -318,10 +318,10 @@ async fn in_background(
     })
 }
 
-impl Outcome {
+impl WorkloadResult {
     fn of(load: &'static str, measured: &Measured) -> Self {
         let per_second = |count: u64| count as f64 / measured.seconds.max(f64::EPSILON);
-        Outcome {
+        WorkloadResult {
             load,
             seconds: measured.seconds,
             records: measured.records,

@@ -46,9 +46,9 @@ pub(super) struct ClusterArgs {
     timeout: Option<u64>,
 }
 
-/// Where a cluster is, how to get in, and how long anything may take.
+/// A cluster's addresses, security settings and timeout.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct ConnectionSettings {
     /// Brokers to ask first.
     pub bootstrap: Vec<HostPort>,
     /// How long anything may take.
@@ -86,7 +86,7 @@ impl ClusterArgs {
     }
 
     /// Which cluster is meant.
-    pub(super) fn place(&self) -> Result<Place, ToolError> {
+    pub(super) fn place(&self) -> Result<ConnectionSettings, ToolError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         self.choose(variable, Profiles::read)
     }
@@ -97,7 +97,7 @@ impl ClusterArgs {
         &self,
         variable: impl Fn(&str) -> Option<String>,
         profiles: impl Fn() -> Result<Profiles, ToolError>,
-    ) -> Result<Place, ToolError> {
+    ) -> Result<ConnectionSettings, ToolError> {
         let named = |name: &str| Ok::<_, ToolError>(Some(profiles()?.get(name)?.clone()));
         let from_variable = variable("WEIR_BOOTSTRAP").filter(|_| self.bootstrap_server.is_empty());
         let profile = match (&self.profile, variable("WEIR_PROFILE")) {
@@ -144,7 +144,7 @@ impl ClusterArgs {
             }],
         };
         let timeout = self.timeout.or(profile.and_then(|profile| profile.timeout));
-        Ok(Place {
+        Ok(ConnectionSettings {
             bootstrap,
             security: config.security,
             timeout: Duration::from_secs(timeout.unwrap_or(DEFAULT_TIMEOUT).max(1)),

@@ -8,7 +8,7 @@ use clap::{Arg, Args, Command};
 
 /// What the tools share and may be said first. Here they only have a name: what they mean is read where they are moved to.
 #[derive(Debug, Clone, Default, Args)]
-pub(super) struct LeadingArgs {
+pub(super) struct GlobalArgs {
     /// Bootstrap brokers
     #[arg(long, short = 'b', value_name = "HOST:PORT", help_heading = HEADING)]
     bootstrap_server: Option<String>,
@@ -31,7 +31,7 @@ pub(super) struct LeadingArgs {
 
 const HEADING: &str = "Client options (before or after the command)";
 
-impl LeadingArgs {
+impl GlobalArgs {
     /// One that was given without a tool that it could be for.
     pub(super) fn without_command(&self) -> Option<&'static str> {
         let given = [

@@ -24,76 +24,76 @@ use weir_config::HostPort;
 const MAX_BYTES: usize = 1 << 30;
 const SPEAKS_TLS: &str = "the listener uses TLS: set security.protocol to SSL or SASL_SSL";
 
-/// Brokers, of which one is asked.
-pub(crate) struct Door {
+/// The HTTP client of a cluster; uses the first broker that it can reach.
+pub(crate) struct HttpClient {
     brokers: Vec<HostPort>,
     timeout: Duration,
     security: Settings,
 }
 
-/// A question.
+/// A request.
 #[derive(Debug, Default)]
-pub(crate) struct Asked {
+pub(crate) struct HttpRequest {
     pub(crate) method: Method,
     pub(crate) path: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Asked {
+impl HttpRequest {
     /// A GET request.
     pub(crate) fn get(path: String) -> Self {
-        Asked {
+        HttpRequest {
             path,
-            ..Asked::default()
+            ..HttpRequest::default()
         }
     }
 }
 
-/// What a broker has said.
-pub(crate) struct Answer {
+/// A successful response.
+pub(crate) struct HttpResponse {
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-/// Why a broker refuses.
+/// The body of an error response.
 #[derive(Deserialize)]
-struct Refusal {
+struct ErrorBody {
     message: String,
 }
 
-impl Door {
+impl HttpClient {
     pub(crate) fn new(cluster: &ClusterArgs) -> Result<Self, ToolError> {
         let place = cluster.place()?;
-        Ok(Door {
+        Ok(HttpClient {
             brokers: place.bootstrap,
             timeout: place.timeout,
             security: place.security,
         })
     }
 
-    /// The same door of this broker alone.
+    /// A client for this broker alone.
     pub(crate) fn at(self, broker: HostPort) -> Self {
         let brokers = vec![broker];
-        Door { brokers, ..self }
+        HttpClient { brokers, ..self }
     }
 
     /// Asks the first broker that can be reached.
-    pub(crate) async fn ask(&self, asked: Asked) -> Result<Answer, ToolError> {
+    pub(crate) async fn ask(&self, asked: HttpRequest) -> Result<HttpResponse, ToolError> {
         let answer = async {
             let response = self.begin(asked).await?;
             let headers = response.headers().clone();
             let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_BYTES).await;
             let body = body.map_err(|problem| ToolError::Failed(format!("the response was cut off: {problem}")))?;
-            Ok(Answer { headers, body })
+            Ok(HttpResponse { headers, body })
         };
         self.in_time(answer).await
     }
 
     /// The same for an answer that goes on and on.
-    pub(crate) async fn listen(&self, asked: Asked) -> Result<Lines, ToolError> {
+    pub(crate) async fn listen(&self, asked: HttpRequest) -> Result<LineStream, ToolError> {
         let response = self.in_time(self.begin(asked)).await?;
-        Ok(Lines {
+        Ok(LineStream {
             body: response.into_body(),
             read: Vec::new(),
         })
@@ -111,7 +111,7 @@ impl Door {
     }
 
     /// The head of the answer, unless it is a refusal.
-    async fn begin(&self, asked: Asked) -> Result<Response<Incoming>, ToolError> {
+    async fn begin(&self, asked: HttpRequest) -> Result<Response<Incoming>, ToolError> {
         let mut problems = Vec::new();
         for broker in &self.brokers {
             match TcpStream::connect((broker.host.as_str(), broker.port)).await {
@@ -131,7 +131,7 @@ async fn send(
     socket: TcpStream,
     broker: &HostPort,
     security: &Settings,
-    asked: Asked,
+    asked: HttpRequest,
 ) -> Result<Response<Incoming>, ToolError> {
     let not_in = |problem: &dyn Display| ToolError::Failed(format!("{broker}: {problem}\n  {SECURITY_ADVICE}"));
     let no_http = |problem: hyper::Error| match tls::refusal(&problem) {
@@ -186,7 +186,7 @@ async fn send(
     }
     let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_BYTES).await;
     let body = body.unwrap_or_default();
-    Err(ToolError::Failed(match serde_json::from_slice::<Refusal>(&body) {
+    Err(ToolError::Failed(match serde_json::from_slice::<ErrorBody>(&body) {
         Ok(refusal) => refusal.message,
         Err(_) if !security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => {
             return Err(not_in(&SPEAKS_TLS));
@@ -195,13 +195,13 @@ async fn send(
     }))
 }
 
-/// An answer line by line.
-pub(crate) struct Lines {
+/// A response that is read line by line.
+pub(crate) struct LineStream {
     body: Incoming,
     read: Vec<u8>,
 }
 
-impl Lines {
+impl LineStream {
     /// Whether all was taken that has arrived.
     pub(crate) fn is_drained(&self) -> bool {
         self.read.is_empty()

@@ -65,7 +65,7 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::CompleteEnv;
 
-use global_options::LeadingArgs;
+use global_options::GlobalArgs;
 use kafka_options::with_habits;
 
 // What the console shows, too.
@@ -119,7 +119,7 @@ pub struct Cli {
     #[command(flatten)]
     serve: ServeArgs,
     #[command(flatten)]
-    leading: LeadingArgs,
+    leading: GlobalArgs,
 }
 
 /// What to do.

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
-use super::http_client::{Asked, Door};
+use super::http_client::{HttpClient, HttpRequest};
 use super::output::{Cell, Format, OutputArgs, Page, Report};
 
 const NUMBERS: [&str; 6] = ["smallint", "integer", "bigint", "real", "double precision", "numeric"];
@@ -37,9 +37,9 @@ pub(super) enum RowFormat {
     Csv,
 }
 
-/// An answer as the door gives it. Values stay as they are written, so that numbers keep all their digits.
+/// An answer as the HTTP API gives it. Values stay as they are written, so that numbers keep all their digits.
 #[derive(Serialize, Deserialize)]
-struct Answer<'a> {
+struct QueryResponse<'a> {
     columns: Vec<Column>,
     #[serde(borrow)]
     rows: Vec<Vec<&'a RawValue>>,
@@ -59,20 +59,20 @@ pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
         query => Ok(query.to_owned()),
     };
     let query = query.map_err(|problem| ToolError::Failed(format!("cannot read the query: {problem}")))?;
-    block_on(async { ask(&Door::new(&args.cluster)?, query, args.output).await })
+    block_on(async { ask(&HttpClient::new(&args.cluster)?, query, args.output).await })
 }
 
 /// Asks, and prints the answer.
-pub(super) async fn ask(door: &Door, query: String, output: RowFormat) -> Result<(), ToolError> {
-    let asked = Asked {
+pub(super) async fn ask(http: &HttpClient, query: String, output: RowFormat) -> Result<(), ToolError> {
+    let asked = HttpRequest {
         method: Method::POST,
         path: "/sql".to_owned(),
         body: query.into(),
-        ..Asked::default()
+        ..HttpRequest::default()
     };
-    let body = door.ask(asked).await?.body;
+    let body = http.ask(asked).await?.body;
     let unreadable = |problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}"));
-    let answer = || serde_json::from_slice::<Answer<'_>>(&body).map_err(unreadable);
+    let answer = || serde_json::from_slice::<QueryResponse<'_>>(&body).map_err(unreadable);
     match output {
         RowFormat::Table => OutputArgs::of(Format::Table).show(&answer()?),
         RowFormat::Json => io::stdout().write_all(&body).map_err(ToolError::from_output),
@@ -80,7 +80,7 @@ pub(super) async fn ask(door: &Door, query: String, output: RowFormat) -> Result
     }
 }
 
-impl Answer<'_> {
+impl QueryResponse<'_> {
     fn write_csv(&self) -> io::Result<()> {
         let mut out = BufWriter::new(io::stdout().lock());
         let names: Vec<_> = self.columns.iter().map(|column| field(&column.name)).collect();
@@ -96,7 +96,7 @@ impl Answer<'_> {
     }
 }
 
-impl Report for Answer<'_> {
+impl Report for QueryResponse<'_> {
     fn draw(&self, page: &mut Page) {
         let head = |Column { name, kind }: &Column| match NUMBERS.contains(&kind.as_str()) {
             true => format!(">{name}"),

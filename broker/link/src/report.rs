@@ -20,7 +20,7 @@ pub struct Report {
     /// Whether its copier has ended for the promotion.
     pub(crate) is_promoted: bool,
     /// Of the partitions that it leads, by topic.
-    pub(crate) topics: BTreeMap<String, Copying>,
+    pub(crate) topics: BTreeMap<String, MirrorProgress>,
     /// Of the controller.
     pub(crate) survey: Option<Survey>,
 }
@@ -28,7 +28,7 @@ pub struct Report {
 /// The partitions of a topic that one node leads. Those that allow something go by their numbers: two nodes may both think that they lead one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Copying {
+pub(crate) struct MirrorProgress {
     /// Those that are known to be the source's, and have no open transaction. After a promotion: that may take writes.
     pub(crate) settled: BTreeSet<i32>,
     /// Those that are known to be the source's.
@@ -49,7 +49,7 @@ pub(crate) struct Survey {
     pub(crate) age_ms: u64,
     /// Why it was not finished.
     pub(crate) failure: Option<String>,
-    pub(crate) topics: BTreeMap<String, Surveyed>,
+    pub(crate) topics: BTreeMap<String, TopicSurvey>,
     /// For how long the source's topics have had no new record.
     pub(crate) quiet_ms: u64,
     pub(crate) groups: usize,
@@ -60,10 +60,10 @@ pub(crate) struct Survey {
     pub(crate) differences: Vec<String>,
 }
 
-/// One topic of that.
+/// One topic of a [`Survey`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Surveyed {
+pub(crate) struct TopicSurvey {
     pub(crate) partitions: usize,
     /// `None` where an end is not known.
     pub(crate) lag: Option<i64>,

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::report::{Copying, Report, Survey, Surveyed};
+use crate::report::{MirrorProgress, Report, Survey, TopicSurvey};
 
 /// So long the source's topics have had no new record before their producers count as stopped.
 pub(crate) const QUIET_MS: u64 = 3_000;
@@ -76,8 +76,8 @@ impl Status {
 }
 
 /// What all nodes together say of a topic.
-pub(crate) fn copying<'a>(reports: impl IntoIterator<Item = &'a Report>, topic: &str) -> Copying {
-    let mut all = Copying::default();
+pub(crate) fn copying<'a>(reports: impl IntoIterator<Item = &'a Report>, topic: &str) -> MirrorProgress {
+    let mut all = MirrorProgress::default();
     for one in reports.into_iter().filter_map(|report| report.topics.get(topic)) {
         all.settled.extend(&one.settled);
         all.compared.extend(&one.compared);
@@ -88,7 +88,7 @@ pub(crate) fn copying<'a>(reports: impl IntoIterator<Item = &'a Report>, topic: 
 }
 
 /// The first thing that is not as it should be with a topic.
-fn flaw(found: &Surveyed, copying: &Copying) -> Option<&'static str> {
+fn flaw(found: &TopicSurvey, copying: &MirrorProgress) -> Option<&'static str> {
     if found.is_in_doubt {
         Some("deletions may have been missed")
     } else if found.problem.is_some() || copying.problem.is_some() {

@@ -28,16 +28,16 @@ pub(crate) struct LogDir {
     /// Its broker has stopped in order.
     pub(crate) is_clean: bool,
     /// By the names of their directories.
-    pub(crate) partitions: BTreeMap<String, Marks>,
+    pub(crate) partitions: BTreeMap<String, Checkpoints>,
     pub(crate) metadata: Option<PathBuf>,
     changed: SystemTime,
     /// Keeps Kafka from starting, where it has left such a file.
     _lock: Option<File>,
 }
 
-/// What Kafka has noted of a partition; 0 where nothing.
+/// Kafka's checkpointed offsets of a partition; 0 if there is none.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Marks {
+pub(crate) struct Checkpoints {
     /// Records below this are deleted.
     pub(crate) start: i64,
     /// Those below this are on the disk.
@@ -78,7 +78,7 @@ impl LogDir {
             let (start, synced, committed) = (of(&starts), of(&synced), of(&committed));
             (
                 name.clone(),
-                Marks {
+                Checkpoints {
                     start,
                     synced,
                     committed,

@@ -12,12 +12,12 @@ use storage::record_batch::Records;
 use uuid::Uuid;
 
 use super::batches::Batches;
-use super::log_dir::Marks;
+use super::log_dir::Checkpoints;
 use super::names;
 use super::replica::Replica;
 use crate::Result;
 use crate::error::{reading, unfit};
-use crate::leader_replica::Standing;
+use crate::leader_replica::PartitionState;
 
 /// Types of records. Those of nodes are their registration, fencing and change, and the state of a migration from ZooKeeper.
 const OF_NODES: [u8; 8] = [0, 1, 7, 8, 17, 21, 27, 29];
@@ -39,12 +39,12 @@ pub(crate) struct MetadataLog {
 pub(crate) struct Cluster {
     /// Its topics have no partitions.
     pub(crate) image: Image,
-    pub(crate) partitions: BTreeMap<(Uuid, i32), Standing>,
+    pub(crate) partitions: BTreeMap<(Uuid, i32), PartitionState>,
 }
 
 struct Replay {
     image: ImageBuilder,
-    partitions: BTreeMap<(Uuid, i32), Standing>,
+    partitions: BTreeMap<(Uuid, i32), PartitionState>,
     /// The records of a transaction that has not ended.
     pending: Option<Vec<Bytes>>,
 }
@@ -58,9 +58,9 @@ impl MetadataLog {
         // One at offset 0 has what the cluster was formatted with, which the log has as well.
         let snapshot = names(dir)?.iter().filter_map(of_name).rfind(|(_, end, _)| *end > 0);
         let synced = snapshot.as_ref().map_or(0, |(_, end, _)| *end);
-        let marks = Marks {
+        let marks = Checkpoints {
             synced,
-            ..Marks::default()
+            ..Checkpoints::default()
         };
         let log = Replica::open(dir, marks, false)?;
         Ok(MetadataLog { log, snapshot })
@@ -159,7 +159,7 @@ impl Replay {
         let record = Record::decode(bytes).map_err(said)?;
         match &record {
             Record::Partition(new) => {
-                let standing = Standing::new(new, eligible_leaders(bytes).map_err(said)?);
+                let standing = PartitionState::new(new, eligible_leaders(bytes).map_err(said)?);
                 self.partitions.insert((new.topic_id, new.partition_id), standing);
                 return Ok(());
             }

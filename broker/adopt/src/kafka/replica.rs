@@ -11,7 +11,7 @@ use storage::producer_state::ProducerStates;
 use uuid::Uuid;
 
 use super::batches::Batches;
-use super::log_dir::Marks;
+use super::log_dir::Checkpoints;
 use super::{names, text};
 use crate::error::{reading, unfit};
 use crate::{Error, Result};
@@ -20,7 +20,7 @@ use crate::{Error, Result};
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) dir: PathBuf,
-    pub(crate) marks: Marks,
+    pub(crate) marks: Checkpoints,
     /// Behind its last record.
     pub(crate) end: i64,
     /// That of its last batch; -1 without one.
@@ -66,7 +66,7 @@ pub(crate) fn topic_of(dir: &Path) -> Result<Option<Uuid>> {
 
 impl Replica {
     /// `is_clean`: its broker has stopped in order.
-    pub(crate) fn open(dir: &Path, marks: Marks, is_clean: bool) -> Result<Self> {
+    pub(crate) fn open(dir: &Path, marks: Checkpoints, is_clean: bool) -> Result<Self> {
         let (mut segments, mut snapshots) = (Vec::<Segment>::new(), Vec::new());
         for name in names(dir)? {
             if name.ends_with(".swap") {

@@ -17,7 +17,7 @@ use crate::error::{reading, unfit};
 use crate::kafka::log_dir::LogDir;
 use crate::kafka::metadata::{Cluster, MetadataLog};
 use crate::kafka::replica::{Replica, topic_of};
-use crate::leader_replica::{Reach, Standing};
+use crate::leader_replica::{PartitionState, ReplicaEnd};
 use crate::settings::{Judge, sift};
 use crate::{Result, workers};
 use notes::Notes;
@@ -232,7 +232,7 @@ fn as_they_are(image: &Image) -> Vec<Record> {
 }
 
 /// Those of a partition that are at hand, each with its node.
-fn replicas(dirs: &[LogDir], topic: &str, group: GroupId, standing: &Standing) -> Result<Vec<(i32, Replica)>> {
+fn replicas(dirs: &[LogDir], topic: &str, group: GroupId, standing: &PartitionState) -> Result<Vec<(i32, Replica)>> {
     let (name, mut found) = (format!("{topic}-{}", group.partition), Vec::<(i32, Replica)>::new());
     for dir in dirs.iter().filter(|dir| standing.replicas.contains(&dir.node)) {
         let Some(marks) = dir.partitions.get(&name) else {
@@ -256,8 +256,13 @@ fn replicas(dirs: &[LogDir], topic: &str, group: GroupId, standing: &Standing) -
     Ok(found)
 }
 
-fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, notes: &mut Notes) -> Option<Replica> {
-    let reach = |(node, replica): &(i32, Replica)| Reach {
+fn chosen(
+    name: &str,
+    standing: &PartitionState,
+    mut replicas: Vec<(i32, Replica)>,
+    notes: &mut Notes,
+) -> Option<Replica> {
+    let reach = |(node, replica): &(i32, Replica)| ReplicaEnd {
         node: *node,
         epoch: replica.epoch,
         end: replica.end,
@@ -321,7 +326,7 @@ fn note_unclean(dirs: &[LogDir], notes: &mut Notes) {
 }
 
 /// The others may have gone on without the nodes that are at hand, whatever their metadata says.
-fn note_absent<'a>(dirs: &[LogDir], partitions: impl Iterator<Item = &'a Standing>, notes: &mut Notes) {
+fn note_absent<'a>(dirs: &[LogDir], partitions: impl Iterator<Item = &'a PartitionState>, notes: &mut Notes) {
     let nodes: BTreeSet<_> = partitions.flat_map(|it| &it.replicas).collect();
     for node in nodes
         .into_iter()

@@ -13,7 +13,7 @@ use node::{Seed, SeedError, SeedLog};
 use storage::leader_epochs::recovery_epoch;
 use storage::record_batch::{BatchHeader, Marker};
 
-use super::range::{Stretch, Undone};
+use super::range::{RestoreRange, UndoneCommits};
 use crate::batches::Batch;
 use crate::{Error, Progress, Store};
 
@@ -32,16 +32,16 @@ struct Writer {
     log: SeedLog,
     /// The leader epoch of batches that the restore adds or changes.
     epoch: i32,
-    undone: Undone,
+    undone: UndoneCommits,
     /// Where the earlier of two backups ends.
     seam: i64,
     /// By their producers.
-    open: BTreeMap<i64, Open>,
+    open: BTreeMap<i64, OpenTransaction>,
     written: Written,
 }
 
 /// A transaction without a marker so far.
-struct Open {
+struct OpenTransaction {
     last: BatchHeader,
     /// It began in the earlier backup. Each backup by itself has the markers of all batches that it has, as far as it reaches.
     is_inherited: bool,
@@ -53,10 +53,10 @@ struct Open {
 pub(super) async fn write<'a>(
     store: &Store,
     seed: &Seed,
-    stretch: &'a Stretch,
+    stretch: &'a RestoreRange,
     progress: Progress<'_>,
     is_to_stop: impl Fn() -> bool,
-) -> Result<Option<(&'a Stretch, Written)>, Error> {
+) -> Result<Option<(&'a RestoreRange, Written)>, Error> {
     let mut writer = Writer {
         log: seed.log(&stretch.topic, stretch.group, stretch.start),
         epoch: recovery_epoch(stretch.leader_epoch.max(0) as u64, Timestamp::now().as_millisecond()) as i32,
@@ -101,7 +101,7 @@ impl Writer {
             return self.add_marker(batch);
         }
         if header.is_of_transaction() {
-            let new = Open {
+            let new = OpenTransaction {
                 last: header,
                 is_inherited: header.next_offset() <= self.seam,
                 is_doomed: false,

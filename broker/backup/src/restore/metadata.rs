@@ -5,13 +5,13 @@ use node::metadata::record::{
 };
 use uuid::Uuid;
 
-use crate::manifest::Others;
+use crate::manifest::ClusterState;
 
 /// So many producer ids are passed over: the source has given some that no batch of the backup has, and their producers may still run.
 const IDS_SKIPPED: i64 = 1 << 28;
 
 /// `producer_id` is the highest that was met.
-pub(super) fn records(others: &Others, producer_id: i64, node_id: i32) -> Vec<Record> {
+pub(super) fn records(others: &ClusterState, producer_id: i64, node_id: i32) -> Vec<Record> {
     let mut records = vec![Record::ProducerIds(ProducerIdsRecord {
         broker_id: node_id,
         broker_epoch: -1,

@@ -21,7 +21,7 @@ use storage::record_batch::{BatchBuilder, BatchHeader, Record, Records};
 use tables::WatchPlace;
 use uuid::Uuid;
 
-use super::range::Stretch;
+use super::range::RestoreRange;
 use crate::{Error, Store};
 
 /// A batch takes no further record beyond so many bytes.
@@ -41,7 +41,7 @@ type Latest = BTreeMap<Bytes, Record>;
 pub(super) async fn write(
     store: &Store,
     seed: &Seed,
-    stretch: &Stretch,
+    stretch: &RestoreRange,
     ends: &Ends,
     mut records: Vec<(Bytes, Bytes)>,
 ) -> Result<usize, Error> {
@@ -80,7 +80,7 @@ pub(super) fn write_records(mut log: SeedLog, records: Vec<(Bytes, Bytes)>, lead
 }
 
 /// Of the offsets that were committed by themselves, or in a transaction that counts.
-async fn latest(store: &Store, stretch: &Stretch) -> Result<Latest, Error> {
+async fn latest(store: &Store, stretch: &RestoreRange) -> Result<Latest, Error> {
     let (mut latest, mut pending) = (Latest::new(), HashMap::<i64, Latest>::new());
     let mut reader = stretch.read(store, stretch.start, stretch.end);
     while let Some(batches) = reader.next().await? {

@@ -11,9 +11,9 @@ use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, is
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::range::Stretch;
+use super::range::RestoreRange;
 use super::{Wanted, retention, table_transactions, unique};
-use crate::manifest::{self, Chain, Others, Settings, began_after};
+use crate::manifest::{self, Chain, ClusterState, Settings, began_after};
 use crate::{Error, Manifest, SIDE_BY_SIDE, Store, some_of};
 
 /// The topic of the schema registry.
@@ -39,7 +39,7 @@ pub(super) struct Plan {
     pub(super) backups: Vec<String>,
     pub(super) as_of_ms: i64,
     pub(super) topics: Vec<Topic>,
-    pub(super) others: Others,
+    pub(super) others: ClusterState,
     pub(super) producer_id: i64,
     pub(super) notes: Vec<String>,
 }
@@ -50,13 +50,13 @@ pub(super) struct Topic {
     pub(super) name: String,
     pub(super) id: Uuid,
     pub(super) settings: Settings,
-    pub(super) stretches: Vec<Stretch>,
+    pub(super) stretches: Vec<RestoreRange>,
     /// What is to be told, each with the partition or topic that it is true of.
     notes: Vec<(&'static str, String)>,
 }
 
-/// The backups around a moment; at least one.
-struct Around {
+/// The backups before and after a point in time; at least one.
+struct AdjacentBackups {
     earlier: Option<Manifest>,
     later: Option<Manifest>,
     until_ms: i64,
@@ -65,7 +65,7 @@ struct Around {
 impl Plan {
     /// Reads what it takes to know that, and sees to it that all files are there.
     pub(super) async fn of(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
-        let around = Around::of(store, wanted).await?;
+        let around = AdjacentBackups::of(store, wanted).await?;
         let both = || around.earlier.iter().chain(&around.later);
         let first = both().next().ok_or_else(|| Error::NoBackup(store.to_string()))?;
         let mut named: BTreeMap<&str, [Option<&manifest::Topic>; 2]> = BTreeMap::new();
@@ -149,9 +149,9 @@ impl Plan {
     }
 }
 
-impl Around {
+impl AdjacentBackups {
     async fn of(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
-        let mut around = Around {
+        let mut around = AdjacentBackups {
             earlier: None,
             later: None,
             until_ms: i64::MAX,
@@ -185,7 +185,7 @@ impl Around {
             let same = earlier.filter(|earlier| earlier.id == later.id);
             let mut topic = self.between(store, same, later).await?;
             let had = same.map_or(0, |earlier| earlier.partitions.len());
-            let has_records = |it: &Stretch| it.pieces.first().is_some_and(|piece| piece.base < it.end);
+            let has_records = |it: &RestoreRange| it.pieces.first().is_some_and(|piece| piece.base < it.end);
             let has_grown = topic.stretches[had..].iter().any(has_records);
             for stretch in &mut topic.stretches {
                 stretch.end = stretch.end.min(stretch.reach);
@@ -221,7 +221,7 @@ impl Around {
             let mut empty = Chain::default();
             empty.begin_anew(chain.start);
             let topic_id = later.id;
-            (topic.stretches).push(Stretch::of(&later.name, GroupId { topic_id, partition }, &empty));
+            (topic.stretches).push(RestoreRange::of(&later.name, GroupId { topic_id, partition }, &empty));
         }
         let is_compacted = later.is_compacted || earlier.is_some_and(|earlier| earlier.is_compacted);
         let pairs = topic.stretches.iter_mut().zip(&later.partitions).enumerate();
@@ -257,7 +257,7 @@ impl Topic {
     fn of(topic: &manifest::Topic) -> Self {
         let (name, topic_id) = (&topic.name, topic.id);
         let chains = topic.partitions.iter().zip(0..);
-        let stretches = chains.map(|(chain, partition)| Stretch::of(name, GroupId { topic_id, partition }, chain));
+        let stretches = chains.map(|(chain, partition)| RestoreRange::of(name, GroupId { topic_id, partition }, chain));
         let (mut settings, mut notes) = (topic.settings.clone(), Vec::new());
         if !is_internal_topic(name) {
             settings.extend(topic.inherited.clone());

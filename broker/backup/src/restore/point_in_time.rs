@@ -4,11 +4,11 @@
 //! the records that were deleted. Of the later one come the batches up to the first that has a later timestamp; and more, where the
 //! marker of a transaction lies further on that was decided by then.
 
-use super::range::{Later, Stretch, Undone};
+use super::range::{LaterMarkers, RestoreRange, UndoneCommits};
 use crate::manifest::Chain;
 use crate::{Error, Store};
 
-impl Stretch {
+impl RestoreRange {
     /// Goes on with the same log in a later backup, up to a moment. Answers the first offset on the way whose record that one lacks.
     pub(super) async fn go_on(&mut self, store: &Store, later: &Chain, until_ms: i64) -> Result<Option<i64>, Error> {
         let from = self.end;
@@ -18,8 +18,8 @@ impl Stretch {
         self.optional_from = None;
         self.leader_epoch = self.leader_epoch.max(later.leader_epoch);
         let below = std::mem::take(&mut self.undone.offsets);
-        self.undone = Undone {
-            later: Some(Later { until_ms, from, below }),
+        self.undone = UndoneCommits {
+            later: Some(LaterMarkers { until_ms, from, below }),
             offsets: later.undone.clone(),
         };
         let end = self.first_later(store, from, until_ms).await?;

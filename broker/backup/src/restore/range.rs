@@ -8,9 +8,9 @@ use crate::batches::Batch;
 use crate::manifest::{Chain, Piece};
 use crate::{Error, Store};
 
-/// What is restored of one partition.
+/// The part of one partition that is restored.
 #[derive(Debug)]
-pub(super) struct Stretch {
+pub(super) struct RestoreRange {
     pub(super) topic: String,
     pub(super) group: GroupId,
     pub(super) start: i64,
@@ -23,22 +23,22 @@ pub(super) struct Stretch {
     pub(super) leader_epoch: i32,
     /// Those of a later backup may begin with batches that the earlier has, too.
     pub(super) pieces: Vec<Piece>,
-    pub(super) undone: Undone,
+    pub(super) undone: UndoneCommits,
     /// Batches of rows that transactions of tables have yet to write.
     pub(super) owed: Vec<Bytes>,
 }
 
 /// The commit markers that do not count.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Undone {
+pub(super) struct UndoneCommits {
     /// By their offsets, in order.
     pub(super) offsets: Vec<i64>,
-    pub(super) later: Option<Later>,
+    pub(super) later: Option<LaterMarkers>,
 }
 
 /// The markers that are later than a moment, but for those that count in the backup before it.
 #[derive(Debug, Clone)]
-pub(super) struct Later {
+pub(super) struct LaterMarkers {
     pub(super) until_ms: i64,
     /// Where that backup ends.
     pub(super) from: i64,
@@ -49,16 +49,16 @@ pub(super) struct Later {
 /// Gives the batches of a stretch, each once and in order, a file at a time.
 pub(super) struct Reader<'a> {
     store: &'a Store,
-    stretch: &'a Stretch,
+    stretch: &'a RestoreRange,
     pieces: std::slice::Iter<'a, Piece>,
     position: i64,
     end: i64,
 }
 
-impl Stretch {
+impl RestoreRange {
     /// All that a backup has of a partition.
     pub(super) fn of(topic: &str, group: GroupId, chain: &Chain) -> Self {
-        Stretch {
+        RestoreRange {
             topic: topic.to_owned(),
             group,
             start: chain.start,
@@ -67,7 +67,7 @@ impl Stretch {
             optional_from: chain.optional_from,
             leader_epoch: chain.leader_epoch,
             pieces: chain.pieces.clone(),
-            undone: Undone {
+            undone: UndoneCommits {
                 offsets: chain.undone.clone(),
                 later: None,
             },
@@ -118,7 +118,7 @@ impl Reader<'_> {
     }
 }
 
-impl Undone {
+impl UndoneCommits {
     /// The marker in a batch, as it counts.
     pub(super) fn marker(&self, batch: &Batch) -> Option<Marker> {
         let marker = Marker::read(&batch.header, &batch.bytes)?;
@@ -128,7 +128,7 @@ impl Undone {
 
     fn has(&self, marker: &BatchHeader) -> bool {
         let offset = marker.base_offset;
-        let is_later = |Later { until_ms, from, below }: &Later| {
+        let is_later = |LaterMarkers { until_ms, from, below }: &LaterMarkers| {
             marker.max_timestamp > *until_ms && (offset >= *from || below.binary_search(&offset).is_ok())
         };
         self.offsets.binary_search(&offset).is_ok() || self.later.as_ref().is_some_and(is_later)

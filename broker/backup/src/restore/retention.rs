@@ -5,10 +5,10 @@ use node::metadata::topic_name::is_internal_topic;
 
 use super::plan::Topic;
 use crate::DEFAULT_RETENTION_MS;
-use crate::manifest::Others;
+use crate::manifest::ClusterState;
 
 /// Whether a whole file of the topic is older than its retention, on a broker without a configuration file.
-pub(super) fn has_expired(topic: &Topic, others: &Others, now_ms: i64) -> bool {
+pub(super) fn has_expired(topic: &Topic, others: &ClusterState, now_ms: i64) -> bool {
     let setting = |name: &str| {
         let mut defaults = (others.settings.iter()).filter(|(kind, ..)| *kind == ResourceType::Broker.code());
         let default = defaults.find_map(|(.., settings)| settings.get(&format!("log.{name}")));

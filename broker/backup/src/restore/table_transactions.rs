@@ -13,7 +13,7 @@ use storage::record_batch::Records;
 use tables::{COMMIT_HEADER, Decision, DecisionPart};
 
 use super::plan::Topic;
-use super::range::Stretch;
+use super::range::RestoreRange;
 use crate::batches::Batch;
 use crate::{Error, Store};
 
@@ -21,16 +21,16 @@ use crate::{Error, Store};
 const CLOCKS_DIFFER_MS: i64 = 10_000;
 
 /// A decision that counts.
-struct Counted {
+struct CountedDecision {
     offset: i64,
     decision: Decision,
     /// Then all its rows were written.
     is_deleted: bool,
 }
 
-/// What the decisions say of one partition.
+/// The decisions that concern one partition.
 #[derive(Default)]
-struct Said {
+struct PartitionDecisions {
     /// The mark and the rows of those that count, and whether they were written, in the order of the decisions.
     counted: Vec<(u64, DecisionPart, bool)>,
     /// The marks of others whose rows may lie below the end, and from where on.
@@ -40,14 +40,14 @@ struct Said {
 /// Moves the ends of the topics' partitions, and notes the rows that are owed, for the decisions of `log` below `decided`.
 pub(super) async fn carry_out(
     store: &Store,
-    log: &Stretch,
+    log: &RestoreRange,
     (decided, until_ms): (i64, i64),
     topics: &mut [Topic],
 ) -> Result<(), Error> {
     let stretches = topics.iter_mut().flat_map(|topic| &mut topic.stretches);
-    let mut stretches: HashMap<GroupId, &mut Stretch> = stretches.map(|it| (it.group, it)).collect();
-    let mut said: BTreeMap<GroupId, Said> = BTreeMap::new();
-    let (mut standing, mut counted) = (HashMap::<Bytes, Counted>::new(), Vec::new());
+    let mut stretches: HashMap<GroupId, &mut RestoreRange> = stretches.map(|it| (it.group, it)).collect();
+    let mut said: BTreeMap<GroupId, PartitionDecisions> = BTreeMap::new();
+    let (mut standing, mut counted) = (HashMap::<Bytes, CountedDecision>::new(), Vec::new());
     let mut reader = log.read(store, log.start, log.reach);
     while let Some(batches) = reader.next().await? {
         for batch in batches {
@@ -58,7 +58,7 @@ pub(super) async fn carry_out(
                 let Some(value) = record.value else {
                     let deleted = (offset < decided).then(|| standing.remove(&key)).flatten();
                     let recent = deleted.filter(|_| record.timestamp > until_ms - CLOCKS_DIFFER_MS);
-                    counted.extend(recent.map(|it| Counted { is_deleted: true, ..it }));
+                    counted.extend(recent.map(|it| CountedDecision { is_deleted: true, ..it }));
                     continue;
                 };
                 // The note that a cluster has begun with such transactions.
@@ -82,7 +82,7 @@ pub(super) async fn carry_out(
                     let is_deleted = false;
                     standing.insert(
                         key,
-                        Counted {
+                        CountedDecision {
                             offset,
                             decision,
                             is_deleted,
@@ -94,7 +94,7 @@ pub(super) async fn carry_out(
     }
     counted.extend(standing.into_values());
     counted.sort_unstable_by_key(|it| it.offset);
-    for Counted {
+    for CountedDecision {
         decision, is_deleted, ..
     } in counted
     {
@@ -113,7 +113,11 @@ pub(super) async fn carry_out(
     Ok(())
 }
 
-async fn mend(store: &Store, stretch: &mut Stretch, Said { counted, others }: Said) -> Result<(), Error> {
+async fn mend(
+    store: &Store,
+    stretch: &mut RestoreRange,
+    PartitionDecisions { counted, others }: PartitionDecisions,
+) -> Result<(), Error> {
     let froms = counted.iter().map(|(_, part, _)| part.from);
     let from = froms.chain(others.values().copied()).min().unwrap_or(stretch.end);
     let mut found: HashMap<u64, Option<i64>> = counted.iter().map(|(mark, ..)| (*mark, None)).collect();

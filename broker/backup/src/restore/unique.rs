@@ -12,7 +12,7 @@ use storage::record_batch::{Record, Records};
 use tables::UniqueValues;
 
 use super::plan::Topic;
-use super::range::Stretch;
+use super::range::RestoreRange;
 use crate::batches::Batch;
 use crate::{Error, Store};
 
@@ -65,7 +65,7 @@ pub(super) async fn cut_conflicts(
     Ok((!has_cut).then_some(shared))
 }
 
-async fn rows(store: &Store, stretch: &Stretch, unique: &UniqueValues, now_ms: i64) -> Result<Rows, Error> {
+async fn rows(store: &Store, stretch: &RestoreRange, unique: &UniqueValues, now_ms: i64) -> Result<Rows, Error> {
     let mut rows = Rows::new();
     let mut apply = |batch: &Batch, is_optional: bool| {
         let claim = Claim {

@@ -12,8 +12,8 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
 
-use super::{Described, Fetched, Listed, Offsets, Source, cluster_state, transactions};
-use crate::manifest::Others;
+use super::{Fetched, ListedTopic, Offsets, Source, TopicSettings, cluster_state, transactions};
+use crate::manifest::ClusterState;
 use crate::{DEFAULT_RETENTION_MS, Error};
 
 /// Those of the brokers' own topics that are copied.
@@ -57,7 +57,7 @@ impl ClusterSource {
     /// Asks until it is answered, or until the topic is gone: then `None`.
     async fn unless_gone<T>(
         &self,
-        topic: &Listed,
+        topic: &ListedTopic,
         mut ask: impl AsyncFnMut() -> Result<T, ClientError>,
     ) -> Result<Option<T>, Error> {
         let began = Instant::now();
@@ -128,14 +128,14 @@ impl Source for ClusterSource {
         Ok(answer.cluster_id.map(|id| id.to_string()).unwrap_or_default())
     }
 
-    async fn topics(&self) -> Result<Vec<Listed>, Error> {
+    async fn topics(&self) -> Result<Vec<ListedTopic>, Error> {
         let mut topics = self.cluster.topics().await?;
         topics.retain(|it| !it.partitions.is_empty() && (!it.is_internal || OWN_TOPICS.contains(&it.name.as_str())));
         let mut leaders = self.leaders.borrow_mut();
         let listed = topics.into_iter().map(|topic| {
             let led = topic.partitions.iter().filter_map(|it| Some((it.index, it.leader?)));
             leaders.extend(led.map(|(index, leader)| ((topic.name.clone(), index), leader)));
-            Listed {
+            ListedTopic {
                 replicas: topic.partitions[0].replicas.len(),
                 leader_epochs: topic.partitions.iter().map(|it| it.leader_epoch.unwrap_or(0)).collect(),
                 name: topic.name,
@@ -145,7 +145,7 @@ impl Source for ClusterSource {
         Ok(listed.collect())
     }
 
-    async fn describe(&self, topic: &Listed) -> Result<Option<Described>, Error> {
+    async fn describe(&self, topic: &ListedTopic) -> Result<Option<TopicSettings>, Error> {
         let resource = Resource::topic(&topic.name);
         let ask = async || self.cluster.configs(&resource, false).await;
         let Some(entries) = self.unless_gone(topic, ask).await? else {
@@ -156,7 +156,7 @@ impl Source for ClusterSource {
         let own =
             (entries.iter()).filter(|it| it.source.is_set(ResourceKind::Topic) && !it.name.starts_with("weir.link"));
         let inherited = entries.iter().filter(|it| is_inherited(it));
-        Ok(Some(Described {
+        Ok(Some(TopicSettings {
             inherited: inherited
                 .filter_map(|it| Some((it.name.clone(), it.value.clone()?)))
                 .collect(),
@@ -168,7 +168,7 @@ impl Source for ClusterSource {
         }))
     }
 
-    async fn offsets(&self, topics: &[Listed], which: OffsetSpec) -> Result<Offsets, Error> {
+    async fn offsets(&self, topics: &[ListedTopic], which: OffsetSpec) -> Result<Offsets, Error> {
         let (began, mut topics) = (Instant::now(), topics.iter().collect::<Vec<_>>());
         loop {
             let partitions = topics.iter().flat_map(|topic| {
@@ -197,7 +197,7 @@ impl Source for ClusterSource {
         transactions::await_markers(&self.cluster).await
     }
 
-    async fn fetch(&self, (topic, index): (&Listed, i32), offset: i64, bytes: i32) -> Result<Fetched, Error> {
+    async fn fetch(&self, (topic, index): (&ListedTopic, i32), offset: i64, bytes: i32) -> Result<Fetched, Error> {
         let asked = FetchPartition::default()
             .with_partition(index)
             .with_fetch_offset(offset)
@@ -218,7 +218,7 @@ impl Source for ClusterSource {
         Ok(self.unless_gone(topic, ask).await?.unwrap_or(Fetched::Nothing))
     }
 
-    async fn others(&self) -> Result<Others, Error> {
+    async fn others(&self) -> Result<ClusterState, Error> {
         Ok(cluster_state::read(&self.cluster).await?)
     }
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{DescribeAclsRequest, ListConfigResourcesRequest};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 
 use super::cluster::check;
-use crate::manifest::{Others, Quota, Rule, Settings, ShareStart, Shares};
+use crate::manifest::{ClusterState, Quota, Rule, Settings, ShareStart, Shares};
 use crate::some_of;
 
 /// In a filter: whichever.
@@ -20,12 +20,12 @@ const OF_ALL_BROKERS: ConfigSource = ConfigSource(3);
 /// Settings with these in their names are about the machines of the source, or count only beside a secret.
 const OF_MACHINES: [&str; 4] = ["listener", "ssl.", "sasl.", "cordoned."];
 
-pub(super) async fn read(cluster: &Cluster) -> Result<Others, ClientError> {
+pub(super) async fn read(cluster: &Cluster) -> Result<ClusterState, ClientError> {
     let quotas = cluster.quotas().await?.into_iter();
-    let mut others = Others {
+    let mut others = ClusterState {
         rules: rules(cluster).await?,
         quotas: quotas.map(|(entity, values)| Quota { entity, values }).collect(),
-        ..Others::default()
+        ..ClusterState::default()
     };
     let mut unread = Vec::new();
     for resource in resources(cluster).await? {

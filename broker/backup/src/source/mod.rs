@@ -11,15 +11,15 @@ use client::admin::{OffsetSpec, TopicPartition};
 use uuid::Uuid;
 
 use crate::Error;
-use crate::manifest::{Others, Settings};
+use crate::manifest::{ClusterState, Settings};
 pub use cluster::ClusterSource;
 
 /// Offsets by their partitions.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// A topic that is there.
+/// An existing topic.
 #[derive(Debug, Clone)]
-pub struct Listed {
+pub struct ListedTopic {
     pub(crate) name: String,
     pub(crate) id: Uuid,
     pub(crate) replicas: usize,
@@ -27,9 +27,9 @@ pub struct Listed {
     pub(crate) leader_epochs: Vec<i32>,
 }
 
-/// What is in force for a topic.
+/// A topic's effective settings.
 #[derive(Debug, Clone)]
-pub struct Described {
+pub struct TopicSettings {
     /// What is set on the topic itself.
     pub(crate) settings: Settings,
     /// See [`Topic::inherited`](crate::manifest::Topic::inherited).
@@ -57,21 +57,21 @@ pub trait Source {
     fn cluster_id(&self) -> impl Future<Output = Result<String, Error>>;
 
     /// The topics of users, and those with committed offsets and with the decisions of tables.
-    fn topics(&self) -> impl Future<Output = Result<Vec<Listed>, Error>>;
+    fn topics(&self) -> impl Future<Output = Result<Vec<ListedTopic>, Error>>;
 
     /// `None` where it is gone.
-    fn describe(&self, topic: &Listed) -> impl Future<Output = Result<Option<Described>, Error>>;
+    fn describe(&self, topic: &ListedTopic) -> impl Future<Output = Result<Option<TopicSettings>, Error>>;
 
     /// An offset of each partition of these topics, but for those that are gone.
-    fn offsets(&self, topics: &[Listed], which: OffsetSpec) -> impl Future<Output = Result<Offsets, Error>>;
+    fn offsets(&self, topics: &[ListedTopic], which: OffsetSpec) -> impl Future<Output = Result<Offsets, Error>>;
 
     /// Returns when each transaction that is decided by now has all its markers, and none that is decided later has the timestamp of one
     /// that had a marker before.
     fn await_markers(&self) -> impl Future<Output = Result<(), Error>>;
 
     /// The batches from the one on that has an offset, which is below the end: so many bytes, or one batch.
-    fn fetch(&self, at: (&Listed, i32), offset: i64, bytes: i32) -> impl Future<Output = Result<Fetched, Error>>;
+    fn fetch(&self, at: (&ListedTopic, i32), offset: i64, bytes: i32) -> impl Future<Output = Result<Fetched, Error>>;
 
     /// What it has beside topics.
-    fn others(&self) -> impl Future<Output = Result<Others, Error>>;
+    fn others(&self) -> impl Future<Output = Result<ClusterState, Error>>;
 }

@@ -4,10 +4,10 @@ use client::ClientError;
 use client::admin::OffsetSpec;
 
 use super::end_offsets::Bounds;
-use super::{Copied, Taking};
+use super::{BackupRun, PartitionProgress};
 use crate::batches::{Batch, split};
 use crate::manifest::{Chain, LastBatch, Piece};
-use crate::source::{Fetched, Listed};
+use crate::source::{Fetched, ListedTopic};
 use crate::{Error, Source};
 
 /// A file ends with the batch that makes it so large.
@@ -17,7 +17,7 @@ const FETCH_BYTES: i32 = 4 << 20;
 
 /// How copying has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ended {
+pub(super) enum CopyOutcome {
     /// At the end, and each offset had its record.
     Dense,
     /// Some had none.
@@ -31,27 +31,27 @@ pub(super) enum Ended {
 }
 
 /// The file that is being filled.
-struct Filling {
+struct OpenFile {
     piece: Piece,
     last: LastBatch,
     bytes: Vec<u8>,
 }
 
-impl<S: Source> Taking<'_, S> {
+impl<S: Source> BackupRun<'_, S> {
     /// Copies from the chain's end on. Unless it `takes_holes` it stops at the first.
     pub(super) async fn copy(
         &self,
-        at: (&Listed, i32),
+        at: (&ListedTopic, i32),
         bounds: Bounds,
-        Copied { chain, doubts, .. }: &mut Copied,
+        PartitionProgress { chain, doubts, .. }: &mut PartitionProgress,
         takes_holes: bool,
-    ) -> Result<Ended, Error> {
-        let (mut position, mut filling) = (chain.end, None::<Filling>);
+    ) -> Result<CopyOutcome, Error> {
+        let (mut position, mut filling) = (chain.end, None::<OpenFile>);
         let (mut has_holes, mut fetches, mut has_moved, mut first_broker) = (false, 0, false, None);
         while position < bounds.end {
             let Fetched::Batches(bytes, broker) = self.source.fetch(at, position, FETCH_BYTES).await? else {
                 let Some(start) = self.start_of(at).await?.filter(|start| *start > position) else {
-                    return Ok(Ended::Lost);
+                    return Ok(CopyOutcome::Lost);
                 };
                 self.expire(at, start, chain);
                 (position, filling) = (start, None);
@@ -67,7 +67,7 @@ impl<S: Source> Taking<'_, S> {
                 }
                 has_holes |= batch.has_hole_from(position);
                 if has_holes && !takes_holes {
-                    return Ok(Ended::Holes { fetches, has_moved });
+                    return Ok(CopyOutcome::Holes { fetches, has_moved });
                 }
                 if batch.header.base_offset >= bounds.end {
                     position = bounds.end;
@@ -75,7 +75,7 @@ impl<S: Source> Taking<'_, S> {
                 }
                 position = batch.header.next_offset();
                 doubts.extend(self.producers.borrow_mut().see(&batch, bounds.sure));
-                filling.get_or_insert_with(|| Filling::at(&batch, self.id)).add(&batch);
+                filling.get_or_insert_with(|| OpenFile::at(&batch, self.id)).add(&batch);
                 if let Some(full) = filling.take_if(|it| it.bytes.len() >= PIECE_BYTES) {
                     self.put(at, full, chain).await?;
                 }
@@ -96,18 +96,18 @@ impl<S: Source> Taking<'_, S> {
         }
         chain.end = position;
         Ok(match has_holes {
-            true => Ended::Holes { fetches, has_moved },
-            false => Ended::Dense,
+            true => CopyOutcome::Holes { fetches, has_moved },
+            false => CopyOutcome::Dense,
         })
     }
 
-    async fn start_of(&self, (topic, index): (&Listed, i32)) -> Result<Option<i64>, Error> {
+    async fn start_of(&self, (topic, index): (&ListedTopic, i32)) -> Result<Option<i64>, Error> {
         let starts = self.source.offsets(std::slice::from_ref(topic), OffsetSpec::Earliest);
         Ok(starts.await?.remove(&(topic.name.clone(), index)))
     }
 
-    async fn put(&self, (topic, index): (&Listed, i32), full: Filling, chain: &mut Chain) -> Result<(), Error> {
-        let Filling { mut piece, last, bytes } = full;
+    async fn put(&self, (topic, index): (&ListedTopic, i32), full: OpenFile, chain: &mut Chain) -> Result<(), Error> {
+        let OpenFile { mut piece, last, bytes } = full;
         (piece.bytes, piece.crc32c) = (bytes.len() as u64, crc32c::crc32c(&bytes));
         self.store.put(&piece.path(&topic.name, index), bytes).await?;
         (self.progress)(piece.records, piece.bytes);
@@ -117,7 +117,7 @@ impl<S: Source> Taking<'_, S> {
     }
 }
 
-impl Filling {
+impl OpenFile {
     /// An empty one that will begin with this batch.
     fn at(batch: &Batch, id: &str) -> Self {
         let piece = Piece {
@@ -130,7 +130,7 @@ impl Filling {
             newest_ms: -1,
             marker_ms: None,
         };
-        Filling {
+        OpenFile {
             piece,
             last: last_of(batch),
             bytes: Vec::new(),
@@ -158,7 +158,7 @@ fn last_of(batch: &Batch) -> LastBatch {
     }
 }
 
-fn unreadable((topic, index): (&Listed, i32), offset: i64, reason: String) -> Error {
+fn unreadable((topic, index): (&ListedTopic, i32), offset: i64, reason: String) -> Error {
     Error::Cluster(ClientError::Unreadable {
         subject: format!("{}-{index}", topic.name),
         offset,

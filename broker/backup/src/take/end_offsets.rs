@@ -14,15 +14,15 @@ use node::metadata::topic_name::TABLE_COMMITS_TOPIC;
 use storage::record_batch::{BatchHeader, Marker};
 
 use crate::batches::Batch;
-use crate::source::{Listed, Offsets};
+use crate::source::{ListedTopic, Offsets};
 use crate::{Error, Source};
 
 /// A client may make up a producer id. From here on none is taken for one that a broker has given.
 const MADE_UP_IDS: i64 = 1 << 62;
 
-/// The ends of one round.
-pub(super) struct Cut {
-    pub(super) topics: Vec<Listed>,
+/// The end offsets of one round.
+pub(super) struct EndOffsets {
+    pub(super) topics: Vec<ListedTopic>,
     pub(super) decided: i64,
     pub(super) taken_ms: i64,
     starts: Offsets,
@@ -44,7 +44,7 @@ pub(super) struct Bounds {
 
 /// A commit marker between the two ends.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Doubt(BatchHeader);
+pub(super) struct UncertainCommit(BatchHeader);
 
 /// What the batches have told of their producers.
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ pub(super) struct Producers {
     counted_ms: HashMap<i64, i64>,
 }
 
-impl Cut {
+impl EndOffsets {
     pub(super) async fn of(source: &impl Source) -> Result<Self, Error> {
         let listed = source.topics().await?;
         let first_ends = source.offsets(&listed, Latest).await?;
@@ -66,12 +66,12 @@ impl Cut {
         let decided_ends = source.offsets(&topics, Latest).await?;
         let mut ends = source.offsets(&topics, Latest).await?;
         let decisions = decisions_of(&source.topics().await?);
-        let is_same = |it: &Listed| listed.iter().any(|before| before.id == it.id);
+        let is_same = |it: &ListedTopic| listed.iter().any(|before| before.id == it.id);
         let decided = decided.into_values().next().filter(|_| decisions.iter().all(is_same));
         ends.extend(source.offsets(&decisions, Latest).await?);
         topics.retain(|topic| topic.name != TABLE_COMMITS_TOPIC);
         topics.extend(decisions);
-        Ok(Cut {
+        Ok(EndOffsets {
             topics,
             decided: decided.unwrap_or(0),
             taken_ms: source.now_ms(),
@@ -96,40 +96,40 @@ impl Cut {
     }
 }
 
-fn decisions_of(topics: &[Listed]) -> Vec<Listed> {
+fn decisions_of(topics: &[ListedTopic]) -> Vec<ListedTopic> {
     let decisions = topics.iter().filter(|topic| topic.name == TABLE_COMMITS_TOPIC);
     decisions.cloned().collect()
 }
 
 impl Producers {
     /// Takes a batch of a partition whose markers count below `sure`.
-    pub(super) fn see(&mut self, batch: &Batch, sure: i64) -> Option<Doubt> {
+    pub(super) fn see(&mut self, batch: &Batch, sure: i64) -> Option<UncertainCommit> {
         let header = batch.header;
         if header.producer_id < MADE_UP_IDS {
             self.highest_id = self.highest_id.max(header.producer_id);
         }
         let marker = Marker::read(&header, &batch.bytes)?;
         if header.base_offset < sure {
-            self.settle([Doubt(header)]);
+            self.settle([UncertainCommit(header)]);
             return None;
         }
-        marker.commits.then_some(Doubt(header))
+        marker.commits.then_some(UncertainCommit(header))
     }
 
     /// These markers count: they are below the first ends of the round that begins.
-    pub(super) fn settle(&mut self, doubts: impl IntoIterator<Item = Doubt>) {
-        for Doubt(header) in doubts {
+    pub(super) fn settle(&mut self, doubts: impl IntoIterator<Item = UncertainCommit>) {
+        for UncertainCommit(header) in doubts {
             let counted = self.counted_ms.entry(header.producer_id).or_insert(i64::MIN);
             *counted = header.max_timestamp.max(*counted);
         }
     }
 
     /// The offsets of those that do not count, in order, once all partitions are copied.
-    pub(super) fn undone(&self, doubts: &[Doubt]) -> Vec<i64> {
+    pub(super) fn undone(&self, doubts: &[UncertainCommit]) -> Vec<i64> {
         let counts =
             |it: &BatchHeader| (self.counted_ms.get(&it.producer_id)).is_some_and(|ms| it.max_timestamp <= *ms);
-        let undone = doubts.iter().filter(|Doubt(header)| !counts(header));
-        let mut offsets: Vec<i64> = undone.map(|Doubt(header)| header.base_offset).collect();
+        let undone = doubts.iter().filter(|UncertainCommit(header)| !counts(header));
+        let mut offsets: Vec<i64> = undone.map(|UncertainCommit(header)| header.base_offset).collect();
         offsets.sort_unstable();
         offsets.dedup();
         offsets

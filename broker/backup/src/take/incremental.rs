@@ -5,12 +5,12 @@
 
 use storage::record_batch::BatchHeader;
 
-use super::copy::{Ended, PIECE_BYTES};
-use super::end_offsets::{Bounds, Cut};
-use super::{Copied, Taking};
+use super::copy::{CopyOutcome, PIECE_BYTES};
+use super::end_offsets::{Bounds, EndOffsets};
+use super::{BackupRun, PartitionProgress};
 use crate::batches::split;
 use crate::manifest::{Chain, LastBatch};
-use crate::source::{Described, Fetched, Listed};
+use crate::source::{Fetched, ListedTopic, TopicSettings};
 use crate::{Error, Source};
 
 /// A compacted partition is copied anew when its chain has doubled, and is larger than this: else it would keep all that ever was.
@@ -20,9 +20,9 @@ const JOINED_FILES: usize = 16;
 /// So often a log is read through for a reading that no tombstone can have escaped.
 const MAX_READINGS: usize = 3;
 
-/// What has become of the last batch of a chain.
+/// What has happened to the last batch of a chain.
 #[derive(Debug, PartialEq, Eq)]
-enum Fate {
+enum LastBatchState {
     Same,
     /// The cleaner has been at it, or retention.
     Cleaned,
@@ -30,14 +30,14 @@ enum Fate {
     Replaced,
 }
 
-impl<S: Source> Taking<'_, S> {
+impl<S: Source> BackupRun<'_, S> {
     /// Answers whether the copy shows the log as of the cut; if not, it will after another round.
     pub(super) async fn follow(
         &self,
-        at: (&Listed, i32),
-        described: &Described,
-        cut: &Cut,
-        copied: &mut Copied,
+        at: (&ListedTopic, i32),
+        described: &TopicSettings,
+        cut: &EndOffsets,
+        copied: &mut PartitionProgress,
     ) -> Result<bool, Error> {
         // It is gone, or a broker did not know it yet.
         let Some(bounds) = cut.bounds(&at.0.name, at.1) else {
@@ -50,9 +50,9 @@ impl<S: Source> Taking<'_, S> {
         self.expire(at, bounds.start, &mut copied.chain);
         if !copied.chain.pieces.is_empty() {
             match self.copy(at, bounds, copied, false).await? {
-                Ended::Dense => return Ok(true),
-                Ended::Lost => return Ok(false),
-                Ended::Holes { .. } => {}
+                CopyOutcome::Dense => return Ok(true),
+                CopyOutcome::Lost => return Ok(false),
+                CopyOutcome::Holes { .. } => {}
             }
         }
         self.copy_whole(at, described, bounds, copied).await
@@ -61,33 +61,35 @@ impl<S: Source> Taking<'_, S> {
     /// Leaves of a chain what can be built on.
     async fn check(
         &self,
-        at: (&Listed, i32),
-        described: &Described,
+        at: (&ListedTopic, i32),
+        described: &TopicSettings,
         bounds: Bounds,
         chain: &mut Chain,
     ) -> Result<(), Error> {
         let fate = match chain.last.filter(|_| chain.end > bounds.start) {
-            _ if bounds.end < chain.end => Fate::Replaced,
-            None => Fate::Same,
+            _ if bounds.end < chain.end => LastBatchState::Replaced,
+            None => LastBatchState::Same,
             Some(last) => match self.source.fetch(at, last.base.max(bounds.start), 1).await? {
                 Fetched::Batches(bytes, _) => {
                     let found = split(bytes).next().and_then(Result::ok);
-                    found.map_or(Fate::Cleaned, |it| fate(last, &it.header, described.is_compacted))
+                    found.map_or(LastBatchState::Cleaned, |it| {
+                        fate(last, &it.header, described.is_compacted)
+                    })
                 }
-                Fetched::Nothing => Fate::Cleaned,
+                Fetched::Nothing => LastBatchState::Cleaned,
             },
         };
-        if fate == Fate::Replaced {
+        if fate == LastBatchState::Replaced {
             let what = "the log was truncated since the last backup, which has records that are now gone; it was copied again in full";
             self.note(what, format!("{}-{}", at.0.name, at.1));
         }
-        if fate == Fate::Replaced || chain.history.is_empty() {
+        if fate == LastBatchState::Replaced || chain.history.is_empty() {
             self.id.clone_into(&mut chain.history);
             chain.begin_anew(bounds.start);
         }
         self.expire(at, bounds.start, chain);
         let has_doubled = described.is_compacted && chain.bytes() > SMALL_BYTES.max(2 * chain.whole_bytes);
-        if fate == Fate::Cleaned || has_doubled {
+        if fate == LastBatchState::Cleaned || has_doubled {
             chain.begin_anew(chain.start);
         }
         let small = chain
@@ -105,7 +107,7 @@ impl<S: Source> Taking<'_, S> {
     }
 
     /// The log begins at `start` now. Replicas differ in that, and what one has deleted stays so.
-    pub(super) fn expire(&self, at: (&Listed, i32), start: i64, chain: &mut Chain) {
+    pub(super) fn expire(&self, at: (&ListedTopic, i32), start: i64, chain: &mut Chain) {
         chain.start = chain.start.max(start);
         chain.pieces.retain(|piece| piece.end > start);
         if chain.end < start {
@@ -121,10 +123,10 @@ impl<S: Source> Taking<'_, S> {
     /// that takes longer than tombstones stay, or two replicas. Two readings that agree have not met the cleaner.
     async fn copy_whole(
         &self,
-        at: (&Listed, i32),
-        described: &Described,
+        at: (&ListedTopic, i32),
+        described: &TopicSettings,
         bounds: Bounds,
-        copied: &mut Copied,
+        copied: &mut PartitionProgress,
     ) -> Result<bool, Error> {
         let mut before = None;
         for _ in 0..MAX_READINGS {
@@ -132,11 +134,11 @@ impl<S: Source> Taking<'_, S> {
             let began_ms = self.source.now_ms();
             let ended = self.copy(at, bounds, copied, true).await?;
             copied.chain.whole_bytes = copied.chain.bytes();
-            let Ended::Holes { fetches, has_moved } = ended else {
-                if ended == Ended::Lost {
+            let CopyOutcome::Holes { fetches, has_moved } = ended else {
+                if ended == CopyOutcome::Lost {
                     copied.chain.begin_anew(copied.chain.start);
                 }
-                return Ok(ended == Ended::Dense);
+                return Ok(ended == CopyOutcome::Dense);
             };
             let is_slow = fetches > 1 && self.source.now_ms() - began_ms >= described.tombstone_ms;
             if !(is_slow || has_moved) || before.as_ref() == Some(&copied.chain.pieces) {
@@ -151,13 +153,13 @@ impl<S: Source> Taking<'_, S> {
 }
 
 /// By the batch that is found where the last one was.
-fn fate(last: LastBatch, found: &BatchHeader, is_compacted: bool) -> Fate {
+fn fate(last: LastBatch, found: &BatchHeader, is_compacted: bool) -> LastBatchState {
     let is_in_place = (found.base_offset, found.leader_epoch) == (last.base, last.leader_epoch);
     let is_rewritten = found.record_count <= found.last_offset_delta || found.attributes.has_delete_horizon();
     match is_in_place {
-        true if found.crc == last.crc32c => Fate::Same,
-        true if is_compacted && is_rewritten => Fate::Cleaned,
-        false if is_compacted && found.base_offset > last.base => Fate::Cleaned,
-        _ => Fate::Replaced,
+        true if found.crc == last.crc32c => LastBatchState::Same,
+        true if is_compacted && is_rewritten => LastBatchState::Cleaned,
+        false if is_compacted && found.base_offset > last.base => LastBatchState::Cleaned,
+        _ => LastBatchState::Replaced,
     }
 }

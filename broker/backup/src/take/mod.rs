@@ -19,10 +19,10 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::manifest::{Chain, Topic, began_after, new_id};
-use crate::source::{Described, Listed};
+use crate::source::{ListedTopic, TopicSettings};
 use crate::store::{manifest_path, running_path};
 use crate::{Error, Manifest, Progress, SIDE_BY_SIDE, Source, Store, Summary, some_of};
-use end_offsets::{Cut, Doubt, Producers};
+use end_offsets::{EndOffsets, Producers, UncertainCommit};
 
 /// So many rounds are tried.
 const MAX_ROUNDS: usize = 12;
@@ -41,8 +41,8 @@ pub struct Taken {
     pub notes: Vec<String>,
 }
 
-/// A backup under way.
-struct Taking<'a, S> {
+/// A backup in progress.
+struct BackupRun<'a, S> {
     source: &'a S,
     store: &'a Store,
     id: &'a str,
@@ -52,27 +52,27 @@ struct Taking<'a, S> {
     notes: RefCell<BTreeMap<&'static str, BTreeSet<String>>>,
 }
 
-/// A topic in a backup under way.
-struct Followed {
+/// A topic in a backup in progress.
+struct TopicProgress {
     name: String,
-    described: Described,
-    partitions: Vec<Copied>,
+    described: TopicSettings,
+    partitions: Vec<PartitionProgress>,
 }
 
-/// A partition in one.
+/// A partition in a backup in progress.
 #[derive(Default)]
-struct Copied {
+struct PartitionProgress {
     chain: Chain,
     /// Whether the chain is known to be of the source's log.
     is_checked: bool,
-    doubts: Vec<Doubt>,
+    doubts: Vec<UncertainCommit>,
 }
 
 /// Takes a backup. Unless it `is_full`, it copies only what the newest one in the store lacks.
 pub async fn take(source: &impl Source, store: &Store, is_full: bool, progress: Progress<'_>) -> Result<Taken, Error> {
     let cluster_id = source.cluster_id().await?;
     let id = new_id(source.now_ms());
-    let taking = Taking {
+    let taking = BackupRun {
         source,
         store,
         id: &id,
@@ -91,7 +91,7 @@ pub async fn take(source: &impl Source, store: &Store, is_full: bool, progress: 
     taken
 }
 
-impl<S: Source> Taking<'_, S> {
+impl<S: Source> BackupRun<'_, S> {
     async fn run(&self, cluster_id: String, is_full: bool) -> Result<Taken, Error> {
         let mut earlier = self.earlier(&cluster_id, is_full).await?;
         // No transaction is left of which an earlier backup has some markers only.
@@ -100,7 +100,7 @@ impl<S: Source> Taking<'_, S> {
         for _ in 0..MAX_ROUNDS {
             // Before the long wait: who may not read them is told at once.
             let others = self.source.others().await?;
-            let cut = Cut::of(self.source).await?;
+            let cut = EndOffsets::of(self.source).await?;
             restless = self.round(&cut, &mut followed, &mut earlier).await?;
             if !restless.is_empty() {
                 continue;
@@ -174,11 +174,11 @@ impl<S: Source> Taking<'_, S> {
     /// Copies all partitions up to a cut. Answers those that call for another round.
     async fn round(
         &self,
-        cut: &Cut,
-        followed: &mut BTreeMap<Uuid, Followed>,
+        cut: &EndOffsets,
+        followed: &mut BTreeMap<Uuid, TopicProgress>,
         earlier: &mut BTreeMap<Uuid, Topic>,
     ) -> Result<Vec<String>, Error> {
-        let listed: BTreeMap<Uuid, &Listed> = cut.topics.iter().map(|topic| (topic.id, topic)).collect();
+        let listed: BTreeMap<Uuid, &ListedTopic> = cut.topics.iter().map(|topic| (topic.id, topic)).collect();
         let described = stream::iter(&cut.topics)
             .map(|topic| async move { Ok::<_, Error>((topic, self.source.describe(topic).await?)) })
             .buffer_unordered(SIDE_BY_SIDE);
@@ -187,20 +187,20 @@ impl<S: Source> Taking<'_, S> {
         for (topic, described) in described {
             let Some(described) = described else { continue };
             let chains = earlier.remove(&topic.id).into_iter().flat_map(|it| it.partitions);
-            let inherited = chains.map(|chain| Copied {
+            let inherited = chains.map(|chain| PartitionProgress {
                 chain,
-                ..Copied::default()
+                ..PartitionProgress::default()
             });
             let known = before.remove(&topic.id);
             let mut partitions = known.map_or_else(|| inherited.collect(), |it| it.partitions);
-            partitions.resize_with(topic.leader_epochs.len(), Copied::default);
+            partitions.resize_with(topic.leader_epochs.len(), PartitionProgress::default);
             for copied in &mut partitions {
                 self.producers.borrow_mut().settle(copied.doubts.drain(..));
             }
             let name = topic.name.clone();
             followed.insert(
                 topic.id,
-                Followed {
+                TopicProgress {
                     name,
                     described,
                     partitions,
@@ -216,7 +216,7 @@ impl<S: Source> Taking<'_, S> {
         let all = followed.iter_mut().flat_map(
             |(
                 id,
-                Followed {
+                TopicProgress {
                     described, partitions, ..
                 },
             )| {
@@ -234,11 +234,11 @@ impl<S: Source> Taking<'_, S> {
     }
 
     /// The topics that are still there: what was read under the name of another may be of its successor.
-    async fn topics(&self, cut: &Cut, mut followed: BTreeMap<Uuid, Followed>) -> Result<Vec<Topic>, Error> {
+    async fn topics(&self, cut: &EndOffsets, mut followed: BTreeMap<Uuid, TopicProgress>) -> Result<Vec<Topic>, Error> {
         let there: BTreeSet<Uuid> = self.source.topics().await?.iter().map(|topic| topic.id).collect();
         let (mut topics, producers) = (Vec::new(), self.producers.borrow());
         for listed in &cut.topics {
-            let Some(Followed {
+            let Some(TopicProgress {
                 described, partitions, ..
             }) = followed.remove(&listed.id).filter(|_| there.contains(&listed.id))
             else {

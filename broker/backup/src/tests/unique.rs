@@ -11,8 +11,8 @@ use proptest::prelude::*;
 use super::rig::{Rig, rows};
 use super::world::{TOPICS, World, id_of};
 use crate::batches::{Batch, split};
-use crate::manifest::Others;
-use crate::source::{Described, Fetched, Listed, Offsets};
+use crate::manifest::ClusterState;
+use crate::source::{Fetched, ListedTopic, Offsets, TopicSettings};
 use crate::{Error, Source, Wanted, take};
 
 const TABLE: &str = "users";
@@ -67,8 +67,8 @@ fn table(rig: &Rig, moves: Vec<Vec<u8>>) -> Table<'_> {
     table
 }
 
-fn listed(name: &str, partitions: usize) -> Listed {
-    Listed {
+fn listed(name: &str, partitions: usize) -> ListedTopic {
+    ListedTopic {
         name: name.to_owned(),
         id: id_of(0),
         replicas: 1,
@@ -85,17 +85,17 @@ impl Source for Table<'_> {
         self.world.cluster_id().await
     }
 
-    async fn topics(&self) -> Result<Vec<Listed>, Error> {
+    async fn topics(&self) -> Result<Vec<ListedTopic>, Error> {
         Ok(vec![listed(TABLE, 2)])
     }
 
-    async fn describe(&self, _: &Listed) -> Result<Option<Described>, Error> {
+    async fn describe(&self, _: &ListedTopic) -> Result<Option<TopicSettings>, Error> {
         let settings = [
             ("cleanup.policy", "compact"),
             ("kv.enable", "true"),
             ("kv.indexes", "email:unique"),
         ];
-        Ok(Some(Described {
+        Ok(Some(TopicSettings {
             settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             inherited: BTreeMap::new(),
             is_compacted: true,
@@ -103,7 +103,7 @@ impl Source for Table<'_> {
         }))
     }
 
-    async fn offsets(&self, topics: &[Listed], which: OffsetSpec) -> Result<Offsets, Error> {
+    async fn offsets(&self, topics: &[ListedTopic], which: OffsetSpec) -> Result<Offsets, Error> {
         let offset = |partition: usize| {
             if which == OffsetSpec::Earliest {
                 return 0;
@@ -120,13 +120,13 @@ impl Source for Table<'_> {
         Ok(())
     }
 
-    async fn fetch(&self, (_, index): (&Listed, i32), offset: i64, bytes: i32) -> Result<Fetched, Error> {
+    async fn fetch(&self, (_, index): (&ListedTopic, i32), offset: i64, bytes: i32) -> Result<Fetched, Error> {
         let log = listed(TOPICS[index as usize], 1);
         self.world.fetch((&log, 0), offset, bytes).await
     }
 
-    async fn others(&self) -> Result<Others, Error> {
-        Ok(Others::default())
+    async fn others(&self) -> Result<ClusterState, Error> {
+        Ok(ClusterState::default())
     }
 }
 

@@ -13,8 +13,8 @@ use tables::{COMMIT_HEADER, Decision, DecisionPart};
 use uuid::Uuid;
 
 use crate::batches::Batch;
-use crate::manifest::Others;
-use crate::source::{Described, Fetched, Listed, Offsets};
+use crate::manifest::ClusterState;
+use crate::source::{Fetched, ListedTopic, Offsets, TopicSettings};
 use crate::{Error, Source};
 
 /// The topics, of one partition each: two that take Kafka's transactions, two tables, and the decisions of these.
@@ -228,7 +228,7 @@ impl World {
     }
 }
 
-fn place_of(topic: &Listed) -> usize {
+fn place_of(topic: &ListedTopic) -> usize {
     TOPICS.iter().position(|name| *name == topic.name).unwrap()
 }
 
@@ -243,9 +243,9 @@ impl Source for World {
         Ok("world".to_owned())
     }
 
-    async fn topics(&self) -> Result<Vec<Listed>, Error> {
+    async fn topics(&self) -> Result<Vec<ListedTopic>, Error> {
         let epoch = self.ask()?.epoch;
-        let listed = TOPICS.iter().enumerate().map(|(place, name)| Listed {
+        let listed = TOPICS.iter().enumerate().map(|(place, name)| ListedTopic {
             name: (*name).to_owned(),
             id: id_of(place),
             replicas: 1,
@@ -254,9 +254,9 @@ impl Source for World {
         Ok(listed.skip(self.0.borrow().hides.into()).collect())
     }
 
-    async fn describe(&self, topic: &Listed) -> Result<Option<Described>, Error> {
+    async fn describe(&self, topic: &ListedTopic) -> Result<Option<TopicSettings>, Error> {
         let is_compacted = !STREAMS.contains(&place_of(topic));
-        Ok(Some(Described {
+        Ok(Some(TopicSettings {
             settings: [
                 ("kv.enable".to_owned(), is_compacted.to_string()),
                 ("retention.ms".to_owned(), "-1".to_owned()),
@@ -268,7 +268,7 @@ impl Source for World {
         }))
     }
 
-    async fn offsets(&self, topics: &[Listed], which: OffsetSpec) -> Result<Offsets, Error> {
+    async fn offsets(&self, topics: &[ListedTopic], which: OffsetSpec) -> Result<Offsets, Error> {
         let mut offsets = Offsets::new();
         for topic in topics {
             let mut state = self.ask()?;
@@ -293,7 +293,7 @@ impl Source for World {
         Ok(())
     }
 
-    async fn fetch(&self, (topic, _): (&Listed, i32), offset: i64, _: i32) -> Result<Fetched, Error> {
+    async fn fetch(&self, (topic, _): (&ListedTopic, i32), offset: i64, _: i32) -> Result<Fetched, Error> {
         let state = self.ask()?;
         let log = &state.logs[place_of(topic)];
         let kept = log.kept.range(offset..).take(3);
@@ -306,7 +306,7 @@ impl Source for World {
         })
     }
 
-    async fn others(&self) -> Result<Others, Error> {
-        Ok(Others::default())
+    async fn others(&self) -> Result<ClusterState, Error> {
+        Ok(ClusterState::default())
     }
 }

@@ -4,8 +4,8 @@ use clap::Args;
 use security::Principal;
 use security::acl::{ALL, Permission, Rule};
 
-use super::AllShown;
-use super::parse::{self, Operations, Resources};
+use super::AclList;
+use super::parse::{self, Operations, ResourcePattern};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::OutputArgs;
@@ -20,7 +20,7 @@ pub(super) struct AddArgs {
     operations: Operations,
     /// Resources, such as topic:orders, group:billing-* (prefix), transactional-id:* (all) or cluster
     #[arg(required = true, value_name = "RESOURCE", value_parser = parse::resources)]
-    resources: Vec<Resources>,
+    resources: Vec<ResourcePattern>,
     /// Apply only to clients at this IP address or in this range, such as 10.0.0.0/8
     #[arg(long, default_value = ALL, value_parser = parse::host)]
     host: String,
@@ -44,5 +44,5 @@ pub(super) async fn run(args: &AddArgs, permission: Permission) -> Result<(), To
         }));
     }
     args.cluster.connect().await?.create_rules(&rules).await?;
-    args.output.show(&AllShown::of(&rules))
+    args.output.show(&AclList::of(&rules))
 }

@@ -9,8 +9,8 @@ use security::Principal;
 use security::acl::{Authorizer, CLUSTER, Caller, Operation, Pattern, Policy, ResourceType, Verdict};
 use serde::Serialize;
 
-use super::Shown;
-use super::parse::{self, Resources};
+use super::AclEntry;
+use super::parse::{self, ResourcePattern};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
@@ -25,7 +25,7 @@ pub(super) struct CheckArgs {
     operation: Operation,
     /// Resource, such as topic:orders or cluster
     #[arg(value_parser = parse::resources)]
-    resource: Resources,
+    resource: ResourcePattern,
     /// IP address that the user connects from
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     host: IpAddr,
@@ -36,13 +36,13 @@ pub(super) struct CheckArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Checked {
+struct CheckResult {
     allowed: bool,
     reason: String,
-    rule: Option<Shown>,
+    rule: Option<AclEntry>,
 }
 
-impl Report for Checked {
+impl Report for CheckResult {
     fn draw(&self, page: &mut Page) {
         page.line(match self.allowed {
             true => Cell::good(format!("allowed: {}", self.reason)),
@@ -52,7 +52,7 @@ impl Report for Checked {
 }
 
 pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
-    let Resources { kind, name, pattern } = &args.resource;
+    let ResourcePattern { kind, name, pattern } = &args.resource;
     if *pattern == Pattern::Prefixed || args.operation == Operation::All {
         return Err(ToolError::Usage(
             "specify one operation and one resource, such as: read topic:orders".to_owned(),
@@ -83,7 +83,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
     } else {
         None
     };
-    args.output.show(&Checked {
+    args.output.show(&CheckResult {
         allowed: verdict.allows(),
         reason: verdict.to_string(),
         rule,

@@ -5,8 +5,8 @@ use client::Cluster;
 use security::Principal;
 use security::acl::{Filter, Names, Operation, Permission, Rule};
 
-use super::AllShown;
-use super::parse::{self, Resources};
+use super::AclList;
+use super::parse::{self, ResourcePattern};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
 use crate::error::ToolError;
@@ -22,10 +22,10 @@ pub(super) struct ListArgs {
     operation: Option<Operation>,
     /// Only ACLs with exactly this resource pattern, such as topic:orders or group:billing-*
     #[arg(long, value_parser = parse::resources)]
-    resource: Option<Resources>,
+    resource: Option<ResourcePattern>,
     /// Only ACLs that apply to this resource by name, prefix or wildcard
     #[arg(long, value_name = "RESOURCE", value_parser = parse::resources, conflicts_with = "resource")]
-    about: Option<Resources>,
+    about: Option<ResourcePattern>,
     /// Only ACLs for this host
     #[arg(long)]
     host: Option<String>,
@@ -80,7 +80,7 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
     if rules.is_empty() {
         args.output.tell("no ACLs");
     }
-    args.output.show(&AllShown::of(&rules))
+    args.output.show(&AclList::of(&rules))
 }
 
 pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<(), ToolError> {
@@ -103,5 +103,5 @@ pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<()
     confirm(*yes, &format!("Remove these ACLs?\n{listed}"))?;
     cluster.delete_rules(&rules).await?;
     chosen.output.tell("removed:");
-    chosen.output.show(&AllShown::of(&rules))
+    chosen.output.show(&AclList::of(&rules))
 }

@@ -50,7 +50,7 @@ pub(super) fn run(args: &AclArgs) -> Result<(), ToolError> {
 }
 
 #[derive(Debug, Serialize)]
-struct Shown {
+struct AclEntry {
     permission: &'static str,
     principal: String,
     operation: &'static str,
@@ -60,9 +60,9 @@ struct Shown {
     host: String,
 }
 
-impl From<&Rule> for Shown {
+impl From<&Rule> for AclEntry {
     fn from(rule: &Rule) -> Self {
-        Shown {
+        AclEntry {
             permission: rule.permission.name(),
             principal: rule.principal.clone(),
             operation: rule.operation.name(),
@@ -76,17 +76,17 @@ impl From<&Rule> for Shown {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllShown(Vec<Shown>);
+struct AclList(Vec<AclEntry>);
 
-impl AllShown {
+impl AclList {
     fn of(rules: &[Rule]) -> Self {
-        AllShown(rules.iter().map(Shown::from).collect())
+        AclList(rules.iter().map(AclEntry::from).collect())
     }
 }
 
-impl Report for AllShown {
+impl Report for AclList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Shown| {
+        let row = |it: &AclEntry| {
             let paint = if it.permission == Permission::Deny.name() {
                 Cell::bad
             } else {

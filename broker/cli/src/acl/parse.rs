@@ -3,9 +3,9 @@
 use security::Principal;
 use security::acl::{ALL, CLUSTER, Hosts, Operation, Pattern, ResourceType};
 
-/// What a rule is about.
+/// The resources that an ACL applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Resources {
+pub(super) struct ResourcePattern {
     pub(super) kind: ResourceType,
     pub(super) name: String,
     pub(super) pattern: Pattern,
@@ -33,7 +33,7 @@ pub(super) fn operations(text: &str) -> Result<Operations, String> {
 }
 
 /// `cluster`, `TYPE:NAME`, `TYPE:BEGINNING*` or `TYPE:*`.
-pub(super) fn resources(text: &str) -> Result<Resources, String> {
+pub(super) fn resources(text: &str) -> Result<ResourcePattern, String> {
     let (kind, name) = text.split_once(':').unwrap_or((text, ""));
     let (kind, name) = match (ResourceType::named(kind), name) {
         (Some(kind @ ResourceType::Cluster), "" | CLUSTER) => (kind, CLUSTER),
@@ -59,7 +59,7 @@ pub(super) fn resources(text: &str) -> Result<Resources, String> {
     if kind == ResourceType::Topic && name != ALL && name.contains(ALL) {
         return Err("* must be the whole name or its last character".to_owned());
     }
-    Ok(Resources { kind, name, pattern })
+    Ok(ResourcePattern { kind, name, pattern })
 }
 
 /// A rule for any other host would never hold.

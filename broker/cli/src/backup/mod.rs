@@ -15,7 +15,7 @@ use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
 use super::output::OutputArgs;
 use super::progress::Progress;
-use report::{Listed, Made};
+use report::{BackupList, BackupReport};
 pub use restore::RestoreArgs;
 pub(super) use restore::run as restore;
 
@@ -44,12 +44,12 @@ pub struct BackupArgs {
 enum BackupCommand {
     /// List the backups in a location, oldest first
     #[command(after_help = super::EXIT_STATUS)]
-    List(PlaceArgs),
+    List(LocationArgs),
     /// Read the newest backup and report missing or corrupt files
     #[command(after_help = super::EXIT_STATUS)]
     Verify {
         #[command(flatten)]
-        at: PlaceArgs,
+        at: LocationArgs,
         /// Verify this backup instead
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
@@ -61,7 +61,7 @@ enum BackupCommand {
     #[command(after_help = super::EXIT_STATUS)]
     Prune {
         #[command(flatten)]
-        at: PlaceArgs,
+        at: LocationArgs,
         /// Number of backups to keep
         #[arg(long, value_name = "N")]
         keep: NonZeroUsize,
@@ -69,7 +69,7 @@ enum BackupCommand {
 }
 
 #[derive(Debug, Args)]
-struct PlaceArgs {
+struct LocationArgs {
     /// Backup location: a directory, or s3://BUCKET/PATH with credentials in the AWS_* environment variables
     #[arg(value_name = "LOCATION")]
     place: String,
@@ -97,7 +97,7 @@ async fn take(args: &BackupArgs) -> Result<(), ToolError> {
         None => Ok(None),
     };
     let (pruned, failure) = pruned.map_or_else(|error| (None, Some(error)), |pruned| (pruned, None));
-    args.output.show(&Made { taken, pruned })?;
+    args.output.show(&BackupReport { taken, pruned })?;
     match failure {
         Some(error) => Err(ToolError::Failed(format!(
             "the backup succeeded, but old backups were not removed: {error}"
@@ -107,7 +107,7 @@ async fn take(args: &BackupArgs) -> Result<(), ToolError> {
 }
 
 /// One that cannot be read hides none of the others.
-async fn list(at: &PlaceArgs) -> Result<(), ToolError> {
+async fn list(at: &LocationArgs) -> Result<(), ToolError> {
     let store = open(&at.place)?;
     let (mut listed, mut unread) = (Vec::new(), Vec::new());
     for id in store.ids().await? {
@@ -118,14 +118,14 @@ async fn list(at: &PlaceArgs) -> Result<(), ToolError> {
             Err(error) => unread.push(error.to_string()),
         }
     }
-    at.output.show(&Listed(listed))?;
+    at.output.show(&BackupList(listed))?;
     match unread.is_empty() {
         true => Ok(()),
         false => Err(ToolError::Failed(unread.join("\n"))),
     }
 }
 
-async fn verify(at: &PlaceArgs, id: Option<&str>, all: bool) -> Result<(), ToolError> {
+async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), ToolError> {
     let store = open(&at.place)?;
     let chosen = store.choose(id).await?;
     let ids = if all { store.ids().await? } else { vec![chosen] };

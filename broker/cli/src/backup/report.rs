@@ -6,9 +6,9 @@ use serde::Serialize;
 use crate::output::{Cell, Page, Report, human_bytes};
 use crate::time::show_time;
 
-/// A backup that was taken, and what went for it.
+/// A new backup, and the old ones that were pruned.
 #[derive(Debug, Serialize)]
-pub(super) struct Made {
+pub(super) struct BackupReport {
     #[serde(flatten)]
     pub(super) taken: Taken,
     pub(super) pruned: Option<Pruned>,
@@ -16,9 +16,9 @@ pub(super) struct Made {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-pub(super) struct Listed(pub(super) Vec<Summary>);
+pub(super) struct BackupList(pub(super) Vec<Summary>);
 
-impl Report for Made {
+impl Report for BackupReport {
     fn draw(&self, page: &mut Page) {
         let it = &self.taken.summary;
         page.facts([
@@ -36,7 +36,7 @@ impl Report for Made {
     }
 }
 
-impl Report for Listed {
+impl Report for BackupList {
     fn draw(&self, page: &mut Page) {
         let row = |it: &Summary| {
             vec![

@@ -8,7 +8,7 @@ use backup::{Restore, Wanted};
 use clap::Args;
 use storage::disk::RealDisk;
 
-use super::{PlaceArgs, open, with_progress};
+use super::{LocationArgs, open, with_progress};
 use crate::cluster_args::block_on;
 use crate::error::ToolError;
 use crate::log::{KeyArgs, give_to_owner};
@@ -22,7 +22,7 @@ const MAX_DESCRIPTORS: usize = 128;
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     #[command(flatten)]
-    at: PlaceArgs,
+    at: LocationArgs,
     /// Data directory to create; must be new or empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,

@@ -38,29 +38,29 @@ pub(super) struct DrainArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Drained {
+struct DrainReport {
     node: i32,
-    moved: Vec<Move>,
+    moved: Vec<Reassignment>,
     /// Partitions that no other node can take.
     stay: Vec<String>,
     #[serde(skip)]
     is_planned: bool,
 }
 
-/// A partition and its replicas from now on.
+/// A partition and its new replicas.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Move {
+struct Reassignment {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
 }
 
-impl Report for Drained {
+impl Report for DrainReport {
     fn draw(&self, page: &mut Page) {
         let id = self.node;
         let count = counted(self.moved.len() as u64, "partition");
         if self.is_planned {
-            let row = |it: &Move| {
+            let row = |it: &Reassignment| {
                 let replicas: Vec<String> = it.replicas.iter().map(i32::to_string).collect();
                 vec![
                     Cell::strong(format!("{}-{}", it.topic, it.partition)),
@@ -88,11 +88,11 @@ impl Report for Drained {
 }
 
 #[derive(Debug, Serialize)]
-struct Undone {
+struct UndoReport {
     node: i32,
 }
 
-impl Report for Undone {
+impl Report for UndoReport {
     fn draw(&self, page: &mut Page) {
         page.line(Cell::good(format!("node {} accepts new replicas again", self.node)));
     }
@@ -100,7 +100,7 @@ impl Report for Undone {
 
 /// Which partitions of a node go where, and which stay. Of those that stay another replica leads. `tables`: topics whose partitions stay
 /// together.
-fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) -> (Vec<Move>, Vec<String>) {
+fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) -> (Vec<Reassignment>, Vec<String>) {
     let racks: BTreeMap<i32, Option<&str>> = nodes.iter().map(|it| (it.id, it.rack.as_deref())).collect();
     let partitions = || {
         topics
@@ -148,7 +148,7 @@ fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) 
             }
         }
         if replicas != partition.replicas {
-            moved.push(Move {
+            moved.push(Reassignment {
                 topic: topic.name.clone(),
                 partition: partition.index,
                 replicas,
@@ -211,7 +211,7 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
         }
         if args.undo {
             cordon(&cluster, args.node, false).await?;
-            return args.output.show(&Undone { node: args.node });
+            return args.output.show(&UndoReport { node: args.node });
         }
         // One that is away cannot be asked, and gets no replicas anyway.
         if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
@@ -263,7 +263,7 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
                 tokio::time::sleep(PAUSE).await;
             }
         }
-        args.output.show(&Drained {
+        args.output.show(&DrainReport {
             node: args.node,
             moved,
             stay,

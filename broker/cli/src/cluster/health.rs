@@ -136,9 +136,9 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     })
 }
 
-/// A finding as people are told it, for `weir doctor`.
+/// A health finding with its subject, for `weir doctor`.
 #[derive(Debug)]
-pub(crate) struct Told {
+pub(crate) struct HealthFinding {
     pub(crate) is_problem: bool,
     pub(crate) kind: String,
     pub(crate) subject: String,
@@ -147,15 +147,17 @@ pub(crate) struct Told {
 }
 
 /// What is found, the worst first.
-pub(crate) async fn told(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<Told>, ToolError> {
+pub(crate) async fn told(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<HealthFinding>, ToolError> {
     let findings = look(cluster, place).await?.findings;
-    let told = group_by_cause(&findings).into_iter().map(|(subject, finding)| Told {
-        is_problem: finding.severity == Severity::Problem,
-        kind: finding.kind.clone(),
-        subject,
-        detail: finding.detail.clone(),
-        step: finding.step.clone(),
-    });
+    let told = group_by_cause(&findings)
+        .into_iter()
+        .map(|(subject, finding)| HealthFinding {
+            is_problem: finding.severity == Severity::Problem,
+            kind: finding.kind.clone(),
+            subject,
+            detail: finding.detail.clone(),
+            step: finding.step.clone(),
+        });
     Ok(told.collect())
 }
 

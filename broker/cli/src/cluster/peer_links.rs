@@ -10,7 +10,7 @@ use weir_health::status::{RelayedLink, Status};
 use super::status;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::Door;
+use crate::http_client::HttpClient;
 
 /// How long a frozen node delays the result.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,8 +22,8 @@ pub(super) async fn ask_each<'n>(
 ) -> Result<Vec<(i32, Status)>, ToolError> {
     let mut asking = Vec::new();
     for node in nodes {
-        let (id, door) = (node.id, Door::new(place)?.at(node.address.clone()));
-        asking.push(async move { Some((id, timeout(ANSWER_TIMEOUT, status::ask_at(&door)).await.ok()?.ok()?)) });
+        let (id, http) = (node.id, HttpClient::new(place)?.at(node.address.clone()));
+        asking.push(async move { Some((id, timeout(ANSWER_TIMEOUT, status::ask_at(&http)).await.ok()?.ok()?)) });
     }
     Ok(join_all(asking).await.into_iter().flatten().collect())
 }

@@ -24,13 +24,13 @@ pub(super) struct ReplaceArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Replaced {
+struct ReplaceReport {
     node: i32,
     /// Whether it had replicas, which the next empty directory takes over.
     to_be_replaced: bool,
 }
 
-impl Report for Replaced {
+impl Report for ReplaceReport {
     fn draw(&self, page: &mut Page) {
         let id = self.node;
         page.line(Cell::plain(match self.to_be_replaced {
@@ -65,7 +65,7 @@ pub(super) fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
         }
         let has_replicas = node.replicas > 0;
         args.cluster.connect().await?.unregister(args.node).await?;
-        args.output.show(&Replaced {
+        args.output.show(&ReplaceReport {
             node: args.node,
             to_be_replaced: has_replicas,
         })

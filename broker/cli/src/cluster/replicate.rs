@@ -32,13 +32,13 @@ pub(super) struct ReplicateArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Replicated {
+struct ReplicateReport {
     replication_factor: usize,
     /// Partitions that had fewer.
     partitions: usize,
 }
 
-impl Report for Replicated {
+impl Report for ReplicateReport {
     fn draw(&self, page: &mut Page) {
         page.facts([
             ("replicas", Cell::plain(self.replication_factor)),
@@ -90,7 +90,7 @@ pub(super) fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
             }
             tokio::time::sleep(LOOK_EACH).await;
         }
-        args.output.show(&Replicated {
+        args.output.show(&ReplicateReport {
             replication_factor: wanted,
             partitions: targets.len(),
         })

@@ -6,7 +6,7 @@ use weir_health::status::{DegradedPartition, NodeStatus, Status};
 use super::safe_to_stop::SpareArgs;
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
-use crate::http_client::{Asked, Door};
+use crate::http_client::{HttpClient, HttpRequest};
 use crate::output::{Cell, OutputArgs, Page, Report};
 
 /// Partitions that a line names.
@@ -91,12 +91,12 @@ impl Report for Status {
 
 /// Asks a node how the cluster stands.
 pub(crate) async fn ask(cluster: &ClusterArgs) -> Result<Status, ToolError> {
-    ask_at(&Door::new(cluster)?).await
+    ask_at(&HttpClient::new(cluster)?).await
 }
 
-/// The same at this door.
-pub(super) async fn ask_at(door: &Door) -> Result<Status, ToolError> {
-    let answer = door.ask(Asked::get("/cluster".to_owned()));
+/// The same, with this client.
+pub(super) async fn ask_at(http: &HttpClient) -> Result<Status, ToolError> {
+    let answer = http.ask(HttpRequest::get("/cluster".to_owned()));
     let unreadable = |problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}"));
     serde_json::from_slice(&answer.await?.body).map_err(unreadable)
 }

@@ -31,22 +31,22 @@ pub(super) struct UpgradeArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Upgraded {
+struct UpgradeReport {
     dry_run: bool,
-    features: Vec<Raised>,
+    features: Vec<FeatureChange>,
 }
 
 #[derive(Debug, Serialize)]
-struct Raised {
+struct FeatureChange {
     name: String,
     from: i16,
     to: i16,
 }
 
-impl Report for Upgraded {
+impl Report for UpgradeReport {
     fn draw(&self, page: &mut Page) {
         let done = if self.dry_run { "would be raised" } else { "was raised" };
-        for Raised { name, from, to } in &self.features {
+        for FeatureChange { name, from, to } in &self.features {
             page.line(Cell::plain(format!("{name} {done} from {from} to {to}")));
         }
         if self.features.iter().any(|it| it.name == WEIR_VERSION) {
@@ -76,12 +76,12 @@ pub(super) fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
         if !raised.is_empty() {
             cluster.raise_features(&raised, args.dry_run).await?;
         }
-        let features = raised.into_iter().map(|it| Raised {
+        let features = raised.into_iter().map(|it| FeatureChange {
             from: level(&it.name),
             to: it.level,
             name: it.name,
         });
-        args.output.show(&Upgraded {
+        args.output.show(&UpgradeReport {
             dry_run: args.dry_run,
             features: features.collect(),
         })

@@ -26,7 +26,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct SettingEntry {
     name: String,
     /// Absent where it is a secret.
     value: Option<String>,
@@ -39,14 +39,14 @@ struct Listed {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct SettingList(Vec<SettingEntry>);
 
-impl Report for AllListed {
+impl Report for SettingList {
     fn draw(&self, page: &mut Page) {
         let has_docs = self.0.iter().any(|it| it.documentation.is_some());
         let columns = ["setting", "value", "source", "update", "description"];
         let columns = if has_docs { &columns[..] } else { &columns[..4] };
-        let row = |it: &Listed| {
+        let row = |it: &SettingEntry| {
             let mut cells = vec![
                 Cell::plain(&it.name),
                 if it.sensitive {
@@ -86,7 +86,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let listed = entries
         .into_iter()
         .filter(|entry| is_wanted(entry.source))
-        .map(|entry| Listed {
+        .map(|entry| SettingEntry {
             read_only: is_read_only(&resource, &entry),
             name: entry.name,
             value: entry.value.filter(|_| !entry.sensitive),
@@ -94,7 +94,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             sensitive: entry.sensitive,
             documentation: entry.documentation.filter(|_| args.docs),
         });
-    let listed = AllListed(listed.collect());
+    let listed = SettingList(listed.collect());
     if listed.0.is_empty() {
         args.output.tell(match resource.kind {
             ResourceKind::Broker if resource.name.is_empty() => {

@@ -72,7 +72,7 @@ impl ChangeArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Changed {
+struct ChangeReport {
     of: String,
     dry_run: bool,
     changes: Vec<Change>,
@@ -85,7 +85,7 @@ struct Change {
     value: Option<String>,
 }
 
-impl Report for Changed {
+impl Report for ChangeReport {
     fn draw(&self, page: &mut Page) {
         let does = if self.dry_run { "would be changed" } else { "changed" };
         page.line(Cell::good(format!("{} {does}", self.of)));
@@ -182,7 +182,7 @@ async fn carry_out(
             value: value.map(|value| if is_secret { "(hidden)".to_owned() } else { value }),
         }
     };
-    output.show(&Changed {
+    output.show(&ChangeReport {
         of: resource.to_string(),
         dry_run: args.dry_run,
         changes: changes.into_iter().map(change).collect(),

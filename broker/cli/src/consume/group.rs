@@ -36,7 +36,7 @@ pub(super) struct Group {
 }
 
 /// Why the reading stopped.
-enum Stopped {
+enum StopReason {
     /// The partitions are given out anew.
     Rebalance,
     /// There is no more, or nobody wants more.
@@ -93,10 +93,10 @@ impl Group {
             };
             let stopped = match joined {
                 Ok(partitions) => self.read_assigned(partitions, &mut output).await,
-                Err(problem) => Stopped::Done(Err(self.cannot_join(problem))),
+                Err(problem) => StopReason::Done(Err(self.cannot_join(problem))),
             };
             let committed = self.commit(&mut output).await;
-            if let Stopped::Done(ended) = stopped {
+            if let StopReason::Done(ended) = stopped {
                 break ended.and(committed);
             }
             committed?;
@@ -119,15 +119,15 @@ impl Group {
         }
     }
 
-    async fn read_assigned(&mut self, partitions: Vec<TopicPartition>, output: &mut Output) -> Stopped {
+    async fn read_assigned(&mut self, partitions: Vec<TopicPartition>, output: &mut Output) -> StopReason {
         let positions = match self.positions_of(partitions, output).await {
             Ok(positions) => positions,
-            Err(problem) => return Stopped::Done(Err(problem)),
+            Err(problem) => return StopReason::Done(Err(problem)),
         };
         if positions.is_empty() && self.end == End::Never {
             // A topic that is gone gives no member any.
             if let Err(problem) = named_partitions(&self.cluster, &self.topics).await {
-                return Stopped::Done(Err(problem));
+                return StopReason::Done(Err(problem));
             }
             eprintln!(
                 "weir: all partitions are assigned to other members of group {}; waiting for an assignment",
@@ -141,14 +141,14 @@ impl Group {
         due.tick().await;
         loop {
             tokio::select! {
-                copied = output.copy(&mut consumer), if !is_idle => return Stopped::Done(copied),
-                () = self.member.until_rebalance() => return Stopped::Rebalance,
-                () = stopped() => return Stopped::Done(Ok(())),
-                () = unread() => return Stopped::Done(Err(ToolError::Unread)),
+                copied = output.copy(&mut consumer), if !is_idle => return StopReason::Done(copied),
+                () = self.member.until_rebalance() => return StopReason::Rebalance,
+                () = stopped() => return StopReason::Done(Ok(())),
+                () = unread() => return StopReason::Done(Err(ToolError::Unread)),
                 _ = due.tick() => {}
             }
             if let Err(problem) = self.commit(output).await {
-                return Stopped::Done(Err(problem));
+                return StopReason::Done(Err(problem));
             }
         }
     }

@@ -20,7 +20,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::cluster_args::block_on;
-use super::doctor::{Diagnosis, PatientArgs, collect};
+use super::doctor::{Diagnosis, TargetArgs, collect};
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
@@ -52,7 +52,7 @@ struct BundleArgs {
     #[arg(long = "log", value_name = "FILE")]
     logs: Vec<PathBuf>,
     #[command(flatten)]
-    patient: PatientArgs,
+    target: TargetArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -65,16 +65,16 @@ struct Bundle {
     missing: Vec<String>,
 }
 
-/// What was made.
+/// The archive that was written.
 #[derive(Debug, Serialize)]
-struct Made {
+struct BundleReport {
     file: PathBuf,
     bytes: u64,
     contents: Vec<String>,
     missing: Vec<String>,
 }
 
-impl Report for Made {
+impl Report for BundleReport {
     fn draw(&self, page: &mut Page) {
         let (file, size) = (self.file.display(), human_bytes(self.bytes));
         page.line(Cell::strong(format!("{file}: {} files, {size}", self.contents.len())));
@@ -100,7 +100,7 @@ pub(super) fn run(args: &DebugArgs) -> Result<(), ToolError> {
             "cannot create {path}: {problem}\n  choose another file, or - for standard output"
         ))
     })?;
-    args.output.show(&Made {
+    args.output.show(&BundleReport {
         file: path,
         bytes: written.len(),
         contents: bundle.files.into_iter().map(|(name, _)| name).collect(),
@@ -119,7 +119,7 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
         let unread = |problem| ToolError::Failed(format!("cannot read the log {}: {problem}", path.display()));
         bundle.add(format!("log-{number}.txt"), &host::end_of_log(path).map_err(unread)?);
     }
-    let (facts, cluster) = collect::look(&args.patient).await?;
+    let (facts, cluster) = collect::look(&args.target).await?;
     bundle.missing.clone_from(&facts.unseen);
     bundle.add_json("doctor.json", &Diagnosis::of(&facts));
     if let Some(why) = &facts.unreachable {
@@ -127,7 +127,7 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
         bundle.missing.push(format!("cluster information: {why}"));
     }
     if let Some(cluster) = cluster {
-        cluster::gather(&cluster, &args.patient.cluster, &facts, &mut bundle).await;
+        cluster::gather(&cluster, &args.target.cluster, &facts, &mut bundle).await;
     }
     for host in &facts.hosts {
         host::gather(host, &mut bundle);

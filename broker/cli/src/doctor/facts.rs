@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::Serialize;
 
-use crate::cluster::health::Told;
+use crate::cluster::health::HealthFinding;
 
 /// All of it.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub(crate) struct Facts {
     /// Why the cluster cannot be asked.
     pub(crate) unreachable: Option<String>,
     /// What `weir cluster health` finds.
-    pub(crate) health: Vec<Told>,
+    pub(crate) health: Vec<HealthFinding>,
     pub(crate) brokers: Vec<Broker>,
     pub(crate) topics: Vec<Topic>,
     pub(crate) hosts: Vec<Host>,

@@ -24,14 +24,14 @@ use weir_config::HostPort;
 #[derive(Debug, Args)]
 pub struct DoctorArgs {
     #[command(flatten)]
-    patient: PatientArgs,
+    target: TargetArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
 
-/// What is looked at.
+/// What to inspect.
 #[derive(Debug, Args)]
-pub(super) struct PatientArgs {
+pub(super) struct TargetArgs {
     /// Data directory on this host [default: the brokers' directories, if they are on this host]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -98,7 +98,7 @@ impl Report for Diagnosis {
 /// Runs `weir doctor`.
 pub(super) fn run(args: &DoctorArgs) -> Result<(), ToolError> {
     block_on(async {
-        let diagnosis = Diagnosis::of(&collect::look(&args.patient).await?.0);
+        let diagnosis = Diagnosis::of(&collect::look(&args.target).await?.0);
         args.output.show(&diagnosis)?;
         ToolError::reported_if(!diagnosis.healthy)
     })

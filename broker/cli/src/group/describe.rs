@@ -30,7 +30,7 @@ pub(super) struct DescribeArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Described {
+struct GroupDetails {
     name: String,
     state: String,
     kind: &'static str,
@@ -53,9 +53,9 @@ struct Member {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllDescribed(Vec<Described>);
+struct GroupDetailsList(Vec<GroupDetails>);
 
-impl Report for AllDescribed {
+impl Report for GroupDetailsList {
     fn draw(&self, page: &mut Page) {
         for group in &self.0 {
             page.heading(&format!("group {}", group.name));
@@ -114,10 +114,10 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
     for name in &args.names {
         all.push(describe(&cluster, name, &args.output).await?);
     }
-    args.output.show(&AllDescribed(all))
+    args.output.show(&GroupDetailsList(all))
 }
 
-async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Result<Described, ToolError> {
+async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Result<GroupDetails, ToolError> {
     let group = match cluster.group(name).await {
         Ok(group) => group,
         Err(problem) => return Err(with_group_hint(cluster, name, problem).await),
@@ -131,7 +131,7 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
     let asked: Vec<TopicPartition> = asked.map(|it| (*it).clone()).collect();
     let latest = offsets_at_hand(cluster, &asked, OffsetSpec::Latest, output).await?;
     let offsets = reached.offsets(&group.members, &latest);
-    Ok(Described {
+    Ok(GroupDetails {
         name: name.to_owned(),
         state: group.state,
         kind: group.kind,

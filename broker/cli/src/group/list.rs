@@ -19,7 +19,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct GroupEntry {
     name: String,
     state: Option<String>,
     kind: Option<String>,
@@ -29,11 +29,11 @@ struct Listed {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct GroupList(Vec<GroupEntry>);
 
-impl Report for AllListed {
+impl Report for GroupList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Listed| {
+        let row = |it: &GroupEntry| {
             vec![
                 Cell::strong(&it.name),
                 it.state.as_deref().map_or_else(|| Cell::dim("-"), state_cell),
@@ -64,14 +64,14 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let listed = groups
         .into_iter()
         .filter(|group| is_wanted(&group.name))
-        .map(|group| Listed {
+        .map(|group| GroupEntry {
             name: group.name,
             state: group.state,
             kind: group.kind.map(|kind| kind.to_lowercase()),
             protocol_type: group.protocol_type,
             coordinator: group.coordinator,
         });
-    let all = AllListed(listed.collect());
+    let all = GroupList(listed.collect());
     if all.0.is_empty() {
         args.output.tell("no groups");
     }

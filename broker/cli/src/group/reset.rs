@@ -61,9 +61,9 @@ pub(super) struct ResetArgs {
     output: OutputArgs,
 }
 
-/// Where to.
+/// The position to reset to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Goal {
+enum ResetTarget {
     Offset(i64),
     Time(i64),
     Shift(i64),
@@ -75,11 +75,11 @@ enum Goal {
 struct Plan {
     group: String,
     executed: bool,
-    partitions: Vec<Step>,
+    partitions: Vec<PartitionReset>,
 }
 
 #[derive(Debug, Serialize)]
-struct Step {
+struct PartitionReset {
     topic: String,
     partition: i32,
     /// What is committed now.
@@ -92,7 +92,7 @@ struct Step {
 
 impl Report for Plan {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Step| {
+        let row = |it: &PartitionReset| {
             let outcome = match (&it.error, self.executed) {
                 (Some(error), _) => Cell::bad(error),
                 (None, true) => Cell::good("reset"),
@@ -112,13 +112,13 @@ impl Report for Plan {
 }
 
 impl ResetArgs {
-    fn goal(&self) -> Goal {
+    fn goal(&self) -> ResetTarget {
         match (self.to_offset, self.to_time, self.shift_by) {
-            (Some(offset), ..) => Goal::Offset(offset),
-            (_, Some(time), _) => Goal::Time(time),
-            (.., Some(by)) => Goal::Shift(by),
-            _ if self.to_earliest => Goal::Earliest,
-            _ => Goal::Latest,
+            (Some(offset), ..) => ResetTarget::Offset(offset),
+            (_, Some(time), _) => ResetTarget::Time(time),
+            (.., Some(by)) => ResetTarget::Shift(by),
+            _ if self.to_earliest => ResetTarget::Earliest,
+            _ => ResetTarget::Latest,
         }
     }
 }
@@ -162,7 +162,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
         group: args.group.clone(),
         executed: args.execute,
         partitions: (target.iter())
-            .map(|((topic, partition), to)| Step {
+            .map(|((topic, partition), to)| PartitionReset {
                 topic: topic.clone(),
                 partition: *partition,
                 from: committed.get(&(topic.clone(), *partition)).copied().flatten(),
@@ -225,7 +225,7 @@ fn has_members(group: &str, count: usize) -> ToolError {
 async fn targets(
     cluster: &Arc<Cluster>,
     partitions: &[TopicPartition],
-    goal: Goal,
+    goal: ResetTarget,
     committed: &BTreeMap<TopicPartition, Option<i64>>,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolError> {
     let ask = async |spec| {
@@ -234,7 +234,7 @@ async fn targets(
     };
     let (earliest, latest) = (ask(OffsetSpec::Earliest).await?, ask(OffsetSpec::Latest).await?);
     let by_time = match goal {
-        Goal::Time(time) => ask(OffsetSpec::Time(time)).await?,
+        ResetTarget::Time(time) => ask(OffsetSpec::Time(time)).await?,
         _ => BTreeMap::new(),
     };
     let mut targets = BTreeMap::new();
@@ -255,35 +255,38 @@ async fn targets(
 
 /// The offset to commit, within what is there; `None` where a shift has nothing to begin at. No record behind a time is
 /// the end.
-fn target(goal: Goal, first: i64, end: i64, committed: Option<i64>, by_time: Option<i64>) -> Option<i64> {
+fn target(goal: ResetTarget, first: i64, end: i64, committed: Option<i64>, by_time: Option<i64>) -> Option<i64> {
     let wanted = match goal {
-        Goal::Offset(offset) => offset,
-        Goal::Time(_) => by_time.unwrap_or(end),
-        Goal::Shift(by) => committed?.saturating_add(by),
-        Goal::Earliest => first,
-        Goal::Latest => end,
+        ResetTarget::Offset(offset) => offset,
+        ResetTarget::Time(_) => by_time.unwrap_or(end),
+        ResetTarget::Shift(by) => committed?.saturating_add(by),
+        ResetTarget::Earliest => first,
+        ResetTarget::Latest => end,
     };
     Some(wanted.clamp(first, end.max(first)))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Goal, target};
+    use super::{ResetTarget, target};
 
     #[test]
     fn targets_stay_within_the_log() {
         let of = |goal, committed, by_time| target(goal, 10, 20, committed, by_time);
-        assert_eq!(of(Goal::Offset(15), None, None), Some(15));
-        assert_eq!(of(Goal::Offset(3), None, None), Some(10));
-        assert_eq!(of(Goal::Offset(30), None, None), Some(20));
-        assert_eq!(of(Goal::Shift(-2), Some(14), None), Some(12));
-        assert_eq!(of(Goal::Shift(i64::MIN), Some(14), None), Some(10));
-        assert_eq!(of(Goal::Shift(i64::MAX), Some(14), None), Some(20));
-        assert_eq!(of(Goal::Shift(1), None, None), None);
-        assert_eq!(of(Goal::Time(1), None, Some(17)), Some(17));
-        assert_eq!(of(Goal::Time(1), None, None), Some(20));
+        assert_eq!(of(ResetTarget::Offset(15), None, None), Some(15));
+        assert_eq!(of(ResetTarget::Offset(3), None, None), Some(10));
+        assert_eq!(of(ResetTarget::Offset(30), None, None), Some(20));
+        assert_eq!(of(ResetTarget::Shift(-2), Some(14), None), Some(12));
+        assert_eq!(of(ResetTarget::Shift(i64::MIN), Some(14), None), Some(10));
+        assert_eq!(of(ResetTarget::Shift(i64::MAX), Some(14), None), Some(20));
+        assert_eq!(of(ResetTarget::Shift(1), None, None), None);
+        assert_eq!(of(ResetTarget::Time(1), None, Some(17)), Some(17));
+        assert_eq!(of(ResetTarget::Time(1), None, None), Some(20));
         assert_eq!(
-            (of(Goal::Earliest, None, None), of(Goal::Latest, None, None)),
+            (
+                of(ResetTarget::Earliest, None, None),
+                of(ResetTarget::Latest, None, None)
+            ),
             (Some(10), Some(20))
         );
     }

@@ -10,7 +10,7 @@ use super::scan::warn;
 use super::stats::unique_state;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door, escaped};
+use crate::http_client::{self, HttpClient, HttpRequest, escaped};
 use client::admin::{ConfigChange, Resource};
 
 /// The setting that lists a table's indexes.
@@ -74,6 +74,6 @@ async fn warn_if_useless(args: &AddIndexArgs) -> Result<(), ToolError> {
         true => format!("where={}", escaped(&format!("{} matches 'a'", fields[0]))),
         false => format!("order={}", escaped(&fields.join(","))),
     };
-    let asked = Asked::get(format!("{}?explain&{search}", http_client::table(&args.table.table)));
-    warn(&Door::new(&args.cluster)?.ask(asked).await?.body)
+    let asked = HttpRequest::get(format!("{}?explain&{search}", http_client::table(&args.table.table)));
+    warn(&HttpClient::new(&args.cluster)?.ask(asked).await?.body)
 }

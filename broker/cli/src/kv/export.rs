@@ -18,7 +18,7 @@ use super::transfer::{self, FormatName, STANDARD, by_schema, counted, now_ms};
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::error::{ToolError, did_you_mean};
-use crate::http_client::Door;
+use crate::http_client::HttpClient;
 use crate::output::human_bytes;
 use crate::signals;
 
@@ -42,14 +42,14 @@ pub(super) struct ExportArgs {
     cluster: ClusterArgs,
 }
 
-/// A table as it was at one moment.
-pub(super) struct Taken {
+/// A table's rows at one point in time.
+pub(super) struct TableCopy {
     pub(super) spool: Spool,
     pub(super) origin: Origin,
 }
 
 /// What was written.
-pub(super) struct Exported {
+pub(super) struct ExportReport {
     origin: Origin,
     rows: u64,
     /// Keys whose latest record is no row.
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
     };
     let is_stream = target.is_stream();
     let export = async {
-        Taken::of_rows(&log, &args.cluster, &target.folder())
+        TableCopy::of_rows(&log, &args.cluster, &target.folder())
             .await?
             .write(&log, format, target)
             .await
@@ -134,7 +134,7 @@ pub(super) async fn table(cluster: &Arc<Cluster>, name: &str) -> Result<Log, Too
     )))
 }
 
-impl Taken {
+impl TableCopy {
     /// Reads a table as it is now. Its rows are kept in this folder.
     pub(super) async fn of(log: &Log, folder: &Path) -> Result<Self, ToolError> {
         let begun_ms = now_ms();
@@ -152,13 +152,13 @@ impl Taken {
             offsets: reached.offsets,
             settings: log.settings.clone(),
         };
-        Ok(Taken { spool, origin })
+        Ok(TableCopy { spool, origin })
     }
 
     /// The same with values that have schemas as JSON. Those are read one after the other, and are of a table of JSON then.
     pub(super) async fn of_rows(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
         if !has_schemas(&log.settings) {
-            return Taken::of(log, folder).await;
+            return TableCopy::of(log, folder).await;
         }
         let mut origin = Origin {
             table: log.topic.name.clone(),
@@ -171,12 +171,12 @@ impl Taken {
             .settings
             .retain(|name, _| !["kv.value", "weir.schema.validation"].contains(&name.as_str()));
         let mut spool = Spool::new(folder, origin.taken_ms)?;
-        by_schema::read(&Door::new(cluster)?, &origin.table, &mut spool).await?;
+        by_schema::read(&HttpClient::new(cluster)?, &origin.table, &mut spool).await?;
         log.note_skipped(Stats::ask(&origin.table, cluster).await?.skipped());
-        Ok(Taken { spool, origin })
+        Ok(TableCopy { spool, origin })
     }
 
-    pub(super) async fn write(self, log: &Log, format: Format, target: Target) -> Result<Exported, ToolError> {
+    pub(super) async fn write(self, log: &Log, format: Format, target: Target) -> Result<ExportReport, ToolError> {
         let (spool, origin) = (self.spool, self.origin.clone());
         let filled = target.fill(move |out| {
             let mut rows = spool.finish()?;
@@ -184,7 +184,7 @@ impl Taken {
         });
         let ((keys, rows), bytes) = filled.await?;
         log.note_skipped([(SkipReason::InvalidValue, keys - rows)]);
-        Ok(Exported {
+        Ok(ExportReport {
             origin: self.origin,
             rows,
             invalid: keys - rows,
@@ -193,7 +193,7 @@ impl Taken {
     }
 }
 
-impl fmt::Display for Exported {
+impl fmt::Display for ExportReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (rows, size, offsets) = (
             counted(self.rows, "row"),

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::scan::{self, ScanArgs};
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door};
+use crate::http_client::{self, HttpClient, HttpRequest};
 
 #[derive(Debug, Args)]
 pub(super) struct FindArgs {
@@ -21,7 +21,7 @@ pub(super) struct FindArgs {
 }
 
 #[derive(Deserialize)]
-struct Known {
+struct IndexList {
     indexes: Vec<String>,
 }
 
@@ -45,8 +45,8 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
 
 /// The fields that have a text index.
 async fn indexed(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {
-    let asked = Asked::get(format!("{}?stats", http_client::table(&args.table.table)));
-    let known: Known = scan::read(&Door::new(&args.cluster)?.ask(asked).await?.body)?;
+    let asked = HttpRequest::get(format!("{}?stats", http_client::table(&args.table.table)));
+    let known: IndexList = scan::read(&HttpClient::new(&args.cluster)?.ask(asked).await?.body)?;
     let indexes = known.indexes.iter().filter_map(|index| index.parse::<Index>().ok());
     let indexes = indexes.filter(Index::is_text);
     Ok(indexes.flat_map(|index| index.fields().to_vec()).collect())

@@ -12,7 +12,7 @@ use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::ToolError;
-use crate::http_client::Door;
+use crate::http_client::HttpClient;
 
 #[derive(Debug, Args)]
 pub(super) struct ImportArgs {
@@ -125,7 +125,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         }
     };
     let written = match is_encoded_there {
-        true => by_schema::fill(&Door::new(&args.cluster)?, name, rows).await,
+        true => by_schema::fill(&HttpClient::new(&args.cluster)?, name, rows).await,
         false => memory::fill(&args.cluster, cluster, &topic, &read.settings, rows).await,
     };
     let written = written.map_err(|problem| {
@@ -145,7 +145,7 @@ impl ImportArgs {
             return Ok(FieldTypes::default());
         }
         let (name, is_untyped) = (&log.topic.name, !columns.is_empty());
-        match field_types::scan(&Door::new(&self.cluster)?, name, columns).await {
+        match field_types::scan(&HttpClient::new(&self.cluster)?, name, columns).await {
             Err(ToolError::Failed(problem)) => {
                 if is_untyped {
                     eprintln!(

@@ -6,7 +6,7 @@ use model::AsOf;
 use crate::time::parse_time;
 
 #[derive(Debug, Args)]
-pub(super) struct ReadingArgs {
+pub(super) struct ReadOptionArgs {
     /// Read from the contacted node's replica: may be stale, but works without a leader
     #[arg(long)]
     follower: bool,
@@ -21,7 +21,7 @@ pub(super) struct ReadingArgs {
     as_of: Option<AsOf>,
 }
 
-impl ReadingArgs {
+impl ReadOptionArgs {
     /// What stands for it behind `?`.
     pub(super) fn word(&self) -> Option<String> {
         let as_of = self.as_of.map(|as_of| format!("as_of={as_of}"));

@@ -11,7 +11,7 @@ use model::Revision;
 use super::{TableArgs, missing_table};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door};
+use crate::http_client::{self, HttpClient, HttpRequest};
 
 /// Up to this size, the buffer for standard input grows as needed.
 const SMALL_VALUE_BYTES: u64 = 4 << 20;
@@ -24,7 +24,7 @@ pub(super) struct GetArgs {
     #[arg(allow_negative_numbers = true)]
     key: String,
     #[command(flatten)]
-    reading: super::read_options::ReadingArgs,
+    reading: super::read_options::ReadOptionArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -71,8 +71,8 @@ pub(super) struct DelArgs {
 pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
     let mut path = http_client::row(&args.table.table, &args.key)?;
     path.extend(args.reading.word().map(|word| format!("?{word}")));
-    let asked = Asked::get(path);
-    let answer = Door::new(&args.cluster)?.ask(asked).await;
+    let asked = HttpRequest::get(path);
+    let answer = HttpClient::new(&args.cluster)?.ask(asked).await;
     let answer = missing_table::check(answer, &args.cluster, &args.table.table, &args.key).await?;
     let mut stdout = std::io::stdout().lock();
     let end: &[u8] = if http_client::is_json(&answer.headers) {
@@ -104,13 +104,13 @@ pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
         "application/json"
     };
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
-    let asked = Asked {
+    let asked = HttpRequest {
         method: Method::PUT,
         path,
         headers,
         body: value.into(),
     };
-    let answer = Door::new(&args.cluster)?.ask(asked).await?;
+    let answer = HttpClient::new(&args.cluster)?.ask(asked).await?;
     let revision = answer.headers.get(header::ETAG).and_then(|tag| tag.to_str().ok());
     if let Some(revision) = revision {
         // The result is the row: this is for people.
@@ -120,13 +120,13 @@ pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
 }
 
 pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
-    let asked = Asked {
+    let asked = HttpRequest {
         method: Method::DELETE,
         path: http_client::row(&args.table.table, &args.key)?,
         headers: if_match(args.if_revision),
-        ..Asked::default()
+        ..HttpRequest::default()
     };
-    let deleted = Door::new(&args.cluster)?.ask(asked).await.map(drop);
+    let deleted = HttpClient::new(&args.cluster)?.ask(asked).await.map(drop);
     missing_table::check(deleted, &args.cluster, &args.table.table, &args.key).await
 }
 

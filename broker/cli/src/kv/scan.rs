@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door, escaped};
+use crate::http_client::{self, HttpClient, HttpRequest, escaped};
 
 #[derive(Debug, Args)]
 pub(super) struct ScanArgs {
@@ -45,7 +45,7 @@ pub(super) struct ScanArgs {
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: RowFormat,
     #[command(flatten)]
-    reading: super::read_options::ReadingArgs,
+    reading: super::read_options::ReadOptionArgs,
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
 }
@@ -59,7 +59,7 @@ enum RowFormat {
     Json,
 }
 
-/// A page as the door gives it.
+/// A page as the HTTP API gives it.
 #[derive(Deserialize)]
 struct Page<'a> {
     #[serde(borrow)]
@@ -75,23 +75,23 @@ struct Row<'a> {
 }
 
 #[derive(Deserialize)]
-struct Explained {
+struct ExplainResponse {
     explain: String,
 }
 
 #[derive(Deserialize)]
-struct Counted {
+struct CountResponse {
     count: u64,
 }
 
 #[derive(Deserialize)]
-struct Warned {
+struct WarningResponse {
     warning: Option<String>,
 }
 
 /// Prints the broker's warning that a search cannot match, if its answer has one.
 pub(super) fn warn(answer: &[u8]) -> Result<(), ToolError> {
-    if let Some(warning) = read::<Warned>(answer)?.warning {
+    if let Some(warning) = read::<WarningResponse>(answer)?.warning {
         eprintln!("warning: {warning}");
     }
     Ok(())
@@ -103,19 +103,19 @@ pub(super) async fn run(args: &ScanArgs) -> Result<(), ToolError> {
 
 /// Prints the rows that meet this condition, as the other arguments say.
 pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolError> {
-    let door = Door::new(&args.cluster)?;
+    let http = HttpClient::new(&args.cluster)?;
     let mut stdout = BufWriter::new(std::io::stdout().lock());
     let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None);
     while left > 0 {
-        let answer = door.ask(args.page(condition, left, after.as_deref())).await?;
+        let answer = http.ask(args.page(condition, left, after.as_deref())).await?;
         warn(&answer.body)?;
         if args.explain {
-            let said: Explained = read(&answer.body)?;
+            let said: ExplainResponse = read(&answer.body)?;
             let said = writeln!(stdout, "{}", said.explain).and_then(|()| stdout.flush());
             return said.map_err(ToolError::from_output);
         }
         if args.count {
-            let counted: Counted = read(&answer.body)?;
+            let counted: CountResponse = read(&answer.body)?;
             writeln!(stdout, "{}", counted.count).map_err(ToolError::from_output)?;
             break;
         }
@@ -133,7 +133,7 @@ pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolEr
 }
 
 impl ScanArgs {
-    fn page(&self, condition: &str, left: u64, after: Option<&str>) -> Asked {
+    fn page(&self, condition: &str, left: u64, after: Option<&str>) -> HttpRequest {
         let most = if self.count { u32::MAX.into() } else { 1_000 };
         let mut words = vec![format!("limit={}", left.min(most))];
         let given = [
@@ -151,7 +151,7 @@ impl ScanArgs {
                 .filter(|(_, said)| *said)
                 .map(|(name, _)| name.to_owned()),
         );
-        Asked::get(format!("{}?{}", http_client::table(&self.table.table), words.join("&")))
+        HttpRequest::get(format!("{}?{}", http_client::table(&self.table.table), words.join("&")))
     }
 
     fn print(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {

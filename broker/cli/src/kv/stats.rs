@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door};
+use crate::http_client::{self, HttpClient, HttpRequest};
 use crate::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
 /// So long it is waited for an index that is built.
@@ -28,7 +28,7 @@ pub(super) struct StatsArgs {
     output: OutputArgs,
 }
 
-/// As the door says it.
+/// As the HTTP API says it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Stats {
     pub(crate) rows: u64,
@@ -101,8 +101,8 @@ impl Stats {
     }
 
     pub(crate) async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
-        let asked = Asked::get(format!("{}?stats", http_client::table(table)));
-        let answer = Door::new(cluster)?.ask(asked).await?;
+        let asked = HttpRequest::get(format!("{}?stats", http_client::table(table)));
+        let answer = HttpClient::new(cluster)?.ask(asked).await?;
         serde_json::from_slice(&answer.body)
             .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
     }

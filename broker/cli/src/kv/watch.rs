@@ -9,7 +9,7 @@ use serde_json::json;
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door, escaped};
+use crate::http_client::{self, HttpClient, HttpRequest, escaped};
 
 #[derive(Debug, Args)]
 pub(super) struct WatchArgs {
@@ -45,9 +45,9 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
     }
     path.extend(args.from.iter().map(|from| format!("&from={}", escaped(from))));
     path.extend(args.group.iter().map(|group| format!("&group={}", escaped(group))));
-    let asked = Asked::get(path);
-    let door = Door::new(&args.cluster)?;
-    let (mut events, mut ended) = (door.listen(asked).await?, 0_u64);
+    let asked = HttpRequest::get(path);
+    let http = HttpClient::new(&args.cluster)?;
+    let (mut events, mut ended) = (http.listen(asked).await?, 0_u64);
     let (mut left, mut event, mut id) = (args.limit.unwrap_or(u64::MAX), String::new(), String::new());
     while left > 0
         && let Some(line) = events.next_line().await?
@@ -66,12 +66,12 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
             ended += 1;
             // The first event only says where the watch begins. Those that come together are confirmed together.
             if ended > 1 && events.is_drained() {
-                confirm(args, &door, &id).await?;
+                confirm(args, &http, &id).await?;
             }
         }
     }
     match left {
-        0 if args.group.is_some() => confirm(args, &door, &id).await,
+        0 if args.group.is_some() => confirm(args, &http, &id).await,
         0 => {
             eprintln!("to resume: --from {id}");
             Ok(())
@@ -83,15 +83,15 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
 }
 
 /// Has the group, if there is one, go on behind the event with this id.
-async fn confirm(args: &WatchArgs, door: &Door, id: &str) -> Result<(), ToolError> {
+async fn confirm(args: &WatchArgs, http: &HttpClient, id: &str) -> Result<(), ToolError> {
     let Some(group) = args.group.as_ref().filter(|_| !id.is_empty()) else {
         return Ok(());
     };
-    let asked = Asked {
+    let asked = HttpRequest {
         method: Method::POST,
         path: http_client::table(&args.table.table),
         body: json!({ "group": group, "confirm": id }).to_string().into(),
-        ..Asked::default()
+        ..HttpRequest::default()
     };
-    door.ask(asked).await.map(drop)
+    http.ask(asked).await.map(drop)
 }

@@ -6,8 +6,8 @@ use clap::Args;
 use client::admin::ConfigChange;
 use link::definition::{self, is_of_security};
 
-use super::report::Described;
-use super::{Named, delete, fresh, settings_of};
+use super::report::LinkConfig;
+use super::{NamedLinkArgs, delete, fresh, settings_of};
 use crate::cluster_args::address;
 use crate::command_config::read_properties;
 use crate::error::ToolError;
@@ -21,7 +21,7 @@ pub(super) struct CreateArgs {
     #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
-    named: Named,
+    named: NamedLinkArgs,
 }
 
 /// Arguments of `weir link alter`.
@@ -30,7 +30,7 @@ pub(super) struct AlterArgs {
     #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
-    named: Named,
+    named: NamedLinkArgs,
 }
 
 #[derive(Debug, Args)]
@@ -118,7 +118,7 @@ pub(super) async fn alter(AlterArgs { settings, named }: &AlterArgs) -> Result<(
             "nothing to change: pass an option such as --max-rate 50MB".to_owned(),
         ));
     }
-    if Described::of(&cluster, name).await?.promoted {
+    if LinkConfig::of(&cluster, name).await?.promoted {
         return Err(ToolError::Failed(format!(
             "link {name} is promoted and no longer mirrors anything: create a new link"
         )));

@@ -17,7 +17,7 @@ use super::error::{ToolError, did_you_mean};
 use super::output::OutputArgs;
 use create_alter::{AlterArgs, CreateArgs};
 use promote::PromoteArgs;
-use report::{Described, Listed, Standing};
+use report::{LinkConfig, LinkList, StatusReport};
 
 /// Between two questions to the brokers.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -42,17 +42,17 @@ enum LinkCommand {
     /// Change a link's topics, groups, rate limit or credentials
     Alter(AlterArgs),
     /// List links
-    List(Common),
+    List(ClientArgs),
     /// Show each topic's lag, the differences from the source, and whether it is safe to switch
-    Status(Named),
+    Status(NamedLinkArgs),
     /// Wait until the mirror has caught up and the source is idle, then end the link and make its topics writable
     Promote(PromoteArgs),
     /// Delete a link that is promoted or has no topics, including its credentials
-    Delete(Named),
+    Delete(NamedLinkArgs),
 }
 
 #[derive(Debug, Args)]
-struct Common {
+struct ClientArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
@@ -60,11 +60,11 @@ struct Common {
 }
 
 #[derive(Debug, Args)]
-struct Named {
+struct NamedLinkArgs {
     /// Link name
     name: String,
     #[command(flatten)]
-    common: Common,
+    common: ClientArgs,
 }
 
 /// Runs `weir link …`.
@@ -90,7 +90,7 @@ pub(super) fn run(args: &LinkArgs) -> Result<(), ToolError> {
     })
 }
 
-impl Named {
+impl NamedLinkArgs {
     /// The cluster, if it has the link.
     async fn connect(&self) -> Result<std::sync::Arc<Cluster>, ToolError> {
         let cluster = self.common.cluster.connect().await?;
@@ -105,21 +105,21 @@ impl Named {
     }
 
     async fn show(&self, cluster: &Cluster, status: Status) -> Result<(), ToolError> {
-        let link = Described::of(cluster, &self.name).await?;
-        self.common.output.show(&Standing::new(link, status))
+        let link = LinkConfig::of(cluster, &self.name).await?;
+        self.common.output.show(&StatusReport::new(link, status))
     }
 }
 
-async fn list(common: &Common) -> Result<(), ToolError> {
+async fn list(common: &ClientArgs) -> Result<(), ToolError> {
     let cluster = common.cluster.connect().await?;
     let mut links = Vec::new();
     for name in link::names(&cluster).await? {
-        links.push(Described::of(&cluster, &name).await?);
+        links.push(LinkConfig::of(&cluster, &name).await?);
     }
     if links.is_empty() {
         common.output.tell("no links");
     }
-    common.output.show(&Listed(links))
+    common.output.show(&LinkList(links))
 }
 
 /// Whether the controller has begun its look after a moment.
@@ -166,7 +166,7 @@ async fn delete(cluster: &Cluster, name: &str) -> Result<(), ToolError> {
     // The notes go first, and only those that one request has no room for: whether it may go at all is said at the last.
     all.sort_by_key(|setting| !setting.starts_with(COPIED_RULE));
     let all: Vec<_> = all.into_iter().map(ConfigChange::Unset).collect();
-    if all.len() > NOTES_AT_ONCE && !Described::of(cluster, name).await?.promoted {
+    if all.len() > NOTES_AT_ONCE && !LinkConfig::of(cluster, name).await?.promoted {
         return Err(ToolError::Failed(format!(
             "promote the link first with `weir link promote {name}`"
         )));

@@ -8,8 +8,8 @@ use client::admin::ConfigChange;
 use link::Status;
 use link::definition::PROMOTED;
 
-use super::report::Described;
-use super::{FRESH_WITHIN, Named, PAUSE, fresh, is_after};
+use super::report::LinkConfig;
+use super::{FRESH_WITHIN, NamedLinkArgs, PAUSE, fresh, is_after};
 use crate::confirm::confirm;
 use crate::error::ToolError;
 
@@ -30,12 +30,12 @@ pub(super) struct PromoteArgs {
     #[arg(long, short = 'y')]
     yes: bool,
     #[command(flatten)]
-    named: Named,
+    named: NamedLinkArgs,
 }
 
 pub(super) async fn run(args: &PromoteArgs) -> Result<(), ToolError> {
     let (name, cluster) = (&args.named.name, args.named.connect().await?);
-    if !Described::of(&cluster, name).await?.promoted {
+    if !LinkConfig::of(&cluster, name).await?.promoted {
         if args.force {
             let obstacles = fresh(&cluster, name, FRESH_WITHIN).await?.obstacles;
             obstacles.iter().for_each(|it| args.named.common.output.tell(it));

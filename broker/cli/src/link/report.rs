@@ -7,9 +7,9 @@ use serde::Serialize;
 use crate::error::ToolError;
 use crate::output::{Cell, Page, Report, human_bytes};
 
-/// What a link was told.
+/// A link's configuration.
 #[derive(Debug, Serialize)]
-pub(super) struct Described {
+pub(super) struct LinkConfig {
     name: String,
     source: String,
     topic_patterns: String,
@@ -19,7 +19,7 @@ pub(super) struct Described {
     pub(super) promoted: bool,
 }
 
-impl Described {
+impl LinkConfig {
     /// As the controller has it, which knows of each change first.
     pub(super) async fn of(cluster: &Cluster, name: &str) -> Result<Self, ToolError> {
         let resource = link::resource(name);
@@ -29,7 +29,7 @@ impl Described {
             let entry = entries.iter().find(|entry| entry.name == name);
             entry.and_then(|entry| entry.value.clone()).unwrap_or_default()
         };
-        Ok(Described {
+        Ok(LinkConfig {
             name: name.to_owned(),
             source: text(definition::BOOTSTRAP),
             topic_patterns: text(definition::TOPICS),
@@ -46,11 +46,11 @@ impl Described {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-pub(super) struct Listed(pub(super) Vec<Described>);
+pub(super) struct LinkList(pub(super) Vec<LinkConfig>);
 
-impl Report for Listed {
+impl Report for LinkList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Described| {
+        let row = |it: &LinkConfig| {
             let texts = [&it.source, &it.topic_patterns, &it.group_patterns].map(Cell::plain);
             [Cell::strong(&it.name), it.state()].into_iter().chain(texts).collect()
         };
@@ -61,22 +61,22 @@ impl Report for Listed {
     }
 }
 
-/// A link, and how it stands.
+/// A link's configuration and status.
 #[derive(Debug, Serialize)]
-pub(super) struct Standing {
+pub(super) struct StatusReport {
     #[serde(flatten)]
-    link: Described,
+    link: LinkConfig,
     safe_to_switch: bool,
     #[serde(flatten)]
     status: Status,
 }
 
-impl Standing {
-    pub(super) fn new(link: Described, mut status: Status) -> Self {
+impl StatusReport {
+    pub(super) fn new(link: LinkConfig, mut status: Status) -> Self {
         if link.promoted {
             status.obstacles.clear();
         }
-        Standing {
+        StatusReport {
             safe_to_switch: if link.promoted {
                 status.is_released
             } else {
@@ -88,9 +88,9 @@ impl Standing {
     }
 }
 
-impl Report for Standing {
+impl Report for StatusReport {
     fn draw(&self, page: &mut Page) {
-        let Standing { link, status, .. } = self;
+        let StatusReport { link, status, .. } = self;
         let mut facts = vec![
             ("link", Cell::strong(&link.name)),
             ("source", Cell::plain(&link.source)),

@@ -25,9 +25,9 @@ const MAX_SMALL_BYTES: u64 = 64 << 20;
 /// What Kafka leaves behind when it stops in order.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
-/// What was seen of one log.
+/// The result of reading one log.
 #[derive(Debug, Default)]
-struct Seen {
+struct LogSummary {
     segments: usize,
     batches: u64,
     old_messages: u64,
@@ -88,7 +88,7 @@ pub(super) fn verify(path: &Path) -> Result<Report, String> {
 }
 
 impl Report {
-    fn one(&mut self, name: &str, seen: Seen) {
+    fn one(&mut self, name: &str, seen: LogSummary) {
         self.is_foreign = true;
         let mut notes = Vec::new();
         if seen.gaps > 0 {
@@ -132,7 +132,7 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
     segments
 }
 
-fn partition(dir: &Path, is_clean: bool) -> Seen {
+fn partition(dir: &Path, is_clean: bool) -> LogSummary {
     let mut seen = log(&segments(dir), is_clean);
     let entries = fs::read_dir(dir)
         .into_iter()
@@ -166,10 +166,10 @@ fn small(path: &Path) -> Result<Vec<u8>, String> {
     }
 }
 
-fn log(segments: &[PathBuf], is_clean: bool) -> Seen {
-    let mut seen = Seen {
+fn log(segments: &[PathBuf], is_clean: bool) -> LogSummary {
+    let mut seen = LogSummary {
         epoch: -1,
-        ..Seen::default()
+        ..LogSummary::default()
     };
     for (place, path) in segments.iter().enumerate() {
         let is_last = place + 1 == segments.len();
@@ -187,7 +187,7 @@ fn log(segments: &[PathBuf], is_clean: bool) -> Seen {
     seen
 }
 
-impl Seen {
+impl LogSummary {
     fn note(&mut self, text: String) {
         if self.notes.len() < MAX_NOTES {
             self.notes.push(text);

@@ -176,7 +176,7 @@ impl ProduceArgs {
         }
     }
 
-    fn producer_options(&self, place: Place) -> ProducerOptions {
+    fn producer_options(&self, place: Partitioner) -> ProducerOptions {
         ProducerOptions {
             acks: match self.acks {
                 AcksName::All => Acks::All,
@@ -277,11 +277,11 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
     })
 }
 
-/// Finds the partition, of so many, for a key.
-type Place = fn(&[u8], usize) -> usize;
+/// Maps a key and a partition count to a partition.
+type Partitioner = fn(&[u8], usize) -> usize;
 
 /// Where the keys of a topic go: a table of Weir's says it.
-async fn place(cluster: &Cluster, topic: &str) -> Place {
+async fn place(cluster: &Cluster, topic: &str) -> Partitioner {
     // Who may not see the settings can write all the same.
     let entries = cluster
         .configs(&Resource::topic(topic), false)

@@ -77,7 +77,7 @@ struct RemoveArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct ProfileEntry {
     name: String,
     bootstrap_server: Vec<String>,
     timeout: Option<u64>,
@@ -88,11 +88,11 @@ struct Listed {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct ProfileList(Vec<ProfileEntry>);
 
-impl Report for AllListed {
+impl Report for ProfileList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Listed| {
+        let row = |it: &ProfileEntry| {
             vec![
                 Cell::strong(&it.name),
                 Cell::plain(it.bootstrap_server.join(",")),
@@ -157,14 +157,14 @@ fn add(all: &mut Profiles, args: &AddArgs) -> Result<(), ToolError> {
 
 fn list(all: Profiles, output: &OutputArgs) -> Result<(), ToolError> {
     let Profiles { current, profiles } = all;
-    let listed = profiles.into_iter().map(|(name, profile)| Listed {
+    let listed = profiles.into_iter().map(|(name, profile)| ProfileEntry {
         current: current.as_ref() == Some(&name),
         name,
         bootstrap_server: profile.bootstrap_server,
         timeout: profile.timeout,
         command_config: profile.command_config,
     });
-    let listed = AllListed(listed.collect());
+    let listed = ProfileList(listed.collect());
     if listed.0.is_empty() {
         output.tell("no profiles; create one with `weir profile add NAME --bootstrap-server HOST:PORT`");
     }

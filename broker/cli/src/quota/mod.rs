@@ -10,7 +10,7 @@ use super::cluster_args::{ClusterArgs, block_on};
 use super::error::{ToolError, did_you_mean};
 use super::output::OutputArgs;
 use entity::EntityArgs;
-use report::Listed;
+use report::QuotaList;
 
 /// What may stand behind a number of bytes.
 const UNITS: [(&str, f64); 6] = [
@@ -41,22 +41,22 @@ enum QuotaCommand {
         #[arg(value_name = "QUOTA=VALUE", required = true, value_parser = assignment)]
         quotas: Vec<(Kind, f64)>,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// List all quotas, or those of one entity
-    List(Common),
+    List(CommonArgs),
     /// Remove quotas
     Remove {
         /// Quotas to remove [default: all of the entity's]
         #[arg(value_name = "QUOTA", value_parser = kind)]
         quotas: Vec<Kind>,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
 }
 
 #[derive(Debug, Args)]
-struct Common {
+struct CommonArgs {
     #[command(flatten)]
     entity: EntityArgs,
     #[command(flatten)]
@@ -76,7 +76,7 @@ pub(super) fn run(args: &QuotaArgs) -> Result<(), ToolError> {
     })
 }
 
-async fn set(quotas: &[(Kind, f64)], common: &Common) -> Result<(), ToolError> {
+async fn set(quotas: &[(Kind, f64)], common: &CommonArgs) -> Result<(), ToolError> {
     let entity = common.entity.required()?;
     let changes: Vec<_> = quotas
         .iter()
@@ -84,10 +84,10 @@ async fn set(quotas: &[(Kind, f64)], common: &Common) -> Result<(), ToolError> {
         .collect();
     common.cluster.connect().await?.alter_quotas(&entity, &changes).await?;
     let set = quotas.iter().map(|(kind, value)| (&entity, kind.key(), *value));
-    common.output.show(&Listed::new(set))
+    common.output.show(&QuotaList::new(set))
 }
 
-async fn list(common: &Common) -> Result<(), ToolError> {
+async fn list(common: &CommonArgs) -> Result<(), ToolError> {
     let wanted = common.entity.parts();
     let mut all = common.cluster.connect().await?.quotas().await?;
     all.retain(|entity, _| wanted.iter().all(|(kind, name)| entity.get(kind) == Some(name)));
@@ -97,10 +97,10 @@ async fn list(common: &Common) -> Result<(), ToolError> {
     let each = all
         .iter()
         .flat_map(|(entity, values)| values.iter().map(move |(key, value)| (entity, key.as_str(), *value)));
-    common.output.show(&Listed::new(each))
+    common.output.show(&QuotaList::new(each))
 }
 
-async fn remove(quotas: &[Kind], common: &Common) -> Result<(), ToolError> {
+async fn remove(quotas: &[Kind], common: &CommonArgs) -> Result<(), ToolError> {
     let entity = common.entity.required()?;
     let cluster = common.cluster.connect().await?;
     let mut removed = cluster.quotas().await?.remove(&entity).unwrap_or_default();
@@ -112,7 +112,7 @@ async fn remove(quotas: &[Kind], common: &Common) -> Result<(), ToolError> {
     let changes: Vec<_> = removed.keys().map(|key| (key.clone(), None)).collect();
     cluster.alter_quotas(&entity, &changes).await?;
     common.output.tell("removed:");
-    common.output.show(&Listed::new(
+    common.output.show(&QuotaList::new(
         removed.iter().map(|(key, value)| (&entity, key.as_str(), *value)),
     ))
 }

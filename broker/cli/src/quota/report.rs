@@ -16,20 +16,20 @@ struct Quota {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-pub(super) struct Listed(Vec<Quota>);
+pub(super) struct QuotaList(Vec<Quota>);
 
-impl Listed {
+impl QuotaList {
     pub(super) fn new<'a>(quotas: impl Iterator<Item = (&'a QuotaEntity, &'a str, f64)>) -> Self {
         let quotas = quotas.map(|(entity, key, value)| Quota {
             entity: entity.clone(),
             quota: key.to_owned(),
             value,
         });
-        Listed(quotas.collect())
+        QuotaList(quotas.collect())
     }
 }
 
-impl Report for Listed {
+impl Report for QuotaList {
     fn draw(&self, page: &mut Page) {
         let row = |it: &Quota| {
             let name = |kind: &str| Cell::some(it.entity.get(kind).map(|name| name.as_deref().unwrap_or("(default)")));

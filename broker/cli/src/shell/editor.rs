@@ -18,7 +18,7 @@ use super::show;
 use super::statement::{self, SQL};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::Door;
+use crate::http_client::HttpClient;
 
 /// So many statements are remembered.
 const HISTORY: usize = 1_000;
@@ -102,7 +102,7 @@ impl Completion {
             }
             [command] if !statement::is_sql(command) => tables(&self.cluster).await?,
             [command, table] if is_one_of(command, &["GET", "PUT", "DELETE", "DEL"]) => {
-                let page = page(&Door::new(&self.cluster)?, table, begin, MAX_KEYS, None).await?;
+                let page = page(&HttpClient::new(&self.cluster)?, table, begin, MAX_KEYS, None).await?;
                 let mut keys: Vec<_> = page.rows.iter().map(|row| show::word(&row.key)).collect();
                 // What the first ones have in common may not be true of all: then what was typed stays as it is.
                 keys.extend((page.rows.len() as u64 == MAX_KEYS).then(|| format!("{begin}…")));

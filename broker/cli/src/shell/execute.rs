@@ -11,7 +11,7 @@ use super::show::{self, print};
 use super::statement::{COMMANDS, Statement};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door, escaped};
+use crate::http_client::{self, HttpClient, HttpRequest, escaped};
 use crate::kv::missing_table;
 use crate::kv::snapshot;
 use crate::kv::stats::Stats;
@@ -21,7 +21,7 @@ use crate::sql;
 /// So many rows are asked for at once.
 const PAGE_ROWS: u64 = 1_000;
 
-/// Rows as the door gives them.
+/// Rows as the HTTP API gives them.
 #[derive(Deserialize)]
 pub(super) struct Page {
     pub(super) rows: Vec<Row>,
@@ -35,15 +35,15 @@ pub(super) struct Row {
 }
 
 pub(super) async fn carry_out(statement: Statement, cluster: &ClusterArgs) -> Result<(), ToolError> {
-    let door = Door::new(cluster)?;
+    let http = HttpClient::new(cluster)?;
     let ask = async |method: Method, table: &str, key: &str, body: String| {
-        let asked = Asked {
+        let asked = HttpRequest {
             method,
             path: http_client::row(table, key)?,
             body: body.into(),
-            ..Asked::default()
+            ..HttpRequest::default()
         };
-        missing_table::check(door.ask(asked).await, cluster, table, key).await
+        missing_table::check(http.ask(asked).await, cluster, table, key).await
     };
     match statement {
         Statement::Get { table, key } => {
@@ -61,11 +61,11 @@ pub(super) async fn carry_out(statement: Statement, cluster: &ClusterArgs) -> Re
             .await?
             .iter()
             .try_for_each(|table| print(&show::word(table))),
-        Statement::List { table, prefix, limit } => list(&door, &table, &prefix, limit).await,
+        Statement::List { table, prefix, limit } => list(&http, &table, &prefix, limit).await,
         Statement::Size { table } => print(&Stats::ask(&table, cluster).await?.rows.to_string()),
         Statement::Stats { table } => OutputArgs::default().show(&Stats::ask(&table, cluster).await?),
         Statement::Snapshot { table, place } => snapshot::take(cluster, &table, &at_home(place), None).await,
-        Statement::Sql(query) => sql::ask(&door, query, sql::RowFormat::Table).await,
+        Statement::Sql(query) => sql::ask(&http, query, sql::RowFormat::Table).await,
         Statement::Help => help(),
         Statement::Quit => Ok(()),
     }
@@ -90,7 +90,7 @@ pub(super) async fn tables(cluster: &ClusterArgs) -> Result<Vec<String>, ToolErr
 
 /// The first rows whose keys begin so, behind those of another page.
 pub(super) async fn page(
-    door: &Door,
+    http: &HttpClient,
     table: &str,
     prefix: &str,
     limit: u64,
@@ -99,14 +99,14 @@ pub(super) async fn page(
     let mut path = format!("{}?scan&limit={}", http_client::table(table), limit.min(PAGE_ROWS));
     path.extend((!prefix.is_empty()).then(|| format!("&prefix={}", escaped(prefix))));
     path.extend(after.map(|after| format!("&after={}", escaped(after))));
-    read(&door.ask(Asked::get(path)).await?.body)
+    read(&http.ask(HttpRequest::get(path)).await?.body)
 }
 
-async fn list(door: &Door, table: &str, prefix: &str, limit: u64) -> Result<(), ToolError> {
+async fn list(http: &HttpClient, table: &str, prefix: &str, limit: u64) -> Result<(), ToolError> {
     let (mut left, mut after) = (limit, None);
     loop {
         // One more tells whether there are more.
-        let page = page(door, table, prefix, left.saturating_add(1), after.as_deref()).await?;
+        let page = page(http, table, prefix, left.saturating_add(1), after.as_deref()).await?;
         for row in &page.rows {
             if left == 0 {
                 eprintln!("showing the first {limit} rows: add a prefix, or a larger LIMIT");

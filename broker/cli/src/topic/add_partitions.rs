@@ -38,14 +38,14 @@ pub(super) struct AddPartitionsArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Grown {
+struct AddPartitionsReport {
     name: String,
     partitions_before: usize,
     partitions: i32,
     dry_run: bool,
 }
 
-impl Report for Grown {
+impl Report for AddPartitionsReport {
     fn draw(&self, page: &mut Page) {
         let does = if self.dry_run { "would grow" } else { "grew" };
         page.line(Cell::good(format!(
@@ -80,7 +80,7 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
         let _ = cluster.await_leaders(&args.name, total.unsigned_abs() as usize).await;
         args.output.tell("existing keys may now map to different partitions");
     }
-    args.output.show(&Grown {
+    args.output.show(&AddPartitionsReport {
         name: args.name.clone(),
         partitions_before: before,
         partitions: total,

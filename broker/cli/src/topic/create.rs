@@ -38,7 +38,7 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Created {
+struct CreateResult {
     name: String,
     id: Option<String>,
     partitions: Option<i32>,
@@ -48,11 +48,11 @@ struct Created {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllCreated(Vec<Created>);
+struct CreateReport(Vec<CreateResult>);
 
-impl Report for AllCreated {
+impl Report for CreateReport {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Created| {
+        let row = |it: &CreateResult| {
             vec![
                 Cell::strong(&it.name),
                 Cell::some(it.partitions),
@@ -73,7 +73,7 @@ impl Report for AllCreated {
 pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     // Why a topic was not made: each is told for itself.
-    let (mut all, mut refused) = (AllCreated(Vec::new()), Vec::new());
+    let (mut all, mut refused) = (CreateReport(Vec::new()), Vec::new());
     for name in &args.names {
         let configs = args.configs.iter().map(|it| (it.name.clone(), it.value.clone()));
         let topic = NewTopic {
@@ -89,7 +89,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                     // The topic is there; where its leaders take long, whoever uses it waits for them.
                     let _ = cluster.await_leaders(name, partitions.unwrap_or(1)).await;
                 }
-                Created {
+                CreateResult {
                     name: name.clone(),
                     id: Some(created.id).filter(|id| !id.is_nil()).map(kafka_id),
                     partitions: created.partitions.or(args.partitions),
@@ -99,7 +99,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
             }
             Err(problem) if args.if_not_exists && problem.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {
                 let topic = cluster.topic(name).await?;
-                Created {
+                CreateResult {
                     name: name.clone(),
                     id: Some(topic.id).filter(|id| !id.is_nil()).map(kafka_id),
                     partitions: i32::try_from(topic.partitions.len()).ok(),

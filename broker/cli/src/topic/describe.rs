@@ -28,7 +28,7 @@ pub(super) struct DescribeArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Described {
+struct TopicDetails {
     name: String,
     id: Option<String>,
     internal: bool,
@@ -57,9 +57,9 @@ struct Partition {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllDescribed(Vec<Described>);
+struct TopicDetailsList(Vec<TopicDetails>);
 
-impl Report for AllDescribed {
+impl Report for TopicDetailsList {
     fn draw(&self, page: &mut Page) {
         for topic in &self.0 {
             page.heading(&format!("topic {}", topic.name));
@@ -122,7 +122,7 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
     for name in &args.names {
         all.push(describe(&cluster, name, &disks, &args.output).await?);
     }
-    args.output.show(&AllDescribed(all))
+    args.output.show(&TopicDetailsList(all))
 }
 
 async fn describe(
@@ -130,7 +130,7 @@ async fn describe(
     name: &str,
     disks: &Disks,
     output: &OutputArgs,
-) -> Result<Described, ToolError> {
+) -> Result<TopicDetails, ToolError> {
     let topic = existing_topic(cluster, name).await?;
     let configs = cluster.configs(&Resource::topic(name), false).await?;
     let with_leader = topic.partitions.iter().filter(|partition| partition.leader.is_some());
@@ -153,7 +153,7 @@ async fn describe(
             trouble: disks.troubles.get(&key).map(|it| format!("{}: {}", it.kind, it.reason)),
         }
     });
-    Ok(Described {
+    Ok(TopicDetails {
         name: name.to_owned(),
         id: Some(topic.id).filter(|id| !id.is_nil()).map(kafka_id),
         internal: topic.is_internal,

@@ -25,7 +25,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct TopicEntry {
     name: String,
     partitions: usize,
     replication_factor: usize,
@@ -40,11 +40,11 @@ struct Listed {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct TopicList(Vec<TopicEntry>);
 
-impl Report for AllListed {
+impl Report for TopicList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Listed| {
+        let row = |it: &TopicEntry| {
             vec![
                 if it.internal {
                     Cell::dim(&it.name)
@@ -83,7 +83,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let listed = topics
         .into_iter()
         .filter(|topic| (args.all || !topic.is_internal) && is_wanted(&topic.name))
-        .map(|topic| Listed {
+        .map(|topic| TopicEntry {
             bytes: by_topic
                 .as_ref()
                 .map(|sizes| sizes.get(&topic.name).copied().unwrap_or(0)),
@@ -100,7 +100,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             internal: topic.is_internal,
             name: topic.name,
         });
-    let all = AllListed(listed.collect());
+    let all = TopicList(listed.collect());
     if all.0.is_empty() {
         args.output.tell(&match &args.filter {
             Some(text) => format!("no topic has {text:?} in its name"),

@@ -3,7 +3,7 @@
 use clap::Args;
 use clap_complete::ArgValueCompleter;
 
-use super::hanging::{self, AllHanging};
+use super::hanging::{self, HangingList};
 use crate::cluster_args::ClusterArgs;
 use crate::complete;
 use crate::confirm::confirm;
@@ -83,5 +83,5 @@ async fn in_partition(
     };
     cluster.abort_in_partition(open).await?;
     args.output.tell("aborted");
-    args.output.show(&AllHanging::of(&found))
+    args.output.show(&HangingList::of(&found))
 }

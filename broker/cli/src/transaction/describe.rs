@@ -20,7 +20,7 @@ pub(super) struct DescribeArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Described {
+struct TransactionDetails {
     id: String,
     state: String,
     producer_id: i64,
@@ -39,9 +39,9 @@ struct Partition {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllDescribed(Vec<Described>);
+struct TransactionDetailsList(Vec<TransactionDetails>);
 
-impl Report for AllDescribed {
+impl Report for TransactionDetailsList {
     fn draw(&self, page: &mut Page) {
         for it in &self.0 {
             page.facts([
@@ -72,7 +72,7 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
             .partitions
             .into_iter()
             .map(|(topic, partition)| Partition { topic, partition });
-        all.push(Described {
+        all.push(TransactionDetails {
             id: id.clone(),
             state: found.state,
             producer_id: found.producer_id,
@@ -82,5 +82,5 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
             partitions: partitions.collect(),
         });
     }
-    args.output.show(&AllDescribed(all))
+    args.output.show(&TransactionDetailsList(all))
 }

@@ -26,7 +26,7 @@ pub(super) struct HangingArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Hanging {
+struct HangingTransaction {
     topic: String,
     partition: i32,
     start_offset: i64,
@@ -37,24 +37,24 @@ struct Hanging {
 /// What hangs, or did.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-pub(super) struct AllHanging(Vec<Hanging>);
+pub(super) struct HangingList(Vec<HangingTransaction>);
 
-impl AllHanging {
+impl HangingList {
     pub(super) fn of(open: &[OpenTransaction]) -> Self {
-        let shown = open.iter().map(|it| Hanging {
+        let shown = open.iter().map(|it| HangingTransaction {
             topic: it.partition.0.clone(),
             partition: it.partition.1,
             start_offset: it.start_offset,
             producer_id: it.producer_id,
             producer_epoch: it.producer_epoch,
         });
-        AllHanging(shown.collect())
+        HangingList(shown.collect())
     }
 }
 
-impl Report for AllHanging {
+impl Report for HangingList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Hanging| {
+        let row = |it: &HangingTransaction| {
             vec![
                 Cell::strong(&it.topic),
                 Cell::plain(it.partition),
@@ -81,7 +81,7 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
     if hanging.is_empty() {
         args.output.tell("no hanging transactions");
     }
-    args.output.show(&AllHanging::of(&hanging))?;
+    args.output.show(&HangingList::of(&hanging))?;
     match hanging.first() {
         None => Ok(()),
         Some(OpenTransaction {

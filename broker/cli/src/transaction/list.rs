@@ -22,7 +22,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct TransactionEntry {
     id: String,
     state: String,
     producer_id: i64,
@@ -31,11 +31,11 @@ struct Listed {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct TransactionList(Vec<TransactionEntry>);
 
-impl Report for AllListed {
+impl Report for TransactionList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Listed| {
+        let row = |it: &TransactionEntry| {
             vec![
                 Cell::strong(&it.id),
                 Cell::plain(&it.state),
@@ -55,11 +55,11 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     if all.is_empty() {
         args.output.tell("no transactions");
     }
-    let listed = all.into_iter().map(|it| Listed {
+    let listed = all.into_iter().map(|it| TransactionEntry {
         id: it.id,
         state: it.state,
         producer_id: it.producer_id,
         coordinator: it.coordinator,
     });
-    args.output.show(&AllListed(listed.collect()))
+    args.output.show(&TransactionList(listed.collect()))
 }

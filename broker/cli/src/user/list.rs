@@ -17,7 +17,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct UserEntry {
     name: String,
     credentials: Vec<Credential>,
 }
@@ -30,11 +30,11 @@ struct Credential {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct UserList(Vec<UserEntry>);
 
-impl Report for AllListed {
+impl Report for UserList {
     fn draw(&self, page: &mut Page) {
-        let row = |user: &Listed| {
+        let row = |user: &UserEntry| {
             let mechanisms: Vec<&str> = user.credentials.iter().map(|it| it.mechanism).collect();
             vec![Cell::strong(&user.name), Cell::plain(mechanisms.join(", "))]
         };
@@ -51,9 +51,9 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         mechanism: Mechanism::Scram(hash).name(),
         iterations,
     };
-    let listed = all.into_iter().map(|user| Listed {
+    let listed = all.into_iter().map(|user| UserEntry {
         name: user.name,
         credentials: user.credentials.into_iter().map(credential).collect(),
     });
-    args.output.show(&AllListed(listed.collect()))
+    args.output.show(&UserList(listed.collect()))
 }

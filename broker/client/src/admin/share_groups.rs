@@ -30,8 +30,8 @@ pub struct ShareOffset {
     pub lag: Option<i64>,
 }
 
-/// What an answer to DescribeShareGroupOffsets says of a group.
-struct Told {
+/// One group of a DescribeShareGroupOffsets response.
+struct GroupOffsets {
     offsets: BTreeMap<TopicPartition, ShareOffset>,
     error_code: i16,
     error_message: Option<StrBytes>,
@@ -142,7 +142,7 @@ impl Cluster {
     }
 }
 
-fn first_group(reader: &mut Reader<'_>, version: i16) -> Result<Option<Told>, DecodeError> {
+fn first_group(reader: &mut Reader<'_>, version: i16) -> Result<Option<GroupOffsets>, DecodeError> {
     let _throttle_time_ms = reader.i32()?;
     if reader.count(1)? == 0 {
         return Ok(None);
@@ -161,7 +161,7 @@ fn first_group(reader: &mut Reader<'_>, version: i16) -> Result<Option<Told>, De
         }
         reader.skip_tagged_fields()?;
     }
-    Ok(Some(Told {
+    Ok(Some(GroupOffsets {
         offsets,
         error_code: reader.i16()?,
         error_message: reader.nullable_string()?,

@@ -19,9 +19,9 @@ const ILLEGAL_SASL_STATE: i16 = 34;
 const SHARE_OF_SESSION: f64 = 0.8;
 
 /// Ends the connection unless it is forgotten.
-struct Unfinished<'a>(&'a Connection);
+struct CloseGuard<'a>(&'a Connection);
 
-impl Drop for Unfinished<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         self.0
             .waiting
@@ -36,7 +36,7 @@ impl Connection {
         let failed = |problem: sasl::SaslError| self.not_in(problem.to_string());
         // First, for a token may take longer to get than a broker waits for a login.
         let (mut exchange, first) = client.begin().await.map_err(failed)?;
-        let unfinished = Unfinished(self);
+        let unfinished = CloseGuard(self);
         self.choose(writer, client.mechanism()).await?;
         let mut next = Some(first);
         while let Some(message) = next {

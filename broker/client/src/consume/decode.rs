@@ -20,37 +20,37 @@ pub struct Decoded {
     pub records: Vec<(Record, TimestampType)>,
 }
 
-/// What came is no log: from this offset on records would be missing, or wrong.
+/// The response is not a valid log: from this offset on, records would be missing or wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Broken {
+pub(super) struct DecodeFailure {
     pub(super) offset: i64,
     pub(super) reason: String,
 }
 
-impl Broken {
+impl DecodeFailure {
     fn at(offset: i64) -> impl Fn(BatchError) -> Self {
-        move |error| Broken {
+        move |error| DecodeFailure {
             offset,
             reason: error.to_string(),
         }
     }
 }
 
-/// The sound batches at the beginning of an answer.
+/// The valid batches at the start of a response.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Sound {
+pub(super) struct ValidBatches {
     /// Their bytes.
     pub(super) len: usize,
     /// Where the next fetch goes on: behind the last of them, or where this one began if there is none.
     pub(super) next: i64,
     /// What stands behind them, where that is no log.
-    pub(super) broken: Option<Broken>,
+    pub(super) broken: Option<DecodeFailure>,
 }
 
 /// Looks at the batches of an answer. Offsets lie outside a batch's CRC: they are right where they go up from `offset`, and do
 /// not leap beyond `end`, the end of the log when it was asked. Compaction leaves gaps below that.
-pub(super) fn sound(bytes: &Bytes, offset: i64, end: i64) -> Sound {
-    let mut sound = Sound {
+pub(super) fn sound(bytes: &Bytes, offset: i64, end: i64) -> ValidBatches {
+    let mut sound = ValidBatches {
         len: 0,
         next: offset,
         broken: None,
@@ -59,7 +59,7 @@ pub(super) fn sound(bytes: &Bytes, offset: i64, end: i64) -> Sound {
         let header = match BatchHeader::parse(&bytes[sound.len..]) {
             Ok(header) => header,
             Err(error) => {
-                sound.broken = Some(Broken::at(sound.next)(error));
+                sound.broken = Some(DecodeFailure::at(sound.next)(error));
                 break;
             }
         };
@@ -76,7 +76,7 @@ pub(super) fn sound(bytes: &Bytes, offset: i64, end: i64) -> Sound {
         let is_beyond = header.base_offset > sound.next && header.base_offset >= end;
         if is_below || is_beyond {
             let (first, last) = (header.base_offset, header.last_offset());
-            sound.broken = Some(Broken {
+            sound.broken = Some(DecodeFailure {
                 offset: sound.next,
                 reason: format!("unexpected batch with offsets {first} to {last}"),
             });
@@ -97,7 +97,7 @@ pub(super) fn decode(
     end: i64,
     aborted: &[(i64, i64)],
     mut take: impl FnMut(Decoded) -> bool,
-) -> Result<u64, Broken> {
+) -> Result<u64, DecodeFailure> {
     let mut piece = Decoded::default();
     let ended = decode_pieces(bytes, offset, end, aborted, &mut piece, &mut take);
     if !piece.records.is_empty() {
@@ -114,18 +114,18 @@ fn decode_pieces(
     aborted: &[(i64, i64)],
     piece: &mut Decoded,
     take: &mut impl FnMut(Decoded) -> bool,
-) -> Result<u64, Broken> {
+) -> Result<u64, DecodeFailure> {
     let mut aborted = aborted.to_vec();
     aborted.sort_unstable_by_key(|(_, first)| std::cmp::Reverse(*first));
     let mut aborting = BTreeSet::new();
     let (mut piece_bytes, mut unseen) = (0, 0);
     let mut rest = bytes.clone();
     while rest.len() >= HEADER_LEN {
-        let header = BatchHeader::parse(&rest).map_err(Broken::at(offset))?;
+        let header = BatchHeader::parse(&rest).map_err(DecodeFailure::at(offset))?;
         if rest.len() < header.size() {
             break;
         }
-        let broken = Broken::at(header.base_offset.max(offset));
+        let broken = DecodeFailure::at(header.base_offset.max(offset));
         let batch = rest.split_to(header.size());
         verify_crc(&batch, &header).map_err(&broken)?;
         while let Some((producer, _)) = aborted.pop_if(|(_, first)| *first <= header.last_offset()) {

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
-use super::decode::{Broken, Decoded, decode, sound};
+use super::decode::{DecodeFailure, Decoded, decode, sound};
 use super::{FetchOptions, MAX_DECODING, MAX_WAITING};
 use crate::admin::TopicPartition;
 use crate::cluster::{Cluster, Delay};
@@ -61,21 +61,21 @@ pub struct Consumer {
     /// What is being decoded, in the order in which it came.
     decoding: VecDeque<Decoding>,
     work: JoinHandle<Result<(), ClientError>>,
-    left: Arc<Left>,
+    left: Arc<FailedPartitions>,
     /// Whether the others are read to their ends where a partition cannot be read on.
     finish_others: bool,
     unseen: u64,
 }
 
-/// Partitions that cannot be read on, while the others are.
+/// Partitions that cannot be read further while the others continue.
 #[derive(Debug, Default)]
-struct Left {
+struct FailedPartitions {
     partitions: Mutex<BTreeSet<TopicPartition>>,
     /// Why the first of them was left.
     problem: Mutex<Option<ClientError>>,
 }
 
-impl Left {
+impl FailedPartitions {
     fn leave(&self, partition: &TopicPartition, problem: ClientError) {
         self.partitions.lock().insert(partition.clone());
         self.problem.lock().get_or_insert(problem);
@@ -104,7 +104,7 @@ struct Fetched {
 struct Decoding {
     partition: TopicPartition,
     pieces: mpsc::Receiver<Decoded>,
-    work: JoinHandle<Result<u64, Broken>>,
+    work: JoinHandle<Result<u64, DecodeFailure>>,
 }
 
 impl Drop for Consumer {
@@ -117,7 +117,7 @@ impl Consumer {
     /// Begins to read.
     pub fn start(cluster: Arc<Cluster>, positions: BTreeMap<TopicPartition, Position>, options: FetchOptions) -> Self {
         let (sender, output) = mpsc::channel(MAX_WAITING);
-        let (left, finish_others) = (Arc::new(Left::default()), options.finish_others);
+        let (left, finish_others) = (Arc::new(FailedPartitions::default()), options.finish_others);
         let fetcher = Arc::new(Fetcher {
             cluster,
             options,
@@ -217,7 +217,7 @@ struct Fetcher {
     output: mpsc::Sender<Fetched>,
     /// Since when a partition gives nothing but errors.
     unanswered: Mutex<BTreeMap<TopicPartition, Instant>>,
-    left: Arc<Left>,
+    left: Arc<FailedPartitions>,
     /// Partitions are to be given out anew.
     is_called_back: AtomicBool,
 }
@@ -231,7 +231,7 @@ async fn run(fetcher: Arc<Fetcher>, positions: Positions) -> Result<(), ClientEr
         .into_iter()
         .filter(|(_, position)| !position.is_done())
         .collect();
-    let mut tasks: JoinSet<Result<(), Stopped>> = JoinSet::new();
+    let mut tasks: JoinSet<Result<(), StopReason>> = JoinSet::new();
     // Since when nothing was read, for want of a leader that answers.
     let mut failing: Option<Instant> = None;
     loop {
@@ -257,7 +257,7 @@ async fn run(fetcher: Arc<Fetcher>, positions: Positions) -> Result<(), ClientEr
                         failing = None;
                         continue;
                     }
-                    Some(Err(Stopped::Moved {
+                    Some(Err(StopReason::Moved {
                         rest,
                         problem,
                         has_read,
@@ -268,12 +268,12 @@ async fn run(fetcher: Arc<Fetcher>, positions: Positions) -> Result<(), ClientEr
                         }
                         problem
                     }
-                    Some(Err(Stopped::CalledBack(rest))) => {
+                    Some(Err(StopReason::CalledBack(rest))) => {
                         left = rest;
                         continue;
                     }
                     // The other tasks end with this.
-                    Some(Err(Stopped::Final(problem))) => return Err(problem),
+                    Some(Err(StopReason::Final(problem))) => return Err(problem),
                 }
             }
             Err(problem) if problem.may_pass() => problem,
@@ -289,8 +289,8 @@ async fn run(fetcher: Arc<Fetcher>, positions: Positions) -> Result<(), ClientEr
     }
 }
 
-/// Why a leader's partitions are not read on.
-enum Stopped {
+/// Why fetching from a leader has stopped.
+enum StopReason {
     /// Somebody else may lead some of these.
     Moved {
         rest: Positions,
@@ -333,15 +333,15 @@ impl Fetcher {
     }
 
     /// Ends the tasks, each behind what it has read, and answers what they were to read on.
-    async fn call_back(&self, tasks: &mut JoinSet<Result<(), Stopped>>) -> Result<Positions, ClientError> {
+    async fn call_back(&self, tasks: &mut JoinSet<Result<(), StopReason>>) -> Result<Positions, ClientError> {
         self.is_called_back.store(true, Ordering::Relaxed);
         let mut left = Positions::new();
         while let Some(ended) = tasks.join_next().await.and_then(joined) {
             match ended {
                 Ok(()) => {}
                 // Who leads them now is looked up anew.
-                Err(Stopped::CalledBack(rest) | Stopped::Moved { rest, .. }) => left.extend(rest),
-                Err(Stopped::Final(problem)) => return Err(problem),
+                Err(StopReason::CalledBack(rest) | StopReason::Moved { rest, .. }) => left.extend(rest),
+                Err(StopReason::Final(problem)) => return Err(problem),
             }
         }
         self.is_called_back.store(false, Ordering::Relaxed);
@@ -370,11 +370,11 @@ impl Fetcher {
     }
 
     /// Reads until all partitions are done. What is left when that cannot go on comes back.
-    async fn read(&self, leader: i32, mut positions: Positions) -> Result<(), Stopped> {
+    async fn read(&self, leader: i32, mut positions: Positions) -> Result<(), StopReason> {
         let mut has_read = false;
         let mut rotation = 0;
         let moved_on = |rest: Positions, problem, has_read| {
-            Err(Stopped::Moved {
+            Err(StopReason::Moved {
                 rest,
                 problem,
                 has_read,
@@ -385,12 +385,12 @@ impl Fetcher {
                 return Ok(());
             }
             if self.is_called_back.load(Ordering::Relaxed) {
-                return Err(Stopped::CalledBack(positions));
+                return Err(StopReason::CalledBack(positions));
             }
             let answer = match self.fetch(leader, &positions, rotation).await {
                 Ok(answer) => answer,
                 Err(problem) if problem.may_pass() => return moved_on(positions, problem, has_read),
-                Err(problem) => return Err(Stopped::Final(problem)),
+                Err(problem) => return Err(StopReason::Final(problem)),
             };
             rotation += 1;
             let mut moved = None;
@@ -413,7 +413,7 @@ impl Fetcher {
                     Err(problem) if self.options.finish_others => {
                         self.left.leave(&partition, problem);
                     }
-                    Err(problem) => return Err(Stopped::Final(problem)),
+                    Err(problem) => return Err(StopReason::Final(problem)),
                 }
             }
             positions.retain(|partition, position| !position.is_done() && !self.left.has(partition));
@@ -537,7 +537,7 @@ impl Fetcher {
     }
 }
 
-fn unreadable(partition: &TopicPartition, problem: Broken) -> ClientError {
+fn unreadable(partition: &TopicPartition, problem: DecodeFailure) -> ClientError {
     ClientError::Unreadable {
         subject: format!("{}-{}", partition.0, partition.1),
         offset: problem.offset,

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::state::{Identity, PartitionState, Ready};
+use super::state::{Identity, PartitionState, SealedBatch};
 use super::{Acks, MAX_BUFFERED_BYTES, NewRecord, ProducerOptions};
 use crate::admin::Topic;
 use crate::cluster::{Cluster, Effect};
@@ -64,7 +64,7 @@ pub struct Producer {
 #[derive(Debug)]
 struct Outcome {
     partition: i32,
-    batch: Ready,
+    batch: SealedBatch,
     /// The offset of its first record, where the broker told it.
     result: Result<Option<i64>, ClientError>,
 }
@@ -184,7 +184,7 @@ impl Producer {
 
     /// Sends the first batch of every partition that has one and none under way.
     fn dispatch(&mut self) {
-        let mut requests: BTreeMap<i32, Vec<(i32, Ready)>> = BTreeMap::new();
+        let mut requests: BTreeMap<i32, Vec<(i32, SealedBatch)>> = BTreeMap::new();
         let mut bytes: BTreeMap<i32, usize> = BTreeMap::new();
         for (state, partition) in self.partitions.iter_mut().zip(0..) {
             if !state.is_ready() {
@@ -317,14 +317,14 @@ async fn send(
     options: &ProducerOptions,
     topic: &str,
     leader: i32,
-    batches: Vec<(i32, Ready)>,
+    batches: Vec<(i32, SealedBatch)>,
 ) -> Vec<Outcome> {
     let (built, batches) = match build(options.codec, batches).await {
         Ok(built) => built,
         Err(outcomes) => return outcomes,
     };
     let answers = ask(cluster, options, topic, leader, built).await;
-    let outcome = |(partition, batch): (i32, Ready)| {
+    let outcome = |(partition, batch): (i32, SealedBatch)| {
         let result = match &answers {
             Ok(answers) => match answers.get(&partition) {
                 None => Err(lacks("the leader", &format!("{topic}-{partition}"))),
@@ -346,16 +346,16 @@ async fn send(
     batches.into_iter().map(outcome).collect()
 }
 
-/// What the leader says of a batch.
+/// The leader's response for a batch.
 #[derive(Debug)]
-struct Answer {
+struct PartitionResponse {
     code: i16,
     message: Option<String>,
     /// −1 where it is not told.
     first_offset: i64,
 }
 
-type Batches = Vec<(i32, Ready)>;
+type Batches = Vec<(i32, SealedBatch)>;
 
 /// Compresses the batches, on a thread where that may take long.
 async fn build(codec: Codec, batches: Batches) -> Result<(Vec<(i32, Bytes)>, Batches), Vec<Outcome>> {
@@ -396,7 +396,7 @@ async fn ask(
     topic: &str,
     leader: i32,
     batches: Vec<(i32, Bytes)>,
-) -> Result<BTreeMap<i32, Answer>, ClientError> {
+) -> Result<BTreeMap<i32, PartitionResponse>, ClientError> {
     let connection = match leader {
         0.. => cluster.broker(leader).await?,
         _ => cluster.any().await?,
@@ -420,7 +420,7 @@ async fn ask(
         .with_topic_data(vec![asked]);
     if options.acks == Acks::None {
         connection.send(&request).await?;
-        let unanswered = || Answer {
+        let unanswered = || PartitionResponse {
             code: 0,
             message: None,
             first_offset: -1,
@@ -437,7 +437,7 @@ async fn ask(
         .map(|result| {
             let first = result.record_errors.into_iter().next();
             let first = first.and_then(|error| said(error.batch_index_error_message));
-            let answer = Answer {
+            let answer = PartitionResponse {
                 code: result.error_code,
                 message: said(result.error_message).or(first),
                 first_offset: result.base_offset,

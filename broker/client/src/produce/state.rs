@@ -16,7 +16,7 @@ pub(super) struct Identity {
 
 /// A batch that takes no more records.
 #[derive(Debug)]
-pub(super) struct Ready {
+pub(super) struct SealedBatch {
     pub(super) builder: BatchBuilder,
     /// Bytes of its records, as counted when they came.
     pub(super) bytes: usize,
@@ -26,7 +26,7 @@ pub(super) struct Ready {
 
 /// A batch that collects records.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct OpenBatch {
     builder: BatchBuilder,
     bytes: usize,
     pub(super) since: Instant,
@@ -35,8 +35,8 @@ pub(super) struct Open {
 /// One partition.
 #[derive(Debug, Default)]
 pub(super) struct PartitionState {
-    pub(super) open: Option<Open>,
-    pub(super) ready: VecDeque<Ready>,
+    pub(super) open: Option<OpenBatch>,
+    pub(super) ready: VecDeque<SealedBatch>,
     pub(super) is_under_way: bool,
     next_sequence: i32,
 }
@@ -56,7 +56,7 @@ impl PartitionState {
         }
         let open = self.open.get_or_insert_with(|| {
             let builder = BatchBuilder::new(options.codec);
-            Open {
+            OpenBatch {
                 builder: match options.level {
                     Some(level) => builder.level(level),
                     None => builder,
@@ -93,7 +93,7 @@ impl PartitionState {
         };
         // After i32::MAX comes 0.
         self.next_sequence = self.next_sequence.wrapping_add(count) & i32::MAX;
-        self.ready.push_back(Ready {
+        self.ready.push_back(SealedBatch {
             builder,
             bytes: open.bytes,
             since: None,

@@ -12,8 +12,8 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FetchResponse, MetadataRequest};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::partition::Followed;
-use super::session::{Asked, Session};
+use super::partition::MirroredPartition;
+use super::session::{PartitionFetch, Session};
 use super::{Copier, Key};
 
 /// Bytes of one answer, and of one partition in it. A first batch comes whatever its size.
@@ -39,7 +39,7 @@ pub(super) async fn run(copier: Rc<Copier>, source: Arc<Cluster>, broker: i32) {
     }
 }
 
-fn is_from(followed: &Followed, broker: i32) -> bool {
+fn is_from(followed: &MirroredPartition, broker: i32) -> bool {
     followed.route().is_some_and(|route| route.broker == broker)
 }
 
@@ -121,7 +121,7 @@ async fn check_origins(copier: &Copier, connection: &Connection, answer: &FetchR
 }
 
 /// What is asked of a broker now, and whether a partition of its is left out.
-fn wanted(copier: &Copier, broker: i32) -> (BTreeMap<Key, Asked>, bool) {
+fn wanted(copier: &Copier, broker: i32) -> (BTreeMap<Key, PartitionFetch>, bool) {
     let (mut wanted, mut left_out) = (BTreeMap::new(), false);
     let mut followed = copier.followed.borrow_mut();
     for (key, followed) in followed.iter_mut().filter(|(_, it)| is_from(it, broker)) {

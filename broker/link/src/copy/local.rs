@@ -10,13 +10,13 @@ use super::cursor::Cursor;
 
 /// A partition that this node leads, in one epoch.
 #[derive(Debug, Clone)]
-pub(super) struct Led {
+pub(super) struct LocalPartition {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: i32,
 }
 
-impl Led {
-    pub(super) fn is(&self, other: &Led) -> bool {
+impl LocalPartition {
+    pub(super) fn is(&self, other: &LocalPartition) -> bool {
         Arc::ptr_eq(&self.partition, &other.partition) && self.epoch == other.epoch
     }
 

@@ -26,8 +26,8 @@ use tokio::time::Instant;
 use crate::links::Link;
 use crate::report::Report;
 use crate::topic_settings;
-use local::Led;
-use partition::{Followed, Route};
+use local::LocalPartition;
+use partition::{MirroredPartition, Route};
 
 /// Between two looks at what is to be copied.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -42,7 +42,7 @@ pub(crate) type Key = (Arc<str>, i32);
 /// What the tasks of a copier share. Nothing of it is borrowed while one waits.
 pub(crate) struct Copier {
     link: Arc<Link>,
-    followed: RefCell<BTreeMap<Key, Followed>>,
+    followed: RefCell<BTreeMap<Key, MirroredPartition>>,
     /// From when on the rate allows the next fetch.
     free_at: Cell<Instant>,
     /// How many cursors there were.
@@ -75,7 +75,8 @@ async fn keep_lanes(copier: &Rc<Copier>) {
     let (mut source, mut routed) = (None, Instant::now());
     let mut lanes: BTreeMap<i32, JoinHandle<()>> = BTreeMap::new();
     loop {
-        let is_due = |it: &Followed| needs_route(it) || (it.route().is_some() && routed.elapsed() >= ROUTES_INTERVAL);
+        let is_due =
+            |it: &MirroredPartition| needs_route(it) || (it.route().is_some() && routed.elapsed() >= ROUTES_INTERVAL);
         if copier.followed.borrow().values().any(is_due) {
             if let Err(problem) = copier.route(&mut source).await {
                 let mut followed = copier.followed.borrow_mut();
@@ -88,7 +89,7 @@ async fn keep_lanes(copier: &Rc<Copier>) {
         }
         if let Some(source) = &source {
             lanes.retain(|_, lane| !lane.is_finished());
-            for Route { broker, .. } in copier.followed.borrow().values().filter_map(Followed::route) {
+            for Route { broker, .. } in copier.followed.borrow().values().filter_map(MirroredPartition::route) {
                 let begin = || tokio::task::spawn_local(fetcher::run(copier.clone(), source.clone(), broker));
                 lanes.entry(broker).or_insert_with(begin);
             }
@@ -98,12 +99,12 @@ async fn keep_lanes(copier: &Rc<Copier>) {
     }
 }
 
-fn needs_route(followed: &Followed) -> bool {
+fn needs_route(followed: &MirroredPartition) -> bool {
     followed.route().is_none() && !followed.has_diverged && followed.resume <= Instant::now()
 }
 
 /// The partitions that this node leads of the link's topics, of those that are `wanted`.
-fn led_here(link: &Link, wanted: impl Fn(&str, &Overrides) -> bool) -> BTreeMap<Key, Led> {
+fn led_here(link: &Link, wanted: impl Fn(&str, &Overrides) -> bool) -> BTreeMap<Key, LocalPartition> {
     let (image, here) = (link.node.image(), link.node.topics().load());
     let topics =
         topic_settings::topics_of(&image, &link.definition.name).filter(|(name, settings)| wanted(name, settings));
@@ -111,7 +112,7 @@ fn led_here(link: &Link, wanted: impl Fn(&str, &Overrides) -> bool) -> BTreeMap<
         .filter_map(|(name, _)| here.by_id(image.topic(name)?.id))
         .flat_map(|topic| topic.partitions.values());
     let led = partitions.filter_map(|partition| {
-        let led = Led {
+        let led = LocalPartition {
             epoch: partition.established_epoch()?,
             partition: partition.clone(),
         };
@@ -141,7 +142,7 @@ impl Copier {
         let mut report = Report::default();
         for (key, led) in led_here(&self.link, is_wanted) {
             let known = before.remove(&key).filter(|it| it.led.is(&led));
-            let one = known.unwrap_or_else(|| Followed::new(led));
+            let one = known.unwrap_or_else(|| MirroredPartition::new(led));
             let (topic, reader) = (
                 report.topics.entry(key.0.to_string()).or_default(),
                 one.led.partition.reader(),
@@ -215,7 +216,7 @@ impl Copier {
 
     /// Asks where the partitions begin whose offsets the source has refused.
     async fn find_starts(&self, source: &Cluster) {
-        let lacking = |(key, it): (&Key, &Followed)| {
+        let lacking = |(key, it): (&Key, &MirroredPartition)| {
             it.lacks_start
                 .then(|| ((key.0.to_string(), key.1), OffsetSpec::Earliest))
         };
@@ -240,7 +241,7 @@ impl Copier {
 
     /// Deletes here what the source has deleted. What cannot be yet is for the next time.
     async fn follow_starts(&self) {
-        let target = |it: &Followed| {
+        let target = |it: &MirroredPartition| {
             let reader = it.led.partition.reader();
             let start = it.source.start.min(reader.committed());
             (it.is_compared() && start > reader.start_offset()).then(|| (it.led.partition.clone(), start))
@@ -254,7 +255,7 @@ impl Copier {
 
     /// Notes on a topic that it has diverged: the source's cleaner or retention may take away what shows it.
     async fn stop_diverged(&self) {
-        let stop = |((topic, index), it): (&Key, &Followed)| {
+        let stop = |((topic, index), it): (&Key, &MirroredPartition)| {
             let problem = it.problem.as_ref().filter(|_| it.has_diverged)?;
             Some((topic.to_string(), format!("partition {index}: {problem}")))
         };

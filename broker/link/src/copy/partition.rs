@@ -9,8 +9,8 @@ use node::Node;
 use tokio::time::Instant;
 
 use super::cursor::{Cursor, Fault};
-use super::local::Led;
-use super::session::Asked;
+use super::local::LocalPartition;
+use super::session::PartitionFetch;
 
 /// After something has failed for the first time; twice that the next time.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -23,10 +23,10 @@ pub(super) struct Route {
     pub(super) leader_epoch: i32,
 }
 
-/// A partition that is copied.
+/// A partition that is mirrored.
 #[derive(Debug)]
-pub(super) struct Followed {
-    pub(super) led: Led,
+pub(super) struct MirroredPartition {
+    pub(super) led: LocalPartition,
     /// With the number of the cursor. They go together: another leader's log is compared first.
     way: Option<(Route, Cursor, u64)>,
     /// Nothing is tried before.
@@ -43,9 +43,9 @@ pub(super) struct Followed {
     pub(super) source: std::ops::Range<i64>,
 }
 
-impl Followed {
-    pub(super) fn new(led: Led) -> Self {
-        Followed {
+impl MirroredPartition {
+    pub(super) fn new(led: LocalPartition) -> Self {
+        MirroredPartition {
             led,
             way: None,
             resume: Instant::now(),
@@ -92,8 +92,8 @@ impl Followed {
     }
 
     /// What its cursor asks for.
-    pub(super) fn asked(&self) -> Option<Asked> {
-        self.way.as_ref().map(|(route, cursor, number)| Asked {
+    pub(super) fn asked(&self) -> Option<PartitionFetch> {
+        self.way.as_ref().map(|(route, cursor, number)| PartitionFetch {
             offset: cursor.offset(),
             leader_epoch: route.leader_epoch,
             cursor: *number,
@@ -114,7 +114,7 @@ impl Followed {
         }
     }
 
-    /// Appends what the source has answered to [`Followed::asked`]; says how many bytes.
+    /// Appends what the source has answered to [`MirroredPartition::asked`]; says how many bytes.
     pub(super) fn take(&mut self, node: &Node, answer: PartitionData) -> u64 {
         let Some((_, cursor, _)) = &mut self.way else { return 0 };
         let taken = match ErrorCode(answer.error_code) {

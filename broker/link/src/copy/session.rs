@@ -7,9 +7,9 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 
 use super::Key;
 
-/// What is asked of a partition.
+/// The fetch parameters of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct PartitionFetch {
     pub(crate) offset: i64,
     /// Of the source's leader: another one refuses.
     pub(crate) leader_epoch: i32,
@@ -24,29 +24,29 @@ pub(crate) struct Session {
     id: i32,
     /// 0 before a request that names all.
     epoch: i32,
-    told: BTreeMap<Key, Asked>,
+    told: BTreeMap<Key, PartitionFetch>,
     requests: usize,
 }
 
 impl Session {
     /// The next request, for so many bytes of each of these.
-    pub(crate) fn request(&mut self, wanted: BTreeMap<Key, Asked>, bytes: i32) -> FetchRequest {
+    pub(crate) fn request(&mut self, wanted: BTreeMap<Key, PartitionFetch>, bytes: i32) -> FetchRequest {
         let has_new_cursor =
-            |(key, asked): (&Key, &Asked)| self.told.get(key).is_some_and(|it| it.cursor != asked.cursor);
+            |(key, asked): (&Key, &PartitionFetch)| self.told.get(key).is_some_and(|it| it.cursor != asked.cursor);
         if wanted.iter().any(has_new_cursor) {
             self.epoch = 0;
         }
         if self.epoch == 0 {
             self.told.clear();
         }
-        let is_news = |(key, asked): &(&Key, &Asked)| self.told.get(*key) != Some(*asked);
+        let is_news = |(key, asked): &(&Key, &PartitionFetch)| self.told.get(*key) != Some(*asked);
         let mut named: Vec<_> = wanted.iter().filter(is_news).collect();
         // Without a session the first ones would get all bytes, each time.
         self.requests += 1;
         let first = self.requests.checked_rem(named.len()).unwrap_or(0);
         named.rotate_left(first);
         let topics = named.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
-            let partition = |((_, index), asked): &(&Key, &Asked)| {
+            let partition = |((_, index), asked): &(&Key, &PartitionFetch)| {
                 FetchPartition::default()
                     .with_partition(*index)
                     .with_fetch_offset(asked.offset)
@@ -78,7 +78,7 @@ impl Session {
     }
 
     /// What the last request has asked of a partition.
-    pub(crate) fn asked(&self, key: &Key) -> Option<Asked> {
+    pub(crate) fn asked(&self, key: &Key) -> Option<PartitionFetch> {
         self.told.get(key).copied()
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::led_here;
-use super::local::Led;
+use super::local::LocalPartition;
 use crate::links::Link;
 use crate::report::Report;
 
@@ -29,7 +29,7 @@ pub(super) async fn run(link: &Link) {
 }
 
 /// Whether a partition may take writes: no transaction is open in it, and no crash changes that.
-fn settle(link: &Link, led: &Led) -> bool {
+fn settle(link: &Link, led: &LocalPartition) -> bool {
     let (partition, now_ms) = (&led.partition, link.node.clock().wall_ms());
     let end = partition.reader().end_offset();
     if partition.reader().is_in_transaction() {

@@ -11,9 +11,9 @@ use node::metadata::image::ResourceType;
 
 use super::AT_ONCE;
 use super::groups::Offsets;
-use super::topics::{self, Here, Plan, Theirs};
+use super::topics::{self, LocalCluster, Plan, SourceTopic};
 use crate::links::Link;
-use crate::report::{Survey, Surveyed, reports};
+use crate::report::{Survey, TopicSurvey, reports};
 use crate::status::some_of;
 use crate::topic_settings;
 
@@ -33,7 +33,7 @@ pub(super) async fn topics(
         true => reports(here, &link.definition.name).await.unwrap_or_default(),
         false => Vec::new(),
     };
-    let cluster = Here {
+    let cluster = LocalCluster {
         reports: &reports,
         settings: &settings,
         brokers: link.node.image().brokers().count(),
@@ -63,9 +63,9 @@ pub(super) async fn topics(
 
     let (mut followed, mut left_out) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
     for ((name, topic), outcome) in wanted.into_iter().zip(outcomes) {
-        let mut found = Surveyed {
+        let mut found = TopicSurvey {
             partitions: topic.partitions.len(),
-            ..Surveyed::default()
+            ..TopicSurvey::default()
         };
         match outcome {
             Ok(settings) => {
@@ -116,7 +116,7 @@ async fn described(
     name: &str,
     topic: &MetadataResponseTopic,
     cluster_id: &str,
-) -> Result<Theirs, ClientError> {
+) -> Result<SourceTopic, ClientError> {
     let Some(first) = topic.partitions.first().filter(|_| topic.error_code == 0) else {
         let code = Some(topic.error_code).filter(|code| *code != 0);
         return Err(ClientError::Refused {
@@ -125,7 +125,7 @@ async fn described(
             message: None,
         });
     };
-    Ok(Theirs {
+    Ok(SourceTopic {
         name: name.to_owned(),
         origin: topic_settings::origin(cluster_id, topic.topic_id),
         partitions: topic.partitions.len(),

@@ -32,9 +32,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// So many questions are under way at a time.
 const AT_ONCE: usize = 16;
 
-/// What is remembered from round to round. All of it can be lost.
+/// State kept between rounds. Losing it is harmless.
 #[derive(Default)]
-struct Steward {
+struct Reconciler {
     source: Option<Arc<Cluster>>,
     here: Option<Arc<Cluster>>,
     groups: Groups,
@@ -45,11 +45,11 @@ struct Steward {
 
 /// Does its rounds while this node is the controller, until it is dropped.
 pub(crate) async fn run(link: Arc<Link>) {
-    let mut reconciler = Steward::default();
+    let mut reconciler = Reconciler::default();
     loop {
         sleep(LEAST_PAUSE).await;
         if !link.node.is_controller() {
-            (reconciler, *link.survey.lock()) = (Steward::default(), None);
+            (reconciler, *link.survey.lock()) = (Reconciler::default(), None);
             continue;
         }
         let (began, mut survey) = (Instant::now(), Survey::default());
@@ -74,7 +74,7 @@ pub(crate) async fn run(link: Arc<Link>) {
     }
 }
 
-impl Steward {
+impl Reconciler {
     async fn round(&mut self, link: &Link, survey: &mut Survey) -> Result<(), String> {
         let of_here = |problem| format!("cannot query this cluster: {problem}");
         let here = match &self.here {

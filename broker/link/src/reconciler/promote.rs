@@ -6,7 +6,7 @@ use futures_util::{StreamExt, stream};
 
 use super::AT_ONCE;
 use crate::links::Link;
-use crate::report::{Survey, Surveyed, reports};
+use crate::report::{Survey, TopicSurvey, reports};
 use crate::{status, topic_settings};
 
 /// One round. The survey gets the topics that take no writes yet.
@@ -24,10 +24,10 @@ pub(super) async fn round(link: &Link, here: &Cluster, survey: &mut Survey) -> R
             true => unmark(here, name).await.err()?.to_string(),
             false => "not all of its partitions have a leader that has stopped mirroring".to_owned(),
         };
-        let waiting = Surveyed {
+        let waiting = TopicSurvey {
             partitions,
             problem: Some(problem),
-            ..Surveyed::default()
+            ..TopicSurvey::default()
         };
         Some((name.to_owned(), waiting))
     };

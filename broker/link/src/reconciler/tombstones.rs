@@ -23,9 +23,9 @@ const LEAST_KEPT_MS: i64 = 600_000;
 /// A note is renewed so often in that time.
 const RENEWALS: i64 = 16;
 
-/// A time at which a copy had all of the source's records.
+/// A time at which a mirror had all of the source's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Whole {
+pub(crate) struct CaughtUp {
     pub(crate) at_ms: i64,
     /// The sum of its partitions' ends. While the source has the same, nothing was written there.
     pub(crate) offsets: i64,
@@ -33,10 +33,10 @@ pub(crate) struct Whole {
     pub(crate) kept_ms: i64,
 }
 
-impl Whole {
+impl CaughtUp {
     fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('/').map(|number| number.parse().ok());
-        Some(Whole {
+        Some(CaughtUp {
             at_ms: numbers.next()??,
             offsets: numbers.next()??,
             kept_ms: numbers.next()??,
@@ -48,13 +48,13 @@ fn sum(ends: &[i64]) -> i64 {
     ends.iter().fold(0, |sum, end| sum.wrapping_add(*end))
 }
 
-/// What is seen of a compacted topic in one round.
+/// The state of a compacted topic in one round.
 #[derive(Debug, Clone)]
-pub(crate) struct Seen {
+pub(crate) struct Observation {
     pub(crate) now_ms: i64,
     /// Its `delete.retention.ms`.
     pub(crate) kept_ms: i64,
-    pub(crate) noted: Option<Whole>,
+    pub(crate) noted: Option<CaughtUp>,
     /// The ends of its partitions, where all are known.
     pub(crate) theirs: Option<Vec<i64>>,
     pub(crate) ours: Option<Vec<i64>>,
@@ -62,9 +62,9 @@ pub(crate) struct Seen {
 
 /// What the rounds since a note have found.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Known {
-    noted: Whole,
-    whole: Whole,
+pub(crate) struct History {
+    noted: CaughtUp,
+    whole: CaughtUp,
     /// A time, and the source's ends then. A copy that has reached them has all from before.
     goal: Option<(i64, Vec<i64>)>,
 }
@@ -72,15 +72,15 @@ pub(crate) struct Known {
 /// What is done about a topic.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    Remember(Known),
-    Note(Whole),
+    Remember(History),
+    Note(CaughtUp),
     Doubt,
 }
 
 /// The step for a topic, with what the round before has left. Pure.
-pub(crate) fn step(seen: Seen, known: Option<Known>) -> Step {
+pub(crate) fn step(seen: Observation, known: Option<History>) -> Step {
     let (now_ms, kept_ms) = (seen.now_ms, seen.kept_ms.max(LEAST_KEPT_MS));
-    let whole_at = |at_ms, ends: &[i64]| Whole {
+    let whole_at = |at_ms, ends: &[i64]| CaughtUp {
         at_ms,
         offsets: sum(ends),
         kept_ms,
@@ -104,13 +104,13 @@ pub(crate) fn step(seen: Seen, known: Option<Known>) -> Step {
     }
     match whole.at_ms.saturating_sub(noted.at_ms) >= kept_ms.min(noted.kept_ms) / RENEWALS {
         true => Step::Note(whole),
-        false => Step::Remember(Known { noted, whole, goal }),
+        false => Step::Remember(History { noted, whole, goal }),
     }
 }
 
 /// What is known of each topic.
 #[derive(Default)]
-pub(super) struct Tombstones(BTreeMap<String, Known>);
+pub(super) struct Tombstones(BTreeMap<String, History>);
 
 impl Tombstones {
     /// One round, with ends that were asked for after `now_ms`. The survey gets the doubts.
@@ -129,17 +129,17 @@ impl Tombstones {
             let config = TopicConfig::resolve(&broker, settings, TopicKind::User);
             let noted = settings.get(topic_settings::WHOLE);
             let ends = |all: &Offsets| partitions.iter().map(|at| all.get(at).copied()).collect();
-            let seen = Seen {
+            let seen = Observation {
                 now_ms,
                 kept_ms: config.delete_retention_ms,
-                noted: noted.and_then(|text| Whole::parse(text)),
+                noted: noted.and_then(|text| CaughtUp::parse(text)),
                 theirs: ends(theirs),
                 ours: ends(ours),
             };
             let change = match config.cleanup_policy.compact.then(|| step(seen, known.remove(name))) {
                 None if noted.is_none() => continue,
                 None => ConfigChange::Unset(topic_settings::WHOLE.to_owned()),
-                Some(Step::Note(Whole {
+                Some(Step::Note(CaughtUp {
                     at_ms,
                     offsets,
                     kept_ms,

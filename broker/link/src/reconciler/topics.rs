@@ -35,7 +35,7 @@ const OWN: [&str; 7] = [
 
 /// A topic of the source.
 #[derive(Debug, Clone)]
-pub(crate) struct Theirs {
+pub(crate) struct SourceTopic {
     pub(crate) name: String,
     /// See [`topic_settings::origin`].
     pub(crate) origin: String,
@@ -46,7 +46,7 @@ pub(crate) struct Theirs {
 
 /// This cluster.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Here<'a> {
+pub(crate) struct LocalCluster<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) brokers: usize,
     /// What its nodes say, where a topic was taken over.
@@ -66,9 +66,9 @@ pub(crate) struct Plan {
 /// The plan for a topic that has so many partitions and these settings here, if it is here; or why it is not followed.
 pub(crate) fn plan(
     link: &Definition,
-    theirs: &Theirs,
+    theirs: &SourceTopic,
     ours: Option<(usize, &Overrides)>,
-    here: Here<'_>,
+    here: LocalCluster<'_>,
 ) -> Result<Plan, String> {
     let mut plan = Plan::default();
     let mut wanted = wanted(&theirs.settings, here.settings, &mut plan.left_out);

@@ -7,13 +7,13 @@ use node::config::Settings;
 use node::metadata::image::Overrides;
 use security::acl::{Operation, Pattern, Permission, ResourceType, Rule};
 
-use crate::copy::session::{Asked, Session};
+use crate::copy::session::{PartitionFetch, Session};
 use crate::definition::is_secret;
 use crate::patterns::Patterns;
-use crate::reconciler::tombstones::{Seen, Step, Whole, step};
-use crate::reconciler::topics::{self, Here, Theirs};
+use crate::reconciler::tombstones::{CaughtUp, Observation, Step, step};
+use crate::reconciler::topics::{self, LocalCluster, SourceTopic};
 use crate::reconciler::{acls, groups};
-use crate::report::{Copying, Survey, Surveyed};
+use crate::report::{MirrorProgress, Survey, TopicSurvey};
 use crate::{Definition, Report, Status};
 
 fn overrides(settings: &[(&str, &str)]) -> Overrides {
@@ -82,7 +82,7 @@ fn plan(link: &Definition, ours: Option<(usize, &[(&str, &str)])>) -> Result<top
         ("weir.link", "before", true),
         ("confluent.placement", "x", true),
     ];
-    let theirs = Theirs {
+    let theirs = SourceTopic {
         name: "orders".to_owned(),
         origin: "cluster/topic".to_owned(),
         partitions: 4,
@@ -95,7 +95,7 @@ fn plan(link: &Definition, ours: Option<(usize, &[(&str, &str)])>) -> Result<top
         link,
         &theirs,
         ours,
-        Here {
+        LocalCluster {
             settings,
             brokers: 2,
             reports: &[],
@@ -228,7 +228,7 @@ fn a_session_names_what_has_changed_and_all_for_a_new_cursor() {
         let one = |&(index, offset, cursor): &(i32, i64, u64)| {
             (
                 ("t".into(), index),
-                Asked {
+                PartitionFetch {
                     offset,
                     leader_epoch: 0,
                     cursor,
@@ -254,20 +254,20 @@ fn a_session_names_what_has_changed_and_all_for_a_new_cursor() {
 
 #[test]
 fn it_is_safe_to_switch_only_when_nothing_is_in_doubt() {
-    let obstacles = |change: fn(&mut Survey, &mut Copying)| {
-        let found = Surveyed {
+    let obstacles = |change: fn(&mut Survey, &mut MirrorProgress)| {
+        let found = TopicSurvey {
             partitions: 2,
             lag: Some(0),
-            ..Surveyed::default()
+            ..TopicSurvey::default()
         };
         let mut survey = Survey {
             topics: [("t".to_owned(), found)].into(),
             quiet_ms: 5_000,
             ..Survey::default()
         };
-        let mut copying = Copying {
+        let mut copying = MirrorProgress {
             settled: [1].into(),
-            ..Copying::default()
+            ..MirrorProgress::default()
         };
         let other = Report {
             topics: BTreeMap::from([("t".to_owned(), copying.clone())]),
@@ -283,7 +283,7 @@ fn it_is_safe_to_switch_only_when_nothing_is_in_doubt() {
         Status::of(&[own, other]).obstacles.len()
     };
     assert_eq!(obstacles(|_, _| {}), 0);
-    let doubts: [fn(&mut Survey, &mut Copying); 9] = [
+    let doubts: [fn(&mut Survey, &mut MirrorProgress); 9] = [
         |survey, _| survey.quiet_ms = 0,
         |survey, _| survey.failure = Some("gone".into()),
         |survey, _| survey.topics.clear(),
@@ -302,12 +302,12 @@ fn it_is_safe_to_switch_only_when_nothing_is_in_doubt() {
 #[test]
 fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
     const HOUR: i64 = 3_600_000;
-    let whole = |hour: i64, offsets| Whole {
+    let whole = |hour: i64, offsets| CaughtUp {
         at_ms: hour * HOUR,
         offsets,
         kept_ms: 24 * HOUR,
     };
-    let seen = |hour: i64, theirs: i64, ours: i64| Seen {
+    let seen = |hour: i64, theirs: i64, ours: i64| Observation {
         now_ms: hour * HOUR,
         kept_ms: 24 * HOUR,
         noted: Some(whole(0, 6)),
@@ -320,7 +320,7 @@ fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
     };
     assert_eq!(
         step(
-            Seen {
+            Observation {
                 noted: None,
                 ..seen(1, 9, 0)
             },
@@ -330,7 +330,7 @@ fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
     );
     assert_eq!(step(seen(2, 9, 9), None), Step::Note(whole(2, 14)));
     known(step(
-        Seen {
+        Observation {
             ours: None,
             ..seen(2, 9, 9)
         },
@@ -345,11 +345,11 @@ fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
     assert_eq!(step(seen(25, 1, 1), None), Step::Note(whole(25, 6)));
 
     // The retention falls below the note's age.
-    let hasty = Seen {
+    let hasty = Observation {
         kept_ms: 0,
         ..seen(1, 9, 9)
     };
-    let renewed = Whole {
+    let renewed = CaughtUp {
         kept_ms: 600_000,
         ..whole(1, 14)
     };
@@ -361,7 +361,7 @@ fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
     // To raise it afterwards ends no doubt.
     assert_eq!(
         step(
-            Seen {
+            Observation {
                 kept_ms: 99 * HOUR,
                 ..seen(25, 9, 9)
             },

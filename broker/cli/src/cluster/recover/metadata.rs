@@ -9,9 +9,9 @@ use crate::error::ToolError;
 use crate::log::{KeyArgs, Target, give_to_owner};
 use crate::output::{Cell, Page, Report};
 
-/// How much of the metadata a node has.
+/// How much of the metadata log a node has.
 #[derive(Debug, Serialize)]
-pub(super) struct Recovered {
+pub(super) struct MetadataReport {
     /// Whether that is the cluster's metadata from now on.
     done: bool,
     node: i32,
@@ -20,7 +20,7 @@ pub(super) struct Recovered {
     entries: u64,
 }
 
-impl Report for Recovered {
+impl Report for MetadataReport {
     fn draw(&self, page: &mut Page) {
         page.facts([
             ("node", Cell::plain(self.node)),
@@ -36,7 +36,7 @@ impl Report for Recovered {
     }
 }
 
-pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<Recovered, ToolError> {
+pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<MetadataReport, ToolError> {
     let target = Target::open_to_repair(dir, key).map_err(ToolError::Failed)?;
     let dir = target.data_dir.display();
     if target.meta.place.is_none() {
@@ -53,7 +53,7 @@ pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<R
     give_to_owner(&target.data_dir)
         .map_err(|error| ToolError::Failed(format!("cannot transfer the files to the owner of {dir}: {error}")))?;
     let reach = reach.map_err(|error| ToolError::Failed(error.to_string()))?;
-    Ok(Recovered {
+    Ok(MetadataReport {
         done: accepts_loss,
         node: target.meta.node_id,
         epoch: reach.last_term,

@@ -49,11 +49,11 @@ pub(super) struct RecoverArgs {
 struct Plan {
     /// Whether it was carried out.
     done: bool,
-    partitions: Vec<Step>,
+    partitions: Vec<PartitionRecovery>,
 }
 
 #[derive(Debug, Serialize)]
-struct Step {
+struct PartitionRecovery {
     topic: String,
     partition: i32,
     /// The replica that it goes on with.
@@ -62,7 +62,7 @@ struct Step {
     silent: Vec<i32>,
 }
 
-impl Step {
+impl PartitionRecovery {
     fn name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
     }
@@ -90,7 +90,7 @@ impl Report for Plan {
         if self.partitions.is_empty() {
             return page.line(Cell::plain("all partitions have a leader"));
         }
-        let row = |step: &Step| {
+        let row = |step: &PartitionRecovery| {
             let (node, end) = step.survivor.map(|it| (it.node, it.end)).unzip();
             vec![
                 Cell::strong(step.name()),
@@ -119,7 +119,7 @@ fn leaderless(status: &Status) -> impl Iterator<Item = &DegradedPartition> {
 }
 
 /// What each partition goes on with. None is chosen while a node that runs may have more.
-fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<Step> {
+fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<PartitionRecovery> {
     let is_meant = |it: &&DegradedPartition| names.is_empty() || names.iter().any(|name| is_named(it, name));
     let may_be = |id: i32| node.is_none_or(|node| node == id);
     let step = |it: &DegradedPartition| {
@@ -128,7 +128,7 @@ fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<Step> {
             |id: &i32| may_be(*id) && it.replicas.contains(id) && it.stranded.iter().all(|told| told.node != *id);
         let silent: Vec<i32> = running.filter(is_silent).collect();
         let best = it.stranded.iter().copied().find(|told| may_be(told.node));
-        Step {
+        PartitionRecovery {
             topic: it.topic.clone(),
             partition: it.partition,
             survivor: best.filter(|_| silent.is_empty()),
@@ -151,7 +151,7 @@ async fn status_when(cluster: &ClusterArgs, is_so: impl Fn(&Status) -> bool) -> 
 }
 
 /// Has the partitions founded anew, and answers those that have no leader after that.
-async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>, ToolError> {
+async fn carry_out(cluster: &ClusterArgs, steps: &[PartitionRecovery]) -> Result<Vec<String>, ToolError> {
     let mut together: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
     for (step, survivor) in steps.iter().filter_map(|step| Some((step, step.survivor?))) {
         together
@@ -170,7 +170,9 @@ async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>,
         steps.iter().filter(move |step| without.contains(&step.name()))
     };
     let is_over = |status: &Status| left(status).all(|step| step.survivor.is_none_or(|it| it.damaged));
-    let leaderless = left(&status_when(cluster, is_over).await?).map(Step::name).collect();
+    let leaderless = left(&status_when(cluster, is_over).await?)
+        .map(PartitionRecovery::name)
+        .collect();
     let ends = steps.iter().filter_map(|step| {
         let survivor = step.survivor.filter(|it| !it.damaged)?;
         Some(((step.topic.clone(), step.partition), survivor.end))

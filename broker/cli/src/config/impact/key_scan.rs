@@ -23,7 +23,7 @@ const SCHEMA_PREFIX_BYTES: usize = 5;
 
 /// Counts of keys that are not deleted. A key counts once for each partition that has it.
 #[derive(Debug, Default)]
-pub(super) struct Census {
+pub(super) struct KeyCounts {
     pub(super) keys: u64,
     /// For each of [`KeyPartitioner::ALL`], the keys that it assigns to another partition.
     pub(super) misplaced: [u64; KeyPartitioner::ALL.len()],
@@ -42,8 +42,8 @@ pub(super) struct Census {
     pub(super) has_open_transactions: bool,
 }
 
-/// What is known of a key's latest record.
-struct Latest {
+/// What is known about a key's latest record.
+struct LatestRecord {
     misplaced: [bool; KeyPartitioner::ALL.len()],
     invalid_key: bool,
     invalid_value: bool,
@@ -54,7 +54,7 @@ struct Latest {
 }
 
 /// The table that the records are checked against.
-struct Rules {
+struct TableRules {
     layout: Layout,
     has_schemas: bool,
     partitions: i32,
@@ -62,7 +62,7 @@ struct Rules {
     ttl_ms: Option<i64>,
 }
 
-impl Census {
+impl KeyCounts {
     /// Reads the records of a topic that is to have these settings: the committed ones, then those from the first open transaction on.
     pub(super) async fn take(
         cluster: &Arc<Cluster>,
@@ -71,7 +71,7 @@ impl Census {
         ttl_ms: Option<i64>,
     ) -> Result<Self, ToolError> {
         let partitions = topic.partitions.len() as i32;
-        let rules = Rules {
+        let rules = TableRules {
             layout: Layout::of(settings, partitions)?,
             has_schemas: has_schemas(settings),
             partitions,
@@ -99,12 +99,12 @@ impl Census {
             .chain(&undecided)
             .map(|(_, (next, end))| end.abs_diff(*next))
             .sum();
-        let mut census = Census {
+        let mut scan = KeyCounts {
             has_open_transactions: !undecided.is_empty(),
-            ..Census::default()
+            ..KeyCounts::default()
         };
         let progress = Progress::records(Some(total), total >= PROGRESS_FROM);
-        let (hasher, mut latest) = (RandomState::new(), HashMap::<u64, Latest>::new());
+        let (hasher, mut latest) = (RandomState::new(), HashMap::<u64, LatestRecord>::new());
         let (mut records, mut bytes) = (0, 0);
         for (spans, committed) in [(decided, true), (undecided, false)] {
             if spans.is_empty() {
@@ -119,13 +119,13 @@ impl Census {
                 ..FetchOptions::default()
             };
             let mut consumer = Consumer::start(cluster.clone(), positions, options);
-            while !census.is_partial
+            while !scan.is_partial
                 && let Some(chunk) = consumer.next().await?
             {
                 let partition = chunk.partition.1;
                 for (record, _) in &chunk.decoded.records {
                     let Some(key) = record.key.as_deref() else {
-                        census.invalid_keys += 1;
+                        scan.invalid_keys += 1;
                         continue;
                     };
                     let hash = hasher.hash_one((partition, key));
@@ -145,15 +145,15 @@ impl Census {
                 }
                 records += chunk.decoded.records.len() as u64;
                 progress.set(records, bytes);
-                census.is_partial = latest.len() >= MAX_KEYS;
+                scan.is_partial = latest.len() >= MAX_KEYS;
             }
         }
         progress.finish();
-        latest.values().for_each(|latest| census.count(latest));
-        Ok(census)
+        latest.values().for_each(|latest| scan.count(latest));
+        Ok(scan)
     }
 
-    fn count(&mut self, latest: &Latest) {
+    fn count(&mut self, latest: &LatestRecord) {
         self.keys += 1;
         for (count, is_misplaced) in self.misplaced.iter_mut().zip(latest.misplaced) {
             *count += u64::from(is_misplaced);
@@ -167,9 +167,9 @@ impl Census {
     }
 }
 
-impl Latest {
+impl LatestRecord {
     /// Adds the problems of another record with the same key and partition.
-    fn add(&mut self, other: &Latest) {
+    fn add(&mut self, other: &LatestRecord) {
         self.invalid_value |= other.invalid_value;
         self.expired = self.expired.max(other.expired);
         self.invalid_expires |= other.invalid_expires;
@@ -177,14 +177,14 @@ impl Latest {
     }
 }
 
-impl Rules {
-    fn check(&self, partition: i32, key: &[u8], value: &[u8], record: &Record) -> Latest {
+impl TableRules {
+    fn check(&self, partition: i32, key: &[u8], value: &[u8], record: &Record) -> LatestRecord {
         let header = record.headers.iter().rfind(|header| header.key == "expires");
         let header = header.map(|header| header.value.as_deref().unwrap_or_default());
         let expiry = header.and_then(expiry_of_header);
         let is_number = |text: &[u8]| str::from_utf8(text).is_ok_and(|text| text.trim().parse::<i64>().is_ok());
         let is_past = |ttl_ms| (0..=self.now_ms.saturating_sub(ttl_ms)).contains(&record.timestamp);
-        Latest {
+        LatestRecord {
             misplaced: std::array::from_fn(|at| KeyPartitioner::ALL[at].partition(key, self.partitions) != partition),
             invalid_key: !self.layout.keys.fits(key),
             invalid_value: match self.has_schemas {

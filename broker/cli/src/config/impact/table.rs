@@ -7,7 +7,7 @@ use client::admin::Topic;
 use files::Settings;
 use model::KeyPartitioner;
 
-use super::key_scan::Census;
+use super::key_scan::KeyCounts;
 use super::{Impact, PARTITIONER, has, limit, lowered};
 use crate::error::ToolError;
 
@@ -31,51 +31,54 @@ pub(super) async fn assess(
     if !is_enabled && !is_repartitioned && lowered_ttl_ms.is_none() {
         return Ok(());
     }
-    let (name, census) = (&topic.name, Census::take(cluster, topic, after, lowered_ttl_ms).await?);
-    if census.is_partial {
-        let warning = format!("only the first {} keys of {name} were checked", census.keys);
+    let (name, scan) = (
+        &topic.name,
+        KeyCounts::take(cluster, topic, after, lowered_ttl_ms).await?,
+    );
+    if scan.is_partial {
+        let warning = format!("only the first {} keys of {name} were checked", scan.keys);
         impact.warnings.push(warning);
     }
-    if census.has_open_transactions {
+    if scan.has_open_transactions {
         impact.warnings.push(format!(
             "{name} has open transactions: their records so far were checked, whether they commit or abort\n  list them with \
              `weir transaction list --open`"
         ));
     }
-    if let Some(ms) = lowered_ttl_ms.filter(|_| census.past_ttl > 0) {
+    if let Some(ms) = lowered_ttl_ms.filter(|_| scan.past_ttl > 0) {
         impact.warnings.push(format!(
             "kv.ttl.ms={ms} will delete {} of the {} rows of {name} at once: they were last written longer ago than that",
-            census.past_ttl, census.keys
+            scan.past_ttl, scan.keys
         ));
     }
     let partitioner = after.get(PARTITIONER).and_then(|name| name.parse().ok());
     let mut partitioner: KeyPartitioner = partitioner.unwrap_or_default();
     if is_enabled {
-        impact.partitioner = better_partitioner(&census, partitioner).filter(|_| may_choose);
+        impact.partitioner = better_partitioner(&scan, partitioner).filter(|_| may_choose);
         partitioner = impact.partitioner.unwrap_or(partitioner);
-        impact.objections.extend(misplaced_keys(name, &census, partitioner));
-        check_records(name, &census, after, impact);
+        impact.objections.extend(misplaced_keys(name, &scan, partitioner));
+        check_records(name, &scan, after, impact);
     } else if is_repartitioned {
-        impact.warnings.extend(misplaced_keys(name, &census, partitioner));
+        impact.warnings.extend(misplaced_keys(name, &scan, partitioner));
     }
     Ok(())
 }
 
-fn misplaced_by(census: &Census, partitioner: KeyPartitioner) -> u64 {
-    let mut counts = KeyPartitioner::ALL.iter().zip(census.misplaced);
+fn misplaced_by(scan: &KeyCounts, partitioner: KeyPartitioner) -> u64 {
+    let mut counts = KeyPartitioner::ALL.iter().zip(scan.misplaced);
     counts.find(|(it, _)| **it == partitioner).map_or(0, |(_, keys)| keys)
 }
 
 /// The partitioner that the keys were written with, if that is not `current`.
-fn better_partitioner(census: &Census, current: KeyPartitioner) -> Option<KeyPartitioner> {
+fn better_partitioner(scan: &KeyCounts, current: KeyPartitioner) -> Option<KeyPartitioner> {
     let all = KeyPartitioner::ALL.iter().copied();
-    let (best, misplaced) = all.zip(census.misplaced).min_by_key(|(_, misplaced)| *misplaced)?;
-    (misplaced < misplaced_by(census, current) && misplaced * FITS_ALL_BUT_ONE_IN <= census.keys).then_some(best)
+    let (best, misplaced) = all.zip(scan.misplaced).min_by_key(|(_, misplaced)| *misplaced)?;
+    (misplaced < misplaced_by(scan, current) && misplaced * FITS_ALL_BUT_ONE_IN <= scan.keys).then_some(best)
 }
 
-fn misplaced_keys(name: &str, census: &Census, partitioner: KeyPartitioner) -> Option<String> {
-    let misplaced = Some(misplaced_by(census, partitioner)).filter(|keys| *keys > 0)?;
-    let fix = match better_partitioner(census, partitioner) {
+fn misplaced_keys(name: &str, scan: &KeyCounts, partitioner: KeyPartitioner) -> Option<String> {
+    let misplaced = Some(misplaced_by(scan, partitioner)).filter(|keys| *keys > 0)?;
+    let fix = match better_partitioner(scan, partitioner) {
         Some(better) => format!(
             "they were partitioned the way {} do it: set {PARTITIONER}={better}",
             better.clients()
@@ -86,12 +89,12 @@ fn misplaced_keys(name: &str, census: &Census, partitioner: KeyPartitioner) -> O
     };
     Some(format!(
         "with {PARTITIONER}={partitioner}, {misplaced} of the {} keys of {name} are in the wrong partition, and a table hides them\n  {fix}",
-        census.keys
+        scan.keys
     ))
 }
 
 /// Adds what a new table makes of keys, values and headers.
-fn check_records(name: &str, census: &Census, settings: &Settings, impact: &mut Impact) {
+fn check_records(name: &str, scan: &KeyCounts, settings: &Settings, impact: &mut Impact) {
     let skips = has(settings, "kv.invalid", "skip");
     let setting = |name: &str| format!("{name}={}", settings.get(name).map_or("", String::as_str));
     let mut add = |count: u64, needs_consent: bool, problem: &str| {
@@ -105,19 +108,19 @@ fn check_records(name: &str, census: &Census, settings: &Settings, impact: &mut 
         "have no key, or one that does not match {}, and a table hides them\n  set kv.key to match, or kv.invalid=skip to accept that",
         setting("kv.key")
     );
-    add(census.invalid_keys, !skips, &invalid_key);
+    add(scan.invalid_keys, !skips, &invalid_key);
     let invalid_value = format!(
         "have a value that does not match {}, and a table hides them\n  set kv.value to json (objects), schema or bytes, or \
          kv.invalid=skip to accept that",
         setting("kv.value")
     );
-    add(census.invalid_values, !skips, &invalid_value);
+    add(scan.invalid_values, !skips, &invalid_value);
     let expired = "have an `expires` header that is in the past, and a table deletes them at once";
-    add(census.expired, true, expired);
+    add(scan.expired, true, expired);
     let expiring = "have an `expires` header, and a table deletes them at that time";
-    add(census.expiring, false, expiring);
+    add(scan.expiring, false, expiring);
     if !skips {
         let invalid_expires = "have an `expires` header that is not a number; a table rejects new records like them unless kv.invalid=skip";
-        add(census.invalid_expires, false, invalid_expires);
+        add(scan.invalid_expires, false, invalid_expires);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Notes;
+use super::Findings;
 use super::Severity::{Advice, Problem, Warning};
 use crate::cluster::status::named;
 use crate::doctor::facts::{Broker, Facts, Topic};
@@ -30,7 +30,7 @@ const ALIKE: [&str; 15] = [
     "write.caching",
 ];
 
-pub(super) fn of_health(facts: &Facts, notes: &mut Notes) {
+pub(super) fn of_health(facts: &Facts, notes: &mut Findings) {
     if let Some(why) = &facts.unreachable {
         let (detail, step) = why.split_once('\n').unwrap_or((why, "check the broker's log"));
         notes
@@ -45,7 +45,7 @@ pub(super) fn of_health(facts: &Facts, notes: &mut Notes) {
     }
 }
 
-pub(super) fn of_topics(facts: &Facts, notes: &mut Notes) {
+pub(super) fn of_topics(facts: &Facts, notes: &mut Findings) {
     let mut of_those = |has_it: &dyn Fn(&Topic) -> bool, severity, kind, detail, step| {
         let those = facts.topics.iter().filter(|topic| has_it(topic));
         let names: Vec<String> = those.map(|topic| topic.name.clone()).collect();
@@ -84,7 +84,7 @@ pub(super) fn of_topics(facts: &Facts, notes: &mut Notes) {
 }
 
 /// The brokers beside each other.
-pub(super) fn of_brokers(brokers: &[Broker], count: Option<usize>, notes: &mut Notes) {
+pub(super) fn of_brokers(brokers: &[Broker], count: Option<usize>, notes: &mut Findings) {
     if count == Some(2) {
         let detail = "a cluster of two brokers loses its majority if either one stops";
         notes.add(Warning, "two_brokers", detail, "add a third broker");
@@ -111,7 +111,7 @@ pub(super) fn of_brokers(brokers: &[Broker], count: Option<usize>, notes: &mut N
 }
 
 /// One broker of so many.
-pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Notes) {
+pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Findings) {
     let number = |name: &str| broker.value::<i64>(name);
     if let Some((wanted, brokers)) = number("default.replication.factor").zip(count)
         && wanted > brokers as i64

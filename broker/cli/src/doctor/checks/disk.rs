@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::Notes;
+use super::Findings;
 use super::Severity::{Advice, Problem, Warning};
 use crate::doctor::facts::{Host, Mount};
 use crate::output::human_bytes;
@@ -31,7 +31,7 @@ const LOW_BYTES: u64 = 10 << 30;
 /// Files that have to be left: each segment is three or more.
 const LOW_INODES: u64 = 10_000;
 
-pub(super) fn judge(host: &Host, notes: &mut Notes) {
+pub(super) fn judge(host: &Host, notes: &mut Findings) {
     if let Some(mount) = &host.mount {
         of_mount(mount, host.kernel.as_deref(), notes);
     }
@@ -75,7 +75,7 @@ pub(super) fn judge(host: &Host, notes: &mut Notes) {
     }
 }
 
-fn of_mount(mount: &Mount, kernel: Option<&str>, notes: &mut Notes) {
+fn of_mount(mount: &Mount, kernel: Option<&str>, notes: &mut Findings) {
     let kind = mount.kind.as_str();
     if matches!(kind, "tmpfs" | "ramfs") {
         let detail = format!("the directory is in memory ({kind}), so all records are lost when the host restarts");

@@ -2,7 +2,7 @@
 
 use node::host_limits;
 
-use super::Notes;
+use super::Findings;
 use super::Severity::{Advice, Problem, Warning};
 use crate::doctor::facts::{Broker, Clock, Host};
 use crate::output::human_bytes;
@@ -24,7 +24,7 @@ const AHEAD_MS: i64 = 60_000;
 const IDLE_LIMIT: &str = "connections.max.idle.ms";
 
 /// `broker`: that of the directory, if it has answered.
-pub(super) fn judge(host: &Host, broker: Option<&Broker>, now_ms: i64, notes: &mut Notes) {
+pub(super) fn judge(host: &Host, broker: Option<&Broker>, now_ms: i64, notes: &mut Findings) {
     of_limits(host, broker, notes);
     of_memory(host, broker, notes);
     of_clock(&host.clock, now_ms, notes);
@@ -36,7 +36,7 @@ pub(super) fn judge(host: &Host, broker: Option<&Broker>, now_ms: i64, notes: &m
     }
 }
 
-fn of_limits(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
+fn of_limits(host: &Host, broker: Option<&Broker>, notes: &mut Findings) {
     if let Some(most) = host.limits.open_files {
         let step = "raise the limit: LimitNOFILE=1048576 in the systemd unit, `ulimit -Hn` in a shell";
         let open = host.process.as_ref().map_or(0, |it| it.open_files);
@@ -72,7 +72,7 @@ fn of_limits(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
     }
 }
 
-fn of_memory(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
+fn of_memory(host: &Host, broker: Option<&Broker>, notes: &mut Findings) {
     let Some(memory) = &host.memory else { return };
     if memory.available_bytes < LEAST_CACHE_BYTES {
         let (left, all) = (human_bytes(memory.available_bytes), human_bytes(memory.bytes));
@@ -106,7 +106,7 @@ fn of_memory(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
     }
 }
 
-fn of_clock(clock: &Clock, now_ms: i64, notes: &mut Notes) {
+fn of_clock(clock: &Clock, now_ms: i64, notes: &mut Findings) {
     let step = "run chrony or systemd-timesyncd: retention, tokens and certificates depend on the clock";
     if let Some(ahead) = clock
         .journal_written_ms
@@ -129,7 +129,7 @@ fn of_clock(clock: &Clock, now_ms: i64, notes: &mut Notes) {
     }
 }
 
-fn of_counts(metrics: &str, notes: &mut Notes) {
+fn of_counts(metrics: &str, notes: &mut Findings) {
     let samples = metrics.lines().filter_map(|line| line.rsplit_once(' '));
     for (series, count) in samples.filter(|(_, count)| count.parse().is_ok_and(|count: f64| count > 0.0)) {
         let limit = series.strip_prefix("weir_limit_reached_total{limit=\"");

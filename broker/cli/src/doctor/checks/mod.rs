@@ -38,9 +38,9 @@ pub(super) struct Finding {
     pub(super) step: String,
 }
 
-/// Findings as they are made.
+/// Collects findings.
 #[derive(Default)]
-struct Notes {
+struct Findings {
     /// Of those that come next.
     subject: String,
     findings: Vec<Finding>,
@@ -49,7 +49,7 @@ struct Notes {
 /// What to change, the worst first. Among equals what is wrong now comes before what is open to strangers, that before the disk,
 /// and that before the rest.
 pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
-    let mut notes = Notes::default();
+    let mut notes = Findings::default();
     let broker_of = |id| facts.brokers.iter().find(|it| Some(it.id) == id);
     cluster::of_health(facts, &mut notes);
     for broker in &facts.brokers {
@@ -73,7 +73,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     notes.findings
 }
 
-impl Notes {
+impl Findings {
     fn about(&mut self, subject: impl ToString) -> &mut Self {
         self.subject = subject.to_string();
         self

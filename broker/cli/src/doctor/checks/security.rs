@@ -2,7 +2,7 @@
 
 use security::Protocol;
 
-use super::Notes;
+use super::Findings;
 use super::Severity::{Advice, Problem, Warning};
 use crate::doctor::facts::Broker;
 use crate::doctor::listeners::is_loopback;
@@ -12,7 +12,7 @@ const DAY_MS: i64 = 86_400_000;
 const ENDS_NOW: i64 = 7;
 const ENDS_SOON: i64 = 30;
 
-pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
+pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Findings) {
     for (name, end) in &broker.certificates {
         let days = end.saturating_sub(now_ms).div_euclid(DAY_MS);
         let (severity, when) = match days {

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use crate::cluster_args::ClusterArgs;
 use crate::doctor::facts::Host;
-use crate::http_client::{Asked, Door};
+use crate::http_client::{HttpClient, HttpRequest};
 use weir_config::HostPort;
 
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -49,8 +49,8 @@ pub(super) fn certificates(metrics: &str) -> impl Iterator<Item = (&str, i64)> {
 
 /// With the TLS and the login that the cluster is asked with.
 async fn get_secured(place: &ClusterArgs, address: HostPort, path: &str) -> Option<String> {
-    let asked = Asked::get(path.to_owned());
-    let answer = Door::new(place).ok()?.at(address).ask(asked).await.ok()?;
+    let asked = HttpRequest::get(path.to_owned());
+    let answer = HttpClient::new(place).ok()?.at(address).ask(asked).await.ok()?;
     Some(String::from_utf8_lossy(&answer.body).into_owned())
 }
 

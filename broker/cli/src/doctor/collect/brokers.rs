@@ -12,14 +12,14 @@ use crate::cluster_args::ClusterArgs;
 use crate::doctor::facts::{Broker, Facts, Topic};
 use crate::doctor::listeners::Listener;
 use crate::error::ToolError;
-use crate::http_client::{self, Door};
+use crate::http_client::{self, HttpClient};
 use client::Cluster;
 use client::admin::{self, Resource};
 use client::cluster::Node;
 use weir_config::HostPort;
 
-/// A cluster that has answered.
-pub(super) struct Asked {
+/// A cluster that has responded.
+pub(super) struct ConnectedCluster {
     pub(super) cluster: Arc<Cluster>,
     pub(super) id: Option<String>,
     /// The data directories, each on the machine of its broker.
@@ -27,7 +27,7 @@ pub(super) struct Asked {
 }
 
 /// Adds what the cluster says to the facts. A broker that does not answer keeps nobody from the others.
-pub(super) async fn ask(place: &ClusterArgs, facts: &mut Facts) -> Result<Asked, ToolError> {
+pub(super) async fn ask(place: &ClusterArgs, facts: &mut Facts) -> Result<ConnectedCluster, ToolError> {
     let cluster = place.connect().await?;
     let (info, topics, disks) = (
         cluster.describe().await?,
@@ -51,7 +51,7 @@ pub(super) async fn ask(place: &ClusterArgs, facts: &mut Facts) -> Result<Asked,
         }
         facts.brokers.push(broker);
     }
-    Ok(Asked {
+    Ok(ConnectedCluster {
         cluster,
         id: info.id,
         dirs: disks
@@ -127,10 +127,10 @@ fn address_of(listener: &Listener, known: &HostPort) -> HostPort {
 
 /// By the `Date` of an answer, which is of some moment between the question and then.
 async fn clock_ahead(place: &ClusterArgs, address: &HostPort) -> Option<i64> {
-    let asked = http_client::Asked::get("/cluster".to_owned());
-    let door = Door::new(place).ok()?.at(address.clone());
+    let asked = http_client::HttpRequest::get("/cluster".to_owned());
+    let http = HttpClient::new(place).ok()?.at(address.clone());
     let before = Timestamp::now().as_second();
-    let answer = door.ask(asked).await.ok()?;
+    let answer = http.ask(asked).await.ok()?;
     let after = Timestamp::now().as_second().max(before);
     let date = jiff::fmt::rfc2822::parse(answer.headers.get(header::DATE)?.to_str().ok()?).ok()?;
     let told = date.timestamp().as_second();

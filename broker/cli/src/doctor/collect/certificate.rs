@@ -19,9 +19,9 @@ use weir_config::HostPort;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Notes the end of what it is shown.
+/// Accepts any certificate chain and records its expiry.
 #[derive(Debug)]
-struct Reader {
+struct ExpiryRecorder {
     provider: Arc<CryptoProvider>,
     ends_at: Mutex<Option<i64>>,
 }
@@ -29,7 +29,7 @@ struct Reader {
 /// The earliest end in the chain, in milliseconds since 1970.
 pub(super) async fn ends_at(address: &HostPort) -> io::Result<i64> {
     let provider = Arc::new(crypto::aws_lc_rs::default_provider());
-    let reader = Arc::new(Reader {
+    let reader = Arc::new(ExpiryRecorder {
         provider: provider.clone(),
         ends_at: Mutex::new(None),
     });
@@ -53,7 +53,7 @@ pub(super) async fn ends_at(address: &HostPort) -> io::Result<i64> {
     Err(io::Error::other("cannot parse the certificate"))
 }
 
-impl ServerCertVerifier for Reader {
+impl ServerCertVerifier for ExpiryRecorder {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,

@@ -15,19 +15,19 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::PatientArgs;
+use super::TargetArgs;
 use super::facts::{Facts, Host};
 use crate::error::ToolError;
 use client::Cluster;
 use weir_config::HostPort;
 
 /// The facts, and the cluster if it answers.
-pub(crate) async fn look(patient: &PatientArgs) -> Result<(Facts, Option<Arc<Cluster>>), ToolError> {
-    let named = patient.data_dir.as_deref().map(existing).transpose()?;
+pub(crate) async fn look(target: &TargetArgs) -> Result<(Facts, Option<Arc<Cluster>>), ToolError> {
+    let named = target.data_dir.as_deref().map(existing).transpose()?;
     let mut facts = Facts::default();
-    let asked = match patient.host_only {
+    let asked = match target.host_only {
         true => None,
-        false => match brokers::ask(&patient.cluster, &mut facts).await {
+        false => match brokers::ask(&target.cluster, &mut facts).await {
             Err(ToolError::Failed(why)) => {
                 facts.unreachable = Some(why);
                 None
@@ -60,11 +60,9 @@ pub(crate) async fn look(patient: &PatientArgs) -> Result<(Facts, Option<Arc<Clu
             continue;
         }
         // One that is named is that of the first.
-        let named = patient.admin.clone().filter(|_| facts.hosts.is_empty());
+        let named = target.admin.clone().filter(|_| facts.hosts.is_empty());
         match named.map(|it| (it.clone(), it)).or_else(|| admin_of(&host, &facts)) {
-            Some((address, named)) => {
-                admin::look(&address, named, &patient.cluster, &mut host, &mut facts.unseen).await
-            }
+            Some((address, named)) => admin::look(&address, named, &target.cluster, &mut host, &mut facts.unseen).await,
             None if host.process.is_some() => facts
                 .unseen
                 .push("the metrics: pass the admin address with --admin".to_owned()),

@@ -8,11 +8,11 @@ use files::{Layout, Origin, Rows, has_schemas};
 use model::SkipReason;
 
 use super::follow::Follower;
-use super::retry::{self, Setback};
-use super::{Given, HEADING, TheirTable, tell};
+use super::retry::{self, AttemptError};
+use super::{DatabaseTableArgs, GivenOptions, HEADING, tell};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::kv::export::{self, Taken};
+use crate::kv::export::{self, TableCopy};
 use crate::kv::transfer::log::{self, Log};
 use crate::kv::transfer::{and, beside, counted};
 
@@ -20,7 +20,7 @@ use crate::kv::transfer::{and, beside, counted};
 #[derive(Debug, Args)]
 pub(in crate::kv) struct ToDatabase {
     #[command(flatten)]
-    which: TheirTable,
+    which: DatabaseTableArgs,
     /// Comma-separated database columns that receive the key [default: the primary key; _key in a new table]
     #[arg(long, value_name = "COLUMN", value_delimiter = ',', help_heading = HEADING)]
     key: Vec<String>,
@@ -36,7 +36,7 @@ impl ToDatabase {
     /// The table that is meant; nothing if the place is no database.
     pub(in crate::kv) fn theirs(&self, table: &str, place: &str, of_files: bool) -> Result<Option<Theirs>, ToolError> {
         let of_databases = self.replace || self.follow || !self.key.is_empty();
-        self.which.find(table, place, Given { of_files, of_databases })
+        self.which.find(table, place, GivenOptions { of_files, of_databases })
     }
 
     pub(in crate::kv) async fn run(
@@ -54,7 +54,7 @@ impl ToDatabase {
             let mut sink = Sink::open(theirs).await?;
             let before = sink.position().await?;
             if before.is_some() && !self.replace && sink.has_rows().await? == Some(true) {
-                return Err(Setback::wrong(
+                return Err(AttemptError::wrong(
                     "this table has offsets from an export with --follow: resume it with --follow, or reload the table with --replace",
                 ));
             }
@@ -64,14 +64,14 @@ impl ToDatabase {
             self.fill(&mut sink, theirs, &log, taken, before).await?;
             Ok(log)
         };
-        let log = once.await.map_err(|setback| {
-            let outcome = match setback {
-                Setback::Database(databases::Error::Away(_)) => {
+        let log = once.await.map_err(|error| {
+            let outcome = match error {
+                AttemptError::Database(databases::Error::Away(_)) => {
                     "either all rows or none were written: it is safe to retry"
                 }
                 _ => "no row was written",
             };
-            and(setback.ending(theirs), outcome)
+            and(error.ending(theirs), outcome)
         })?;
         export::check_complete(&log, allow_skipped)
     }
@@ -84,7 +84,7 @@ impl ToDatabase {
         log: &Log,
         (rows, origin): (Rows, Origin),
         before: Option<Position>,
-    ) -> Result<Option<Position>, Setback> {
+    ) -> Result<Option<Position>, AttemptError> {
         let extent = if self.replace { Extent::Whole } else { Extent::Rows };
         let written = sink.write(rows, self.writing(&origin, extent, before)?).await?;
         for note in &written.notes {
@@ -122,6 +122,6 @@ impl ToDatabase {
 
 /// The rows of a table as it is now; values that have schemas as JSON.
 pub(super) async fn take(log: &Log, cluster: &ClusterArgs) -> Result<(Rows, Origin), ToolError> {
-    let Taken { spool, origin } = Taken::of_rows(log, cluster, &std::env::temp_dir()).await?;
+    let TableCopy { spool, origin } = TableCopy::of_rows(log, cluster, &std::env::temp_dir()).await?;
     Ok((beside(move || spool.finish()).await?, origin))
 }

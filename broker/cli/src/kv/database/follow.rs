@@ -12,7 +12,7 @@ use files::{Origin, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
 use super::export::{ToDatabase, take};
-use super::retry::{Attempts, Setback};
+use super::retry::{AttemptError, Retryable};
 use super::tell;
 use crate::cluster_args::ClusterArgs;
 use crate::kv::export;
@@ -43,11 +43,11 @@ enum Round {
     Lost(String),
 }
 
-impl Attempts for Follower<'_> {
-    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, Setback> {
+impl Retryable for Follower<'_> {
+    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, AttemptError> {
         let log = export::table(&self.cluster.connect().await?, self.name).await?;
         if has_schemas(&log.settings) {
-            return Err(Setback::wrong(format!(
+            return Err(AttemptError::wrong(format!(
                 "{} has kv.value=schema, which --follow does not support: omit --follow to export it once",
                 self.name
             )));
@@ -67,7 +67,9 @@ impl Attempts for Follower<'_> {
                     )?
                 }
                 Round::Lost(why) => {
-                    return Err(Setback::wrong(format!("{why}\n  add --replace to empty and reload it")));
+                    return Err(AttemptError::wrong(format!(
+                        "{why}\n  add --replace to empty and reload it"
+                    )));
                 }
             };
             if !std::mem::replace(has_worked, true) {
@@ -98,7 +100,7 @@ impl<'f> Follower<'f> {
     }
 
     /// The position to go on from. A table without one, or without rows, is filled first.
-    async fn begin(&mut self, log: &Log, sink: &mut Sink) -> Result<Position, Setback> {
+    async fn begin(&mut self, log: &Log, sink: &mut Sink) -> Result<Position, AttemptError> {
         loop {
             let (stored, has_rows) = (sink.position().await?, sink.has_rows().await?);
             match (&stored, has_rows) {
@@ -123,7 +125,7 @@ impl<'f> Follower<'f> {
         }
     }
 
-    async fn round(&mut self, log: &Log, sink: &mut Sink, before: &Position) -> Result<Round, Setback> {
+    async fn round(&mut self, log: &Log, sink: &mut Sink, before: &Position) -> Result<Round, AttemptError> {
         if let Some(why) = self.obstacle(log, before).await? {
             return Ok(Round::Lost(why));
         }
@@ -153,7 +155,7 @@ impl<'f> Follower<'f> {
     }
 
     /// Why this log cannot be read on from a position.
-    async fn obstacle(&self, log: &Log, position: &Position) -> Result<Option<String>, Setback> {
+    async fn obstacle(&self, log: &Log, position: &Position) -> Result<Option<String>, AttemptError> {
         let (name, from) = (self.name, &position.offsets);
         if position.topic != name {
             return Ok(Some(format!(
@@ -189,6 +191,6 @@ impl<'f> Follower<'f> {
 }
 
 /// A follower's writes all have a position.
-fn kept(position: Option<Position>) -> Result<Position, Setback> {
-    position.ok_or(Setback::Database(databases::Error::Overtaken))
+fn kept(position: Option<Position>) -> Result<Position, AttemptError> {
+    position.ok_or(AttemptError::Database(databases::Error::Overtaken))
 }

@@ -9,11 +9,11 @@ use databases::{Source, Theirs};
 use files::{Destination, Reading, Rows, Settings, has_schemas};
 
 use super::poll::Poller;
-use super::retry::{self, Setback};
-use super::{Given, HEADING, TheirTable, tell};
+use super::retry::{self, AttemptError};
+use super::{DatabaseTableArgs, GivenOptions, HEADING, tell};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::Door;
+use crate::http_client::HttpClient;
 use crate::kv::row;
 use crate::kv::transfer::log::Log;
 use crate::kv::transfer::{and, by_schema, counted, memory, table};
@@ -27,7 +27,7 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 #[derive(Debug, Args)]
 pub(in crate::kv) struct FromDatabase {
     #[command(flatten)]
-    which: TheirTable,
+    which: DatabaseTableArgs,
     /// Keep importing changed rows until stopped; deletions are not detected
     #[arg(long, requires = "changed", conflicts_with = "dry_run", help_heading = HEADING)]
     follow: bool,
@@ -60,12 +60,12 @@ impl FromDatabase {
     /// The table that is meant; nothing if the place is no database.
     pub(in crate::kv) fn theirs(&self, table: &str, place: &str, of_files: bool) -> Result<Option<Theirs>, ToolError> {
         let of_databases = self.follow;
-        self.which.find(table, place, Given { of_files, of_databases })
+        self.which.find(table, place, GivenOptions { of_files, of_databases })
     }
 
     pub(in crate::kv) async fn run(&self, import: &Import<'_>) -> Result<(), ToolError> {
         let Some(column) = &self.changed else {
-            return import.once().await.map_err(|setback| setback.ending(import.theirs));
+            return import.once().await.map_err(|error| error.ending(import.theirs));
         };
         let mut poller = Poller::new(
             import,
@@ -78,7 +78,7 @@ impl FromDatabase {
 }
 
 impl Import<'_> {
-    async fn once(&self) -> Result<(), Setback> {
+    async fn once(&self) -> Result<(), AttemptError> {
         let (cluster, name) = (self.cluster.connect().await?, self.name);
         let existing = Log::find(&cluster, name).await?;
         let reading = (self.reading)(existing.as_ref())?;
@@ -98,7 +98,7 @@ impl Import<'_> {
         settings.extend(wanted);
         let topic = self.topic(&cluster, existing.as_ref(), &settings).await?;
         let written = match has_schemas(&settings) {
-            true => by_schema::fill(&Door::new(self.cluster)?, name, rows).await,
+            true => by_schema::fill(&HttpClient::new(self.cluster)?, name, rows).await,
             false => memory::fill(self.cluster, cluster, &topic, &settings, rows).await,
         };
         let again = "it is safe to retry the import: it overwrites the rows that it has written";

@@ -18,9 +18,9 @@ use crate::error::ToolError;
 const PASSWORD: &str = "WEIR_DATABASE_PASSWORD";
 const HEADING: &str = "Database";
 
-/// Which table of a database.
+/// Selects a table in the database.
 #[derive(Debug, Args)]
-struct TheirTable {
+struct DatabaseTableArgs {
     /// Table name in the database [default: TABLE]
     #[arg(long = "table", value_name = "NAME", help_heading = HEADING)]
     their_table: Option<String>,
@@ -30,14 +30,14 @@ struct TheirTable {
 }
 
 /// Which kinds of options were given.
-struct Given {
+struct GivenOptions {
     of_files: bool,
     of_databases: bool,
 }
 
-impl TheirTable {
+impl DatabaseTableArgs {
     /// Nothing if the place is no database.
-    fn find(&self, table: &str, place: &str, given: Given) -> Result<Option<Theirs>, ToolError> {
+    fn find(&self, table: &str, place: &str, given: GivenOptions) -> Result<Option<Theirs>, ToolError> {
         let usage = |problem: &dyn Display| ToolError::Usage(problem.to_string());
         // Whoever is told that there is no such table would be told the password.
         if table.contains("://") {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::export::take;
 use super::import::{Import, wanted};
-use super::retry::{Attempts, Setback};
+use super::retry::{AttemptError, Retryable};
 use super::tell;
 use crate::kv::transfer::log::Log;
 use crate::kv::transfer::{beside, counted, memory};
@@ -33,8 +33,8 @@ pub(super) struct Poller<'p> {
     missing: u64,
 }
 
-impl Attempts for Poller<'_> {
-    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, Setback> {
+impl Retryable for Poller<'_> {
+    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, AttemptError> {
         let (cluster, theirs) = (self.import.cluster.connect().await?, self.import.theirs);
         let mut source = Source::open(theirs).await?;
         loop {
@@ -68,12 +68,12 @@ impl<'p> Poller<'p> {
     }
 
     /// Says how many rows it has written.
-    async fn poll(&mut self, cluster: &Arc<Cluster>, source: &mut Source) -> Result<u64, Setback> {
+    async fn poll(&mut self, cluster: &Arc<Cluster>, source: &mut Source) -> Result<u64, AttemptError> {
         let import = self.import;
         let existing = Log::find(cluster, import.name).await?;
         let id = existing.as_ref().map(|log| log.topic.id.to_string());
         if self.topic_id.is_some() && self.topic_id != id {
-            return Err(Setback::wrong(format!(
+            return Err(AttemptError::wrong(format!(
                 "{} was deleted: restart the import to reload it",
                 import.name
             )));
@@ -81,7 +81,7 @@ impl<'p> Poller<'p> {
         let begun = self.begun.elapsed();
         let (reach, reading) = (self.marks.reach(begun), (import.reading)(existing.as_ref())?);
         if has_schemas(wanted(&reading)) {
-            return Err(Setback::wrong(format!(
+            return Err(AttemptError::wrong(format!(
                 "{} has kv.value=schema, which --follow does not support: omit --follow and --changed to import once",
                 import.name
             )));

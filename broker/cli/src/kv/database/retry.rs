@@ -13,41 +13,41 @@ use crate::signals;
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
-/// Why an attempt has ended.
-pub(super) enum Setback {
+/// Why an attempt failed.
+pub(super) enum AttemptError {
     /// Weir, or the way to it, has failed. That is always tried again.
     Weir(ToolError),
     Database(databases::Error),
 }
 
-/// One connection to each side after the other.
-pub(super) trait Attempts {
+/// Work that reconnects to both sides for each attempt.
+pub(super) trait Retryable {
     /// Connects and works on. Notes when anything has succeeded.
-    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, Setback>;
+    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, AttemptError>;
 }
 
 /// A failure before anything has worked ends it, for then something was said wrongly. So does one that cannot pass.
-pub(super) async fn until_stopped(work: &mut impl Attempts, theirs: &Theirs) -> Result<(), ToolError> {
+pub(super) async fn until_stopped(work: &mut impl Retryable, theirs: &Theirs) -> Result<(), ToolError> {
     let attempts = async {
         let (mut has_ever_worked, mut pause, mut told) = (false, FIRST_PAUSE, String::new());
         loop {
             let mut has_worked = false;
-            let Err(setback) = work.attempt(&mut has_worked).await;
-            let is_overtaken = matches!(setback, Setback::Database(databases::Error::Overtaken));
+            let Err(error) = work.attempt(&mut has_worked).await;
+            let is_overtaken = matches!(error, AttemptError::Database(databases::Error::Overtaken));
             has_ever_worked |= has_worked || is_overtaken;
             // Two followers overtake each other again and again: that is told once, and the pause grows until one mostly waits.
             if has_worked && !is_overtaken {
                 pause = FIRST_PAUSE;
                 told.clear();
             }
-            let problem = match setback {
-                Setback::Database(problem @ databases::Error::Overtaken) => {
+            let problem = match error {
+                AttemptError::Database(problem @ databases::Error::Overtaken) => {
                     format!("{theirs}: {problem}; resuming from its position")
                 }
-                Setback::Database(databases::Error::Away(problem)) if has_ever_worked => {
+                AttemptError::Database(databases::Error::Away(problem)) if has_ever_worked => {
                     format!("{theirs}: {problem}\n  retrying")
                 }
-                Setback::Weir(ToolError::Failed(problem)) if has_ever_worked => {
+                AttemptError::Weir(ToolError::Failed(problem)) if has_ever_worked => {
                     format!("{problem}\n  retrying")
                 }
                 other => return other.ending(theirs),
@@ -67,34 +67,34 @@ pub(super) async fn until_stopped(work: &mut impl Attempts, theirs: &Theirs) -> 
     }
 }
 
-impl Setback {
+impl AttemptError {
     /// One that does not pass.
     pub(super) fn wrong(problem: impl Into<String>) -> Self {
-        Setback::Database(databases::Error::Wrong(problem.into()))
+        AttemptError::Database(databases::Error::Wrong(problem.into()))
     }
 
     pub(super) fn ending(self, theirs: &Theirs) -> ToolError {
         match self {
-            Setback::Weir(problem) => problem,
-            Setback::Database(problem) => ToolError::Failed(format!("{theirs}: {problem}")),
+            AttemptError::Weir(problem) => problem,
+            AttemptError::Database(problem) => ToolError::Failed(format!("{theirs}: {problem}")),
         }
     }
 }
 
-impl From<ToolError> for Setback {
+impl From<ToolError> for AttemptError {
     fn from(problem: ToolError) -> Self {
-        Setback::Weir(problem)
+        AttemptError::Weir(problem)
     }
 }
 
-impl From<databases::Error> for Setback {
+impl From<databases::Error> for AttemptError {
     fn from(problem: databases::Error) -> Self {
-        Setback::Database(problem)
+        AttemptError::Database(problem)
     }
 }
 
-impl From<files::Error> for Setback {
+impl From<files::Error> for AttemptError {
     fn from(problem: files::Error) -> Self {
-        Setback::Database(problem.into())
+        AttemptError::Database(problem.into())
     }
 }

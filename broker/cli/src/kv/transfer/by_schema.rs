@@ -13,13 +13,13 @@ use tokio::sync::mpsc;
 
 use super::{and, beside, counted};
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door};
+use crate::http_client::{self, HttpClient, HttpRequest};
 
 /// Rows are sent when they are so many, or have so many bytes.
 const PIECE_ROWS: usize = 2_000;
 const PIECE_BYTES: usize = 1 << 20;
 
-/// A row, as the door gives it.
+/// A row, as the HTTP API gives it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Line<'l> {
@@ -32,14 +32,14 @@ struct Line<'l> {
 }
 
 #[derive(Deserialize)]
-struct Written {
+struct WriteResponse {
     results: Vec<Value>,
 }
 
 /// Reads all rows, each as it is when its turn comes.
-pub(in crate::kv) async fn read(door: &Door, table: &str, spool: &mut Spool) -> Result<(), ToolError> {
-    let asked = Asked::get(format!("{}?all&scan", http_client::table(table)));
-    let mut lines = door.listen(asked).await?;
+pub(in crate::kv) async fn read(http: &HttpClient, table: &str, spool: &mut Spool) -> Result<(), ToolError> {
+    let asked = HttpRequest::get(format!("{}?all&scan", http_client::table(table)));
+    let mut lines = http.listen(asked).await?;
     while let Some(text) = lines.next_line().await? {
         let Ok(line) = serde_json::from_str::<Line<'_>>(&text) else {
             let said = serde_json::from_str(&text).ok().as_ref().and_then(refusal);
@@ -57,13 +57,13 @@ pub(in crate::kv) async fn read(door: &Door, table: &str, spool: &mut Spool) -> 
 }
 
 /// Writes rows, and says how many they were. An error says how far it came.
-pub(in crate::kv) async fn fill(door: &Door, table: &str, mut rows: Rows) -> Result<u64, ToolError> {
+pub(in crate::kv) async fn fill(http: &HttpClient, table: &str, mut rows: Rows) -> Result<u64, ToolError> {
     let (total, mut written) = (rows.count(), 0);
     let (sender, mut pieces) = mpsc::channel(1);
     let send = async {
         let sent = async {
             while let Some(writes) = pieces.recv().await {
-                let results = write(door, table, writes).await?;
+                let results = write(http, table, writes).await?;
                 written += results.iter().filter(|result| refusal(result).is_none()).count() as u64;
                 results.iter().find_map(refusal).map_or(Ok(()), Err)?;
             }
@@ -80,14 +80,14 @@ pub(in crate::kv) async fn fill(door: &Door, table: &str, mut rows: Rows) -> Res
 }
 
 /// What became of each.
-async fn write(door: &Door, table: &str, writes: Vec<String>) -> Result<Vec<Value>, ToolError> {
-    let asked = Asked {
+async fn write(http: &HttpClient, table: &str, writes: Vec<String>) -> Result<Vec<Value>, ToolError> {
+    let asked = HttpRequest {
         method: Method::POST,
         path: http_client::table(table),
         body: format!("{{\"writes\":[{}]}}", writes.join(",")).into(),
-        ..Asked::default()
+        ..HttpRequest::default()
     };
-    let written: Written = serde_json::from_slice(&door.ask(asked).await?.body).map_err(unreadable)?;
+    let written: WriteResponse = serde_json::from_slice(&http.ask(asked).await?.body).map_err(unreadable)?;
     Ok(written.results)
 }
 

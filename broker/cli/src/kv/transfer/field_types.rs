@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door};
+use crate::http_client::{self, HttpClient, HttpRequest};
 
 /// At least this many rows are examined, if the table has them.
 const SAMPLE_ROWS: u64 = 1_000;
@@ -19,9 +19,9 @@ struct Line<'l> {
 }
 
 /// Scans the table until it has a sample and a value of each column. A column that no row has costs a scan of the whole table.
-pub(in crate::kv) async fn scan(door: &Door, table: &str, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
-    let asked = Asked::get(format!("{}?all&scan", http_client::table(table)));
-    let mut lines = door.listen(asked).await?;
+pub(in crate::kv) async fn scan(http: &HttpClient, table: &str, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
+    let asked = HttpRequest::get(format!("{}?all&scan", http_client::table(table)));
+    let mut lines = http.listen(asked).await?;
     let (mut types, mut rows) = (FieldTypes::wanting(columns), 0);
     while (rows < SAMPLE_ROWS || !types.is_complete())
         && let Some(text) = lines.next_line().await?

@@ -34,7 +34,7 @@ pub(in crate::kv) struct Log {
 }
 
 /// How far a log was read.
-pub(in crate::kv) struct Reached {
+pub(in crate::kv) struct ReadProgress {
     /// For each partition the first offset that was not, and when they were asked for.
     pub(in crate::kv) offsets: Vec<i64>,
     pub(in crate::kv) taken_ms: i64,
@@ -117,7 +117,11 @@ impl Log {
     ///
     /// The cleaner may take a record away before it is read, for a newer one that lies behind the end which was asked for: its row would
     /// be missing. So after a round with gaps, reading goes on to the end that the log has by then. Only a round without any is the last.
-    pub(in crate::kv) async fn read_to_end(&self, from: Vec<i64>, spool: &mut Spool) -> Result<Reached, ToolError> {
+    pub(in crate::kv) async fn read_to_end(
+        &self,
+        from: Vec<i64>,
+        spool: &mut Spool,
+    ) -> Result<ReadProgress, ToolError> {
         let mut reached = self.read(from, OffsetSpec::Latest, spool).await?;
         if !reached.has_gaps {
             return Ok(reached);
@@ -125,7 +129,7 @@ impl Log {
         for _ in 0..MAX_ROUNDS {
             let more = self.read(reached.offsets, OffsetSpec::Latest, spool).await?;
             let is_whole = !more.has_gaps;
-            reached = Reached {
+            reached = ReadProgress {
                 records: reached.records + more.records,
                 has_gaps: true,
                 ..more
@@ -147,7 +151,7 @@ impl Log {
         from: Vec<i64>,
         to: OffsetSpec,
         spool: &mut Spool,
-    ) -> Result<Reached, ToolError> {
+    ) -> Result<ReadProgress, ToolError> {
         let (name, taken_ms) = (&self.topic.name, now_ms());
         let ends = self.offsets(to).await?;
         let offsets: Vec<_> = ends.iter().zip(&from).map(|(end, from)| *end.max(from)).collect();
@@ -193,7 +197,7 @@ impl Log {
                 "{name} was deleted and recreated while it was being read"
             )));
         }
-        Ok(Reached {
+        Ok(ReadProgress {
             offsets,
             taken_ms,
             records,
@@ -234,7 +238,7 @@ impl Log {
     }
 
     /// What to tell if deletions may have left the log that were written after this time.
-    pub(in crate::kv) fn lost_deletions(&self, reached: &Reached, since_ms: i64) -> Option<String> {
+    pub(in crate::kv) fn lost_deletions(&self, reached: &ReadProgress, since_ms: i64) -> Option<String> {
         let age_ms = now_ms().saturating_sub(since_ms);
         (reached.has_gaps && age_ms >= self.deletions_ms).then(|| {
             format!(

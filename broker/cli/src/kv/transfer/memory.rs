@@ -15,7 +15,7 @@ use serde::Deserialize;
 use super::{and, counted, table};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, Asked, Door};
+use crate::http_client::{self, HttpClient, HttpRequest};
 
 const SETTING: &str = "weir.tables.memory.bytes";
 /// A lower bound for the memory that a broker charges per row.
@@ -53,9 +53,9 @@ pub(in crate::kv) async fn fill(
     settings: &Settings,
     rows: Rows,
 ) -> Result<u64, ToolError> {
-    let (door, name) = (Door::new(args)?, &topic.name);
+    let (http, name) = (HttpClient::new(args)?, &topic.name);
     let limit = check(&cluster, rows.count(), topic.partitions.len()).await?;
-    let before = used(&door, name).await;
+    let before = used(&http, name).await;
     if let Err(problem) = &before
         && is_full(problem)
     {
@@ -72,7 +72,7 @@ pub(in crate::kv) async fn fill(
         }
     })?;
     let all_written = format!("all rows were written to the topic, but the table does not fit: {ADVICE}");
-    match (used(&door, name).await, limit) {
+    match (used(&http, name).await, limit) {
         // The broker admits whole batches, so the last one can exceed the limit.
         (Ok(after), Some(limit)) if after > limit && after > before.unwrap_or(0) => Err(ToolError::Failed(format!(
             "{name} uses {after} bytes of memory, but {SETTING} allows {limit}, so it may not open after a restart\n  {all_written}"
@@ -108,9 +108,9 @@ async fn limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
 }
 
 /// Opens the table, and returns the memory that it takes.
-async fn used(door: &Door, name: &str) -> Result<u64, ToolError> {
-    let asked = Asked::get(format!("{}?stats", http_client::table(name)));
-    let stats = serde_json::from_slice::<Stats>(&door.ask(asked).await?.body);
+async fn used(http: &HttpClient, name: &str) -> Result<u64, ToolError> {
+    let asked = HttpRequest::get(format!("{}?stats", http_client::table(name)));
+    let stats = serde_json::from_slice::<Stats>(&http.ask(asked).await?.body);
     let stats =
         stats.map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))?;
     Ok(stats.memory)

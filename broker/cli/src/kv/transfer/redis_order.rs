@@ -6,13 +6,13 @@ use redis_commands::arrival::Pass;
 use redis_commands::layout::MARK;
 
 /// Rows, and how they are written.
-pub(super) struct Ordered {
+pub(super) struct OrderedRows {
     rows: Rows,
     /// Collections among them, each of which takes a record more.
     collections: u64,
 }
 
-impl Ordered {
+impl OrderedRows {
     /// Goes through the rows of a table of bytes once.
     pub(super) fn of(mut rows: Rows, layout: &Layout) -> files::Result<Self> {
         let (mut heads, mut is_marked) = (0, false);
@@ -24,7 +24,7 @@ impl Ordered {
             })?;
         }
         let collections = if is_marked { heads } else { 0 };
-        Ok(Ordered { rows, collections })
+        Ok(OrderedRows { rows, collections })
     }
 
     /// How many of the first records are no rows.

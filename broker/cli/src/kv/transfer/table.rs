@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::log::EXPIRES;
-use super::redis_order::Ordered;
+use super::redis_order::OrderedRows;
 use super::{MANY, and, beside, counted, now_ms};
 use crate::error::ToolError;
 use crate::progress::Progress;
@@ -77,7 +77,7 @@ pub(in crate::kv) async fn fill(
         place: partition_of,
     };
     let (total, of_table) = (rows.count(), layout.clone());
-    let mut rows = beside(move || Ordered::of(rows, &of_table)).await?;
+    let mut rows = beside(move || OrderedRows::of(rows, &of_table)).await?;
     let added = rows.added();
     let producer = Producer::new(cluster, topic, options).await;
     let mut producer = producer.map_err(|problem| and(problem.into(), "no row was written"))?;
@@ -100,7 +100,7 @@ pub(in crate::kv) async fn fill(
     done.map(|()| written).map_err(|problem| and(problem, so_far))
 }
 
-fn hand_over(rows: &mut Ordered, layout: &Layout, sender: &mpsc::Sender<Vec<NewRecord>>) -> files::Result<()> {
+fn hand_over(rows: &mut OrderedRows, layout: &Layout, sender: &mpsc::Sender<Vec<NewRecord>>) -> files::Result<()> {
     let send = |piece| {
         sender
             .blocking_send(piece)

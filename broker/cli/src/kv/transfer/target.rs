@@ -30,10 +30,10 @@ const ABORT_PATIENCE: Duration = Duration::from_secs(5);
 /// A place that is being written to.
 pub(in crate::kv) struct Target {
     name: String,
-    way: Way,
+    way: Sink,
 }
 
-enum Way {
+enum Sink {
     /// Standard output, a pipe or a device.
     Stream(Box<dyn Write + Send>),
     /// A file beside the one that is meant.
@@ -48,18 +48,18 @@ impl Target {
     pub(in crate::kv) fn standard_output() -> Self {
         Target {
             name: "standard output".to_owned(),
-            way: Way::Stream(Box::new(io::stdout())),
+            way: Sink::Stream(Box::new(io::stdout())),
         }
     }
 
     /// Begins to write: who cannot is told so before a table is read.
     pub(in crate::kv) async fn open(place: &Place) -> Result<Self, ToolError> {
         let way = match &place.local {
-            Some(path) => Way::local(path).map_err(|problem| cannot("write", place, problem))?,
+            Some(path) => Sink::local(path).map_err(|problem| cannot("write", place, problem))?,
             None => {
                 let upload = place.store.put_multipart(&place.path).await;
                 let upload = upload.map_err(|problem| cannot("write", place, problem))?;
-                Way::Object(Upload(Some(WriteMultipart::new_with_chunk_size(upload, PART_BYTES))))
+                Sink::Object(Upload(Some(WriteMultipart::new_with_chunk_size(upload, PART_BYTES))))
             }
         };
         let name = place.to_string();
@@ -68,13 +68,13 @@ impl Target {
 
     /// Whether there is something to take back.
     pub(in crate::kv) fn is_stream(&self) -> bool {
-        matches!(self.way, Way::Stream(_))
+        matches!(self.way, Sink::Stream(_))
     }
 
     /// Where rows are kept meanwhile: on the disk that gets them, if that is one of this machine.
     pub(in crate::kv) fn folder(&self) -> PathBuf {
         match &self.way {
-            Way::File(_, path) if std::env::var_os("TMPDIR").is_none() => folder_of(path).to_owned(),
+            Sink::File(_, path) if std::env::var_os("TMPDIR").is_none() => folder_of(path).to_owned(),
             _ => std::env::temp_dir(),
         }
     }
@@ -86,7 +86,7 @@ impl Target {
     ) -> Result<(T, u64), ToolError> {
         let (sender, mut pieces) = mpsc::channel(WAITING);
         let written = beside(move || {
-            let mut out = BufWriter::with_capacity(PIECE_BYTES, Pieces(sender));
+            let mut out = BufWriter::with_capacity(PIECE_BYTES, ChunkSender(sender));
             let outcome = write(&mut out)?;
             out.flush()?;
             Ok::<_, files::Error>(outcome)
@@ -112,10 +112,10 @@ impl Target {
     }
 }
 
-impl Way {
+impl Sink {
     fn local(path: &Path) -> io::Result<Self> {
         let (path, old) = match fs::metadata(path) {
-            Ok(old) if !old.is_file() => return Ok(Way::Stream(Box::new(File::options().write(true).open(path)?))),
+            Ok(old) if !old.is_file() => return Ok(Sink::Stream(Box::new(File::options().write(true).open(path)?))),
             // A link goes on pointing to it, and nobody may read it who could not read the old one.
             Ok(old) => (path.canonicalize()?, Some(old.permissions())),
             Err(_) => (path.to_owned(), None),
@@ -123,14 +123,14 @@ impl Way {
         let mut builder = tempfile::Builder::new();
         builder.prefix(".weir-").suffix(".partial");
         builder.permissions(old.unwrap_or_else(|| Permissions::from_mode(0o666)));
-        Ok(Way::File(builder.tempfile_in(folder_of(&path))?, path))
+        Ok(Sink::File(builder.tempfile_in(folder_of(&path))?, path))
     }
 
     async fn write(&mut self, piece: Vec<u8>) -> io::Result<()> {
         match self {
-            Way::Stream(stream) => stream.write_all(&piece),
-            Way::File(file, _) => file.as_file_mut().write_all(&piece),
-            Way::Object(Upload(upload)) => {
+            Sink::Stream(stream) => stream.write_all(&piece),
+            Sink::File(file, _) => file.as_file_mut().write_all(&piece),
+            Sink::Object(Upload(upload)) => {
                 if let Some(upload) = upload {
                     upload.wait_for_capacity(PARTS_UNDER_WAY).await?;
                     upload.put(piece.into());
@@ -142,13 +142,13 @@ impl Way {
 
     async fn finish(self) -> io::Result<()> {
         match self {
-            Way::Stream(mut stream) => stream.flush(),
-            Way::File(file, path) => {
+            Sink::Stream(mut stream) => stream.flush(),
+            Sink::File(file, path) => {
                 file.as_file().sync_all()?;
                 file.persist(&path)?;
                 File::open(folder_of(&path))?.sync_all()
             }
-            Way::Object(mut upload) => match upload.0.take() {
+            Sink::Object(mut upload) => match upload.0.take() {
                 Some(upload) => Ok(upload.finish().await.map(drop)?),
                 None => Ok(()),
             },
@@ -170,10 +170,10 @@ fn folder_of(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
-/// Hands bytes to who writes them.
-struct Pieces(mpsc::Sender<Vec<u8>>);
+/// Sends chunks to the task that writes them.
+struct ChunkSender(mpsc::Sender<Vec<u8>>);
 
-impl Write for Pieces {
+impl Write for ChunkSender {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(bytes.to_vec());
         sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
