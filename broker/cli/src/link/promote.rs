@@ -19,7 +19,7 @@ const TOLD_EACH: Duration = Duration::from_secs(2);
 /// Arguments of `weir link promote`.
 #[derive(Debug, Args)]
 pub(super) struct PromoteArgs {
-    /// Give up after this long without changing anything [default: wait forever]
+    /// Give up after this long without changing anything [default: never]
     #[arg(long, value_name = "SECONDS", conflicts_with = "force")]
     wait: Option<u64>,
     /// Promote without waiting, for example if the source is lost; unmirrored records are left behind and open transactions are
