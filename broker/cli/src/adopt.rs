@@ -1,8 +1,6 @@
 //! `weir adopt`.
 
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use adopt::{Found, Plan, Target, Written};
 use clap::{Args, ValueHint};
@@ -11,7 +9,6 @@ use node::metadata::image::{ConfigResource, Image, Overrides};
 use parking_lot::Mutex;
 use rustix::fs::Mode;
 use serde::Serialize;
-use storage::disk::RealDisk;
 
 use super::error::ToolError;
 use super::log::{KeyArgs, give_to_owner};
@@ -19,10 +16,7 @@ use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 use super::progress::Progress;
 use super::{ServeArgs, host_name};
 use weir_config::BrokerSchema;
-use weir_config::encryption;
 
-/// Files that are open at once.
-const MAX_DESCRIPTORS: usize = 128;
 const WITHOUT_CONFIG: &str = "Kafka's server.properties is not part of its log directories. Start Weir with that file; otherwise \
     topics without their own retention lose records older than 7 days, and ACLs are not enforced";
 
@@ -124,10 +118,7 @@ impl AdoptArgs {
     fn write(&self, plan: Plan, data_dir: &Path) -> Result<Written, ToolError> {
         // As a broker makes its files.
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
-        let key = self.key.source();
-        let disk = |dir: &Path| {
-            encryption::for_node(Arc::new(RealDisk::new(MAX_DESCRIPTORS)), dir, key.as_ref()).map_err(io::Error::other)
-        };
+        let disk = |dir: &Path| self.key.new_disk(dir);
         let (shown, done) = (Progress::records(None, true), Mutex::new((0, 0)));
         let progress = |records: u64, bytes: u64| {
             let mut done = done.lock();

@@ -1,22 +1,15 @@
 //! `weir restore`.
 
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use backup::{Restore, Wanted};
 use clap::Args;
-use storage::disk::RealDisk;
 
 use super::{LocationArgs, open, with_progress};
 use crate::cluster_args::block_on;
 use crate::error::ToolError;
 use crate::log::{KeyArgs, give_to_owner};
 use crate::time::parse_time;
-use weir_config::encryption;
-
-/// Files that are open at once.
-const MAX_DESCRIPTORS: usize = 128;
 
 /// Arguments of `weir restore`.
 #[derive(Debug, Args)]
@@ -46,10 +39,8 @@ pub struct RestoreArgs {
 }
 
 pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
-    let (store, key) = (open(&args.at.place)?, args.key.source());
-    let disk = |dir: &Path| {
-        encryption::for_node(Arc::new(RealDisk::new(MAX_DESCRIPTORS)), dir, key.as_ref()).map_err(io::Error::other)
-    };
+    let store = open(&args.at.place)?;
+    let disk = |dir: &Path| args.key.new_disk(dir);
     let restoring = with_progress(async |progress| {
         let restore = Restore {
             wanted: Wanted {

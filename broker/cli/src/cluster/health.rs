@@ -136,29 +136,11 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     })
 }
 
-/// A health finding with its subject, for `weir doctor`.
-#[derive(Debug)]
-pub(crate) struct HealthFinding {
-    pub(crate) is_problem: bool,
-    pub(crate) kind: String,
-    pub(crate) subject: String,
-    pub(crate) detail: String,
-    pub(crate) step: String,
-}
-
-/// What is found, the worst first.
-pub(crate) async fn told(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<HealthFinding>, ToolError> {
+/// The findings with their subjects, most severe first, for `weir doctor`.
+pub(crate) async fn findings(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<(String, Finding)>, ToolError> {
     let findings = look(cluster, place).await?.findings;
-    let told = group_by_cause(&findings)
-        .into_iter()
-        .map(|(subject, finding)| HealthFinding {
-            is_problem: finding.severity == Severity::Problem,
-            kind: finding.kind.clone(),
-            subject,
-            detail: finding.detail.clone(),
-            step: finding.step.clone(),
-        });
-    Ok(told.collect())
+    let grouped = group_by_cause(&findings).into_iter();
+    Ok(grouped.map(|(subject, finding)| (subject, finding.clone())).collect())
 }
 
 async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolError> {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::Serialize;
 
-use crate::cluster::health::HealthFinding;
+use weir_health::Finding;
 
 /// All of it.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub(crate) struct Facts {
     /// Why the cluster cannot be asked.
     pub(crate) unreachable: Option<String>,
     /// What `weir cluster health` finds.
-    pub(crate) health: Vec<HealthFinding>,
+    pub(crate) health: Vec<(String, Finding)>,
     pub(crate) brokers: Vec<Broker>,
     pub(crate) topics: Vec<Topic>,
     pub(crate) hosts: Vec<Host>,

@@ -75,11 +75,8 @@ pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
     let answer = HttpClient::new(&args.cluster)?.ask(asked).await;
     let answer = missing_table::check(answer, &args.cluster, &args.table.table, &args.key).await?;
     let mut stdout = std::io::stdout().lock();
-    let end: &[u8] = if http_client::is_json(&answer.headers) {
-        b"\n"
-    } else {
-        b""
-    };
+    let is_json = http_client::is_json(&answer.headers);
+    let end: &[u8] = if is_json { b"\n" } else { b"" };
     stdout
         .write_all(&answer.body)
         .and_then(|()| stdout.write_all(end))

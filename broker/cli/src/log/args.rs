@@ -1,11 +1,14 @@
 //! `weir log …`: arguments of the commands that look after logs.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::{ArgGroup, Args, Subcommand};
+use storage::disk::{Disk, RealDisk};
 
 use crate::output::OutputArgs;
-use weir_config::KeySource;
+use weir_config::{KeySource, encryption};
 
 /// Arguments of `weir log`.
 #[derive(Debug, Args)]
@@ -122,5 +125,12 @@ impl KeyArgs {
     pub(crate) fn source(&self) -> Option<KeySource> {
         let file = self.key_file.clone().map(KeySource::File);
         file.or_else(|| self.key_command.clone().map(KeySource::Command))
+    }
+
+    /// The disk for a new data directory, encrypted if a key is given.
+    pub(crate) fn new_disk(&self, dir: &Path) -> io::Result<Arc<dyn Disk>> {
+        const MAX_DESCRIPTORS: usize = 128;
+        let disk = Arc::new(RealDisk::new(MAX_DESCRIPTORS));
+        encryption::for_node(disk, dir, self.source().as_ref()).map_err(io::Error::other)
     }
 }

@@ -141,9 +141,7 @@ impl CodecName {
             CodecName::Zstd => Codec::Zstd,
         }
     }
-}
 
-impl CodecName {
     /// The levels that it has, as in Kafka.
     fn levels(self) -> Option<RangeInclusive<i32>> {
         match self {

@@ -37,11 +37,12 @@ pub(super) fn of_health(facts: &Facts, notes: &mut Findings) {
             .about("the cluster")
             .add(Problem, "unreachable", detail, step.trim());
     }
-    for told in &facts.health {
-        let severity = if told.is_problem { Problem } else { Warning };
-        notes
-            .about(&told.subject)
-            .add(severity, &told.kind, &told.detail, &told.step);
+    for (subject, it) in &facts.health {
+        let severity = match it.severity {
+            weir_health::Severity::Problem => Problem,
+            weir_health::Severity::Warning => Warning,
+        };
+        notes.about(subject).add(severity, &it.kind, &it.detail, &it.step);
     }
 }
 

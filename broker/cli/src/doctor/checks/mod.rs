@@ -60,7 +60,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     }
     cluster::of_topics(facts, &mut notes);
     // While one is away, those that are there say nothing of how many there are.
-    let count = Some(facts.brokers.len()).filter(|_| facts.health.iter().all(|it| it.kind != "broker_missing"));
+    let count = Some(facts.brokers.len()).filter(|_| facts.health.iter().all(|(_, it)| it.kind != "broker_missing"));
     cluster::of_brokers(&facts.brokers, count, notes.about("the cluster"));
     for broker in &facts.brokers {
         cluster::of_settings(broker, count, notes.about(format!("broker {}", broker.id)));

@@ -34,7 +34,7 @@ pub(super) async fn ask(place: &ClusterArgs, facts: &mut Facts) -> Result<Connec
         cluster.topics().await?,
         cluster.disks().await?,
     );
-    facts.health = health::told(&cluster, place).await?;
+    facts.health = health::findings(&cluster, place).await?;
     facts.topics = of_topics(&cluster, &topics, &mut facts.unseen).await;
     for node in &info.nodes {
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
