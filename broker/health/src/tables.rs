@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Cluster;
 use client::admin::TableProblem;
 
+use crate::findings::broker_problem;
 use crate::{Facts, Finding, Severity};
 
 const MORE_MEMORY: &str = "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables";
-const RETRY: &str =
-    "fix the cause and read the table: it is loaded again on request, after a lack of memory once a minute";
+const RETRY: &str = "fix the cause, then read the table to load it again; after running out of memory, loading is retried at most once a minute";
 
 /// Asks each broker that has answered before.
 pub async fn table_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
@@ -20,7 +20,12 @@ pub async fn table_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
             Ok(problems) => findings.extend(judge(broker, problems)),
             Err(error) => {
                 let detail = format!("the state of its tables is unknown: {error}");
-                findings.push(problem("broker_unreachable", broker, detail, "look whether it runs"));
+                findings.push(broker_problem(
+                    "broker_unreachable",
+                    broker,
+                    detail,
+                    "check that the broker is running",
+                ));
             }
         }
     }
@@ -32,37 +37,24 @@ fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
     let (mut findings, mut warnings) = (BTreeMap::new(), Vec::new());
     for TableProblem { partition, reason, .. } in problems {
         let Some((topic, index)) = partition else {
-            findings.insert(None, problem("table_memory_full", broker, reason, MORE_MEMORY));
+            findings.insert(None, broker_problem("table_memory_full", broker, reason, MORE_MEMORY));
             continue;
         };
         if index == TableProblem::MISPLACED_KEYS {
-            let step = "make kv.partitioner and the producers' partitioner match: the broker's log says how";
+            let step = "make kv.partitioner match the producers' partitioner; the broker's log has the details";
             warnings.push(Finding {
                 severity: Severity::Warning,
                 topic: Some(topic),
-                ..problem("misplaced_keys", broker, format!("on broker {broker} {reason}"), step)
+                ..broker_problem("misplaced_keys", broker, format!("on broker {broker}, {reason}"), step)
             });
             continue;
         }
         let detail = format!("the table cannot be loaded on broker {broker}: {reason}");
         let finding = findings.entry(Some(topic.clone())).or_insert_with(|| Finding {
             topic: Some(topic),
-            ..problem("table_closed", broker, detail, RETRY)
+            ..broker_problem("table_closed", broker, detail, RETRY)
         });
         finding.partitions.push(index);
     }
     findings.into_values().chain(warnings).collect()
-}
-
-fn problem(kind: &str, broker: i32, detail: String, step: &str) -> Finding {
-    Finding {
-        severity: Severity::Problem,
-        kind: kind.to_owned(),
-        topic: None,
-        partitions: Vec::new(),
-        broker: Some(broker),
-        detail,
-        step: step.to_owned(),
-        cause: String::new(),
-    }
 }

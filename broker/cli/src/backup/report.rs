@@ -6,9 +6,9 @@ use serde::Serialize;
 use crate::output::{Cell, Page, Report, human_bytes};
 use crate::time::show_time;
 
-/// A backup that was taken, and what went for it.
+/// A new backup, and the old ones that were pruned.
 #[derive(Debug, Serialize)]
-pub(super) struct Made {
+pub(super) struct BackupReport {
     #[serde(flatten)]
     pub(super) taken: Taken,
     pub(super) pruned: Option<Pruned>,
@@ -16,9 +16,9 @@ pub(super) struct Made {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-pub(super) struct Listed(pub(super) Vec<Summary>);
+pub(super) struct BackupList(pub(super) Vec<Summary>);
 
-impl Report for Made {
+impl Report for BackupReport {
     fn draw(&self, page: &mut Page) {
         let it = &self.taken.summary;
         page.facts([
@@ -32,11 +32,11 @@ impl Report for Made {
         if let Some(pruned) = &self.pruned {
             pruned.draw(page);
         }
-        draw_notes(&self.taken.notes, page);
+        page.section("Notes", &self.taken.notes, Cell::plain);
     }
 }
 
-impl Report for Listed {
+impl Report for BackupList {
     fn draw(&self, page: &mut Page) {
         let row = |it: &Summary| {
             vec![
@@ -74,9 +74,11 @@ impl Report for Verified {
 impl Report for Pruned {
     fn draw(&self, page: &mut Page) {
         page.line(Cell::plain(match &self.waits_for {
-            Some(id) => format!("nothing is removed while backup {id} runs, or for ten minutes after it was killed"),
+            Some(id) => {
+                format!("nothing is removed while backup {id} is running, or for ten minutes after it was killed")
+            }
             None => format!(
-                "old backups removed: {}, with {}",
+                "old backups removed: {} ({})",
                 self.backups.len(),
                 human_bytes(self.bytes)
             ),
@@ -93,16 +95,9 @@ impl Report for Restored {
             ("partitions", Cell::plain(self.partitions)),
             ("size", Cell::plain(human_bytes(self.bytes))),
             ("groups", Cell::plain(self.groups)),
-            ("access rules", Cell::plain(self.rules)),
+            ("ACLs", Cell::plain(self.rules)),
             ("quotas", Cell::plain(self.quotas)),
         ]);
-        draw_notes(&self.notes, page);
+        page.section("Notes", &self.notes, Cell::plain);
     }
-}
-
-fn draw_notes(notes: &[String], page: &mut Page) {
-    if !notes.is_empty() {
-        page.heading("Notes");
-    }
-    notes.iter().for_each(|note| page.line(Cell::plain(note)));
 }

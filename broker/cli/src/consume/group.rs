@@ -36,7 +36,7 @@ pub(super) struct Group {
 }
 
 /// Why the reading stopped.
-enum Stopped {
+enum StopReason {
     /// The partitions are given out anew.
     Rebalance,
     /// There is no more, or nobody wants more.
@@ -54,7 +54,7 @@ impl Group {
     ) -> Result<Self, ToolError> {
         if let Some(topic) = topics.iter().find(|topic| topic.contains(':')) {
             return Err(ToolError::Usage(format!(
-                "{topic} names partitions, and a group gives them out itself: name the topic alone, or leave out --group"
+                "{topic} selects partitions, but a group assigns them itself: pass only the topic name, or omit --group"
             )));
         }
         let partitions = named_partitions(&cluster, topics).await?;
@@ -82,7 +82,7 @@ impl Group {
             // The others may be busy with what they have read.
             let waiting = async {
                 tokio::time::sleep(SILENCE).await;
-                eprintln!("weir: waiting until the members of group {name} have joined");
+                eprintln!("weir: waiting for the members of group {name} to join");
                 std::future::pending::<()>().await;
             };
             let joined = tokio::select! {
@@ -93,10 +93,10 @@ impl Group {
             };
             let stopped = match joined {
                 Ok(partitions) => self.read_assigned(partitions, &mut output).await,
-                Err(problem) => Stopped::Done(Err(self.cannot_join(problem))),
+                Err(problem) => StopReason::Done(Err(self.cannot_join(problem))),
             };
             let committed = self.commit(&mut output).await;
-            if let Stopped::Done(ended) = stopped {
+            if let StopReason::Done(ended) = stopped {
                 break ended.and(committed);
             }
             committed?;
@@ -111,26 +111,26 @@ impl Group {
         const INCONSISTENT_GROUP_PROTOCOL: ErrorCode = ErrorCode(23);
         match problem.code() {
             Some(INCONSISTENT_GROUP_PROTOCOL) => ToolError::Failed(format!(
-                "{problem}\n  the members of group {} share partitions in a way that this tool does not know (it knows range and \
-                 roundrobin): stop them first, or take another group",
+                "{problem}\n  the members of group {} use an unsupported assignor (supported: range, roundrobin): stop them first, or \
+                 use another group",
                 self.name
             )),
             _ => problem.into(),
         }
     }
 
-    async fn read_assigned(&mut self, partitions: Vec<TopicPartition>, output: &mut Output) -> Stopped {
+    async fn read_assigned(&mut self, partitions: Vec<TopicPartition>, output: &mut Output) -> StopReason {
         let positions = match self.positions_of(partitions, output).await {
             Ok(positions) => positions,
-            Err(problem) => return Stopped::Done(Err(problem)),
+            Err(problem) => return StopReason::Done(Err(problem)),
         };
         if positions.is_empty() && self.end == End::Never {
             // A topic that is gone gives no member any.
             if let Err(problem) = named_partitions(&self.cluster, &self.topics).await {
-                return Stopped::Done(Err(problem));
+                return StopReason::Done(Err(problem));
             }
             eprintln!(
-                "weir: the other members of group {} have all partitions; waiting for one",
+                "weir: all partitions are assigned to other members of group {}; waiting for an assignment",
                 self.name
             );
         }
@@ -141,14 +141,14 @@ impl Group {
         due.tick().await;
         loop {
             tokio::select! {
-                copied = output.copy(&mut consumer), if !is_idle => return Stopped::Done(copied),
-                () = self.member.until_rebalance() => return Stopped::Rebalance,
-                () = stopped() => return Stopped::Done(Ok(())),
-                () = unread() => return Stopped::Done(Err(ToolError::Unread)),
+                copied = output.copy(&mut consumer), if !is_idle => return StopReason::Done(copied),
+                () = self.member.until_rebalance() => return StopReason::Rebalance,
+                () = stopped() => return StopReason::Done(Ok(())),
+                () = unread() => return StopReason::Done(Err(ToolError::Unread)),
                 _ = due.tick() => {}
             }
             if let Err(problem) = self.commit(output).await {
-                return Stopped::Done(Err(problem));
+                return StopReason::Done(Err(problem));
             }
         }
     }
@@ -187,7 +187,7 @@ impl Group {
             if next < first {
                 let (topic, index) = &partition;
                 eprintln!(
-                    "weir: {topic}-{index}: the records from {next} to {} are gone before the group has read them",
+                    "weir: {topic}-{index}: offsets {next} to {} were deleted before the group read them",
                     first - 1
                 );
             }

@@ -2,11 +2,11 @@
 //!
 //! Invariant: no record and no secret gets in. That is so by what is read: of a data directory the names and sizes and `weir.meta`;
 //! of the process never its command line, environment or memory; settings as brokers tell them, and never from their files. What is
-//! free text then passes [`secrets`] as well.
+//! free text then passes [`redact`] as well.
 
-mod of_cluster;
-mod of_host;
-mod secrets;
+mod cluster;
+mod host;
+mod redact;
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -20,7 +20,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::cluster_args::block_on;
-use super::doctor::{Diagnosis, PatientArgs, look};
+use super::doctor::{Diagnosis, TargetArgs, collect};
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
@@ -36,22 +36,23 @@ pub struct DebugArgs {
 
 #[derive(Debug, Subcommand)]
 enum DebugCommand {
-    /// Pack what a maintainer needs to find a fault into a .tar.gz; records and secrets are left out
+    /// Collect diagnostics into a .tar.gz for a bug report, without records or secrets
     ///
-    /// The names of topics, groups, users and hosts are in it. Run it on the broker's machine, as the broker's user, to get that too.
+    /// The bundle contains the names of topics, groups, users and hosts. Run it on the broker's host, as the broker's user, to include
+    /// host information.
     #[command(after_help = super::EXIT_STATUS)]
     Bundle(BundleArgs),
 }
 
 #[derive(Debug, Args)]
 struct BundleArgs {
-    /// The file to make; - for standard output [default: weir-bundle-TIME.tar.gz]
+    /// Output file, or - for standard output [default: weir-bundle-TIME.tar.gz]
     file: Option<PathBuf>,
-    /// A file with the broker's log, of which the end is packed; - for standard input
+    /// Include the end of this broker log file; - for standard input
     #[arg(long = "log", value_name = "FILE")]
     logs: Vec<PathBuf>,
     #[command(flatten)]
-    patient: PatientArgs,
+    target: TargetArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -64,21 +65,21 @@ struct Bundle {
     missing: Vec<String>,
 }
 
-/// What was made.
+/// The archive that was written.
 #[derive(Debug, Serialize)]
-struct Made {
+struct BundleReport {
     file: PathBuf,
     bytes: u64,
     contents: Vec<String>,
     missing: Vec<String>,
 }
 
-impl Report for Made {
+impl Report for BundleReport {
     fn draw(&self, page: &mut Page) {
         let (file, size) = (self.file.display(), human_bytes(self.bytes));
         page.line(Cell::strong(format!("{file}: {} files, {size}", self.contents.len())));
         for missing in &self.missing {
-            page.line(Cell::dim(format!("without {missing}")));
+            page.line(Cell::dim(format!("not included: {missing}")));
         }
     }
 }
@@ -96,10 +97,10 @@ pub(super) fn run(args: &DebugArgs) -> Result<(), ToolError> {
     let written = written.map_err(|problem| {
         let path = path.display();
         ToolError::Failed(format!(
-            "cannot make {path}: {problem}\n  name another file, or - for standard output"
+            "cannot create {path}: {problem}\n  choose another file, or - for standard output"
         ))
     })?;
-    args.output.show(&Made {
+    args.output.show(&BundleReport {
         file: path,
         bytes: written.len(),
         contents: bundle.files.into_iter().map(|(name, _)| name).collect(),
@@ -116,23 +117,23 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
     let mut bundle = Bundle::default();
     for (number, path) in (1..).zip(&args.logs) {
         let unread = |problem| ToolError::Failed(format!("cannot read the log {}: {problem}", path.display()));
-        bundle.add(format!("log-{number}.txt"), &of_host::end_of_log(path).map_err(unread)?);
+        bundle.add(format!("log-{number}.txt"), &host::end_of_log(path).map_err(unread)?);
     }
-    let (facts, cluster) = look::look(&args.patient).await?;
+    let (facts, cluster) = collect::look(&args.target).await?;
     bundle.missing.clone_from(&facts.unseen);
     bundle.add_json("doctor.json", &Diagnosis::of(&facts));
     if let Some(why) = &facts.unreachable {
         let why = why.lines().next().unwrap_or_default();
-        bundle.missing.push(format!("what the cluster says: {why}"));
+        bundle.missing.push(format!("cluster information: {why}"));
     }
     if let Some(cluster) = cluster {
-        of_cluster::gather(&cluster, &args.patient.cluster, &facts, &mut bundle).await;
+        cluster::gather(&cluster, &args.target.cluster, &facts, &mut bundle).await;
     }
     for host in &facts.hosts {
-        of_host::gather(host, &mut bundle);
+        host::gather(host, &mut bundle);
     }
     if args.logs.is_empty() {
-        let how = "the broker's log: give it with --log FILE, or as `journalctl -u weir | weir debug bundle --log -`";
+        let how = "the broker's log: pass it with --log FILE, or run `journalctl -u weir | weir debug bundle --log -`";
         bundle.missing.push(how.to_owned());
     }
     let about = serde_json::json!({
@@ -148,14 +149,14 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
 
 impl Bundle {
     fn add(&mut self, name: impl Into<String>, text: &str) {
-        self.files.push((name.into(), secrets::out_of_text(text)));
+        self.files.push((name.into(), redact::out_of_text(text)));
     }
 
     fn add_json(&mut self, name: impl Into<String>, value: &impl Serialize) {
         match serde_json::to_value(value) {
             Ok(value) => self
                 .files
-                .push((name.into(), format!("{:#}\n", secrets::out_of_json(value)))),
+                .push((name.into(), format!("{:#}\n", redact::out_of_json(value)))),
             Err(problem) => self.missing.push(format!("{}: {problem}", name.into())),
         }
     }

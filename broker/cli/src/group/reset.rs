@@ -24,35 +24,35 @@ use client::{Cluster, ErrorCode};
         .args(["to_offset", "to_time", "shift_by", "to_earliest", "to_latest"])),
 )]
 pub(super) struct ResetArgs {
-    /// The group; it must have no members
+    /// Group name; the group must have no members
     #[arg(value_name = "GROUP", add = ArgValueCompleter::new(complete::groups))]
     group: String,
-    /// A topic, or some of its partitions, as orders or orders:0,2; may be repeated
+    /// Topic, optionally with partitions: orders or orders:0,2; may be repeated
     #[arg(long = "topic", value_name = "TOPIC[:PARTITION,…]", add = ArgValueCompleter::new(complete::topics))]
     topics: Vec<String>,
-    /// Every partition that the group has committed an offset for
+    /// Every partition for which the group has a committed offset
     #[arg(long)]
     all_topics: bool,
-    /// To this offset; one that is not there becomes the nearest that is
+    /// Reset to this offset, clamped to the available range
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// To the first record that is not older: -1h, 2026-01-31, "2026-01-31 08:00" (local time), 2026-01-31T08:00:00Z, or ms
+    /// Reset to the first record at or after this time: -1h, 2026-01-31, "2026-01-31 08:00" (local time), 2026-01-31T08:00:00Z, or ms
     /// since 1970
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     to_time: Option<i64>,
-    /// Forward by so many records, or back by a negative number
+    /// Move forward by this many offsets, or back if negative
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// To the first record that is there
+    /// Reset to the earliest offset
     #[arg(long)]
     to_earliest: bool,
-    /// Behind the last record
+    /// Reset to the end of the partition
     #[arg(long)]
     to_latest: bool,
-    /// Where there is no such group yet, make a share group
+    /// Create a share group if the group does not exist
     #[arg(long)]
     share: bool,
-    /// Do it; without this, only the plan is printed
+    /// Apply the reset instead of only printing the plan
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
@@ -61,9 +61,9 @@ pub(super) struct ResetArgs {
     output: OutputArgs,
 }
 
-/// Where to.
+/// The position to reset to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Goal {
+enum ResetTarget {
     Offset(i64),
     Time(i64),
     Shift(i64),
@@ -75,11 +75,11 @@ enum Goal {
 struct Plan {
     group: String,
     executed: bool,
-    partitions: Vec<Step>,
+    partitions: Vec<PartitionReset>,
 }
 
 #[derive(Debug, Serialize)]
-struct Step {
+struct PartitionReset {
     topic: String,
     partition: i32,
     /// What is committed now.
@@ -92,7 +92,7 @@ struct Step {
 
 impl Report for Plan {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Step| {
+        let row = |it: &PartitionReset| {
             let outcome = match (&it.error, self.executed) {
                 (Some(error), _) => Cell::bad(error),
                 (None, true) => Cell::good("reset"),
@@ -112,18 +112,13 @@ impl Report for Plan {
 }
 
 impl ResetArgs {
-    fn goal(&self) -> Goal {
-        match self {
-            ResetArgs {
-                to_offset: Some(offset),
-                ..
-            } => Goal::Offset(*offset),
-            ResetArgs {
-                to_time: Some(time), ..
-            } => Goal::Time(*time),
-            ResetArgs { shift_by: Some(by), .. } => Goal::Shift(*by),
-            ResetArgs { to_earliest: true, .. } => Goal::Earliest,
-            _ => Goal::Latest,
+    fn goal(&self) -> ResetTarget {
+        match (self.to_offset, self.to_time, self.shift_by) {
+            (Some(offset), ..) => ResetTarget::Offset(offset),
+            (_, Some(time), _) => ResetTarget::Time(time),
+            (.., Some(by)) => ResetTarget::Shift(by),
+            _ if self.to_earliest => ResetTarget::Earliest,
+            _ => ResetTarget::Latest,
         }
     }
 }
@@ -135,7 +130,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
         Ok(group) if !group.members.is_empty() => return Err(has_members(&args.group, group.members.len())),
         Ok(group) if args.share && group.kind != SHARE => {
             return Err(ToolError::Failed(format!(
-                "{} is a {} group\n  leave out --share, or take another name",
+                "{} is a {} group\n  omit --share, or choose another name",
                 args.group, group.kind
             )));
         }
@@ -149,9 +144,8 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
             let there = cluster.partitions().await?;
             let (kept, gone): (Vec<_>, Vec<_>) = committed.keys().cloned().partition(|it| there.contains(it));
             for (topic, partition) in gone {
-                args.output.tell(&format!(
-                    "{topic}-{partition} is left out: there is no such partition any more"
-                ));
+                args.output
+                    .tell(&format!("skipping {topic}-{partition}: the partition no longer exists"));
             }
             kept
         }
@@ -159,7 +153,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     };
     if partitions.is_empty() {
         return Err(ToolError::Failed(format!(
-            "group {} has committed no offsets of topics that are there\n  name the topics with --topic",
+            "group {} has no committed offsets for existing topics\n  select topics with --topic",
             args.group
         )));
     }
@@ -168,7 +162,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
         group: args.group.clone(),
         executed: args.execute,
         partitions: (target.iter())
-            .map(|((topic, partition), to)| Step {
+            .map(|((topic, partition), to)| PartitionReset {
                 topic: topic.clone(),
                 partition: *partition,
                 from: committed.get(&(topic.clone(), *partition)).copied().flatten(),
@@ -179,7 +173,8 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     };
     if !args.execute {
         args.output.show(&plan)?;
-        args.output.tell("nothing was changed; add --execute to do this");
+        args.output
+            .tell("nothing was changed; add --execute to apply this plan");
         return Ok(());
     }
     let outcomes = match is_share {
@@ -190,14 +185,14 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
         step.error = match outcomes.get(&(step.topic.clone(), step.partition)) {
             Some(Ok(())) => None,
             Some(Err(code)) => Some(code.to_string()),
-            None => Some("the broker says nothing of it".to_owned()),
+            None => Some("missing from the broker's response".to_owned()),
         };
     }
     args.output.show(&plan)?;
     let has = |code: ErrorCode| outcomes.values().any(|outcome| *outcome == Err(code));
     match plan.partitions.iter().any(|step| step.error.is_some()) {
         true if has(ErrorCode::UNKNOWN_MEMBER_ID) => Err(ToolError::Failed(format!(
-            "a member joined group {} meanwhile\n  stop its members, and run this again",
+            "a member joined group {} during the reset\n  stop its members and retry",
             args.group
         ))),
         true => Err(ToolError::Reported),
@@ -221,8 +216,8 @@ async fn reached(
 
 fn has_members(group: &str, count: usize) -> ToolError {
     ToolError::Failed(format!(
-        "group {group} has {count} member{}, who would go on from where they are\n  stop them first: `weir group \
-         describe {group}` names them",
+        "group {group} has {count} active member{}, so its offsets cannot be reset\n  stop them first; `weir group describe {group}` \
+         lists them",
         if count == 1 { "" } else { "s" }
     ))
 }
@@ -230,7 +225,7 @@ fn has_members(group: &str, count: usize) -> ToolError {
 async fn targets(
     cluster: &Arc<Cluster>,
     partitions: &[TopicPartition],
-    goal: Goal,
+    goal: ResetTarget,
     committed: &BTreeMap<TopicPartition, Option<i64>>,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolError> {
     let ask = async |spec| {
@@ -239,7 +234,7 @@ async fn targets(
     };
     let (earliest, latest) = (ask(OffsetSpec::Earliest).await?, ask(OffsetSpec::Latest).await?);
     let by_time = match goal {
-        Goal::Time(time) => ask(OffsetSpec::Time(time)).await?,
+        ResetTarget::Time(time) => ask(OffsetSpec::Time(time)).await?,
         _ => BTreeMap::new(),
     };
     let mut targets = BTreeMap::new();
@@ -249,8 +244,7 @@ async fn targets(
         let now = offset(committed);
         let to = target(goal, first, end, now, offset(&by_time)).ok_or_else(|| {
             ToolError::Failed(format!(
-                "there is no offset of {}-{} to shift: the group has committed none\n  set one with --to-earliest, \
-                 --to-latest, --to-time or --to-offset",
+                "cannot shift {}-{}: the group has no committed offset\n  set one with --to-earliest, --to-latest, --to-time or --to-offset",
                 partition.0, partition.1
             ))
         })?;
@@ -261,35 +255,38 @@ async fn targets(
 
 /// The offset to commit, within what is there; `None` where a shift has nothing to begin at. No record behind a time is
 /// the end.
-fn target(goal: Goal, first: i64, end: i64, committed: Option<i64>, by_time: Option<i64>) -> Option<i64> {
+fn target(goal: ResetTarget, first: i64, end: i64, committed: Option<i64>, by_time: Option<i64>) -> Option<i64> {
     let wanted = match goal {
-        Goal::Offset(offset) => offset,
-        Goal::Time(_) => by_time.unwrap_or(end),
-        Goal::Shift(by) => committed?.saturating_add(by),
-        Goal::Earliest => first,
-        Goal::Latest => end,
+        ResetTarget::Offset(offset) => offset,
+        ResetTarget::Time(_) => by_time.unwrap_or(end),
+        ResetTarget::Shift(by) => committed?.saturating_add(by),
+        ResetTarget::Earliest => first,
+        ResetTarget::Latest => end,
     };
     Some(wanted.clamp(first, end.max(first)))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Goal, target};
+    use super::{ResetTarget, target};
 
     #[test]
     fn targets_stay_within_the_log() {
         let of = |goal, committed, by_time| target(goal, 10, 20, committed, by_time);
-        assert_eq!(of(Goal::Offset(15), None, None), Some(15));
-        assert_eq!(of(Goal::Offset(3), None, None), Some(10));
-        assert_eq!(of(Goal::Offset(30), None, None), Some(20));
-        assert_eq!(of(Goal::Shift(-2), Some(14), None), Some(12));
-        assert_eq!(of(Goal::Shift(i64::MIN), Some(14), None), Some(10));
-        assert_eq!(of(Goal::Shift(i64::MAX), Some(14), None), Some(20));
-        assert_eq!(of(Goal::Shift(1), None, None), None);
-        assert_eq!(of(Goal::Time(1), None, Some(17)), Some(17));
-        assert_eq!(of(Goal::Time(1), None, None), Some(20));
+        assert_eq!(of(ResetTarget::Offset(15), None, None), Some(15));
+        assert_eq!(of(ResetTarget::Offset(3), None, None), Some(10));
+        assert_eq!(of(ResetTarget::Offset(30), None, None), Some(20));
+        assert_eq!(of(ResetTarget::Shift(-2), Some(14), None), Some(12));
+        assert_eq!(of(ResetTarget::Shift(i64::MIN), Some(14), None), Some(10));
+        assert_eq!(of(ResetTarget::Shift(i64::MAX), Some(14), None), Some(20));
+        assert_eq!(of(ResetTarget::Shift(1), None, None), None);
+        assert_eq!(of(ResetTarget::Time(1), None, Some(17)), Some(17));
+        assert_eq!(of(ResetTarget::Time(1), None, None), Some(20));
         assert_eq!(
-            (of(Goal::Earliest, None, None), of(Goal::Latest, None, None)),
+            (
+                of(ResetTarget::Earliest, None, None),
+                of(ResetTarget::Latest, None, None)
+            ),
             (Some(10), Some(20))
         );
     }

@@ -3,32 +3,32 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::assignment::NameValue;
 use crate::cluster_args::ClusterArgs;
 use crate::config::explain_config;
 use crate::error::ToolError;
+use crate::name_value::NameValue;
 use crate::output::{Cell, OutputArgs, Page, Report};
 use client::ErrorCode;
-use client::admin::{NewTopic, Resource, ResourceKind};
+use client::admin::{NewTopic, Resource};
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
-    /// Names of the topics
+    /// Topic names
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// How many partitions [default: the cluster's num.partitions]
+    /// Number of partitions [default: the cluster's num.partitions]
     #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// How many replicas of each partition [default: the cluster's default.replication.factor]
+    /// Number of replicas per partition [default: the cluster's default.replication.factor]
     #[arg(long, short = 'r', value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A setting of the topic; may be repeated
+    /// Topic setting; may be repeated
     #[arg(long = "config", short = 'c', value_name = "NAME=VALUE")]
     configs: Vec<NameValue>,
-    /// Do not mind if the topic is there; it is left as it is
+    /// Succeed without changes if the topic exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only say whether it could be made
+    /// Only validate the request
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Created {
+struct CreateResult {
     name: String,
     id: Option<String>,
     partitions: Option<i32>,
@@ -48,11 +48,11 @@ struct Created {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllCreated(Vec<Created>);
+struct CreateReport(Vec<CreateResult>);
 
-impl Report for AllCreated {
+impl Report for CreateReport {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Created| {
+        let row = |it: &CreateResult| {
             vec![
                 Cell::strong(&it.name),
                 Cell::some(it.partitions),
@@ -73,7 +73,7 @@ impl Report for AllCreated {
 pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     // Why a topic was not made: each is told for itself.
-    let (mut all, mut refused) = (AllCreated(Vec::new()), Vec::new());
+    let (mut all, mut refused) = (CreateReport(Vec::new()), Vec::new());
     for name in &args.names {
         let configs = args.configs.iter().map(|it| (it.name.clone(), it.value.clone()));
         let topic = NewTopic {
@@ -89,7 +89,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                     // The topic is there; where its leaders take long, whoever uses it waits for them.
                     let _ = cluster.await_leaders(name, partitions.unwrap_or(1)).await;
                 }
-                Created {
+                CreateResult {
                     name: name.clone(),
                     id: Some(created.id).filter(|id| !id.is_nil()).map(kafka_id),
                     partitions: created.partitions.or(args.partitions),
@@ -99,7 +99,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
             }
             Err(problem) if args.if_not_exists && problem.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {
                 let topic = cluster.topic(name).await?;
-                Created {
+                CreateResult {
                     name: name.clone(),
                     id: Some(topic.id).filter(|id| !id.is_nil()).map(kafka_id),
                     partitions: i32::try_from(topic.partitions.len()).ok(),
@@ -111,12 +111,9 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 }
             }
             Err(problem) => {
-                let resource = Resource {
-                    kind: ResourceKind::Topic,
-                    name: name.clone(),
-                };
                 let given = args.configs.iter().map(|it| (it.name.as_str(), it.value.as_str()));
-                refused.push(explain_config(&cluster, &resource, &given.collect::<Vec<_>>(), problem).await);
+                refused
+                    .push(explain_config(&cluster, &Resource::topic(name), &given.collect::<Vec<_>>(), problem).await);
                 continue;
             }
         };

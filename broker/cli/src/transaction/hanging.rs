@@ -16,7 +16,7 @@ use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 
 #[derive(Debug, Args)]
 pub(super) struct HangingArgs {
-    /// Only in this topic
+    /// Search only this topic
     #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
     topic: Option<String>,
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub(super) struct HangingArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Hanging {
+struct HangingTransaction {
     topic: String,
     partition: i32,
     start_offset: i64,
@@ -37,24 +37,24 @@ struct Hanging {
 /// What hangs, or did.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-pub(super) struct AllHanging(Vec<Hanging>);
+pub(super) struct HangingList(Vec<HangingTransaction>);
 
-impl AllHanging {
+impl HangingList {
     pub(super) fn of(open: &[OpenTransaction]) -> Self {
-        let shown = open.iter().map(|it| Hanging {
+        let shown = open.iter().map(|it| HangingTransaction {
             topic: it.partition.0.clone(),
             partition: it.partition.1,
             start_offset: it.start_offset,
             producer_id: it.producer_id,
             producer_epoch: it.producer_epoch,
         });
-        AllHanging(shown.collect())
+        HangingList(shown.collect())
     }
 }
 
-impl Report for AllHanging {
+impl Report for HangingList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Hanging| {
+        let row = |it: &HangingTransaction| {
             vec![
                 Cell::strong(&it.topic),
                 Cell::plain(it.partition),
@@ -79,9 +79,9 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
         .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
     let hanging = find(&cluster, &partitions.collect::<Vec<_>>()).await?;
     if hanging.is_empty() {
-        args.output.tell("no transaction hangs");
+        args.output.tell("no hanging transactions");
     }
-    args.output.show(&AllHanging::of(&hanging))?;
+    args.output.show(&HangingList::of(&hanging))?;
     match hanging.first() {
         None => Ok(()),
         Some(OpenTransaction {
@@ -89,8 +89,8 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
             start_offset,
             ..
         }) => Err(ToolError::Failed(format!(
-            "readers of committed records are held back\n  abort each, as with `weir transaction abort --topic {topic} --partition \
-             {index} --start-offset {start_offset}`"
+            "read_committed consumers are blocked\n  abort each transaction, for example with `weir transaction abort --topic {topic} \
+             --partition {index} --start-offset {start_offset}`"
         ))),
     }
 }
@@ -109,7 +109,7 @@ pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Re
     }
     if coordinators(cluster).await? != leaders {
         return Err(ToolError::Failed(
-            "coordinators have moved meanwhile: ask again".to_owned(),
+            "transaction coordinators moved during the check: retry".to_owned(),
         ));
     }
     let suspects: BTreeSet<_> = open.iter().map(|it| it.partition.clone()).collect();
@@ -132,7 +132,7 @@ async fn coordinators(cluster: &Cluster) -> Result<Vec<(i32, Option<i32>)>, Tool
     let led = partitions.iter().map(|it| {
         let leader = it.leader.ok_or_else(|| {
             ToolError::Failed(format!(
-                "{TRANSACTION_STATE_TOPIC}-{} has no leader, so nobody can say what hangs\n  see `weir cluster health`",
+                "cannot find hanging transactions: {TRANSACTION_STATE_TOPIC}-{} has no leader\n  run `weir cluster health`",
                 it.index
             ))
         })?;

@@ -17,7 +17,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct UserEntry {
     name: String,
     credentials: Vec<Credential>,
 }
@@ -30,11 +30,11 @@ struct Credential {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct UserList(Vec<UserEntry>);
 
-impl Report for AllListed {
+impl Report for UserList {
     fn draw(&self, page: &mut Page) {
-        let row = |user: &Listed| {
+        let row = |user: &UserEntry| {
             let mechanisms: Vec<&str> = user.credentials.iter().map(|it| it.mechanism).collect();
             vec![Cell::strong(&user.name), Cell::plain(mechanisms.join(", "))]
         };
@@ -45,15 +45,15 @@ impl Report for AllListed {
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let all = args.cluster.connect().await?.users().await?;
     if all.is_empty() {
-        args.output.tell("no users: make one with `weir user add NAME`");
+        args.output.tell("no users; create one with `weir user add NAME`");
     }
     let credential = |(hash, iterations)| Credential {
         mechanism: Mechanism::Scram(hash).name(),
         iterations,
     };
-    let listed = all.into_iter().map(|user| Listed {
+    let listed = all.into_iter().map(|user| UserEntry {
         name: user.name,
         credentials: user.credentials.into_iter().map(credential).collect(),
     });
-    args.output.show(&AllListed(listed.collect()))
+    args.output.show(&UserList(listed.collect()))
 }

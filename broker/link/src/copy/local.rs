@@ -10,13 +10,13 @@ use super::cursor::Cursor;
 
 /// A partition that this node leads, in one epoch.
 #[derive(Debug, Clone)]
-pub(super) struct Led {
+pub(super) struct LocalPartition {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: i32,
 }
 
-impl Led {
-    pub(super) fn is(&self, other: &Led) -> bool {
+impl LocalPartition {
+    pub(super) fn is(&self, other: &LocalPartition) -> bool {
         Arc::ptr_eq(&self.partition, &other.partition) && self.epoch == other.epoch
     }
 
@@ -27,7 +27,7 @@ impl Led {
         if end.offset <= reader.start_offset() {
             return Ok(Cursor::new(end.offset, None));
         }
-        let unread = |problem: &dyn std::fmt::Display| format!("the last batch here cannot be read: {problem}");
+        let unread = |problem: &dyn std::fmt::Display| format!("cannot read the mirror's last batch: {problem}");
         let slice = reader.read(end.offset - 1, end, 1).map_err(|it| unread(&it))?;
         let bytes = slice.map(|it| it.read()).transpose().map_err(|it| unread(&it))?;
         let last = bytes.map(|bytes| BatchHeader::parse(&bytes));

@@ -8,26 +8,26 @@ use files::{Layout, Origin, Rows, has_schemas};
 use model::SkipReason;
 
 use super::follow::Follower;
-use super::persist::{self, Setback};
-use super::{Given, HEADING, TheirTable, tell};
+use super::retry::{self, AttemptError};
+use super::{DatabaseTableArgs, GivenOptions, HEADING, tell};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::kv::carry::log::{self, Log};
-use crate::kv::carry::{and, beside, counted};
-use crate::kv::export::{self, Taken};
+use crate::kv::export::{self, TableCopy};
+use crate::kv::transfer::log::{self, Log};
+use crate::kv::transfer::{and, beside, counted};
 
 /// What an export to a database takes.
 #[derive(Debug, Args)]
 pub(in crate::kv) struct ToDatabase {
     #[command(flatten)]
-    which: TheirTable,
-    /// The columns there that get the key, with commas between them [default: the primary key; _key in a new table]
+    which: DatabaseTableArgs,
+    /// Comma-separated database columns that receive the key [default: the primary key; _key in a new table]
     #[arg(long, value_name = "COLUMN", value_delimiter = ',', help_heading = HEADING)]
     key: Vec<String>,
-    /// Delete the rows that it has, in the same transaction; with --follow only where it cannot go on from its offsets
+    /// Delete the database table's existing rows in the same transaction; with --follow, only if the export cannot resume
     #[arg(long, help_heading = HEADING)]
     pub(super) replace: bool,
-    /// Keep it up to date until this is stopped, each change exactly once; the offsets stand in weir_offsets beside it
+    /// Replicate changes exactly once until stopped; the offsets are stored in the database table weir_offsets
     #[arg(long, help_heading = HEADING)]
     follow: bool,
 }
@@ -36,7 +36,7 @@ impl ToDatabase {
     /// The table that is meant; nothing if the place is no database.
     pub(in crate::kv) fn theirs(&self, table: &str, place: &str, of_files: bool) -> Result<Option<Theirs>, ToolError> {
         let of_databases = self.replace || self.follow || !self.key.is_empty();
-        self.which.find(table, place, Given { of_files, of_databases })
+        self.which.find(table, place, GivenOptions { of_files, of_databases })
     }
 
     pub(in crate::kv) async fn run(
@@ -47,15 +47,15 @@ impl ToDatabase {
         allow_skipped: bool,
     ) -> Result<(), ToolError> {
         if self.follow {
-            return persist::until_stopped(&mut Follower::new(self, cluster, name, theirs), theirs).await;
+            return retry::until_stopped(&mut Follower::new(self, cluster, name, theirs), theirs).await;
         }
         let once = async {
             let log = export::table(&cluster.connect().await?, name).await?;
             let mut sink = Sink::open(theirs).await?;
             let before = sink.position().await?;
             if before.is_some() && !self.replace && sink.has_rows().await? == Some(true) {
-                return Err(Setback::wrong(
-                    "a follower keeps its offsets for it: go on from them with --follow, or fill it anew with --replace",
+                return Err(AttemptError::wrong(
+                    "this table has offsets from an export with --follow: resume it with --follow, or reload the table with --replace",
                 ));
             }
             let taken = take(&log, cluster).await?;
@@ -64,12 +64,14 @@ impl ToDatabase {
             self.fill(&mut sink, theirs, &log, taken, before).await?;
             Ok(log)
         };
-        let log = once.await.map_err(|setback| {
-            let outcome = match setback {
-                Setback::Database(databases::Error::Away(_)) => "all rows or none were written: it can be run again",
+        let log = once.await.map_err(|error| {
+            let outcome = match error {
+                AttemptError::Database(databases::Error::Away(_)) => {
+                    "either all rows or none were written: it is safe to retry"
+                }
                 _ => "no row was written",
             };
-            and(setback.ending(theirs), outcome)
+            and(error.ending(theirs), outcome)
         })?;
         export::check_complete(&log, allow_skipped)
     }
@@ -82,7 +84,7 @@ impl ToDatabase {
         log: &Log,
         (rows, origin): (Rows, Origin),
         before: Option<Position>,
-    ) -> Result<Option<Position>, Setback> {
+    ) -> Result<Option<Position>, AttemptError> {
         let extent = if self.replace { Extent::Whole } else { Extent::Rows };
         let written = sink.write(rows, self.writing(&origin, extent, before)?).await?;
         for note in &written.notes {
@@ -91,11 +93,11 @@ impl ToDatabase {
         log.note_skipped([(SkipReason::InvalidValue, written.gone)]);
         let left_out = match written.gone {
             0 => String::new(),
-            count => format!("; left out: {} with no JSON object", counted(count, "key")),
+            count => format!("; skipped {} whose value is not a JSON object", counted(count, "key")),
         };
         let how = match has_schemas(&log.settings) {
-            true => "by their schemas".to_owned(),
-            false => format!("as it was before the offsets {}", log::shown(&origin.offsets)),
+            true => "decoded with their schemas".to_owned(),
+            false => format!("up to offsets {}", log::shown(&origin.offsets)),
         };
         let rows = counted(written.rows, "row");
         tell(format_args!(
@@ -120,6 +122,6 @@ impl ToDatabase {
 
 /// The rows of a table as it is now; values that have schemas as JSON.
 pub(super) async fn take(log: &Log, cluster: &ClusterArgs) -> Result<(Rows, Origin), ToolError> {
-    let Taken { spool, origin } = Taken::of_rows(log, cluster, &std::env::temp_dir()).await?;
+    let TableCopy { spool, origin } = TableCopy::of_rows(log, cluster, &std::env::temp_dir()).await?;
     Ok((beside(move || spool.finish()).await?, origin))
 }

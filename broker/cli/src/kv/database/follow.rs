@@ -12,12 +12,12 @@ use files::{Origin, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
 use super::export::{ToDatabase, take};
-use super::persist::{Attempts, Setback};
+use super::retry::{AttemptError, Retryable};
 use super::tell;
 use crate::cluster_args::ClusterArgs;
-use crate::kv::carry::log::{self, Log};
-use crate::kv::carry::{beside, now_ms};
 use crate::kv::export;
+use crate::kv::transfer::log::{self, Log};
+use crate::kv::transfer::{beside, now_ms};
 
 /// Between two looks at the log's ends. What comes meanwhile shares a transaction.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -43,12 +43,12 @@ enum Round {
     Lost(String),
 }
 
-impl Attempts for Follower<'_> {
-    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, Setback> {
+impl Retryable for Follower<'_> {
+    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, AttemptError> {
         let log = export::table(&self.cluster.connect().await?, self.name).await?;
         if has_schemas(&log.settings) {
-            return Err(Setback::wrong(format!(
-                "{} has kv.value=schema, and such a table cannot be followed: leave out --follow to export it once",
+            return Err(AttemptError::wrong(format!(
+                "{} has kv.value=schema, which --follow does not support: omit --follow to export it once",
                 self.name
             )));
         }
@@ -58,7 +58,7 @@ impl Attempts for Follower<'_> {
             position = match self.round(&log, &mut sink, &position).await? {
                 Round::At(position) => position,
                 Round::Lost(why) if self.args.replace => {
-                    tell(format_args!("weir: {}: {why}; it is filled anew", self.theirs));
+                    tell(format_args!("weir: {}: {why}; reloading it", self.theirs));
                     let taken = take(&log, self.cluster).await?;
                     kept(
                         self.args
@@ -67,15 +67,15 @@ impl Attempts for Follower<'_> {
                     )?
                 }
                 Round::Lost(why) => {
-                    return Err(Setback::wrong(format!(
-                        "{why}\n  add --replace to have it emptied and filled anew"
+                    return Err(AttemptError::wrong(format!(
+                        "{why}\n  add --replace to empty and reload it"
                     )));
                 }
             };
             if !std::mem::replace(has_worked, true) {
                 let offsets = log::shown(&position.offsets);
                 tell(format_args!(
-                    "{} follows {} from the offsets {offsets}",
+                    "{} is following {} from offsets {offsets}",
                     self.theirs, self.name
                 ));
             }
@@ -100,13 +100,16 @@ impl<'f> Follower<'f> {
     }
 
     /// The position to go on from. A table without one, or without rows, is filled first.
-    async fn begin(&mut self, log: &Log, sink: &mut Sink) -> Result<Position, Setback> {
+    async fn begin(&mut self, log: &Log, sink: &mut Sink) -> Result<Position, AttemptError> {
         loop {
             let (stored, has_rows) = (sink.position().await?, sink.has_rows().await?);
             match (&stored, has_rows) {
                 (Some(position), Some(true)) => return Ok(position.clone()),
                 (None, Some(true)) if !self.args.replace => {
-                    self.note("it has rows already; those with other keys stay, unless you add --replace".to_owned());
+                    self.note(
+                        "the table already has rows; those with other keys are kept unless you add --replace"
+                            .to_owned(),
+                    );
                 }
                 _ => {}
             }
@@ -115,14 +118,14 @@ impl<'f> Follower<'f> {
                 return kept(self.args.fill(sink, self.theirs, log, taken, stored).await?);
             }
             self.note(format!(
-                "it is made when {} has a row, which tells its columns",
+                "the table will be created when {} has a row to derive the columns from",
                 self.name
             ));
             sleep(5 * PAUSE).await;
         }
     }
 
-    async fn round(&mut self, log: &Log, sink: &mut Sink, before: &Position) -> Result<Round, Setback> {
+    async fn round(&mut self, log: &Log, sink: &mut Sink, before: &Position) -> Result<Round, AttemptError> {
         if let Some(why) = self.obstacle(log, before).await? {
             return Ok(Round::Lost(why));
         }
@@ -134,7 +137,7 @@ impl<'f> Follower<'f> {
         let reached = log.read_to_end(before.offsets.clone(), &mut spool).await?;
         if log.lost_deletions(&reached, before.as_of_ms).is_some() {
             return Ok(Round::Lost(format!(
-                "it was not followed for longer than {} keeps deletions (delete.retention.ms), and the log was compacted since",
+                "the export was paused for longer than {} keeps tombstones (delete.retention.ms), and the log has been compacted since",
                 self.name
             )));
         }
@@ -152,14 +155,17 @@ impl<'f> Follower<'f> {
     }
 
     /// Why this log cannot be read on from a position.
-    async fn obstacle(&self, log: &Log, position: &Position) -> Result<Option<String>, Setback> {
+    async fn obstacle(&self, log: &Log, position: &Position) -> Result<Option<String>, AttemptError> {
         let (name, from) = (self.name, &position.offsets);
         if position.topic != name {
-            return Ok(Some(format!("it follows the table {}", position.topic.escape_debug())));
+            return Ok(Some(format!(
+                "it follows a different table, {}",
+                position.topic.escape_debug()
+            )));
         }
         if !log.topic.has_log_id(&position.topic_id) || from.len() != log.topic.partitions.len() {
             return Ok(Some(format!(
-                "it has followed another {name}: one that was deleted, or is in another cluster"
+                "it followed a different {name}, which was deleted or is in another cluster"
             )));
         }
         let (begins, end) = (log.offsets(OffsetSpec::Earliest).await?, Instant::now() + BEHIND);
@@ -171,7 +177,7 @@ impl<'f> Follower<'f> {
             sleep(PAUSE).await;
         }
         Ok(Some(format!(
-            "it is at the offsets {}, which {name} does not have",
+            "it is at offsets {}, which {name} does not have",
             log::shown(from)
         )))
     }
@@ -185,6 +191,6 @@ impl<'f> Follower<'f> {
 }
 
 /// A follower's writes all have a position.
-fn kept(position: Option<Position>) -> Result<Position, Setback> {
-    position.ok_or(Setback::Database(databases::Error::Overtaken))
+fn kept(position: Option<Position>) -> Result<Position, AttemptError> {
+    position.ok_or(AttemptError::Database(databases::Error::Overtaken))
 }

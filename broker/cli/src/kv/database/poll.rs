@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep};
 
 use super::export::take;
 use super::import::{Import, wanted};
-use super::persist::{Attempts, Setback};
+use super::retry::{AttemptError, Retryable};
 use super::tell;
-use crate::kv::carry::log::Log;
-use crate::kv::carry::{beside, counted, memory};
+use crate::kv::transfer::log::Log;
+use crate::kv::transfer::{beside, counted, memory};
 
 pub(super) struct Poller<'p> {
     import: &'p Import<'p>,
@@ -33,8 +33,8 @@ pub(super) struct Poller<'p> {
     missing: u64,
 }
 
-impl Attempts for Poller<'_> {
-    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, Setback> {
+impl Retryable for Poller<'_> {
+    async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, AttemptError> {
         let (cluster, theirs) = (self.import.cluster.connect().await?, self.import.theirs);
         let mut source = Source::open(theirs).await?;
         loop {
@@ -42,8 +42,8 @@ impl Attempts for Poller<'_> {
             if !std::mem::replace(has_worked, true) {
                 let (name, column, overlap) = (self.import.name, self.column, self.overlap);
                 tell(format_args!(
-                    "imported {} into {name}, which follows {theirs} by {column:?}\n  it does not see deletions, changes that leave that \
-                     column as it is, or transactions that take more than {overlap:?} (--overlap)",
+                    "imported {} into {name}, now following {theirs} by column {column:?}\n  this misses deletions, updates that do \
+                     not change that column, and transactions longer than {overlap:?} (--overlap)",
                     counted(written, "row")
                 ));
             }
@@ -68,21 +68,21 @@ impl<'p> Poller<'p> {
     }
 
     /// Says how many rows it has written.
-    async fn poll(&mut self, cluster: &Arc<Cluster>, source: &mut Source) -> Result<u64, Setback> {
+    async fn poll(&mut self, cluster: &Arc<Cluster>, source: &mut Source) -> Result<u64, AttemptError> {
         let import = self.import;
         let existing = Log::find(cluster, import.name).await?;
         let id = existing.as_ref().map(|log| log.topic.id.to_string());
         if self.topic_id.is_some() && self.topic_id != id {
-            return Err(Setback::wrong(format!(
-                "{} was deleted: start this again to have it filled anew",
+            return Err(AttemptError::wrong(format!(
+                "{} was deleted: restart the import to reload it",
                 import.name
             )));
         }
         let begun = self.begun.elapsed();
         let (reach, reading) = (self.marks.reach(begun), (import.reading)(existing.as_ref())?);
         if has_schemas(wanted(&reading)) {
-            return Err(Setback::wrong(format!(
-                "{} has kv.value=schema, and such a table cannot follow it: leave out --follow and --changed to import it once",
+            return Err(AttemptError::wrong(format!(
+                "{} has kv.value=schema, which --follow does not support: omit --follow and --changed to import once",
                 import.name
             )));
         }
@@ -107,7 +107,7 @@ impl<'p> Poller<'p> {
         if let Some(missing) = missing.filter(|missing| *missing > std::mem::replace(&mut self.missing, *missing)) {
             let (name, rows) = (import.name, counted(missing, "row"));
             tell(format_args!(
-                "weir: {name} keeps {rows} that {} does not have (any more)",
+                "weir: {name} keeps {rows} not present in {}",
                 import.theirs
             ));
         }
