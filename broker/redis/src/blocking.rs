@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::commands::Command;
 use crate::rows::Halt;
 use crate::score;
-use crate::streams::Reading;
+use crate::streams::XreadArgs;
 
 /// Nobody waits longer, in seconds: a hundred years.
 const FOR_EVER: f64 = 100.0 * 365.0 * 86_400.0;
@@ -33,14 +33,14 @@ fn duration(seconds: f64) -> Duration {
 pub fn patience(command: &Command, words: &[Bytes]) -> Option<Duration> {
     match command.name {
         _ if !command.blocks() => None,
-        "xread" => Reading::of(words).ok()?.blocks_ms.map(|ms| duration(ms as f64 / 1e3)),
+        "xread" => XreadArgs::of(words).ok()?.blocks_ms.map(|ms| duration(ms as f64 / 1e3)),
         _ => seconds(words.last()?).ok(),
     }
 }
 
 /// The places of the keys of `XREAD`; as many ids follow. None for another command.
 pub fn streams(command: &Command, words: &[Bytes]) -> Range<usize> {
-    let asked = (command.name == "xread").then(|| Reading::of(words).ok());
+    let asked = (command.name == "xread").then(|| XreadArgs::of(words).ok());
     asked.flatten().map_or(0..0, |asked| asked.keys)
 }
 

@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::collection::{Collection, type_name};
 use super::expiry::{OnlyIf, Unit};
-use super::hub::LONGEST_CHANNEL;
 use super::reply::Replies;
 use super::rows::{Done, Found, Read, Rows};
+use super::subscriptions::LONGEST_CHANNEL;
 
 pub(super) fn del(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let mut deleted = 0;

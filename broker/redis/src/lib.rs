@@ -1,9 +1,9 @@
 //! What Redis' commands do: each is a decision on the [`rows`] that it sees, and knows nothing of connections, nodes or disks.
 //!
 //! [`commands`] lists them. Strings are rows; all other types are a [`collection`], whose records [`layout`] names. [`lua`] runs scripts,
-//! and the [`hub`] knows who waits for messages and elements.
+//! and the [`subscriptions`] knows who waits for messages and elements.
 
-pub mod arrival;
+pub mod batch_rows;
 pub mod blocking;
 pub mod collection;
 pub mod commands;
@@ -11,22 +11,25 @@ mod elements;
 mod expiry;
 pub mod glob;
 mod hashes;
-pub mod hub;
+pub mod import_order;
 mod keys;
 pub mod layout;
 mod lists;
 pub mod lua;
 pub mod number;
-pub mod of_turn;
-mod ranges;
 pub mod reply;
 pub mod rows;
 pub mod scan;
 mod score;
+pub mod server_commands;
 mod sets;
-mod sorted;
+mod sorted_set_ranges;
+mod sorted_sets;
 mod streams;
 mod strings;
-pub mod talk;
+pub mod subscriptions;
 #[cfg(test)]
 mod tests;
+
+// Released names.
+pub use {batch_rows as of_turn, import_order as arrival, server_commands as talk, subscriptions as hub};

@@ -199,15 +199,15 @@ pub(crate) fn xrange<const BACK: bool>(rows: &mut dyn Rows, words: &[Bytes], out
     tell(rows, &mut stream, &entries, out)
 }
 
-/// What `XREAD` is asked.
-pub(crate) struct Reading {
+/// The arguments of `XREAD`.
+pub(crate) struct XreadArgs {
     most: u64,
     pub(crate) blocks_ms: Option<u64>,
     /// The places of the keys among the words. As many ids follow.
     pub(crate) keys: Range<usize>,
 }
 
-impl Reading {
+impl XreadArgs {
     pub(crate) fn of(words: &[Bytes]) -> Result<Self, Halt> {
         let (mut most, mut blocks_ms, mut at) = (u64::MAX, None, 1);
         loop {
@@ -223,7 +223,7 @@ impl Reading {
                         return Err("ERR Unbalanced XREAD list of streams: each key needs an ID or '$'".into());
                     }
                     let keys = at + 1..at + 1 + rest.len() / 2;
-                    return Ok(Reading { most, blocks_ms, keys });
+                    return Ok(XreadArgs { most, blocks_ms, keys });
                 }
                 _ => return Err(SYNTAX.into()),
             }
@@ -234,7 +234,7 @@ impl Reading {
 
 /// One try of `XREAD`.
 pub(crate) fn xread(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let asked = Reading::of(words)?;
+    let asked = XreadArgs::of(words)?;
     let (mut found, mut count) = (Replies::default(), 0);
     found.is_3 = out.is_3;
     for (key, behind) in words[asked.keys.clone()].iter().zip(&words[asked.keys.end..]) {

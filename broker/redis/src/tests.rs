@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::arrival::Pass;
 use super::collection::is_abandoned;
-use super::commands::{Command, Does};
-use super::hub::{Listener, Source};
+use super::commands::{Command, Handler};
+use super::import_order::Pass;
 use super::layout::{MARK, part_of};
 use super::reply::Replies;
 use super::rows::tests::InMemory;
 use super::rows::{Halt, Rows};
+use super::subscriptions::{Listener, Source};
 
 fn words(text: &str) -> Vec<Bytes> {
     text.split(' ')
@@ -24,7 +24,7 @@ fn words(text: &str) -> Vec<Bytes> {
 fn ask(rows: &mut InMemory, text: &str) -> String {
     let (words, mut out) = (words(text), Replies::default());
     let command = Command::of(&words).unwrap_or_else(|halt| panic!("{text}: {halt:?}"));
-    let Does::Rows(does) = command.does else {
+    let Handler::Rows(does) = command.does else {
         panic!("{text} is not about rows")
     };
     match does(rows, &words, &mut out) {

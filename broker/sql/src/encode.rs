@@ -21,16 +21,16 @@ use crate::{Fault, Result, json};
 pub(crate) const EPOCH_DAYS: i64 = 10_957;
 pub(crate) const EPOCH_MICROS: i64 = EPOCH_DAYS * 86_400 * 1_000_000;
 
-/// How rows are written.
+/// The encoding of result rows.
 #[derive(Debug, Clone)]
-pub(crate) enum Form {
+pub(crate) enum RowFormat {
     /// Each as a list, with a comma before it.
     Json,
     /// Each as a message. Which columns are binary: said of none, of all at once, or of each.
     Postgres(Vec<bool>),
 }
 
-/// Whether the value at a place is binary, by a list such as that of [`Form::Postgres`].
+/// Whether the value at a place is binary, by a list such as that of [`RowFormat::Postgres`].
 pub(crate) fn is_binary(formats: &[bool], place: usize) -> bool {
     formats.get(place).or(formats.first()) == Some(&true)
 }
@@ -57,10 +57,10 @@ impl Encoder {
         Ok(Encoder { columns })
     }
 
-    pub(crate) fn write(&self, row: usize, form: &Form, out: &mut Vec<u8>) -> Result<()> {
+    pub(crate) fn write(&self, row: usize, form: &RowFormat, out: &mut Vec<u8>) -> Result<()> {
         let written = match form {
-            Form::Json => self.json(row, out),
-            Form::Postgres(formats) => self.message(row, formats, out),
+            RowFormat::Json => self.json(row, out),
+            RowFormat::Postgres(formats) => self.message(row, formats, out),
         };
         written.ok_or_else(|| Fault::Data.because("a time, or the size of a row, is beyond what can be written"))
     }

@@ -16,10 +16,10 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
 
-use crate::encode::Form;
-use crate::job::{Head, Job, Piece, Rows};
+use crate::encode::RowFormat;
+use crate::job::{Job, JobOutput, ResultHeader, Rows};
 use crate::postgres::Sessions;
-use crate::read::Shapes;
+use crate::read::SchemaCache;
 use crate::settings::Settings;
 use crate::statement::{Query, Statement};
 use crate::{Error, Fault, Result, Source};
@@ -50,7 +50,7 @@ pub struct Engine {
 /// What all queries share.
 pub(crate) struct Shared {
     pub(crate) environment: Arc<RuntimeEnv>,
-    pub(crate) shapes: Arc<Shapes>,
+    pub(crate) shapes: Arc<SchemaCache>,
     places: Semaphore,
 }
 
@@ -72,7 +72,7 @@ impl Engine {
             );
         };
         source.admit().await?;
-        let mut running = self.start(source, Settings::default(), query, Some(Form::Json))?;
+        let mut running = self.start(source, Settings::default(), query, Some(RowFormat::Json))?;
         let head = running.head().await?;
         let (mut all, mut bytes) = (Vec::new(), 0);
         while let Some(rows) = running.rows().await? {
@@ -104,7 +104,7 @@ impl Engine {
         source: Arc<dyn Source>,
         settings: Settings,
         query: Query,
-        form: Option<Form>,
+        form: Option<RowFormat>,
     ) -> Result<Running> {
         let mut started = self.started.lock();
         let (runtime, shared) = match &mut *started {
@@ -134,7 +134,7 @@ impl Engine {
         let work = async move {
             let _place = job.shared.places.acquire().await;
             let ended = job.run(&sender).await;
-            let _ = sender.send(Piece::End(ended)).await;
+            let _ = sender.send(JobOutput::End(ended)).await;
         };
         let task = runtime.spawn(async move { timeout_at(end, work).await }).abort_handle();
         Ok(Running {
@@ -181,7 +181,7 @@ impl Drop for Engine {
 
 /// A query that runs as long as this is kept.
 pub(crate) struct Running {
-    pieces: mpsc::Receiver<Piece>,
+    pieces: mpsc::Receiver<JobOutput>,
     task: AbortHandle,
     end: Instant,
     late: Error,
@@ -190,24 +190,24 @@ pub(crate) struct Running {
 
 impl Running {
     /// What its columns are. It is asked first.
-    pub(crate) async fn head(&mut self) -> Result<Head> {
+    pub(crate) async fn head(&mut self) -> Result<ResultHeader> {
         match self.next().await? {
-            Piece::Head(head) => Ok(head),
-            Piece::End(Err(error)) => Err(error),
-            Piece::End(Ok(())) | Piece::Rows(_) => Err(failed()),
+            JobOutput::ResultHeader(head) => Ok(head),
+            JobOutput::End(Err(error)) => Err(error),
+            JobOutput::End(Ok(())) | JobOutput::Rows(_) => Err(failed()),
         }
     }
 
     /// The next rows, until there are none.
     pub(crate) async fn rows(&mut self) -> Result<Option<Rows>> {
         match self.next().await? {
-            Piece::Rows(rows) => Ok(Some(rows)),
-            Piece::End(ended) => ended.map(|()| None),
-            Piece::Head(_) => Err(failed()),
+            JobOutput::Rows(rows) => Ok(Some(rows)),
+            JobOutput::End(ended) => ended.map(|()| None),
+            JobOutput::ResultHeader(_) => Err(failed()),
         }
     }
 
-    async fn next(&mut self) -> Result<Piece> {
+    async fn next(&mut self) -> Result<JobOutput> {
         match timeout_at(self.end, self.pieces.recv()).await {
             Ok(Some(piece)) => Ok(piece),
             Ok(None) if Instant::now() < self.end => Err(failed()),

@@ -16,12 +16,12 @@ use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 
 use crate::dialect::{MAX_COLUMNS, told};
-use crate::encode::{Encoder, Form};
+use crate::encode::{Encoder, RowFormat};
 use crate::engine::Shared;
 use crate::plan::Plan;
 use crate::postgres::parameters;
 use crate::settings::Settings;
-use crate::statement::{Query, Wants};
+use crate::statement::{Query, QueryMode};
 use crate::types::Type;
 use crate::{Error, Fault, Result, Source};
 
@@ -38,21 +38,21 @@ pub(crate) struct Job {
     pub(crate) settings: Settings,
     pub(crate) query: Query,
     /// Without one it is not run, and only its head is told.
-    pub(crate) form: Option<Form>,
+    pub(crate) form: Option<RowFormat>,
     /// It is gone when nobody waits for the answer.
     pub(crate) awaited: Weak<()>,
 }
 
-/// What a job tells, in this order.
-pub(crate) enum Piece {
-    Head(Head),
+/// What a job sends, in this order.
+pub(crate) enum JobOutput {
+    ResultHeader(ResultHeader),
     Rows(Rows),
     End(Result<()>),
 }
 
-/// What the columns are.
+/// The columns of a result.
 #[derive(Debug, Default)]
-pub(crate) struct Head {
+pub(crate) struct ResultHeader {
     pub(crate) names: Vec<String>,
     pub(crate) types: Vec<Type>,
     /// Those that were found for parameters without a value.
@@ -68,9 +68,9 @@ pub(crate) struct Rows {
 }
 
 impl Job {
-    pub(crate) async fn run(&self, pieces: &mpsc::Sender<Piece>) -> Result<()> {
+    pub(crate) async fn run(&self, pieces: &mpsc::Sender<JobOutput>) -> Result<()> {
         let Some(form) = &self.form else {
-            return send(pieces, Piece::Head(self.describe().await?)).await;
+            return send(pieces, JobOutput::ResultHeader(self.describe().await?)).await;
         };
         let (mut tries, mut has_told) = (1, false);
         loop {
@@ -81,7 +81,7 @@ impl Job {
         }
     }
 
-    async fn answer(&self, form: &Form, pieces: &mpsc::Sender<Piece>, has_told: &mut bool) -> Result<()> {
+    async fn answer(&self, form: &RowFormat, pieces: &mpsc::Sender<JobOutput>, has_told: &mut bool) -> Result<()> {
         let (mut head, mut batches) = self.begin().await?;
         let (types, zone) = (head.types.clone(), self.settings.zone().parse::<Tz>()?);
         let mut rows = self.no_rows();
@@ -95,37 +95,37 @@ impl Job {
                 }
                 if rows.bytes.len() >= if *has_told { PIECE_BYTES } else { HELD_BYTES } {
                     if !mem::replace(has_told, true) {
-                        send(pieces, Piece::Head(mem::take(&mut head))).await?;
+                        send(pieces, JobOutput::ResultHeader(mem::take(&mut head))).await?;
                     }
-                    send(pieces, Piece::Rows(mem::replace(&mut rows, self.no_rows()))).await?;
+                    send(pieces, JobOutput::Rows(mem::replace(&mut rows, self.no_rows()))).await?;
                 }
             }
         }
         if !mem::replace(has_told, true) {
-            send(pieces, Piece::Head(head)).await?;
+            send(pieces, JobOutput::ResultHeader(head)).await?;
         }
-        send(pieces, Piece::Rows(rows)).await
+        send(pieces, JobOutput::Rows(rows)).await
     }
 
-    async fn begin(&self) -> Result<(Head, BoxStream<'static, Result<RecordBatch>>)> {
+    async fn begin(&self) -> Result<(ResultHeader, BoxStream<'static, Result<RecordBatch>>)> {
         let plan = Plan::of(&self.query, self).await?;
         let steps = plan.steps(&self.awaited).await?;
-        let head = Head::of(&steps.schema())?;
+        let head = ResultHeader::of(&steps.schema())?;
         let run = || execute_stream(steps.clone(), plan.state.task_ctx());
         let texts = match self.query.wants {
-            Wants::Rows => return Ok((head, run()?.map_err(Error::from).boxed())),
-            Wants::Columns => vec![
+            QueryMode::Rows => return Ok((head, run()?.map_err(Error::from).boxed())),
+            QueryMode::Columns => vec![
                 head.names,
                 head.types.iter().map(|it| it.facts().name.to_owned()).collect(),
             ],
-            Wants::Plan => lines(&DisplayableExecutionPlan::new(&*steps)),
-            Wants::Analysis => {
+            QueryMode::Plan => lines(&DisplayableExecutionPlan::new(&*steps)),
+            QueryMode::Analysis => {
                 let mut batches = run()?;
                 while batches.try_next().await?.is_some() {}
                 lines(&DisplayableExecutionPlan::with_metrics(&*steps))
             }
         };
-        let head = Head::about(self.query.wants).unwrap_or_default();
+        let head = ResultHeader::about(self.query.wants).unwrap_or_default();
         let columns = texts
             .into_iter()
             .map(|texts| Arc::new(StringArray::from(texts)) as ArrayRef);
@@ -134,7 +134,7 @@ impl Job {
     }
 
     /// The types of parameters by where they stand, text where that does not say, and the columns that come of them.
-    async fn describe(&self) -> Result<Head> {
+    async fn describe(&self) -> Result<ResultHeader> {
         let mut parameters = vec![Type::Text; self.query.parameters()];
         if !parameters.is_empty()
             && let Ok(plan) = Plan::of(&self.query, self).await
@@ -152,8 +152,8 @@ impl Job {
         let typed = state
             .analyzer()
             .execute_and_check(logical, state.config_options(), |_, _| {})?;
-        let head = Head::about(query.wants).map_or_else(|| Head::of(typed.schema().as_arrow()), Ok)?;
-        Ok(Head { parameters, ..head })
+        let head = ResultHeader::about(query.wants).map_or_else(|| ResultHeader::of(typed.schema().as_arrow()), Ok)?;
+        Ok(ResultHeader { parameters, ..head })
     }
 
     fn no_rows(&self) -> Rows {
@@ -165,13 +165,13 @@ impl Job {
     }
 }
 
-impl Head {
+impl ResultHeader {
     fn of(schema: &Schema) -> Result<Self> {
         let fields = schema.fields();
         if fields.len() > MAX_COLUMNS {
             return Err(Fault::TooLarge.because(format!("a query has {MAX_COLUMNS} columns at most")));
         }
-        Ok(Head {
+        Ok(ResultHeader {
             names: fields.iter().map(|field| told(field.name()).to_owned()).collect(),
             types: fields.iter().map(|field| Type::of(field.data_type())).collect(),
             parameters: Vec::new(),
@@ -179,13 +179,13 @@ impl Head {
     }
 
     /// That of an answer about a query.
-    fn about(wants: Wants) -> Option<Self> {
+    fn about(wants: QueryMode) -> Option<Self> {
         let names: &[&str] = match wants {
-            Wants::Rows => return None,
-            Wants::Columns => &["name", "type"],
-            Wants::Plan | Wants::Analysis => &["QUERY PLAN"],
+            QueryMode::Rows => return None,
+            QueryMode::Columns => &["name", "type"],
+            QueryMode::Plan | QueryMode::Analysis => &["QUERY PLAN"],
         };
-        Some(Head {
+        Some(ResultHeader {
             names: names.iter().map(|name| (*name).to_owned()).collect(),
             types: vec![Type::Text; names.len()],
             parameters: Vec::new(),
@@ -197,7 +197,7 @@ fn lines(steps: &DisplayableExecutionPlan<'_>) -> Vec<Vec<String>> {
     vec![steps.indent(true).to_string().lines().map(str::to_owned).collect()]
 }
 
-async fn send(pieces: &mpsc::Sender<Piece>, piece: Piece) -> Result<()> {
+async fn send(pieces: &mpsc::Sender<JobOutput>, piece: JobOutput) -> Result<()> {
     let sent = pieces.send(piece).await;
     sent.map_err(|_| Fault::Cancelled.because("nobody waits for the answer"))
 }

@@ -4,7 +4,7 @@
 //! never left out or rounded: the column becomes wider, and the query begins anew.
 //!
 //! The way of a query: `statement` cuts text into statements, on the connection's thread. All else is done on the threads of the
-//! [`Engine`]: `dialect` turns PostgreSQL's forms into DataFusion's, `plan` opens the topics (`read`) and the `catalog`, `push` chooses what
+//! [`Engine`]: `dialect` turns PostgreSQL's forms into DataFusion's, `plan` opens the topics (`read`) and the `catalog`, `pushdown` chooses what
 //! is read of them, and `encode` writes the rows, as JSON or for [`postgres`].
 
 #![forbid(unsafe_code)]
@@ -16,12 +16,12 @@ mod encode;
 mod engine;
 mod error;
 mod job;
-mod joins;
+mod join_cancellation;
 mod json;
 mod memory;
 mod plan;
 pub mod postgres;
-mod push;
+mod pushdown;
 mod read;
 mod settings;
 mod source;

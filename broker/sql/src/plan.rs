@@ -17,7 +17,7 @@ use crate::catalog::{Catalog, functions};
 use crate::job::Job;
 use crate::read::{Relation, columns};
 use crate::statement::Query;
-use crate::{Fault, Result, Source, Topic, dialect, joins, memory, push};
+use crate::{Fault, Result, Source, Topic, dialect, join_cancellation, memory, pushdown};
 
 const DATABASE: &str = "weir";
 const INFORMATION_SCHEMA: &str = "information_schema";
@@ -81,11 +81,11 @@ impl Plan {
 
     /// The steps that answer it, as long as `awaited` is there.
     pub(crate) async fn steps(&self, awaited: &Weak<()>) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimized = push::mark_tops(self.state.optimize(&self.logical)?)?;
-        let optimized = joins::watch(optimized, awaited)?;
+        let optimized = pushdown::mark_tops(self.state.optimize(&self.logical)?)?;
+        let optimized = join_cancellation::watch(optimized, awaited)?;
         let planner = self.state.query_planner();
         let steps = planner.create_physical_plan(&optimized, &self.state).await?;
-        Ok(memory::windows::count(joins::pause(steps)?)?)
+        Ok(memory::windows::count(join_cancellation::pause(steps)?)?)
     }
 }
 
@@ -104,7 +104,7 @@ fn context(job: &Job, catalog: &Arc<Catalog>) -> Result<SessionContext> {
         .into_iter()
         .for_each(|it| context.register_udf(it));
     context.add_analyzer_rule(Arc::new(NoWrapping));
-    memory::texts::count(&context);
+    memory::strings::count(&context);
     Ok(context)
 }
 

@@ -49,12 +49,12 @@ pub(crate) enum Statement {
 #[derive(Debug, Clone)]
 pub(crate) struct Query {
     pub(crate) tokens: Arc<[TokenWithSpan]>,
-    pub(crate) wants: Wants,
+    pub(crate) wants: QueryMode,
 }
 
-/// What is wanted of a query.
+/// What a statement returns for its query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wants {
+pub(crate) enum QueryMode {
     Rows,
     Columns,
     Plan,
@@ -77,17 +77,17 @@ impl Statement {
         let words: Vec<_> = tokens.iter().take(16).map(|it| word(&it.token)).collect();
         let words: Vec<_> = words.iter().map(String::as_str).collect();
         let query = |tokens: &[TokenWithSpan], wants| Query::new(tokens, wants).map(Statement::Query);
-        let instead = |text: &str| query(&self::tokens(text)?, Wants::Rows);
+        let instead = |text: &str| query(&self::tokens(text)?, QueryMode::Rows);
         let show = |name: &str| {
             let name = name.replace(['\'', '"'], "");
             instead(&format!("select current_setting('{name}') as \"{name}\""))
         };
         Ok(match words[..] {
-            ["select" | "with" | "values" | "(", ..] => query(tokens, Wants::Rows)?,
-            ["table", ..] => query(&all_of(&tokens[1..])?, Wants::Rows)?,
-            ["describe", ..] => query(&all_of(&tokens[1..])?, Wants::Columns)?,
-            ["explain", "analyze", ..] => query(&tokens[2..], Wants::Analysis)?,
-            ["explain", ..] => query(&tokens[1..], Wants::Plan)?,
+            ["select" | "with" | "values" | "(", ..] => query(tokens, QueryMode::Rows)?,
+            ["table", ..] => query(&all_of(&tokens[1..])?, QueryMode::Rows)?,
+            ["describe", ..] => query(&all_of(&tokens[1..])?, QueryMode::Columns)?,
+            ["explain", "analyze", ..] => query(&tokens[2..], QueryMode::Analysis)?,
+            ["explain", ..] => query(&tokens[1..], QueryMode::Plan)?,
             ["show", "tables"] => instead("select table_name as name from information_schema.tables order by 1")?,
             ["show", "all"] => instead("select name, setting from pg_settings order by 1")?,
             ["show", "transaction", "isolation", "level"] => show("transaction_isolation")?,
@@ -126,7 +126,7 @@ impl Statement {
 }
 
 impl Query {
-    fn new(tokens: &[TokenWithSpan], wants: Wants) -> Result<Self> {
+    fn new(tokens: &[TokenWithSpan], wants: QueryMode) -> Result<Self> {
         let is_operator = |it: &&TokenWithSpan| match &it.token {
             Token::Word(word) => word.keyword != Keyword::NoKeyword,
             Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => false,

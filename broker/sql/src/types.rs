@@ -21,8 +21,8 @@ pub(crate) enum Type {
     Interval,
 }
 
-/// What PostgreSQL's catalog says of a type.
-pub(crate) struct Facts {
+/// A type's entry in PostgreSQL's catalog.
+pub(crate) struct TypeInfo {
     pub(crate) oid: u32,
     /// That of a list of such values.
     pub(crate) array: u32,
@@ -78,7 +78,7 @@ impl Type {
         Type::ALL.into_iter().find(|it| it.facts().oid == oid)
     }
 
-    pub(crate) fn facts(self) -> Facts {
+    pub(crate) fn facts(self) -> TypeInfo {
         let (oid, array, short, name, bytes) = match self {
             Type::Bool => (16, 1000, "bool", "boolean", 1),
             Type::Bytes => (17, 1001, "bytea", "bytea", -1),
@@ -95,7 +95,7 @@ impl Type {
             Type::TimestampTz => (1184, 1185, "timestamptz", "timestamp with time zone", 8),
             Type::Interval => (1186, 1187, "interval", "interval", 16),
         };
-        Facts {
+        TypeInfo {
             oid,
             array,
             short,

@@ -1,27 +1,27 @@
-//! Tables over Redis' protocol: strings and collections by their keys, in the database that a client has selected.
+//! The Redis gateway: serves the keys of the selected table as strings and collections.
 //!
-//! [`parse`] cuts what arrives into commands, [`gate`] lets those pass that are allowed, [`run`] has them done in turns, and [`serve`] reads and writes. What a command does
-//! stands in the crate [`redis_commands`], as a decision on the rows that it sees. In a cluster [`route`] finds the node
-//! that has to do it, and [`others`] passes it on. [`sweep`] deletes what collections have left behind.
+//! [`connection`] does the I/O, [`parse`] splits the input into commands, [`auth`] authorizes them, and [`runner`] executes them in
+//! batches. The commands themselves are in the crate [`redis_commands`]. In a cluster, [`route`] chooses the node and [`forward`] sends
+//! the command there. [`sweep`] removes the records of deleted collections.
 
-mod apart;
-mod aside;
-mod channels;
-mod flow;
-mod gate;
-mod others;
+mod auth;
+mod batch;
+mod blocked;
+mod connection;
+mod cross_partition;
+mod forward;
+mod inline;
+mod keyspace;
 pub mod parse;
+mod pubsub;
 mod route;
-mod run;
-mod serve;
+mod runner;
+mod script_pool;
 mod session;
+mod session_commands;
 mod sweep;
 mod timer;
-mod turn;
-mod typed;
-mod waiting;
 mod watched;
-mod whole;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,11 +29,11 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
 use node::Node;
-use redis_commands::hub::Hub;
 use redis_commands::lua::Scripts;
-use redis_commands::{commands, number, reply, rows, talk};
+use redis_commands::subscriptions::Subscriptions;
+use redis_commands::{commands, number, reply, rows, server_commands};
+use server_commands::{Client, ServerContext};
 use tables::{Tables, Topic, Values};
-use talk::{Client, Talker};
 use weir_network::connection::Control;
 use weir_network::connection::handover::{Door, HandedOver};
 use weir_network::peers::Cluster;
@@ -56,10 +56,10 @@ struct Inner {
     /// The other nodes, if there are any.
     cluster: Option<Arc<Cluster>>,
     node: Arc<Node>,
-    hub: Arc<Hub>,
+    subscriptions: Arc<Subscriptions>,
     scripts: Scripts,
     /// For scripts that run.
-    places: aside::Places,
+    script_pool: script_pool::ScriptPool,
     sweeper: sweep::Sweeper,
     began: Instant,
     connections: AtomicUsize,
@@ -81,9 +81,9 @@ impl Redis {
             creates,
             cluster,
             node,
-            hub: Arc::default(),
+            subscriptions: Arc::default(),
             scripts: Scripts::default(),
-            places: aside::Places::default(),
+            script_pool: script_pool::ScriptPool::default(),
             sweeper: sweep::Sweeper::default(),
             began: Instant::now(),
             connections: AtomicUsize::new(0),
@@ -98,16 +98,16 @@ impl Door for Redis {
         let inner = self.inner.clone();
         Box::pin(async move {
             inner.connections.fetch_add(1, Relaxed);
-            let _counted = Counted(inner.clone());
-            serve::serve(inner, stream, &control).await;
+            let _counted = ConnectionGuard(inner.clone());
+            connection::serve(inner, stream, &control).await;
         })
     }
 }
 
-/// A connection counts until this is dropped, however it ends.
-struct Counted(Arc<Inner>);
+/// Counts a connection as open until it is dropped.
+struct ConnectionGuard(Arc<Inner>);
 
-impl Drop for Counted {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.connections.fetch_sub(1, Relaxed);
     }
@@ -124,8 +124,8 @@ impl Inner {
         Topic::new(self.tables.clone(), &name, Values::Bytes, Vec::new())
     }
 
-    fn talker<'s>(&'s self, client: &'s mut Client) -> Talker<'s> {
-        Talker {
+    fn context<'s>(&'s self, client: &'s mut Client) -> ServerContext<'s> {
+        ServerContext {
             client,
             connections: self.connections.load(Relaxed),
             scripts: &self.scripts,

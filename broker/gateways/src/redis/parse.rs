@@ -1,4 +1,4 @@
-//! Cuts what arrives into commands: arrays of bulk strings, as every client sends them, and lines that somebody has [typed](super::typed).
+//! Cuts what arrives into commands: arrays of bulk strings, as every client sends them, and lines that somebody has [typed](super::inline).
 //!
 //! ```text
 //! *2␍␊ $3␍␊ GET␍␊ $1␍␊ k␍␊
@@ -187,7 +187,7 @@ impl Parser {
             };
         };
         let end = std::mem::take(&mut self.of_line) + end;
-        let words = super::typed::words(&line[..end])?;
+        let words = super::inline::words(&line[..end])?;
         // An empty one asks nothing: `redis-cli --pipe` ends with it.
         if !words.is_empty() {
             self.ends.push(self.words.len() + words.len());

@@ -1,5 +1,5 @@
 //! Which node of a cluster does a command: the one that leads the partition of its keys. Others pass it on, and wait while a leader is
-//! elected. What has keys in several partitions is done by any node ([`apart`](super::apart)).
+//! elected. What has keys in several partitions is done by any node ([`cross_partition`](super::cross_partition)).
 
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -11,16 +11,16 @@ use model::{Error, Values};
 use redis_commands::layout::stored;
 use tables::{ServedAt, Topic};
 
-use super::aside::has_lua;
-use super::commands::{Command, Does};
+use super::commands::{Command, Handler};
+use super::forward::{AT, ELSEWHERE, ForwardOutcome, OFFSET, elements};
 use super::number;
-use super::others::{AT, Answered, ELSEWHERE, OFFSET, elements};
 use super::parse::Commands;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
-use super::run::{Asked, Runner, TIME_ALLOWED};
-use super::session::Queue;
-use super::watched::{State, Watched};
+use super::runner::{BatchInput, Runner, TIME_ALLOWED};
+use super::script_pool::has_lua;
+use super::session::MultiQueue;
+use super::watched::{KeyState, WatchedKeys};
 
 /// Before it is looked again who leads.
 pub(super) const PAUSE: Duration = Duration::from_millis(25);
@@ -34,21 +34,21 @@ const IN_DOUBT: &str =
 
 const NOBODY_LEADS: &str = "ERR no node leads the partition of this key for now: a majority of its replicas has to run";
 
-/// Who does commands that follow each other.
+/// Consecutive commands that the same node executes.
 #[derive(Debug)]
-struct Run {
+struct CommandGroup {
     at: ServedAt,
     /// So many of them.
     count: usize,
     /// It is one, whose keys lie in several partitions.
-    is_apart: bool,
+    is_cross_partition: bool,
     /// Their keys; `None` if a script is among them, which may use others.
     keys: Option<Vec<Bytes>>,
 }
 
 impl Runner {
     /// Does commands on rows, on whichever node that has to be; how many.
-    pub(super) async fn turn_in_cluster(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
+    pub(super) async fn run_in_cluster(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
         let begun = Instant::now();
         loop {
             let run = match self.next_run(commands, first) {
@@ -59,24 +59,24 @@ impl Runner {
                 }
             };
             match run.at {
-                ServedAt::Here if run.is_apart => {
+                ServedAt::Here if run.is_cross_partition => {
                     let words = commands.get(first);
                     let keys = Command::of(words)
                         .map(|command| self.keys(command, words))
                         .unwrap_or_default();
-                    if Box::pin(self.turn_apart(&Asked::Commands(commands, first), keys, out)).await {
+                    if Box::pin(self.run_cross_partition(&BatchInput::Commands(commands, first), keys, out)).await {
                         return 1;
                     }
                 }
-                ServedAt::Here => match self.turn_here(&Asked::Commands(commands, first), run, out).await {
+                ServedAt::Here => match self.run_locally(&BatchInput::Commands(commands, first), run, out).await {
                     // What is not committed yet only its leader knows, and this may read rows of other leaders, too.
                     0 => self.settle(out).await,
                     done => return done,
                 },
-                _ if self.session.is_passed_on => return self.refuse(out),
+                _ if self.session.is_forwarded => return self.refuse(out),
                 ServedAt::Node(node) => {
                     let words: Vec<_> = (first..first + run.count).map(|place| commands.get(place)).collect();
-                    if let Some(done) = self.pass_on(node, &words, begun, out).await {
+                    if let Some(done) = self.forward_commands(node, &words, begun, out).await {
                         return done;
                     }
                 }
@@ -90,7 +90,7 @@ impl Runner {
     }
 
     /// Does a transaction, on whichever node that has to be.
-    pub(super) async fn exec_in_cluster(&mut self, queue: &Queue, watched: &Watched, out: &mut Replies) {
+    pub(super) async fn exec_in_cluster(&mut self, queue: &MultiQueue, watched: &WatchedKeys, out: &mut Replies) {
         let begun = Instant::now();
         loop {
             let named = queue
@@ -100,29 +100,29 @@ impl Runner {
             let keys: Vec<_> = named
                 .chain(watched.keys.iter().map(|(_, key, _)| key.clone()))
                 .collect();
-            let (at, is_apart) = match self.served_together(&keys) {
+            let (at, is_cross_partition) = match self.served_together(&keys) {
                 Ok(at) => at,
                 Err(error) => return out.error(&told(&error)),
             };
             match at {
-                ServedAt::Here if is_apart => {
-                    if Box::pin(self.turn_apart(&Asked::Exec(queue, watched), keys, out)).await {
+                ServedAt::Here if is_cross_partition => {
+                    if Box::pin(self.run_cross_partition(&BatchInput::Exec(queue, watched), keys, out)).await {
                         return;
                     }
                 }
                 ServedAt::Here => {
                     let has_script = queue.commands.iter().any(|(command, _)| command.is_script());
-                    let run = Run {
+                    let run = CommandGroup {
                         at,
                         count: 1,
-                        is_apart,
+                        is_cross_partition,
                         keys: (!has_script).then_some(keys),
                     };
-                    if self.turn_here(&Asked::Exec(queue, watched), run, out).await > 0 {
+                    if self.run_locally(&BatchInput::Exec(queue, watched), run, out).await > 0 {
                         return;
                     }
                 }
-                _ if self.session.is_passed_on => {
+                _ if self.session.is_forwarded => {
                     self.refuse(out);
                     return;
                 }
@@ -135,7 +135,7 @@ impl Runner {
                     words.push(vec![Bytes::from_static(b"MULTI")]);
                     words.extend(queue.commands.iter().map(|(command, words)| match command.does {
                         // It keeps the place of what this node answers.
-                        Does::Talk(_) => vec![Bytes::from_static(b"PING")],
+                        Handler::Talk(_) => vec![Bytes::from_static(b"PING")],
                         _ => words.clone(),
                     }));
                     words.push(vec![Bytes::from_static(b"EXEC")]);
@@ -160,12 +160,12 @@ impl Runner {
     }
 
     /// Takes a turn that depends only on the partitions of its keys.
-    async fn turn_here(&mut self, asked: &Asked<'_>, run: Run, out: &mut Replies) -> usize {
+    async fn run_locally(&mut self, asked: &BatchInput<'_>, run: CommandGroup, out: &mut Replies) -> usize {
         let Some(keys) = run.keys.filter(|keys| !keys.is_empty()) else {
-            return self.turn(asked, run.count, out).await;
+            return self.run_batch(asked, run.count, out).await;
         };
         let whole = self.limit_to(keys);
-        let done = self.turn(asked, run.count, out).await;
+        let done = self.run_batch(asked, run.count, out).await;
         self.session.topic = whole;
         done
     }
@@ -191,7 +191,7 @@ impl Runner {
     }
 
     /// Gives another node's answer to a transaction. If that was done, so is here what it says about this connection.
-    async fn answer_exec(&mut self, queue: &Queue, answer: &[u8], out: &mut Replies) {
+    async fn answer_exec(&mut self, queue: &MultiQueue, answer: &[u8], out: &mut Replies) {
         let Some(answers) = elements(answer, queue.commands.len()) else {
             return out.append(answer);
         };
@@ -199,30 +199,30 @@ impl Runner {
         out.array(answers.len());
         for ((command, words), answer) in queue.commands.iter().zip(answers) {
             match command.does {
-                Does::Talk(_) if out.len() - begin > MAX_BYTES => out.error("ERR the answers have more than 32 MiB"),
-                Does::Talk(does) if has_lua(command) => {
-                    if let Err(Halt::Error(error)) = Box::pin(self.talk_aside(does, words, out)).await {
+                Handler::Talk(_) if out.len() - begin > MAX_BYTES => out.error("ERR the answers have more than 32 MiB"),
+                Handler::Talk(does) if has_lua(command) => {
+                    if let Err(Halt::Error(error)) = Box::pin(self.run_script_command(does, words, out)).await {
                         out.error(&error);
                     }
                 }
-                Does::Talk(does) => self.talk(does, words, out),
+                Handler::Talk(does) => self.run_server_command(does, words, out),
                 _ => out.append(answer),
             }
         }
     }
 
     /// Has another node go through all keys, where this one lacks some. Whether it has.
-    pub(super) async fn whole_in_cluster(&mut self, words: &[Bytes], out: &mut Replies) -> bool {
+    pub(super) async fn keyspace_in_cluster(&mut self, words: &[Bytes], out: &mut Replies) -> bool {
         let begun = Instant::now();
         loop {
             match self.inner.tables.read_at(self.session.topic.name()) {
                 ServedAt::Here => return false,
-                _ if self.session.is_passed_on => {
+                _ if self.session.is_forwarded => {
                     self.refuse(out);
                     return true;
                 }
                 ServedAt::Node(node) => {
-                    if self.pass_on(node, &[words], begun, out).await.is_some() {
+                    if self.forward_commands(node, &[words], begun, out).await.is_some() {
                         return true;
                     }
                 }
@@ -289,7 +289,7 @@ impl Runner {
             };
             let key = stored(key, escapes);
             if !session.watched.has(&session.topic, &key) {
-                session.watched.push(&session.topic, &key, State::decode(offset))?;
+                session.watched.push(&session.topic, &key, KeyState::decode(offset))?;
             }
         }
         Ok(())
@@ -312,11 +312,11 @@ impl Runner {
     }
 
     /// The commands from `first` on that one node does.
-    fn next_run(&self, commands: &Commands, first: usize) -> Result<Run, Error> {
-        let mut run = Run {
+    fn next_run(&self, commands: &Commands, first: usize) -> Result<CommandGroup, Error> {
+        let mut run = CommandGroup {
             at: ServedAt::Here,
             count: 0,
-            is_apart: false,
+            is_cross_partition: false,
             keys: Some(Vec::new()),
         };
         for place in first..commands.len().min(first + AT_ONCE) {
@@ -327,8 +327,8 @@ impl Runner {
             }
             let keys = self.keys(command, words);
             match self.served(command, &keys) {
-                Ok(served) if run.count == 0 => (run.at, run.is_apart) = served,
-                Ok((at, false)) if at == run.at && !run.is_apart => {}
+                Ok(served) if run.count == 0 => (run.at, run.is_cross_partition) = served,
+                Ok((at, false)) if at == run.at && !run.is_cross_partition => {}
                 Err(error) if run.count == 0 => return Err(error),
                 _ => break,
             }
@@ -392,7 +392,13 @@ impl Runner {
     }
 
     /// Has another node do some commands; how many it has. `None`: it does none for now.
-    async fn pass_on(&mut self, node: i32, commands: &[&[Bytes]], begun: Instant, out: &mut Replies) -> Option<usize> {
+    async fn forward_commands(
+        &mut self,
+        node: i32,
+        commands: &[&[Bytes]],
+        begun: Instant,
+        out: &mut Replies,
+    ) -> Option<usize> {
         let asked = self.ask(node, commands, begun, out).await;
         asked.answers.iter().for_each(|answer| out.append(answer));
         let done = asked.answers.len();
@@ -412,19 +418,19 @@ impl Runner {
         (done > 0).then_some(done)
     }
 
-    async fn ask(&mut self, node: i32, commands: &[&[Bytes]], begun: Instant, out: &mut Replies) -> Answered {
+    async fn ask(&mut self, node: i32, commands: &[&[Bytes]], begun: Instant, out: &mut Replies) -> ForwardOutcome {
         // Those before are answered first.
         self.settle(out).await;
         if self.session.quits {
-            return Answered::default();
+            return ForwardOutcome::default();
         }
         let within = TIME_ALLOWED.saturating_sub(begun.elapsed());
         let spelt: Vec<_> = commands.iter().map(|words| self.spelt_out(words)).collect();
         let commands: &[&[Bytes]] = &spelt.iter().map(|words| &**words).collect::<Vec<_>>();
         let whose = (&*self.session.client.database, out.is_3);
-        match &mut self.others {
-            Some(others) => others.ask(node, whose, commands, within).await,
-            None => Answered::default(),
+        match &mut self.forwarder {
+            Some(forwarder) => forwarder.ask(node, whose, commands, within).await,
+            None => ForwardOutcome::default(),
         }
     }
 

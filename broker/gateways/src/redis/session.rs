@@ -1,12 +1,12 @@
 //! What a connection remembers between its commands.
 
 use bytes::Bytes;
-use redis_commands::hub::Listener;
+use redis_commands::subscriptions::Listener;
 use tables::Topic;
 
 use super::commands::Command;
-use super::talk::Client;
-use super::watched::Watched;
+use super::server_commands::Client;
+use super::watched::WatchedKeys;
 
 /// Commands that a transaction has at most, and their bytes.
 const MAX_QUEUED: usize = 10_000;
@@ -19,26 +19,26 @@ pub(super) struct Session {
     pub(super) client: Client,
     pub(super) topic: Topic,
     /// Commands since `MULTI`.
-    pub(super) queue: Option<Queue>,
-    pub(super) watched: Watched,
+    pub(super) queue: Option<MultiQueue>,
+    pub(super) watched: WatchedKeys,
     /// Its channels, while it has any.
     pub(super) listener: Option<Listener>,
     /// Another node asks for its clients. What is not to be done here is not passed on again.
-    pub(super) is_passed_on: bool,
+    pub(super) is_forwarded: bool,
     /// It ends once this is answered.
     pub(super) quits: bool,
 }
 
-/// Commands that wait for `EXEC`.
+/// The commands queued between `MULTI` and `EXEC`.
 #[derive(Clone, Default)]
-pub(super) struct Queue {
+pub(super) struct MultiQueue {
     pub(super) commands: Vec<(&'static Command, Vec<Bytes>)>,
     pub(super) bytes: usize,
     /// One was wrong: nothing will be done.
     pub(super) is_spoilt: bool,
 }
 
-impl Queue {
+impl MultiQueue {
     /// Adds one, copied: the buffer that it came in is needed for others.
     pub(super) fn push(&mut self, command: &'static Command, words: &[Bytes]) -> Result<(), &'static str> {
         let bytes: usize = words.iter().map(|word| word.len() + FRAME).sum();

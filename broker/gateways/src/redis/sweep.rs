@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 
 use model::{Error, Result};
 use parking_lot::Mutex;
+use redis_commands::batch_rows::BatchRows;
 use redis_commands::collection::is_abandoned;
 use redis_commands::layout::part_of;
-use redis_commands::of_turn::OfTurn;
 use tables::{ServedAt, Topic, Turn, Values};
 
 use super::Inner;
+use super::keyspace::{has_collections, off_thread};
 use super::rows::{Halt, Rows};
-use super::run::in_time;
-use super::whole::{has_collections, off_thread};
+use super::runner::in_time;
 
 const LOG_TARGET: &str = "broker::doors::redis::sweep";
 
@@ -31,11 +31,11 @@ const PAGE: usize = 1_000;
 
 /// The tables that are looked after. A task does so while there are any.
 #[derive(Default)]
-pub(super) struct Sweeper(Mutex<BTreeMap<String, Option<Swept>>>);
+pub(super) struct Sweeper(Mutex<BTreeMap<String, Option<LastSweep>>>);
 
-/// When a table was gone through, and how many records were left if nobody else wrote.
+/// When a table was last swept, and how many records remained, ignoring concurrent writes.
 #[derive(Clone, Copy)]
-struct Swept {
+struct LastSweep {
     at: Instant,
     len: u64,
 }
@@ -78,9 +78,9 @@ async fn rounds(inner: Weak<Inner>) {
 async fn sweep(
     inner: &Arc<Inner>,
     name: &str,
-    before: Option<Swept>,
+    before: Option<LastSweep>,
     worked: &mut Duration,
-) -> Result<Option<Swept>, Halt> {
+) -> Result<Option<LastSweep>, Halt> {
     if inner.tables.written_at(name, b"") != Ok(ServedAt::Here) {
         return Ok(None);
     }
@@ -112,7 +112,7 @@ async fn sweep(
             len = len.saturating_sub(deleted);
         }
         if next == 0 {
-            return Ok(Some(Swept {
+            return Ok(Some(LastSweep {
                 at: Instant::now(),
                 len,
             }));
@@ -125,7 +125,7 @@ async fn sweep(
 async fn look(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(Turn, u64, u64)> {
     let page = topic.keys(cursor, PAGE).await?;
     let mut turn = topic.turn(false, true).await?;
-    let mut rows = OfTurn::new(&mut turn, topic.name(), &inner.hub, &inner.scripts);
+    let mut rows = BatchRows::new(&mut turn, topic.name(), &inner.subscriptions, &inner.scripts);
     let failed = |halt: Halt| Error::Unavailable(format!("{halt:?}"));
     let (mut known, mut deleted) = (HashMap::new(), 0);
     for key in &page.keys {

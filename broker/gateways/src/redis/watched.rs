@@ -10,38 +10,38 @@ use model::{Error, Result};
 use redis_commands::layout::stored;
 use tables::{ServedAt, Topic, TurnPause, Values};
 
-use super::others::AT;
+use super::batch::{head_of, read_in};
+use super::forward::AT;
 use super::rows::{Halt, told};
-use super::run::{Runner, TIME_ALLOWED, in_time};
-use super::turn::{head_of, read_in};
+use super::runner::{Runner, TIME_ALLOWED, in_time};
 
 /// Bytes of all keys that a client watches.
 const MAX_WATCHED_BYTES: usize = 64 << 10;
 /// What a key takes beside its bytes.
 const FRAME: usize = 64;
 
-/// What a key was when it was watched.
+/// The state of a key at the time of `WATCH`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum KeyState {
     /// It had the record at this offset.
     At(i64),
     /// It did not exist, and its partition's log ended here. Nodes of earlier releases do not tell where.
     Absent { since: Option<i64> },
 }
 
-impl State {
+impl KeyState {
     /// As nodes send it to each other. Earlier releases take any negative number for an absent key.
     pub(super) fn encode(self) -> i64 {
         match self {
-            State::At(offset) => offset,
-            State::Absent { since } => since.map_or(-1, |since| -2 - since),
+            KeyState::At(offset) => offset,
+            KeyState::Absent { since } => since.map_or(-1, |since| -2 - since),
         }
     }
 
     pub(super) fn decode(number: i64) -> Self {
         match number {
-            0.. => State::At(number),
-            _ => State::Absent {
+            0.. => KeyState::At(number),
+            _ => KeyState::Absent {
                 since: (number < -1).then(|| -2 - number),
             },
         }
@@ -49,29 +49,29 @@ impl State {
 
     pub(super) fn offset(self) -> Option<i64> {
         match self {
-            State::At(offset) => Some(offset),
-            State::Absent { .. } => None,
+            KeyState::At(offset) => Some(offset),
+            KeyState::Absent { .. } => None,
         }
     }
 }
 
-/// Keys that a transaction depends on.
+/// The keys that a transaction watches.
 #[derive(Clone, Default)]
-pub(super) struct Watched {
+pub(super) struct WatchedKeys {
     /// Each with its database.
-    pub(super) keys: Vec<(Topic, Bytes, State)>,
+    pub(super) keys: Vec<(Topic, Bytes, KeyState)>,
     /// A `WATCH` has failed. A client that pipelines has sent its transaction before it learns of that.
     pub(super) is_incomplete: bool,
     bytes: usize,
 }
 
-impl Watched {
+impl WatchedKeys {
     pub(super) fn has(&self, topic: &Topic, key: &[u8]) -> bool {
         let is_it = |(of, known, _): &(Topic, Bytes, _)| of.name() == topic.name() && *known == key;
         self.keys.iter().any(is_it)
     }
 
-    pub(super) fn push(&mut self, topic: &Topic, key: &[u8], state: State) -> Result<(), &'static str> {
+    pub(super) fn push(&mut self, topic: &Topic, key: &[u8], state: KeyState) -> Result<(), &'static str> {
         self.bytes += key.len() + FRAME;
         if self.bytes > MAX_WATCHED_BYTES {
             self.is_incomplete = true;
@@ -84,10 +84,10 @@ impl Watched {
 
 impl Runner {
     /// Whether a watched key that was absent has been created since, even if it is gone again. The leader of its partition checks that.
-    pub(super) async fn is_any_created(&mut self, watched: &Watched, has_heads: bool) -> Result<bool> {
+    pub(super) async fn is_any_created(&mut self, watched: &WatchedKeys, has_heads: bool) -> Result<bool> {
         let (mut here, mut elsewhere) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for (topic, key, state) in &watched.keys {
-            let State::Absent { since: Some(since) } = *state else {
+            let KeyState::Absent { since: Some(since) } = *state else {
                 continue;
             };
             match self.inner.tables.written_at(topic.name(), key)? {
@@ -114,18 +114,18 @@ impl Runner {
     }
 
     /// Has another node run an empty transaction for each watched key; whether one is aborted.
-    async fn has_changed_at(&mut self, node: i32, keys: Vec<(Bytes, State)>) -> Result<bool> {
+    async fn has_changed_at(&mut self, node: i32, keys: Vec<(Bytes, KeyState)>) -> Result<bool> {
         let mut words = Vec::new();
         for (key, state) in keys {
             let at = vec![Bytes::from_static(AT), key, state.encode().to_string().into()];
             words.extend([at, vec!["MULTI".into()], vec!["EXEC".into()]]);
         }
         let commands: Vec<&[Bytes]> = words.iter().map(Vec::as_slice).collect();
-        let (others, whose) = (
-            self.others.as_mut().ok_or_else(no_leader)?,
+        let (forwarder, whose) = (
+            self.forwarder.as_mut().ok_or_else(no_leader)?,
             (&*self.session.client.database, false),
         );
-        let answers = others.ask(node, whose, &commands, TIME_ALLOWED).await.answers;
+        let answers = forwarder.ask(node, whose, &commands, TIME_ALLOWED).await.answers;
         if let Some(error) = answers.iter().find_map(|answer| answer.strip_prefix(b"-")) {
             let error = String::from_utf8_lossy(error.trim_ascii_end());
             return Err(Error::Unavailable(format!(
@@ -151,7 +151,7 @@ impl Runner {
     }
 
     /// Each key as it is stored, with its state.
-    async fn states(&mut self, topic: &Topic, keys: &[Bytes]) -> Result<Vec<(Bytes, State)>> {
+    async fn states(&mut self, topic: &Topic, keys: &[Bytes]) -> Result<Vec<(Bytes, KeyState)>> {
         let topic = topic.clone().as_of_now().await?;
         let escapes = topic.values() == Values::Bytes;
         let keys: Vec<_> = keys.iter().map(|key| stored(key, escapes).into_owned()).collect();
@@ -160,12 +160,13 @@ impl Runner {
         for key in &keys {
             ends.push(topic.visible_end(key).await?);
         }
-        let offsets = match self.others {
+        let offsets = match self.forwarder {
             // A turn would need their leaders.
             Some(_) => read_offsets(&topic, &keys).await?,
             None => offsets_in_turn(&topic, &keys).await?,
         };
-        let state = |(offset, end): (Option<i64>, i64)| offset.map_or(State::Absent { since: Some(end) }, State::At);
+        let state =
+            |(offset, end): (Option<i64>, i64)| offset.map_or(KeyState::Absent { since: Some(end) }, KeyState::At);
         Ok(keys.into_iter().zip(offsets.into_iter().zip(ends).map(state)).collect())
     }
 }
@@ -217,17 +218,17 @@ mod tests {
     #[test]
     fn an_absent_key_is_a_negative_number_between_nodes() {
         for (state, number) in [
-            (State::At(0), 0),
-            (State::Absent { since: None }, -1),
-            (State::Absent { since: Some(0) }, -2),
+            (KeyState::At(0), 0),
+            (KeyState::Absent { since: None }, -1),
+            (KeyState::Absent { since: Some(0) }, -2),
             (
-                State::Absent {
+                KeyState::Absent {
                     since: Some(i64::MAX - 1),
                 },
                 i64::MIN,
             ),
         ] {
-            assert_eq!((state.encode(), State::decode(number)), (number, state));
+            assert_eq!((state.encode(), KeyState::decode(number)), (number, state));
         }
     }
 }

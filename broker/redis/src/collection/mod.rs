@@ -67,7 +67,7 @@ pub fn is_abandoned(rows: &mut dyn Rows, id: &Id) -> Result<bool, Halt> {
     };
     // Both what is committed and what is newest have to say so. Nothing rests on the head: its key may be in use again, and busy.
     for how in [Read::Told, Read::Along] {
-        // What a later release has written is left alone, and so is what an import still writes: see `arrival`.
+        // What a later release has written is left alone, and so is what an import still writes: see `import_order`.
         let has_it = |head: Row| !head.value.starts_with(&[VERSION]) || head.value.get(2..18) == Some(id);
         if rows.read(&owner.value, how)?.is_some_and(has_it) {
             return Ok(false);

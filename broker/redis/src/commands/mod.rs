@@ -7,43 +7,46 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 
-use super::hub::Source;
 use super::reply::Replies;
 use super::rows::{Halt, Rows};
+use super::subscriptions::Source;
 use super::{blocking, number};
 pub use table::COMMANDS;
 
+// Released names.
+pub use {Handler as Does, KeyspaceCommand as Whole, ServerHandler as Talk, SessionCommand as Flow};
+
 /// Reads and writes rows, and answers.
 pub type OnRows = fn(&mut dyn Rows, &[Bytes], &mut Replies) -> Result<(), Halt>;
-/// Answers what is no matter of rows. It may run twice.
-pub type Talk = fn(&mut super::talk::Talker<'_>, &[Bytes], &mut Replies) -> Result<(), Halt>;
+/// Executes a command that accesses no rows. It may run twice.
+pub type ServerHandler = fn(&mut super::server_commands::ServerContext<'_>, &[Bytes], &mut Replies) -> Result<(), Halt>;
 
-/// What a command does.
+/// How a command is executed.
 #[derive(Clone, Copy)]
-pub enum Does {
+pub enum Handler {
     /// Works on the rows of its keys.
     Rows(OnRows),
     /// Needs no rows.
-    Talk(Talk),
+    Talk(ServerHandler),
     /// Looks at the whole table.
-    Whole(Whole),
+    Whole(KeyspaceCommand),
     /// Changes how the next commands are taken.
-    Flow(Flow),
+    Flow(SessionCommand),
 }
 
-/// The commands that look at the whole table.
+/// The commands that iterate over the whole table.
 #[allow(missing_docs, reason = "they are called as in Redis")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Whole {
+pub enum KeyspaceCommand {
     Scan,
     Keys,
     Size,
 }
 
-/// The commands that change how the next ones are taken.
+/// The commands that change the state of the session.
 #[allow(missing_docs, reason = "they are called as in Redis")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Flow {
+pub enum SessionCommand {
     Select,
     Hello,
     Multi,
@@ -68,7 +71,7 @@ pub struct Command {
     /// The first key, the last one (negative: from the end), and the step between them; 0 where there is none.
     pub keys: (i32, i32, i32),
     /// What it does.
-    pub does: Does,
+    pub does: Handler,
 }
 
 /// So many commands are looked for one by one, which is faster for them.
@@ -114,7 +117,7 @@ impl Command {
 
     /// Whether it reads or writes rows by their keys.
     pub fn is_on_rows(&self) -> bool {
-        matches!(self.does, Does::Rows(_))
+        matches!(self.does, Handler::Rows(_))
     }
 
     /// The keys among its words.

@@ -2,9 +2,9 @@
 //!
 //! A script is run again if rows that it has read have changed meanwhile, so it has no effects but through its [`Rows`].
 
-mod answer;
+mod cache;
+mod convert;
 mod json;
-mod known;
 mod msgpack;
 mod pattern;
 
@@ -15,13 +15,13 @@ use bytes::Bytes;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value, VmState};
 use tables::TurnPause;
 
-use crate::commands::{Command, Does};
+use crate::commands::{Command, Handler};
 use crate::elements::{integer, is};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
-use crate::{score, talk};
-pub use known::Scripts;
-pub(crate) use known::script;
+use crate::{score, server_commands};
+pub use cache::Scripts;
+pub(crate) use cache::script;
 
 /// So long the scripts of one turn may take.
 const TIME_ALLOWED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
@@ -102,7 +102,7 @@ pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
 }
 
 fn compile(source: &[u8], end: Deadline) -> Result<(Lua, Function), Halt> {
-    if source.len() > known::LONGEST {
+    if source.len() > cache::LONGEST {
         return Err("ERR a script has 1 MiB at most".into());
     }
     // Lua takes what begins so for bytecode, which it does not check.
@@ -191,7 +191,7 @@ impl Host<'_> {
             lua.globals().raw_set(name, table)?;
         }
         let host = lua.create_table()?;
-        let sha1hex = move |_: &Lua, text: LuaString| end.check().map(|()| known::name(&text.as_bytes()));
+        let sha1hex = move |_: &Lua, text: LuaString| end.check().map(|()| cache::name(&text.as_bytes()));
         host.raw_set("sha1hex", lua.create_function(sha1hex)?)?;
         host.raw_set(
             "probe",
@@ -226,7 +226,7 @@ impl Host<'_> {
             })?;
             let (has_ended, value): (bool, Value) = protect.call(script)?;
             if has_ended {
-                return answer::write(&value, out, end).map(Ok);
+                return convert::write(&value, out, end).map(Ok);
             }
             Ok(Err(thrown("ERR ", &value)))
         })
@@ -263,7 +263,7 @@ impl Host<'_> {
             Err(Halt::Pause(pause)) => *self.pause.borrow_mut() = Some(pause),
         }
         self.check()?;
-        answer::read(lua, &mut out.bytes(), self.end)
+        convert::read(lua, &mut out.bytes(), self.end)
     }
 
     fn ask(&self, words: &[Bytes], out: &mut Replies) -> Done {
@@ -272,15 +272,15 @@ impl Host<'_> {
         }
         let (command, mut rows) = (Command::of(words)?, self.rows.borrow_mut());
         match command.does {
-            Does::Rows(_) if !self.may_write && !command.flags.contains(&"readonly") => {
+            Handler::Rows(_) if !self.may_write && !command.flags.contains(&"readonly") => {
                 Err("ERR Write commands are not allowed from read-only scripts.".into())
             }
-            Does::Rows(_) if !rows.is_in_one_piece() && command.keys(words).any(|key| !self.keys.contains(key)) => {
+            Handler::Rows(_) if !rows.is_in_one_piece() && command.keys(words).any(|key| !self.keys.contains(key)) => {
                 Err(UNDECLARED.into())
             }
-            Does::Rows(does) if !command.is_script() => rows.attempt(does, words, out),
+            Handler::Rows(does) if !command.is_script() => rows.attempt(does, words, out),
             _ if is(&words[0], "time") => {
-                talk::tell_time(out);
+                server_commands::tell_time(out);
                 Ok(())
             }
             _ => Err("ERR This Redis command is not allowed from script".into()),

@@ -14,7 +14,7 @@ use std::time::Duration;
 use datafusion::catalog::TableProvider;
 use tokio::sync::OnceCell;
 
-use crate::read::{Column, Shape, Shapes, columns};
+use crate::read::{Column, InferredSchema, SchemaCache, columns};
 use crate::settings::Settings;
 use crate::{Result, Source, Topic};
 
@@ -28,14 +28,14 @@ const SAMPLE_TIME: Duration = Duration::from_secs(5);
 /// What one query is told.
 pub(crate) struct Catalog {
     source: Arc<dyn Source>,
-    shapes: Arc<Shapes>,
+    shapes: Arc<SchemaCache>,
     settings: Settings,
     topics: OnceLock<Vec<(i64, Topic)>>,
     columns: OnceCell<Vec<Vec<Column>>>,
 }
 
 impl Catalog {
-    pub(crate) fn new(source: Arc<dyn Source>, shapes: Arc<Shapes>, settings: Settings) -> Arc<Self> {
+    pub(crate) fn new(source: Arc<dyn Source>, shapes: Arc<SchemaCache>, settings: Settings) -> Arc<Self> {
         Arc::new(Catalog {
             source,
             shapes,
@@ -87,7 +87,7 @@ impl Catalog {
             let is_named = literals.contains(&topic.name) || literals.contains(&oid.to_string());
             let sample = self.shapes.sample(&*self.source, topic);
             let shape = match self.shapes.recent(topic) {
-                _ if self.source.may_read(&topic.name, false).is_err() => Arc::<Shape>::default(),
+                _ if self.source.may_read(&topic.name, false).is_err() => Arc::<InferredSchema>::default(),
                 _ if is_named => sample.await?.0,
                 Some(recent) => recent,
                 None => match tokio::time::timeout(SAMPLE_TIME, sample).await {

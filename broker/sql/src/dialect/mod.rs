@@ -1,12 +1,12 @@
 //! From PostgreSQL's SQL to DataFusion's.
 //!
-//! Before the topics are opened, [`prune`] takes out what asks the catalogs for things that there are none of, and [`mentions`] says what the
-//! query names. Then [`names`] finds the columns that are meant, and [`forms`] writes operators and casts as functions.
+//! Before the topics are opened, [`prune`] takes out what asks the catalogs for things that there are none of, and [`references`] says what the
+//! query names. Then [`names`] finds the columns that are meant, and [`operators`] writes operators and casts as functions.
 
-mod forms;
-mod mentions;
 mod names;
+mod operators;
 mod prune;
+mod references;
 
 use std::ops::ControlFlow;
 
@@ -17,29 +17,29 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::{Error, Result};
 
-pub(crate) use mentions::Mentions;
 pub(crate) use names::{MAX_COLUMNS, told};
+pub(crate) use references::References;
 
 /// Brackets and subqueries inside each other.
 const DEEPEST: usize = 50;
 
 /// Reads a query, and says what it names.
-pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<(Box<Query>, Mentions)> {
+pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<(Box<Query>, References)> {
     let dialect = PostgreSqlDialect {};
     let parser = Parser::new(&dialect).with_recursion_limit(DEEPEST);
     let mut parser = parser.with_tokens_with_locations(tokens.to_vec());
     let mut query = parser.parse_query()?;
     parser.expect_token(&Token::EOF)?;
     visit(&mut query, &mut prune::Prune)?;
-    let mut mentions = Mentions::default();
+    let mut mentions = References::default();
     visit(&mut query, &mut mentions)?;
     Ok((query, mentions))
 }
 
 /// Writes it as DataFusion understands it, where its topics have columns of these names.
-pub(crate) fn translate(query: &mut Query, mentions: &Mentions, columns: Vec<String>) -> Result<()> {
+pub(crate) fn translate(query: &mut Query, mentions: &References, columns: Vec<String>) -> Result<()> {
     visit(query, &mut names::Names::new(mentions, columns))?;
-    visit(query, &mut forms::Forms)
+    visit(query, &mut operators::OperatorRewriter)
 }
 
 fn visit(query: &mut Query, visitor: &mut impl VisitorMut<Break = Error>) -> Result<()> {

@@ -8,8 +8,8 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Select, SelectItem, VisitorMut};
 
-use super::mentions::joined;
-use super::{GO_ON, Mentions, Visited, last, meant, quoted};
+use super::references::joined;
+use super::{GO_ON, References, Visited, last, meant, quoted};
 use crate::{Error, Fault};
 
 /// Of an answer, as in PostgreSQL.
@@ -24,14 +24,14 @@ pub(crate) fn told(name: &str) -> &str {
 }
 
 pub(super) struct Names<'m> {
-    mentions: &'m Mentions,
+    mentions: &'m References,
     columns: HashSet<String>,
     /// The columns by their names in lower case.
     by_lower: HashMap<String, HashSet<String>>,
 }
 
 impl<'m> Names<'m> {
-    pub(super) fn new(mentions: &'m Mentions, columns: Vec<String>) -> Self {
+    pub(super) fn new(mentions: &'m References, columns: Vec<String>) -> Self {
         let mut by_lower: HashMap<_, HashSet<_>> = HashMap::new();
         for name in &columns {
             by_lower.entry(name.to_lowercase()).or_default().insert(name.clone());

@@ -1,6 +1,6 @@
-//! Counts as the memory of queries what DataFusion does not: the [`texts`] that functions make, and the rows of [`windows`].
+//! Counts as the memory of queries what DataFusion does not: the [`strings`] that functions make, and the rows of [`windows`].
 
-pub(crate) mod texts;
+pub(crate) mod strings;
 pub(crate) mod windows;
 
 use datafusion::arrow::array::ArrayRef;

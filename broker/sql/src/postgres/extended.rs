@@ -6,10 +6,10 @@ use bytes::BufMut;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::parameters;
-use super::session::{Answer, Session};
+use super::session::{OpenResult, Session};
 use super::wire::Fields;
-use crate::encode::{Form, is_binary};
-use crate::job::Head;
+use crate::encode::{RowFormat, is_binary};
+use crate::job::ResultHeader;
 use crate::statement::Statement;
 use crate::types::Type;
 use crate::{Error, Fault, Result};
@@ -35,7 +35,7 @@ pub(super) struct Portal {
     prepared: String,
     formats: Vec<bool>,
     told: Option<Vec<Type>>,
-    answer: Option<Answer>,
+    answer: Option<OpenResult>,
     bytes: usize,
 }
 
@@ -166,14 +166,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
     async fn open(&mut self, name: &str) -> Result<Portal> {
         let mut portal = self.portals.remove(name).ok_or_else(|| missing(name))?;
         if let (Some(Statement::Query(query)), None) = (&portal.statement, &portal.answer) {
-            let form = Form::Postgres(portal.formats.clone());
+            let form = RowFormat::Postgres(portal.formats.clone());
             portal.answer = Some(self.begin(query.clone(), Some(form)).await?);
         }
         Ok(portal)
     }
 
     /// Gives the parameters of a statement the types that the client has left open, and says what its columns are.
-    async fn find_types(&mut self, name: &str) -> Result<Option<Head>> {
+    async fn find_types(&mut self, name: &str) -> Result<Option<ResultHeader>> {
         let prepared = self.prepared.get(name).ok_or_else(|| missing(name))?;
         let Some(Statement::Query(query)) = &prepared.statement else {
             return Ok(None);
@@ -188,7 +188,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         Ok(Some(head))
     }
 
-    fn tell(&mut self, head: Option<&Head>, formats: &[bool]) {
+    fn tell(&mut self, head: Option<&ResultHeader>, formats: &[bool]) {
         match head {
             Some(head) => self.line.describe(head, formats),
             None => self.line.write(b'n', &[]),

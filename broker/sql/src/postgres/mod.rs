@@ -34,7 +34,7 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send>(
     idle: Option<Duration>,
 ) {
     let (number, (sender, cancelled)) = (rand::random::<u64>() >> 1, watch::channel(()));
-    let known = Known(engine, number.to_be_bytes());
+    let known = SessionGuard(engine, number.to_be_bytes());
     engine.sessions.lock().insert(known.1, sender);
     let mut settings = Settings::default();
     settings.session = (number >> 32) as i32;
@@ -61,10 +61,10 @@ pub fn cancel(engine: &Engine, key: Key) {
     }
 }
 
-/// A session is known until this is dropped.
-struct Known<'e>(&'e Engine, Key);
+/// Keeps a session registered until it is dropped.
+struct SessionGuard<'e>(&'e Engine, Key);
 
-impl Drop for Known<'_> {
+impl Drop for SessionGuard<'_> {
     fn drop(&mut self) {
         self.0.sessions.lock().remove(&self.1);
     }

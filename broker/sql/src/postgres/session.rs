@@ -11,10 +11,10 @@ use tokio::sync::watch;
 
 use super::Key;
 use super::extended::{Portal, Prepared};
-use super::wire::{Fields, Line};
-use crate::encode::Form;
+use super::wire::{Connection, Fields};
+use crate::encode::RowFormat;
 use crate::engine::Running;
-use crate::job::{Head, Rows};
+use crate::job::{ResultHeader, Rows};
 use crate::settings::Settings;
 use crate::statement::{Query, Statement};
 use crate::{Engine, Fault, Result, Source};
@@ -29,7 +29,7 @@ enum Transaction {
 }
 
 pub(super) struct Session<'e, S> {
-    pub(super) line: Line<S>,
+    pub(super) line: Connection<S>,
     pub(super) prepared: HashMap<String, Prepared>,
     pub(super) portals: HashMap<String, Portal>,
     engine: &'e Engine,
@@ -43,9 +43,9 @@ pub(super) struct Session<'e, S> {
     told: Option<Settings>,
 }
 
-/// A query whose rows are being sent.
-pub(super) struct Answer {
-    pub(super) head: Head,
+/// A result whose rows are being sent to the client.
+pub(super) struct OpenResult {
+    pub(super) head: ResultHeader,
     running: Running,
     /// Rows, and how many of them are sent.
     rest: Option<(Rows, usize)>,
@@ -61,7 +61,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         cancelled: watch::Receiver<()>,
     ) -> Self {
         Session {
-            line: Line::new(stream),
+            line: Connection::new(stream),
             prepared: HashMap::new(),
             portals: HashMap::new(),
             engine,
@@ -139,7 +139,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         for statement in statements {
             match statement {
                 Statement::Query(query) => {
-                    let mut answer = self.begin(query, Some(Form::Postgres(Vec::new()))).await?;
+                    let mut answer = self.begin(query, Some(RowFormat::Postgres(Vec::new()))).await?;
                     self.line.describe(&answer.head, &[]);
                     self.send(&mut answer, usize::MAX).await?;
                 }
@@ -150,7 +150,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
     }
 
     /// Starts a query, and waits until its columns are known.
-    pub(super) async fn begin(&mut self, query: Query, form: Option<Form>) -> Result<Answer> {
+    pub(super) async fn begin(&mut self, query: Query, form: Option<RowFormat>) -> Result<OpenResult> {
         self.check_transaction()?;
         // What was called off is over.
         self.cancelled.mark_unchanged();
@@ -158,7 +158,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         let mut running = self
             .engine
             .start(self.source.clone(), self.settings.clone(), query, form)?;
-        Ok(Answer {
+        Ok(OpenResult {
             head: wait(&mut self.line, &mut self.cancelled, running.head()).await?,
             running,
             rest: None,
@@ -167,7 +167,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
     }
 
     /// Sends so many rows at most, and says whether more may follow.
-    pub(super) async fn send(&mut self, answer: &mut Answer, most: usize) -> Result<()> {
+    pub(super) async fn send(&mut self, answer: &mut OpenResult, most: usize) -> Result<()> {
         let mut count = 0;
         while count < most && !answer.has_ended {
             let Some((rows, from)) = answer.rest.take() else {
@@ -256,7 +256,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
 
 /// Waits for something, unless the client calls it off or goes.
 async fn wait<S: AsyncRead + AsyncWrite + Unpin, T>(
-    line: &mut Line<S>,
+    line: &mut Connection<S>,
     cancelled: &mut watch::Receiver<()>,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {

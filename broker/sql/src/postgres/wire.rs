@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::encode::is_binary;
-use crate::job::Head;
+use crate::job::ResultHeader;
 use crate::{Error, Fault, Result};
 
 /// Of a client's message.
@@ -15,15 +15,15 @@ const MAX_BYTES: usize = 1 << 20;
 const GATHERED: usize = 64 << 10;
 
 /// A connection.
-pub(super) struct Line<S> {
+pub(super) struct Connection<S> {
     stream: S,
     input: BytesMut,
     output: Vec<u8>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Line<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) fn new(stream: S) -> Self {
-        Line {
+        Connection {
             stream,
             input: BytesMut::new(),
             output: Vec::new(),
@@ -115,7 +115,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Line<S> {
         self.say(b'E', &[&told, &plain, &code, &message, routine, ""]);
     }
 
-    pub(super) fn describe(&mut self, head: &Head, formats: &[bool]) {
+    pub(super) fn describe(&mut self, head: &ResultHeader, formats: &[bool]) {
         let mut fields = Vec::new();
         fields.put_u16(head.names.len() as u16);
         for (place, (name, of)) in head.names.iter().zip(&head.types).enumerate() {

@@ -9,7 +9,7 @@ use datafusion::arrow::array::{
 use datafusion::arrow::datatypes::SchemaRef;
 use serde_json::{Map, Value};
 
-use super::{Kind, Part, Relation};
+use super::{Kind, RecordPart, Relation};
 use crate::{Fault, Record, Result, json};
 
 /// Makes batches of some columns of a relation.
@@ -17,7 +17,7 @@ use crate::{Fault, Record, Result, json};
 pub(super) struct Decoder {
     pub(super) relation: Relation,
     pub(super) schema: SchemaRef,
-    parts: Vec<Part>,
+    parts: Vec<RecordPart>,
     wanted: Node,
     /// How many of the parts are fields.
     fields: usize,
@@ -38,7 +38,7 @@ impl Decoder {
         let parts: Vec<_> = places.iter().map(|at| relation.columns[*at].part.clone()).collect();
         let (mut wanted, mut fields) = (Node::default(), 0);
         for part in &parts {
-            if let Part::Field(path, _) = part {
+            if let RecordPart::Field(path, _) = part {
                 path.iter().fold(&mut wanted, |node, name| node.child(name)).slot = Some(fields);
                 fields += 1;
             }
@@ -65,20 +65,20 @@ impl Decoder {
         for part in &self.parts {
             let each = records.iter();
             columns.push(match part {
-                Part::Partition => Arc::new(Int32Array::from_iter_values(each.map(|it| it.partition))),
-                Part::Offset => Arc::new(Int64Array::from_iter_values(each.map(|it| it.offset))),
-                Part::Timestamp => {
+                RecordPart::Partition => Arc::new(Int32Array::from_iter_values(each.map(|it| it.partition))),
+                RecordPart::Offset => Arc::new(Int64Array::from_iter_values(each.map(|it| it.offset))),
+                RecordPart::Timestamp => {
                     let times = each.map(|it| (it.timestamp >= 0).then_some(it.timestamp));
                     Arc::new(TimestampMillisecondArray::from_iter(times).with_timezone(self.relation.zone.as_str()))
                 }
-                Part::Key => Arc::new(StringArray::from_iter(
+                RecordPart::Key => Arc::new(StringArray::from_iter(
                     each.map(|it| it.key.as_deref().map(json::shown)),
                 )),
-                Part::Value => Arc::new(StringArray::from_iter(
+                RecordPart::Value => Arc::new(StringArray::from_iter(
                     each.map(|it| it.value.as_deref().map(json::shown)),
                 )),
-                Part::Headers => Arc::new(StringArray::from_iter_values(each.map(headers))),
-                Part::Field(path, kind) => {
+                RecordPart::Headers => Arc::new(StringArray::from_iter_values(each.map(headers))),
+                RecordPart::Field(path, kind) => {
                     let values: Vec<_> = found.iter().copied().skip(slot).step_by(self.fields).collect();
                     slot += 1;
                     self.field(path, *kind, &values)?

@@ -1,10 +1,10 @@
-//! A topic as a relation: [`shape`] finds out which fields its values have, [`relation`] makes columns of them, [`scan`] reads what
+//! A topic as a relation: [`inference`] finds out which fields its values have, [`relation`] makes columns of them, [`scan`] reads what
 //! was chosen, and [`decode`] fills the columns.
 
 mod decode;
+mod inference;
 mod relation;
 mod scan;
-mod shape;
 
-pub(crate) use relation::{Column, Part, Relation, columns};
-pub(crate) use shape::{Kind, Shape, Shapes};
+pub(crate) use inference::{InferredSchema, Kind, SchemaCache};
+pub(crate) use relation::{Column, RecordPart, Relation, columns};

@@ -13,13 +13,13 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 
 use super::scan::Scan;
-use super::{Kind, Shape, Shapes};
-use crate::push::{Top, Way};
+use super::{InferredSchema, Kind, SchemaCache};
+use crate::pushdown::{AccessPath, TopN};
 use crate::{Source, Topic};
 
-/// What of a record a column has.
+/// The part of a record that a column holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum RecordPart {
     Partition,
     Offset,
     Timestamp,
@@ -33,36 +33,36 @@ pub(crate) enum Part {
 #[derive(Debug, Clone)]
 pub(crate) struct Column {
     pub(crate) name: String,
-    pub(crate) part: Part,
+    pub(crate) part: RecordPart,
 }
 
 impl Column {
     /// Its type, where times are told in this zone.
     pub(crate) fn data_type(&self, zone: &str) -> DataType {
         match self.part {
-            Part::Partition => DataType::Int32,
-            Part::Offset | Part::Field(_, Kind::Int) => DataType::Int64,
-            Part::Timestamp => DataType::Timestamp(TimeUnit::Millisecond, Some(zone.into())),
-            Part::Field(_, Kind::Bool) => DataType::Boolean,
-            Part::Field(_, Kind::Float) => DataType::Float64,
-            Part::Key | Part::Headers | Part::Field(..) | Part::Value => DataType::Utf8,
+            RecordPart::Partition => DataType::Int32,
+            RecordPart::Offset | RecordPart::Field(_, Kind::Int) => DataType::Int64,
+            RecordPart::Timestamp => DataType::Timestamp(TimeUnit::Millisecond, Some(zone.into())),
+            RecordPart::Field(_, Kind::Bool) => DataType::Boolean,
+            RecordPart::Field(_, Kind::Float) => DataType::Float64,
+            RecordPart::Key | RecordPart::Headers | RecordPart::Field(..) | RecordPart::Value => DataType::Utf8,
         }
     }
 }
 
 /// The columns of a topic. The record's own always have their names: a field that has one of them gets `_` behind it. Fields inside
 /// others are columns where they are among `named`, in lower case.
-pub(crate) fn columns(topic: &Topic, shape: &Shape, named: &HashSet<String>) -> Vec<Column> {
+pub(crate) fn columns(topic: &Topic, shape: &InferredSchema, named: &HashSet<String>) -> Vec<Column> {
     let own = [
-        ("partition", Part::Partition),
-        ("offset", Part::Offset),
-        ("timestamp", Part::Timestamp),
-        ("key", Part::Key),
-        ("headers", Part::Headers),
-        ("value", Part::Value),
+        ("partition", RecordPart::Partition),
+        ("offset", RecordPart::Offset),
+        ("timestamp", RecordPart::Timestamp),
+        ("key", RecordPart::Key),
+        ("headers", RecordPart::Headers),
+        ("value", RecordPart::Value),
     ];
     let own = own.into_iter().map(|(name, part)| (name.to_owned(), part));
-    let own = own.filter(|(_, part)| !topic.is_table || matches!(part, Part::Key | Part::Value));
+    let own = own.filter(|(_, part)| !topic.is_table || matches!(part, RecordPart::Key | RecordPart::Value));
     let mut columns: Vec<_> = own.map(|(name, part)| Column { name, part }).collect();
     let outer = shape.fields.iter().filter(|(path, _)| path.len() == 1);
     let outer: HashSet<&str> = outer.map(|(path, _)| path[0].as_str()).collect();
@@ -76,7 +76,7 @@ pub(crate) fn columns(topic: &Topic, shape: &Shape, named: &HashSet<String>) -> 
             name.push('_');
         }
         taken.insert(name.clone());
-        let part = Part::Field(path.clone(), *kind);
+        let part = RecordPart::Field(path.clone(), *kind);
         columns.insert(columns.len() - 1, Column { name, part });
     }
     columns
@@ -86,14 +86,14 @@ pub(crate) fn columns(topic: &Topic, shape: &Shape, named: &HashSet<String>) -> 
 #[derive(Clone)]
 pub(crate) struct Relation {
     pub(crate) source: Arc<dyn Source>,
-    pub(crate) shapes: Arc<Shapes>,
+    pub(crate) shapes: Arc<SchemaCache>,
     pub(crate) topic: Topic,
     /// The offsets of each partition, unless it is a table.
     pub(crate) held: Vec<Range<i64>>,
     pub(crate) columns: Vec<Column>,
     pub(crate) zone: String,
     /// Only the first rows of this order are needed.
-    pub(crate) top: Option<Top>,
+    pub(crate) top: Option<TopN>,
 }
 
 impl fmt::Debug for Relation {
@@ -126,7 +126,7 @@ impl TableProvider for Relation {
         limit: Option<usize>,
     ) -> Planned<Arc<dyn ExecutionPlan>> {
         let places = projection.map_or_else(|| (0..self.columns.len()).collect(), <[usize]>::to_vec);
-        let way = Way::choose(self, filters, limit);
+        let way = AccessPath::choose(self, filters, limit);
         Ok(Arc::new(Scan::new(self.clone(), &places, way)?))
     }
 }

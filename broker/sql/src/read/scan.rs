@@ -23,20 +23,20 @@ use tokio::sync::mpsc;
 
 use super::Relation;
 use super::decode::Decoder;
-use crate::push::{Bounds, First, Indexed, Way};
+use crate::pushdown::{AccessPath, Bounds, IndexScan, OrderedLimit};
 use crate::{At, Chunks, Fault, Record, Result, Wanted, json};
 
 /// The step of a plan that reads a topic.
 #[derive(Debug)]
 pub(super) struct Scan {
     decoder: Arc<Decoder>,
-    way: Arc<Way>,
+    way: Arc<AccessPath>,
     properties: Arc<PlanProperties>,
 }
 
 impl Scan {
     /// Of the columns at these places.
-    pub(super) fn new(relation: Relation, places: &[usize], way: Way) -> Result<Self> {
+    pub(super) fn new(relation: Relation, places: &[usize], way: AccessPath) -> Result<Self> {
         let schema = Arc::new(relation.schema().project(places)?);
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema.clone()),
@@ -106,14 +106,14 @@ struct Reader {
 }
 
 impl Reader {
-    async fn run(mut self, way: &Way) -> Result<()> {
+    async fn run(mut self, way: &AccessPath) -> Result<()> {
         match way {
-            Way::All(limit) => {
+            AccessPath::All(limit) => {
                 let mut find = Find::all(Condition::All);
                 find.limit = *limit;
                 self.pass(rows(find), |_| true).await?;
             }
-            Way::Keys(keys) => {
+            AccessPath::Keys(keys) => {
                 for key in keys {
                     let mut find = Find::all(Condition::All);
                     find.key = Some(key.clone().into_bytes());
@@ -122,13 +122,13 @@ impl Reader {
                         .await?;
                 }
             }
-            Way::Index(indexed) => self.by_index(indexed).await?,
-            Way::Log(bounds) => self.of_log(bounds).await?,
+            AccessPath::Index(indexed) => self.by_index(indexed).await?,
+            AccessPath::Log(bounds) => self.of_log(bounds).await?,
         }
         self.hand_on(0).await
     }
 
-    async fn by_index(&mut self, indexed: &Indexed) -> Result<()> {
+    async fn by_index(&mut self, indexed: &IndexScan) -> Result<()> {
         for probe in &indexed.probes {
             let found: Vec<Record> = self.read(rows(probe.find.clone())).await?.try_concat().await?;
             for value in found.iter().filter_map(|row| field(row, &probe.path)) {
@@ -142,7 +142,7 @@ impl Reader {
     }
 
     /// The first rows of an order, and those that SQL may put before some of them.
-    async fn in_order(&mut self, condition: &Condition, first: &First) -> Result<()> {
+    async fn in_order(&mut self, condition: &Condition, first: &OrderedLimit) -> Result<()> {
         let (mut keys, mut last) = (HashSet::<Option<Bytes>>::new(), None);
         let noted = |row: &Record| {
             last = field(row, &first.path).map(str::to_owned);

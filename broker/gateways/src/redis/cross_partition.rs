@@ -1,5 +1,5 @@
-//! A command or a transaction whose keys lie in several partitions of a cluster: it sees their rows as they were at one moment, and what it
-//! writes is committed by all of their leaders, if those rows are still the same.
+//! Commands and transactions whose keys are in several partitions of a cluster. They read a snapshot, and the leaders of all partitions
+//! commit their writes if the rows that were read are unchanged.
 
 use std::time::Instant;
 
@@ -9,11 +9,16 @@ use tables::{Moment, TurnPause};
 
 use super::reply::Replies;
 use super::rows::told;
-use super::run::{Asked, CONTENDED, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
+use super::runner::{BatchInput, CONTENDED, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
 
 impl Runner {
     /// Answers one command, or a transaction, that has these keys. Whether it has: else another node is to be asked.
-    pub(super) async fn turn_apart(&mut self, asked: &Asked<'_>, mut keys: Vec<Bytes>, out: &mut Replies) -> bool {
+    pub(super) async fn run_cross_partition(
+        &mut self,
+        asked: &BatchInput<'_>,
+        mut keys: Vec<Bytes>,
+        out: &mut Replies,
+    ) -> bool {
         // It comes after all that this client has asked for before.
         self.settle(out).await;
         if self.session.quits {
@@ -22,7 +27,7 @@ impl Runner {
         keys.sort_unstable();
         keys.dedup();
         let begin = out.len();
-        let refusal = match self.try_apart(asked, &keys, out).await {
+        let refusal = match self.try_cross_partition(asked, &keys, out).await {
             Ok(None) => return true,
             Ok(refusal) => refusal,
             Err(Error::Elsewhere(_)) => None,
@@ -33,7 +38,12 @@ impl Runner {
     }
 
     /// Answers what the client is told in place of what was put into `out`, if anything.
-    async fn try_apart(&mut self, asked: &Asked<'_>, keys: &[Bytes], out: &mut Replies) -> Result<Option<String>> {
+    async fn try_cross_partition(
+        &mut self,
+        asked: &BatchInput<'_>,
+        keys: &[Bytes],
+        out: &mut Replies,
+    ) -> Result<Option<String>> {
         let (topic, begin, begun) = (self.session.topic.clone(), out.len(), Instant::now());
         // What only writes needs no rows.
         let mut reads = false;

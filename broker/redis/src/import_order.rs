@@ -1,7 +1,7 @@
-//! The order in which the records of collections are written that come from elsewhere, one by one, while clients use the table.
+//! The order in which an import writes the records of collections, one by one, while clients use the table.
 //!
-//! Invariant: after any record nothing of a collection is taken for nobody's, and one that has its head has all its elements. Until the
-//! head is there its owner names itself: that record is no head of this release, so what it owns is left alone.
+//! Invariant: at no point does a collection look abandoned, and one that has a head has all its elements. Until the head is written, the
+//! owner record points to itself. That is not a valid head in this release, so the sweeper leaves the collection alone.
 
 use bytes::Bytes;
 

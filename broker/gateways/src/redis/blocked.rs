@@ -1,34 +1,34 @@
-//! Commands that wait for an element. Nothing is held while they do: each try is a turn like any other.
+//! Blocking commands. A blocked client holds no locks: each attempt is an ordinary batch.
 //!
-//! A write on this node wakes those that wait for its key. What another node or a producer writes is found by looking again.
+//! A write on this node wakes the clients that wait for its key. Writes by other nodes or by Kafka producers are found by polling.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use redis_commands::blocking::{is_nothing, streams};
-use redis_commands::hub::{Listener, Source};
 use redis_commands::layout::{head, stored};
+use redis_commands::subscriptions::{Listener, Source};
 use tokio::time::{Instant, timeout_at};
 
 use super::commands::Command;
 use super::parse::Commands;
 use super::reply::Replies;
 use super::rows::Halt;
-use super::run::{Asked, Runner};
+use super::runner::{BatchInput, Runner};
 
 /// After so long it is tried again: where this node writes the table, and where another one does.
 const AGAIN: Duration = Duration::from_secs(1);
 const AGAIN_ELSEWHERE: Duration = Duration::from_millis(50);
 
-/// A command that has found nothing so far.
-pub(super) struct Waiting {
+/// A blocking command that has found no element yet.
+pub(super) struct BlockedCommand {
     command: Commands,
     listener: Listener,
     end: Instant,
     again: Duration,
 }
 
-impl Waiting {
+impl BlockedCommand {
     /// Waits until it is to be tried again.
     pub(super) async fn next_try(&self) {
         _ = timeout_at(self.end.min(Instant::now() + self.again), self.listener.rung()).await;
@@ -80,9 +80,9 @@ impl Runner {
         words: &[Bytes],
         patience: Duration,
         out: &mut Replies,
-    ) -> Result<Waiting, Halt> {
+    ) -> Result<BlockedCommand, Halt> {
         let end = Instant::now() + patience;
-        let mut listener = Listener::new(self.inner.hub.clone(), self.session.topic.name());
+        let mut listener = Listener::new(self.inner.subscriptions.clone(), self.session.topic.name());
         for key in command.keys(words) {
             listener.add(Source::Head, &head(&stored(key, true)))?;
         }
@@ -93,7 +93,7 @@ impl Runner {
             }
         }
         let command = Commands::one(words);
-        Ok(Waiting {
+        Ok(BlockedCommand {
             command,
             listener,
             end,
@@ -130,9 +130,9 @@ impl Runner {
     }
 
     async fn do_alone(&mut self, command: &Commands, out: &mut Replies) {
-        match self.others.is_some() {
-            true => self.turn_in_cluster(command, 0, out).await,
-            false => self.turn(&Asked::Commands(command, 0), 1, out).await,
+        match self.forwarder.is_some() {
+            true => self.run_in_cluster(command, 0, out).await,
+            false => self.run_batch(&BatchInput::Commands(command, 0), 1, out).await,
         };
         self.settle(out).await;
     }

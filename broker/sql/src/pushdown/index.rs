@@ -10,23 +10,23 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use model::{Condition, Cursor, FieldPath, Find, Found, Index, Number, Order, Test, Value};
 
-use super::Top;
-use super::term::{Ask, Term};
+use super::TopN;
+use super::predicate::{Comparison, Predicate};
 use crate::json;
-use crate::read::{Kind, Part, Relation};
+use crate::read::{Kind, RecordPart, Relation};
 
 /// From here on a column of floats does not tell all whole numbers apart, and an index does.
 const EXACT_FLOATS: f64 = 9_007_199_254_740_992.0;
 /// An order sees all of a text that is shorter.
 const SORTED_BYTES: usize = 250;
 
-/// What an index is asked.
+/// A query against a secondary index.
 #[derive(Debug)]
-pub(crate) struct Indexed {
+pub(crate) struct IndexScan {
     index: Index,
     pub(crate) condition: Condition,
     pub(crate) probes: Vec<Probe>,
-    pub(crate) first: Option<First>,
+    pub(crate) first: Option<OrderedLimit>,
     /// Of how many fields the value is known, and how many conditions it is asked.
     known: usize,
     asked: usize,
@@ -40,26 +40,26 @@ pub(crate) struct Probe {
     pub(crate) find: Find,
 }
 
-/// The index has the rows in the order that is wanted.
+/// A limit that an index can apply, because it returns rows in the requested order.
 #[derive(Debug)]
-pub(crate) struct First {
+pub(crate) struct OrderedLimit {
     pub(crate) path: Vec<String>,
     field: FieldPath,
     kind: Kind,
-    top: Top,
+    top: TopN,
 }
 
-impl Indexed {
+impl IndexScan {
     /// The best one for these terms, of so many conditions in all.
-    pub(super) fn choose(relation: &Relation, terms: &[Term<'_>], conditions: usize) -> Option<Self> {
+    pub(super) fn choose(relation: &Relation, terms: &[Predicate<'_>], conditions: usize) -> Option<Self> {
         let all = relation.topic.indexes.iter().filter(|index| !index.is_text());
-        all.map(|index| Indexed::by(index, relation, terms, conditions))
+        all.map(|index| IndexScan::by(index, relation, terms, conditions))
             .filter(|it| it.asked > 0 || it.first.is_some())
             .max_by_key(|it| (it.known, it.first.is_some(), it.asked))
     }
 
-    fn by(index: &Index, relation: &Relation, terms: &[Term<'_>], conditions: usize) -> Self {
-        let mut chosen = Indexed {
+    fn by(index: &Index, relation: &Relation, terms: &[Predicate<'_>], conditions: usize) -> Self {
+        let mut chosen = IndexScan {
             index: index.clone(),
             condition: Condition::All,
             probes: Vec::new(),
@@ -69,7 +69,7 @@ impl Indexed {
         };
         for field in index.fields() {
             let found = relation.columns.iter().find_map(|column| match &column.part {
-                Part::Field(path, kind @ (Kind::Bool | Kind::Int | Kind::Float | Kind::Text))
+                RecordPart::Field(path, kind @ (Kind::Bool | Kind::Int | Kind::Float | Kind::Text))
                     if path == field.names() =>
                 {
                     Some((column, *kind))
@@ -93,7 +93,7 @@ impl Indexed {
             chosen.probes.extend(probes(&chosen.condition, field, kind));
             let tests = tests.into_iter().map(|test| Condition::test(field.clone(), test));
             chosen.condition = tests.fold(chosen.condition, |all, one| all & one);
-            chosen.first = top.map(|top| First {
+            chosen.first = top.map(|top| OrderedLimit {
                 path: field.names().to_vec(),
                 field: field.clone(),
                 kind,
@@ -108,7 +108,7 @@ impl Indexed {
     }
 }
 
-impl First {
+impl OrderedLimit {
     /// The search for the first rows that have a value.
     pub(crate) fn find(&self, condition: &Condition) -> Find {
         let mut find = self.with(condition, Test::Gte(least(self.kind)));
@@ -122,7 +122,7 @@ impl First {
 
     /// What else has to be read when that has found so many, the last with this value.
     pub(crate) fn rest(&self, condition: &Condition, found: usize, last: Option<&str>) -> Vec<Find> {
-        let Top { rows, is_all, .. } = self.top;
+        let TopN { rows, is_all, .. } = self.top;
         let mut rest = Vec::new();
         if found >= rows {
             match last.and_then(|last| exactly(last, self.kind)) {
@@ -161,7 +161,7 @@ fn exactly(value: &str, kind: Kind) -> Option<Value> {
 }
 
 /// The same question by the rules of conditions on rows.
-fn test(ask: &Ask, kind: Kind) -> Option<Test> {
+fn test(ask: &Comparison, kind: Kind) -> Option<Test> {
     let value = |value: &ScalarValue| match (kind, value) {
         (Kind::Bool, ScalarValue::Boolean(truth)) => truth.map(Value::from),
         (Kind::Int, ScalarValue::Int64(number)) => number.map(Value::from),
@@ -170,15 +170,15 @@ fn test(ask: &Ask, kind: Kind) -> Option<Test> {
         _ => None,
     };
     Some(match ask {
-        Ask::Compare(Operator::Eq, other) => Test::Eq(value(other)?),
-        Ask::Compare(Operator::Lt, other) => Test::Lt(value(other)?),
-        Ask::Compare(Operator::LtEq, other) => Test::Lte(value(other)?),
-        Ask::Compare(Operator::Gt, other) => Test::Gt(value(other)?),
-        Ask::Compare(Operator::GtEq, other) => Test::Gte(value(other)?),
-        Ask::OneOf(others) => Test::OneOf(others.iter().map(value).collect::<Option<_>>()?),
-        Ask::StartsWith(begin) if kind == Kind::Text => Test::StartsWith(begin.clone()),
-        Ask::IsNull => Test::IsNull,
-        Ask::Compare(..) | Ask::StartsWith(_) => return None,
+        Comparison::Compare(Operator::Eq, other) => Test::Eq(value(other)?),
+        Comparison::Compare(Operator::Lt, other) => Test::Lt(value(other)?),
+        Comparison::Compare(Operator::LtEq, other) => Test::Lte(value(other)?),
+        Comparison::Compare(Operator::Gt, other) => Test::Gt(value(other)?),
+        Comparison::Compare(Operator::GtEq, other) => Test::Gte(value(other)?),
+        Comparison::OneOf(others) => Test::OneOf(others.iter().map(value).collect::<Option<_>>()?),
+        Comparison::StartsWith(begin) if kind == Kind::Text => Test::StartsWith(begin.clone()),
+        Comparison::IsNull => Test::IsNull,
+        Comparison::Compare(..) | Comparison::StartsWith(_) => return None,
     })
 }
 
@@ -215,13 +215,13 @@ fn probes(known: &Condition, field: &FieldPath, kind: Kind) -> Vec<Probe> {
     before.iter().map(any).chain([behind]).map(probe).collect()
 }
 
-impl fmt::Display for Indexed {
+impl fmt::Display for IndexScan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "index {}", self.index)?;
         if self.condition != Condition::All {
             write!(f, " where {}", self.condition)?;
         }
-        self.first.iter().try_for_each(|First { field, top, .. }| {
+        self.first.iter().try_for_each(|OrderedLimit { field, top, .. }| {
             let direction = if top.descending { " desc" } else { "" };
             write!(f, " order by {field}{direction} limit {}", top.rows)
         })

@@ -1,6 +1,4 @@
-//! Functions whose result can be larger than their arguments.
-//!
-//! Invariant: there is room for the most that one can make before it is called, and what it has made counts as long as it is kept.
+//! Memory accounting for string functions whose result can be larger than their arguments.
 
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Weak};

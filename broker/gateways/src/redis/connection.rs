@@ -1,7 +1,7 @@
-//! A connection: reads what arrives, has it answered, and sends that, in turns.
+//! The connection loop: reads commands, has them executed and sends the replies.
 //!
-//! What a client alone decides on is counted against the budgets of Kafka's connections: requests beyond [`FREE_BYTES`], and
-//! answers. A client that does not read is not read either, and ends after a time.
+//! Requests beyond [`FREE_BYTES`] and replies count against the same memory budgets as Kafka connections. A client that does not read its
+//! replies is not read from either, and eventually times out.
 
 use std::future::poll_fn;
 use std::io;
@@ -22,11 +22,11 @@ use weir_network::connection::response_memory::ResponseShare;
 use weir_network::connection::{Control, Order};
 
 use super::Inner;
-use super::gate::Gate;
+use super::auth::AccessControl;
 use super::parse::{Malformed, Parser};
 use super::reply::Replies;
-use super::run::Runner;
-use super::talk::Client;
+use super::runner::Runner;
+use super::server_commands::Client;
 
 const LOG_TARGET: &str = "broker::doors::redis::serve";
 
@@ -41,9 +41,9 @@ const PIECE: usize = 64 << 10;
 /// Of a command that cannot be taken so much is read and forgotten, for so long, so that the client sees why.
 const PASSED_OVER: (usize, Duration) = (64 << 20, Duration::from_secs(5));
 
-/// Why a connection ends.
+/// Why a connection is closed.
 #[derive(Debug, thiserror::Error)]
-enum Ended {
+enum CloseReason {
     #[error("closed by the client")]
     ByClient,
     #[error("the server stops")]
@@ -51,7 +51,7 @@ enum Ended {
     #[error("a command did not arrive in time, or none did")]
     Idle,
     #[error("it has not taken its messages in time, or may not have them any more")]
-    Deaf,
+    SubscriberDropped,
     #[error("{0}")]
     Malformed(#[from] Malformed),
     #[error("{0}")]
@@ -63,7 +63,7 @@ pub(super) async fn serve(inner: Arc<Inner>, stream: HandedOver, control: &Contr
     let mut connection = Connection::new(inner, stream);
     let mut work = pin!(connection.run(control));
     let ended = poll_fn(|cx| match control.order(cx) {
-        Order::Abort => Poll::Ready(Ended::Stopped),
+        Order::Abort => Poll::Ready(CloseReason::Stopped),
         _ => work.as_mut().poll(cx),
     });
     let ended = ended.await;
@@ -74,7 +74,7 @@ struct Connection {
     stream: HandedOver,
     buffer: BytesMut,
     parser: Parser,
-    gate: Option<Gate>,
+    access: Option<AccessControl>,
     runner: Runner,
     out: Replies,
     /// What the command takes that is arriving, or done, and what waits for `EXEC`. It is one part, which can always grow to its
@@ -92,7 +92,7 @@ impl Connection {
         let id = inner.next_id.fetch_add(1, Relaxed);
         let client = Client::new(id, stream.address, "0".to_owned());
         Connection {
-            gate: Gate::new(&stream.guest, &inner.rights),
+            access: AccessControl::new(&stream.guest, &inner.rights),
             answers: ResponseShare::new(stream.memory.answers.clone(), stream.address),
             runner: Runner::new(inner, client, stream.guest.as_it_comes(), stream.toll.clone()),
             stream,
@@ -106,10 +106,10 @@ impl Connection {
         }
     }
 
-    async fn run(&mut self, control: &Control) -> Ended {
+    async fn run(&mut self, control: &Control) -> CloseReason {
         loop {
-            if let Err(ended) = self.turn(control).await {
-                if let Ended::Malformed(error) = &ended {
+            if let Err(ended) = self.serve_once(control).await {
+                if let CloseReason::Malformed(error) = &ended {
                     self.refuse(error, control).await;
                 }
                 return ended;
@@ -118,7 +118,7 @@ impl Connection {
     }
 
     /// Answers what has arrived; else waits for more.
-    async fn turn(&mut self, control: &Control) -> Result<(), Ended> {
+    async fn serve_once(&mut self, control: &Control) -> Result<(), CloseReason> {
         self.pass_messages_on().await?;
         let mut has_waited = false;
         let looked = self.parser.look(&self.buffer);
@@ -131,8 +131,8 @@ impl Connection {
             while next < commands.len() && !self.runner.session.quits {
                 self.pay(control).await;
                 self.answers.room().free().await;
-                next = match &mut self.gate {
-                    Some(gate) => Box::pin(gate.run(&mut self.runner, &mut commands, next, &mut self.out)).await,
+                next = match &mut self.access {
+                    Some(access) => Box::pin(access.run(&mut self.runner, &mut commands, next, &mut self.out)).await,
                     None => self.runner.run(&commands, next, &mut self.out).await,
                 };
                 self.send().await?;
@@ -143,7 +143,7 @@ impl Connection {
             }
             if self.runner.session.quits {
                 let _ = self.stream.shutdown().await;
-                return Err(Ended::ByClient);
+                return Err(CloseReason::ByClient);
             }
             drop(commands);
             if self.held.is_some() {
@@ -171,22 +171,22 @@ impl Connection {
     }
 
     /// Sends what has come by its channels.
-    async fn pass_messages_on(&mut self) -> Result<(), Ended> {
+    async fn pass_messages_on(&mut self) -> Result<(), CloseReason> {
         let Some(listener) = &self.runner.session.listener else {
             return Ok(());
         };
         if !listener.tell(&mut self.out) {
-            return Err(Ended::Deaf);
+            return Err(CloseReason::SubscriberDropped);
         }
-        match &self.gate {
+        match &self.access {
             _ if self.out.is_empty() => Ok(()),
-            Some(gate) if !gate.lets_hear(listener.table()) => Err(Ended::Deaf),
+            Some(access) if !access.lets_hear(listener.table()) => Err(CloseReason::SubscriberDropped),
             _ => self.send().await,
         }
     }
 
     /// Waits until the command that is next is to be tried again. A client that has gone takes no element with it.
-    async fn wait(&mut self, control: &Control) -> Result<(), Ended> {
+    async fn wait(&mut self, control: &Control) -> Result<(), CloseReason> {
         self.pass_messages_on().await?;
         let Connection {
             stream,
@@ -197,14 +197,14 @@ impl Connection {
             ..
         } = self;
         if held.is_some() && active_at.elapsed() > stream.limits.frame_timeout {
-            return Err(Ended::Idle);
+            return Err(CloseReason::Idle);
         }
         let Some(waiting) = &runner.waiting else { return Ok(()) };
         let mut over = pin!(waiting.next_try());
         poll_fn(|cx| {
             while buffer.len() < FREE_BYTES {
                 match pin!(stream.read_buf(buffer)).poll(cx) {
-                    Poll::Ready(Ok(0)) => return Poll::Ready(Err(Ended::ByClient)),
+                    Poll::Ready(Ok(0)) => return Poll::Ready(Err(CloseReason::ByClient)),
                     Poll::Ready(Ok(_)) => {}
                     Poll::Ready(Err(error)) => return Poll::Ready(Err(error.into())),
                     Poll::Pending => break,
@@ -212,7 +212,7 @@ impl Connection {
             }
             match control.order(cx) {
                 Order::GoOn => over.as_mut().poll(cx).map(Ok),
-                _ => Poll::Ready(Err(Ended::Stopped)),
+                _ => Poll::Ready(Err(CloseReason::Stopped)),
             }
         })
         .await
@@ -220,8 +220,8 @@ impl Connection {
 
     /// Waits while the client is above a quota.
     async fn pay(&mut self, control: &Control) {
-        let info = match &self.gate {
-            Some(gate) => gate.visitor().map(Visitor::info),
+        let info = match &self.access {
+            Some(access) => access.visitor().map(Visitor::info),
             None => Some(&**self.stream.guest.info()),
         };
         match info {
@@ -232,9 +232,9 @@ impl Connection {
         }
     }
 
-    async fn read(&mut self, control: &Control) -> Result<(), Ended> {
+    async fn read(&mut self, control: &Control) -> Result<(), CloseReason> {
         let expected = self.parser.expected();
-        if expected > FREE_BYTES && self.gate.as_ref().is_some_and(|gate| !gate.is_open()) {
+        if expected > FREE_BYTES && self.access.as_ref().is_some_and(|access| !access.is_open()) {
             return Err(Malformed::BeforeLogin.into());
         }
         if expected > FREE_BYTES {
@@ -277,10 +277,10 @@ impl Connection {
         }
         let read = poll_fn(|cx| {
             if let Poll::Ready(read) = pin!(stream.read_buf(buffer)).poll(cx) {
-                return Poll::Ready(read.map(Some).map_err(Ended::from));
+                return Poll::Ready(read.map(Some).map_err(CloseReason::from));
             }
             if control.order(cx) != Order::GoOn {
-                return Poll::Ready(Err(Ended::Stopped));
+                return Poll::Ready(Err(CloseReason::Stopped));
             }
             if rung.as_mut().as_pin_mut().is_some_and(|rung| rung.poll(cx).is_ready()) {
                 return Poll::Ready(Ok(None));
@@ -289,14 +289,14 @@ impl Connection {
             // It is set anew only when it has rung, and not for each command.
             while timer.as_mut().poll(cx).is_ready() {
                 if Instant::now() >= end {
-                    return Poll::Ready(Err(Ended::Idle));
+                    return Poll::Ready(Err(CloseReason::Idle));
                 }
                 timer.as_mut().reset(end);
             }
             Poll::Pending
         });
         match read.await? {
-            Some(0) => Err(Ended::ByClient),
+            Some(0) => Err(CloseReason::ByClient),
             _ => Ok(()),
         }
     }
@@ -321,7 +321,7 @@ impl Connection {
         self.runner.session.queue.as_ref().map_or(0, |queue| queue.bytes)
     }
 
-    async fn send(&mut self) -> Result<(), Ended> {
+    async fn send(&mut self) -> Result<(), CloseReason> {
         let mut rest = self.out.bytes();
         if rest.len() <= PIECE {
             self.stream.write_all(rest).await?;

@@ -1,4 +1,4 @@
-//! Commands on ranges of sorted sets: by rank, by score, or by the bytes of members.
+//! Sorted set commands that work on a range: by rank, by score or in lexicographic order.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! What a query names.
+//! Collects the names that a query references.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -13,9 +13,9 @@ const MAX_RELATIONS: usize = 100;
 /// Of an expression. Planning takes ever longer with it, and cannot be called off.
 const DEEPEST: usize = 200;
 
-/// What a query names.
+/// The names that a query references.
 #[derive(Debug, Default)]
-pub(crate) struct Mentions {
+pub(crate) struct References {
     /// Functions that stand in place of tables.
     pub(crate) functions: HashSet<String>,
     /// Strings and numbers.
@@ -27,7 +27,7 @@ pub(crate) struct Mentions {
     depth: usize,
 }
 
-impl Mentions {
+impl References {
     /// Names of fields inside others, such as `address.zip`, in lower case.
     pub(crate) fn nested(&self) -> HashSet<String> {
         let columns = self.paths.iter().map(|path| joined(&path[self.qualifying(path)..]));
@@ -41,7 +41,7 @@ impl Mentions {
     }
 }
 
-impl VisitorMut for Mentions {
+impl VisitorMut for References {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> Visited {

@@ -1,4 +1,4 @@
-//! PostgreSQL's operators and casts that DataFusion lacks, as calls of [functions](crate::catalog::functions).
+//! Rewrites the PostgreSQL operators and casts that DataFusion lacks as calls of [functions](crate::catalog::functions).
 
 use std::mem;
 use std::ops::ControlFlow;
@@ -11,15 +11,15 @@ use datafusion::sql::sqlparser::ast::{
 
 use super::{GO_ON, Visited, last, meant, null, string};
 use crate::catalog::arrays;
-use crate::memory::texts::JOINED;
+use crate::memory::strings::JOINED;
 use crate::{Error, Fault};
 
 /// Characters that a function may be told to make.
 const LONGEST_MADE: usize = 10_000;
 
-pub(super) struct Forms;
+pub(super) struct OperatorRewriter;
 
-impl VisitorMut for Forms {
+impl VisitorMut for OperatorRewriter {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> Visited {

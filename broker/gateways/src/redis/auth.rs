@@ -1,6 +1,6 @@
-//! Who may have commands done: `AUTH`, where the listener has SASL, and the rules of the selected table.
+//! Authentication (`AUTH`, if the listener uses SASL) and the ACL checks for the selected table.
 //!
-//! Invariant: the runner gets only commands that are allowed, in runs within which neither the user nor the table changes.
+//! Invariant: the runner receives only authorized commands, in groups within which neither the user nor the table changes.
 
 use std::sync::Arc;
 
@@ -8,12 +8,12 @@ use bytes::Bytes;
 use weir_network::authentication::{Credential, Guest, Visitor};
 use weir_network::authorization::STALE_ACLS;
 
-use super::commands::{Command, Does, Flow};
+use super::commands::{Command, Handler, SessionCommand};
 use super::parse::Commands;
 use super::reply::Replies;
 use super::rows::Halt;
-use super::run::Runner;
-use super::talk;
+use super::runner::Runner;
+use super::server_commands;
 use crate::Rights;
 use crate::rights::{Denied, Need, TO_CHANGE, TO_PUT};
 
@@ -24,21 +24,21 @@ const WRONG: &str = "WRONGPASS invalid username-password pair or user is disable
 /// Whom clients name that were given only a password.
 const DEFAULT_USER: &[u8] = b"default";
 
-/// Stands before the runner of one connection.
-pub(super) struct Gate {
+/// Authenticates one connection and authorizes its commands before the runner executes them.
+pub(super) struct AccessControl {
     guest: Guest,
     rights: Arc<Rights>,
     visitor: Option<Visitor>,
 }
 
-impl Gate {
+impl AccessControl {
     /// `None` where everybody may do everything.
     pub(super) fn new(guest: &Guest, rights: &Arc<Rights>) -> Option<Self> {
         let visitor = guest.as_it_comes();
         visitor
             .as_ref()
             .is_none_or(|visitor| rights.restrict(visitor))
-            .then(|| Gate {
+            .then(|| AccessControl {
                 guest: guest.clone(),
                 rights: rights.clone(),
                 visitor,
@@ -100,7 +100,7 @@ impl Gate {
         self.visitor = Some(self.guest.log_in(credential).await.ok_or(WRONG)?);
         runner.visitor.clone_from(&self.visitor);
         match hello {
-            Some(words) => runner.talk(talk::hello, &words, out),
+            Some(words) => runner.run_server_command(server_commands::hello, &words, out),
             None => out.ok(),
         }
         Ok(true)
@@ -132,19 +132,19 @@ impl Gate {
             Ok(())
         };
         match command.does {
-            Does::Flow(Flow::Select) => {
+            Handler::Flow(SessionCommand::Select) => {
                 let selected = runner.inner.topic(&String::from_utf8_lossy(&words[1]));
                 self.rights
                     .of_table(visitor, Need::Describe, selected.name(), true)
                     .map_err(no_perm)?;
                 return Ok(1);
             }
-            Does::Flow(Flow::Reset) => {
+            Handler::Flow(SessionCommand::Reset) => {
                 self.visitor = self.guest.as_it_comes();
                 return Ok(1);
             }
             // Rules may have changed since its commands came.
-            Does::Flow(Flow::Exec) => {
+            Handler::Flow(SessionCommand::Exec) => {
                 let queue = runner.session.queue.iter().filter(|queue| !queue.is_spoilt);
                 let mut queued = queue.flat_map(|queue| &queue.commands);
                 if queued.any(|(command, words)| grant(needs(command, words), true).is_err()) {
@@ -158,7 +158,9 @@ impl Gate {
             Ok(command)
                 if matches!(
                     command.does,
-                    Does::Flow(Flow::Select | Flow::Reset | Flow::Exec | Flow::Hello)
+                    Handler::Flow(
+                        SessionCommand::Select | SessionCommand::Reset | SessionCommand::Exec | SessionCommand::Hello
+                    )
                 ) =>
             {
                 false
@@ -179,15 +181,15 @@ fn needs(command: &Command, words: &[Bytes]) -> &'static [Need] {
             .any(|option| word.eq_ignore_ascii_case(option))
     };
     match (command.does, command.name) {
-        (Does::Rows(_), "set") if !words[3..].iter().any(asks) => TO_PUT,
-        (Does::Rows(_), "setex" | "psetex" | "mset" | "del" | "unlink") => TO_PUT,
+        (Handler::Rows(_), "set") if !words[3..].iter().any(asks) => TO_PUT,
+        (Handler::Rows(_), "setex" | "psetex" | "mset" | "del" | "unlink") => TO_PUT,
         (_, "publish") => &[Need::Write],
         // All tables share the scripts that are known.
         (_, "script") if words[1].eq_ignore_ascii_case(b"flush") => &[Need::Read, Need::Write],
-        (_, "script") | (Does::Flow(Flow::Subscribe(_)), _) => &[Need::Read],
-        (Does::Rows(_), _) if !command.flags.contains(&"readonly") => TO_CHANGE,
-        (Does::Rows(_) | Does::Whole(_) | Does::Flow(Flow::Watch), _) => &[Need::Read],
-        (Does::Talk(_) | Does::Flow(_), _) => &[],
+        (_, "script") | (Handler::Flow(SessionCommand::Subscribe(_)), _) => &[Need::Read],
+        (Handler::Rows(_), _) if !command.flags.contains(&"readonly") => TO_CHANGE,
+        (Handler::Rows(_) | Handler::Whole(_) | Handler::Flow(SessionCommand::Watch), _) => &[Need::Read],
+        (Handler::Talk(_) | Handler::Flow(_), _) => &[],
     }
 }
 

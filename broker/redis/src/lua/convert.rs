@@ -1,4 +1,4 @@
-//! Answers as Lua's values, and back.
+//! Conversion between Redis replies and Lua values.
 
 use mlua::{Lua, Value};
 

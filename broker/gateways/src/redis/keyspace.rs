@@ -1,4 +1,4 @@
-//! Commands that go through all keys of a table: on threads that may wait for the disk.
+//! `SCAN`, `KEYS` and `DBSIZE`. They iterate over the whole table, so they run on the blocking pool.
 
 use bytes::Bytes;
 use model::{Error, Result};
@@ -8,29 +8,29 @@ use redis_commands::layout::{MARK, is_head, shown};
 use redis_commands::scan::{LARGEST_PAGE, Scan};
 use tables::{Keys, Topic, Values};
 
-use super::commands::Whole;
+use super::commands::KeyspaceCommand;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
 
 /// The largest table whose keys `KEYS` gives.
 const MAX_KEYS: u64 = 100_000;
 
-pub(super) async fn run(what: Whole, words: &[Bytes], topic: &Topic, out: &mut Replies) -> Result<(), Halt> {
+pub(super) async fn run(what: KeyspaceCommand, words: &[Bytes], topic: &Topic, out: &mut Replies) -> Result<(), Halt> {
     let topic = topic.clone().as_of_now().await;
     let topic = &topic.map_err(|error| Halt::Error(told(&error).into()))?;
     match what {
-        Whole::Size => {
+        KeyspaceCommand::Size => {
             let topic = topic.clone();
             let size = off_thread(async move { size(&topic).await }).await?;
             out.number(size as i64);
         }
-        Whole::Keys => {
+        KeyspaceCommand::Keys => {
             let (topic, pattern) = (topic.clone(), words[1].clone());
             let keys = off_thread(async move { all(&topic, &pattern).await }).await?;
             out.array(keys.len());
             keys.iter().for_each(|key| out.bulk(key));
         }
-        Whole::Scan => {
+        KeyspaceCommand::Scan => {
             let asked = Scan::read(&words[1..])?;
             let topic = topic.clone();
             let page = off_thread(async move { scan(&topic, asked).await }).await?;

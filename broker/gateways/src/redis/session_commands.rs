@@ -1,25 +1,30 @@
-//! Commands that change how the next ones are taken: transactions, what they watch, and the database.
+//! Commands that change the state of a session: `MULTI`, `EXEC`, `WATCH`, `SELECT`, `RESET` and the like.
 
 use bytes::Bytes;
 use model::{Error, Result};
 
-use super::commands::Flow;
+use super::commands::SessionCommand;
 use super::reply::Replies;
 use super::rows::{Halt, told};
-use super::run::{Asked, Runner, in_time};
-use super::session::Queue;
-use super::talk::{self, Client};
-use super::watched::Watched;
+use super::runner::{BatchInput, Runner, in_time};
+use super::server_commands::{self, Client};
+use super::session::MultiQueue;
+use super::watched::WatchedKeys;
 
 impl Runner {
     /// Does one of them.
-    pub(super) async fn flow(&mut self, flow: Flow, words: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
+    pub(super) async fn run_session_command(
+        &mut self,
+        flow: SessionCommand,
+        words: &[Bytes],
+        out: &mut Replies,
+    ) -> Result<(), Halt> {
         let session = &mut self.session;
         match (flow, session.queue.take()) {
-            (Flow::Multi, None) => session.queue = Some(Queue::default()),
-            (Flow::Exec, None) => return Err("ERR EXEC without MULTI".into()),
-            (Flow::Discard, None) => return Err("ERR DISCARD without MULTI".into()),
-            (Flow::Exec, Some(queue)) => {
+            (SessionCommand::Multi, None) => session.queue = Some(MultiQueue::default()),
+            (SessionCommand::Exec, None) => return Err("ERR EXEC without MULTI".into()),
+            (SessionCommand::Discard, None) => return Err("ERR DISCARD without MULTI".into()),
+            (SessionCommand::Exec, Some(queue)) => {
                 let watched = std::mem::take(&mut session.watched);
                 if queue.is_spoilt {
                     return Err("EXECABORT Transaction discarded because of previous errors.".into());
@@ -30,15 +35,15 @@ impl Runner {
                 if watched.keys.iter().any(|(of, ..)| of.name() != session.topic.name()) {
                     return Err("EXECABORT keys of another database are watched: a transaction has one".into());
                 }
-                match self.others.is_some() {
+                match self.forwarder.is_some() {
                     true => self.exec_in_cluster(&queue, &watched, out).await,
-                    false => _ = self.turn(&Asked::Exec(&queue, &watched), 1, out).await,
+                    false => _ = self.run_batch(&BatchInput::Exec(&queue, &watched), 1, out).await,
                 }
                 return Ok(());
             }
-            (Flow::Discard, Some(_)) => session.watched = Watched::default(),
-            (Flow::Quit, _) => session.quits = true,
-            (Flow::Reset, _) => {
+            (SessionCommand::Discard, Some(_)) => session.watched = WatchedKeys::default(),
+            (SessionCommand::Quit, _) => session.quits = true,
+            (SessionCommand::Reset, _) => {
                 self.settle(out).await;
                 if self.session.quits {
                     return Ok(());
@@ -53,8 +58,8 @@ impl Runner {
             (flow, Some(queue)) => {
                 session.queue = Some(queue);
                 return Err(match flow {
-                    Flow::Multi => "ERR MULTI calls can not be nested",
-                    Flow::Watch => "ERR WATCH inside MULTI is not allowed",
+                    SessionCommand::Multi => "ERR MULTI calls can not be nested",
+                    SessionCommand::Watch => "ERR WATCH inside MULTI is not allowed",
                     _ => {
                         self.spoil();
                         "ERR Command not allowed inside a transaction"
@@ -62,36 +67,38 @@ impl Runner {
                 }
                 .into());
             }
-            (Flow::Unwatch, None) => session.watched = Watched::default(),
-            (Flow::Watch, None) => {
+            (SessionCommand::Unwatch, None) => session.watched = WatchedKeys::default(),
+            (SessionCommand::Watch, None) => {
                 // The client's earlier writes are no changes after WATCH, and in a cluster only their leader knows them yet.
                 self.settle(out).await;
                 if self.session.quits {
                     return Ok(());
                 }
-                let watched = match self.others.is_some() {
+                let watched = match self.forwarder.is_some() {
                     true => self.watch_in_cluster(&words[1..], out).await,
                     false => self.watch(&words[1..]).await,
                 };
                 self.session.watched.is_incomplete |= watched.is_err();
                 watched?;
             }
-            (Flow::Subscribe(source), None) => return self.subscribe(source, words, out),
-            (Flow::Unsubscribe(source), None) => {
+            (SessionCommand::Subscribe(source), None) => return self.subscribe(source, words, out),
+            (SessionCommand::Unsubscribe(source), None) => {
                 self.unsubscribe(source, words, out);
                 return Ok(());
             }
-            (Flow::Select, None) if session.listener.is_some() => {
+            (SessionCommand::Select, None) if session.listener.is_some() => {
                 return Err("ERR each database has its own channels: unsubscribe before SELECT".into());
             }
-            (Flow::Select, None) => {
+            (SessionCommand::Select, None) => {
                 self.settle(out).await;
                 if self.session.quits {
                     return Ok(());
                 }
                 self.select(&words[1]).await?;
             }
-            (Flow::Hello, None) => return talk::hello(&mut self.inner.talker(&mut session.client), words, out),
+            (SessionCommand::Hello, None) => {
+                return server_commands::hello(&mut self.inner.context(&mut session.client), words, out);
+            }
         }
         out.ok();
         Ok(())

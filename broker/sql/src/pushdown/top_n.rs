@@ -1,4 +1,4 @@
-//! Tells the relations of a plan where only the first rows of an order are needed of them.
+//! Pushes `ORDER BY ... LIMIT` down to the relations of a plan.
 
 use std::sync::Arc;
 
@@ -13,9 +13,9 @@ use crate::read::Relation;
 /// For more rows an index is not gone through in its order.
 const MAX_ROWS: usize = 10_000;
 
-/// The first rows of an order.
+/// The first rows in a sort order.
 #[derive(Debug, Clone)]
-pub(crate) struct Top {
+pub(crate) struct TopN {
     /// What the order begins with.
     pub(super) column: String,
     pub(super) descending: bool,
@@ -39,7 +39,7 @@ pub(crate) fn mark_tops(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 fn mark(sort: &Sort) -> Option<LogicalPlan> {
     let first = sort.expr.first()?;
-    let top = Top {
+    let top = TopN {
         column: String::new(),
         descending: !first.asc,
         nulls_first: first.nulls_first,
@@ -52,7 +52,7 @@ fn mark(sort: &Sort) -> Option<LogicalPlan> {
 }
 
 /// The plan with its relation marked, if its column at this place is one of that, and it drops no rows that the relation does not know of.
-fn below(plan: &LogicalPlan, at: usize, top: Top) -> Option<Arc<LogicalPlan>> {
+fn below(plan: &LogicalPlan, at: usize, top: TopN) -> Option<Arc<LogicalPlan>> {
     let mut plan = plan.clone();
     match &mut plan {
         LogicalPlan::Projection(step) => step.input = below(&step.input, place(&step.expr[at], &step.input)?, top)?,
@@ -73,7 +73,7 @@ fn below(plan: &LogicalPlan, at: usize, top: Top) -> Option<Arc<LogicalPlan>> {
             let provider = source_as_provider(&scan.source).ok()?;
             let mut relation = provider.downcast_ref::<Relation>()?.clone();
             let column = scan.projected_schema.field(at).name().clone();
-            relation.top = Some(Top { column, ..top });
+            relation.top = Some(TopN { column, ..top });
             scan.source = provider_as_source(Arc::new(relation));
         }
         _ => return None,

@@ -1,4 +1,4 @@
-//! Lets joins be called off. DataFusion looks up from its work only where rows are read, and a join can work for hours on a few of them.
+//! Makes joins cancellable. DataFusion yields only where it reads rows, and a join can compute for hours on a few of them.
 
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Weak};

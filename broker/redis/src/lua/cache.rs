@@ -1,5 +1,4 @@
-//! The scripts that a node knows by their digests. It forgets them when it stops, and the oldest when there are too many: clients then
-//! send them again.
+//! The script cache of a node, keyed by digest. It is not persistent and evicts the oldest scripts when full; clients then resend them.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Instant;
@@ -12,7 +11,7 @@ use super::Deadline;
 use crate::commands::wrong_number;
 use crate::reply::Replies;
 use crate::rows::Done;
-use crate::talk::{Talker, unknown_sub};
+use crate::server_commands::{ServerContext, unknown_sub};
 
 /// Bytes of one script, of all, and what each takes beside its own.
 pub(super) const LONGEST: usize = 1 << 20;
@@ -21,10 +20,10 @@ const FRAME: usize = 256;
 
 /// Scripts by their digests.
 #[derive(Default)]
-pub struct Scripts(RwLock<Known>);
+pub struct Scripts(RwLock<ScriptCache>);
 
 #[derive(Default)]
-struct Known {
+struct ScriptCache {
     sources: HashMap<String, Bytes>,
     by_age: VecDeque<String>,
     bytes: usize,
@@ -62,8 +61,8 @@ impl Scripts {
 }
 
 /// `SCRIPT`.
-pub(crate) fn script(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
-    let scripts = talker.scripts;
+pub(crate) fn script(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+    let scripts = context.scripts;
     match (words[1].to_ascii_uppercase().as_slice(), &words[2..]) {
         (b"LOAD", [source]) => {
             super::compile(source, Deadline::starting(Instant::now()))?;
@@ -76,7 +75,7 @@ pub(crate) fn script(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies
                 .for_each(|name| out.number(i64::from(scripts.get(name).is_some())));
         }
         (b"FLUSH", [] | [_]) => {
-            *scripts.0.write() = Known::default();
+            *scripts.0.write() = ScriptCache::default();
             out.ok();
         }
         (b"LOAD", _) => return Err(wrong_number("script|load")),

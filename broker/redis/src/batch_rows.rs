@@ -1,4 +1,4 @@
-//! The rows of a topic, as one turn sees them.
+//! The rows of a table as one batch of commands sees them.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -7,11 +7,14 @@ use bytes::Bytes;
 use tables::{Row, Turn, TurnPause};
 
 use crate::commands::OnRows;
-use crate::hub::{Hub, Message};
 use crate::layout;
 use crate::lua::{Deadline, Scripts, TOO_SLOW};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Read, Rows};
+use crate::subscriptions::{Message, Subscriptions};
+
+// Released names.
+pub use BatchRows as OfTurn;
 
 /// A turn that writes fewer bytes has room for what could also be done later.
 const ROOMY: usize = 128 << 10;
@@ -31,14 +34,14 @@ pub struct Effects {
     pub messages: Vec<Message>,
 }
 
-/// The rows of a topic.
-pub struct OfTurn<'t> {
+/// The rows of a table, read and written through one optimistic transaction.
+pub struct BatchRows<'t> {
     /// What is done together.
     pub turn: &'t mut Turn,
     /// What comes of it.
     pub effects: Effects,
     table: &'t str,
-    hub: &'t Hub,
+    subscriptions: &'t Subscriptions,
     scripts: &'t Scripts,
     /// All that is read has to hold still when something is written.
     holds_still: bool,
@@ -52,14 +55,14 @@ pub struct OfTurn<'t> {
     began: Instant,
 }
 
-impl<'t> OfTurn<'t> {
+impl<'t> BatchRows<'t> {
     /// Those of the table with this name.
-    pub fn new(turn: &'t mut Turn, table: &'t str, hub: &'t Hub, scripts: &'t Scripts) -> Self {
-        OfTurn {
+    pub fn new(turn: &'t mut Turn, table: &'t str, subscriptions: &'t Subscriptions, scripts: &'t Scripts) -> Self {
+        BatchRows {
             turn,
             effects: Effects::default(),
             table,
-            hub,
+            subscriptions,
             scripts,
             holds_still: false,
             rests_on: HashMap::new(),
@@ -100,7 +103,7 @@ impl<'t> OfTurn<'t> {
     }
 }
 
-impl Rows for OfTurn<'_> {
+impl Rows for BatchRows<'_> {
     fn read(&mut self, key: &Bytes, how: Read) -> Result<Option<Row>, Halt> {
         if self.deadline.is_some_and(Deadline::has_passed) {
             return Err(TOO_SLOW.into());
@@ -178,7 +181,7 @@ impl Rows for OfTurn<'_> {
             return Err(Halt::Pause(TurnPause::Full));
         }
         self.effects.messages.push(Message::new(channel, message));
-        Ok(self.hub.listeners(self.table, channel))
+        Ok(self.subscriptions.listeners(self.table, channel))
     }
 
     fn scripts(&self) -> &Scripts {

@@ -1,4 +1,4 @@
-//! The connections of a node that wait: for messages of channels, or for elements of keys. Each table has its own channels.
+//! The connections of a node that wait for pub/sub messages or, in a blocking command, for elements. Channels are per table.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -10,6 +10,9 @@ use tokio::sync::Notify;
 use crate::glob::matches;
 use crate::reply::Replies;
 use crate::rows::Done;
+
+// Released names.
+pub use Subscriptions as Hub;
 
 /// Bytes of messages that a connection has not taken, beyond which it has lost them.
 const MAX_UNREAD: usize = 32 << 20;
@@ -74,11 +77,11 @@ struct Unread {
 /// Who listens to what in one table. An inbox is known by its address.
 type Table = BTreeMap<(Source, Bytes), HashMap<usize, Arc<Inbox>>>;
 
-/// All that listen on one node.
+/// All subscribers and blocked clients of one node.
 #[derive(Default)]
-pub struct Hub(RwLock<HashMap<String, Table>>);
+pub struct Subscriptions(RwLock<HashMap<String, Table>>);
 
-impl Hub {
+impl Subscriptions {
     fn each(&self, table: &str, channel: &Bytes, mut visit: impl FnMut(Option<&Bytes>, &Inbox)) {
         let tables = self.0.read();
         let Some(table) = tables.get(table) else { return };
@@ -130,7 +133,7 @@ impl Hub {
 
 /// What one connection listens to in one table, until this is dropped.
 pub struct Listener {
-    hub: Arc<Hub>,
+    subscriptions: Arc<Subscriptions>,
     table: String,
     inbox: Arc<Inbox>,
     names: BTreeSet<(Source, Bytes)>,
@@ -139,9 +142,9 @@ pub struct Listener {
 
 impl Listener {
     /// It listens to nothing yet.
-    pub fn new(hub: Arc<Hub>, table: &str) -> Self {
+    pub fn new(subscriptions: Arc<Subscriptions>, table: &str) -> Self {
         Listener {
-            hub,
+            subscriptions,
             table: table.to_owned(),
             inbox: Arc::default(),
             names: BTreeSet::new(),
@@ -173,7 +176,7 @@ impl Listener {
         let named = (source, Bytes::copy_from_slice(name));
         if self.names.insert(named.clone()) {
             self.bytes += source.weight(name);
-            let mut tables = self.hub.0.write();
+            let mut tables = self.subscriptions.0.write();
             let inboxes = tables.entry(self.table.clone()).or_default().entry(named).or_default();
             inboxes.insert(Arc::as_ptr(&self.inbox).addr(), self.inbox.clone());
         }
@@ -187,7 +190,7 @@ impl Listener {
             return;
         }
         self.bytes -= source.weight(name);
-        let mut tables = self.hub.0.write();
+        let mut tables = self.subscriptions.0.write();
         let Some(table) = tables.get_mut(&self.table) else {
             return;
         };

@@ -1,4 +1,4 @@
-//! Which fields the values of a topic have, and of which kinds: what a sample shows, and what queries have met beyond it.
+//! Schema inference: the fields of a topic's values and their types, from a sample and from the rows that queries have read since.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -66,14 +66,14 @@ impl Kind {
 
 /// Fields by their paths, in the order in which they were first seen.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Shape {
+pub(crate) struct InferredSchema {
     pub(crate) fields: Vec<(Vec<String>, Kind)>,
     places: HashMap<Vec<String>, usize>,
     /// How many are the value's own, and how many lie inside these.
     counts: [usize; 2],
 }
 
-impl Shape {
+impl InferredSchema {
     fn look_at(&mut self, object: &str, path: &mut Vec<String>) {
         let mut found = Vec::new();
         if !json::fields(object, |name, value| found.push((name.to_vec(), value))) {
@@ -107,18 +107,22 @@ impl Shape {
     }
 }
 
-/// What is remembered of topics, by their ids.
+/// The inferred schemas, by topic ID.
 #[derive(Debug, Default)]
-pub(crate) struct Shapes {
+pub(crate) struct SchemaCache {
     sampled: Kept,
     met: Kept,
 }
 
-type Kept = Mutex<HashMap<u128, (Instant, Arc<Shape>)>>;
+type Kept = Mutex<HashMap<u128, (Instant, Arc<InferredSchema>)>>;
 
-impl Shapes {
+impl SchemaCache {
     /// Looks at a topic. Also says which offsets each partition has now, unless it is a table.
-    pub(crate) async fn sample(&self, source: &dyn Source, topic: &Topic) -> Result<(Arc<Shape>, Vec<Range<i64>>)> {
+    pub(crate) async fn sample(
+        &self,
+        source: &dyn Source,
+        topic: &Topic,
+    ) -> Result<(Arc<InferredSchema>, Vec<Range<i64>>)> {
         let (mut shape, held) = match topic.is_table {
             true => {
                 let mut find = Find::all(Condition::All);
@@ -136,7 +140,7 @@ impl Shapes {
     }
 
     /// What a sample has shown a short while ago.
-    pub(crate) fn recent(&self, topic: &Topic) -> Option<Arc<Shape>> {
+    pub(crate) fn recent(&self, topic: &Topic) -> Option<Arc<InferredSchema>> {
         kept(&self.sampled, topic, SAMPLE_KEPT)
     }
 
@@ -150,12 +154,12 @@ impl Shapes {
     }
 }
 
-fn kept(all: &Kept, topic: &Topic, within: Duration) -> Option<Arc<Shape>> {
+fn kept(all: &Kept, topic: &Topic, within: Duration) -> Option<Arc<InferredSchema>> {
     let (at, shape) = all.lock().get(&topic.id).cloned()?;
     (at.elapsed() < within).then_some(shape)
 }
 
-fn keep(all: &mut HashMap<u128, (Instant, Arc<Shape>)>, topic: &Topic, shape: Arc<Shape>) {
+fn keep(all: &mut HashMap<u128, (Instant, Arc<InferredSchema>)>, topic: &Topic, shape: Arc<InferredSchema>) {
     if all.len() >= MAX_KEPT {
         all.clear();
     }
@@ -163,7 +167,7 @@ fn keep(all: &mut HashMap<u128, (Instant, Arc<Shape>)>, topic: &Topic, shape: Ar
 }
 
 /// Looks at the newest records; at the oldest where those show nothing, as when they were aborted.
-async fn of_log(source: &dyn Source, topic: &Topic) -> Result<(Shape, Vec<Range<i64>>)> {
+async fn of_log(source: &dyn Source, topic: &Topic) -> Result<(InferredSchema, Vec<Range<i64>>)> {
     let beginnings = source.offsets(topic, At::Beginning).await?;
     let ends = source.offsets(topic, At::End).await?;
     let held: Vec<_> = beginnings.into_iter().zip(ends).map(|(from, to)| from..to).collect();
@@ -182,9 +186,9 @@ async fn of_log(source: &dyn Source, topic: &Topic) -> Result<(Shape, Vec<Range<
     Ok((shape, held))
 }
 
-async fn look(source: &dyn Source, topic: &Topic, wanted: Wanted) -> Result<Shape> {
+async fn look(source: &dyn Source, topic: &Topic, wanted: Wanted) -> Result<InferredSchema> {
     let mut chunks = source.read(topic, wanted).await?;
-    let (mut shape, mut rows, mut bytes) = (Shape::default(), 0, 0);
+    let (mut shape, mut rows, mut bytes) = (InferredSchema::default(), 0, 0);
     while rows < SAMPLE
         && bytes < SAMPLE_BYTES
         && let Some(chunk) = chunks.try_next().await?

@@ -1,24 +1,24 @@
-//! One turn: commands are put into it, and it is taken again until nobody else has changed what they have seen.
+//! Executes a batch of commands as one optimistic transaction, and retries it if a concurrent write changes what it has read.
 
 use std::pin::pin;
 use std::time::Instant;
 
 use bytes::Bytes;
 use model::{Error, Result};
+use redis_commands::batch_rows::{BatchRows, Effects};
 use redis_commands::layout::{self, stored};
-use redis_commands::of_turn::{Effects, OfTurn};
 use tables::{Topic, Turn, TurnPause, breathe};
 use weir_network::audit::Ending;
 
-use super::aside::has_lua;
-use super::commands::{Command, Does};
+use super::commands::{Command, Handler};
 use super::parse::Commands;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
-use super::run::{Asked, CONTENDED, MUCH, Part, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
-use super::session::Queue;
-use super::talk::{Client, Talker};
-use super::watched::Watched;
+use super::runner::{BatchInput, CONTENDED, MUCH, PendingReplies, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
+use super::script_pool::has_lua;
+use super::server_commands::{Client, ServerContext};
+use super::session::MultiQueue;
+use super::watched::WatchedKeys;
 use super::{Inner, sweep};
 use crate::rights::{CREATE_TABLE, Need, TOO_MANY_MADE};
 
@@ -28,19 +28,19 @@ const READERS: usize = 8;
 
 const LOADING: &str = "LOADING the table is being read from its log, which goes on: try again soon";
 
-/// How many commands a turn has taken, why it was not one more, and what comes of them.
-type Filled = (usize, Option<TurnPause>, Effects);
+/// How many commands a batch executed, why it stopped, and their side effects.
+type BatchOutcome = (usize, Option<TurnPause>, Effects);
 
 impl Runner {
     /// Does what can be done together, of so many commands; how many that were. None: another node is to be asked.
-    pub(super) async fn turn(&mut self, asked: &Asked<'_>, at_most: usize, out: &mut Replies) -> usize {
+    pub(super) async fn run_batch(&mut self, asked: &BatchInput<'_>, at_most: usize, out: &mut Replies) -> usize {
         let (begin, mut begun) = (out.len(), None);
         let (mut may_wait, mut is_wide) = (false, false);
-        let mut most = if self.apart > 0 { 1 } else { at_most };
+        let mut most = if self.unbatched > 0 { 1 } else { at_most };
         let (done, refusal) = loop {
             out.truncate(begin);
             let sees_all = !self.settling.is_empty();
-            let (topic, is_clustered) = (&self.session.topic, self.others.is_some());
+            let (topic, is_clustered) = (&self.session.topic, self.forwarder.is_some());
             let beginning = async {
                 let led = match is_clustered {
                     true => Some(topic.led_now().await?),
@@ -101,7 +101,7 @@ impl Runner {
             match decided {
                 Ok(Some(settling)) => {
                     self.announce(effects, begin);
-                    self.settling.push(Part {
+                    self.settling.push(PendingReplies {
                         answers: begin..out.len(),
                         count: done,
                         settling,
@@ -116,14 +116,14 @@ impl Runner {
                 Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => break (1, Some(in_doubt(&error))),
                 Err(Error::Elsewhere(_)) => break (0, None),
                 Err(error) if done == 1 => break (1, Some(told(&error))),
-                Err(_) => (self.apart, most) = (done, 1),
+                Err(_) => (self.unbatched, most) = (done, 1),
             }
         };
         if done == 0 {
             out.truncate(begin);
             return 0;
         }
-        self.apart = self.apart.saturating_sub(done);
+        self.unbatched = self.unbatched.saturating_sub(done);
         if let Some(refusal) = refusal {
             out.truncate(begin);
             out.error(&refusal);
@@ -135,11 +135,11 @@ impl Runner {
     pub(super) async fn fill(
         &mut self,
         mut turn: Turn,
-        asked: &Asked<'_>,
+        asked: &BatchInput<'_>,
         most: usize,
         out: &mut Replies,
-    ) -> (Turn, Filled) {
-        if let Asked::Exec(_, watched) = asked {
+    ) -> (Turn, BatchOutcome) {
+        if let BatchInput::Exec(_, watched) = asked {
             let has_heads = turn.is_of_bytes() && turn.is_in_one_piece();
             match Box::pin(self.is_any_created(watched, has_heads)).await {
                 Ok(false) => {}
@@ -157,16 +157,16 @@ impl Runner {
         }
         let table = self.session.topic.name().to_owned();
         let (command, transaction) = match asked {
-            Asked::Commands(commands, first) => (Commands::one(commands.get(*first).to_vec()), None),
-            Asked::Exec(queue, watched) => (
+            BatchInput::Commands(commands, first) => (Commands::one(commands.get(*first).to_vec()), None),
+            BatchInput::Exec(queue, watched) => (
                 Commands::default(),
-                Some((Queue::clone(queue), Watched::clone(watched))),
+                Some((MultiQueue::clone(queue), WatchedKeys::clone(watched))),
             ),
         };
-        Box::pin(self.aside(asked.writes(), out, move |inner, client, out| {
+        Box::pin(self.run_in_script_pool(asked.writes(), out, move |inner, client, out| {
             let asked = match &transaction {
-                Some((queue, watched)) => Asked::Exec(queue, watched),
-                None => Asked::Commands(&command, 0),
+                Some((queue, watched)) => BatchInput::Exec(queue, watched),
+                None => BatchInput::Commands(&command, 0),
             };
             let filled = fill(inner, (table.as_str(), client), &mut turn, &asked, 1, out);
             (turn, filled)
@@ -177,7 +177,7 @@ impl Runner {
     /// A turn is decided on, whose answers begin there: others hear of it.
     pub(super) fn announce(&mut self, effects: Effects, begin: usize) {
         let table = self.session.topic.name();
-        self.inner.hub.stir(table, effects.heads);
+        self.inner.subscriptions.stir(table, effects.heads);
         self.published.add(begin, effects.messages);
         if self.swept != table && self.inner.rights.exists(table) {
             table.clone_into(&mut self.swept);
@@ -223,16 +223,16 @@ fn fill(
     inner: &Inner,
     (table, client): (&str, &mut Client),
     turn: &mut Turn,
-    asked: &Asked<'_>,
+    asked: &BatchInput<'_>,
     most: usize,
     out: &mut Replies,
-) -> Filled {
-    let mut talker = inner.talker(client);
-    let mut rows = OfTurn::new(turn, table, &inner.hub, &inner.scripts);
+) -> BatchOutcome {
+    let mut context = inner.context(client);
+    let mut rows = BatchRows::new(turn, table, &inner.subscriptions, &inner.scripts);
     let (commands, first) = match asked {
-        Asked::Commands(commands, first) => (commands, *first),
-        Asked::Exec(queue, watched) => {
-            let pause = exec(&mut rows, queue, watched, &mut talker, out).err();
+        BatchInput::Commands(commands, first) => (commands, *first),
+        BatchInput::Exec(queue, watched) => {
+            let pause = exec(&mut rows, queue, watched, &mut context, out).err();
             return (usize::from(pause.is_none()), pause, rows.effects);
         }
     };
@@ -241,10 +241,10 @@ fn fill(
         let words = commands.get(first + done);
         let Ok(command) = Command::of(words) else { break };
         let begins_anew = || command.blocks() || has_lua(command);
-        if !matches!(command.does, Does::Rows(_) | Does::Talk(_)) || done > 0 && begins_anew() {
+        if !matches!(command.does, Handler::Rows(_) | Handler::Talk(_)) || done > 0 && begins_anew() {
             break;
         }
-        if let Err(pause) = one(&mut rows, command, words, &mut talker, out) {
+        if let Err(pause) = one(&mut rows, command, words, &mut context, out) {
             return (done, Some(pause), rows.effects);
         }
         done += 1;
@@ -254,17 +254,17 @@ fn fill(
 
 /// Has one command done, unless it is for another turn. Of one that fails nothing stays but what its failure rests on.
 fn one(
-    rows: &mut OfTurn<'_>,
+    rows: &mut BatchRows<'_>,
     command: &Command,
     words: &[Bytes],
-    talker: &mut Talker<'_>,
+    context: &mut ServerContext<'_>,
     out: &mut Replies,
 ) -> Result<(), TurnPause> {
     let begin = out.len();
     let done = match command.does {
-        Does::Rows(does) => rows.attempt(does, words, out),
-        Does::Talk(does) => does(talker, words, out).and_then(|()| out.check_length(begin)),
-        Does::Whole(_) | Does::Flow(_) => {
+        Handler::Rows(does) => rows.attempt(does, words, out),
+        Handler::Talk(does) => does(context, words, out).and_then(|()| out.check_length(begin)),
+        Handler::Whole(_) | Handler::Flow(_) => {
             out.ok();
             Ok(())
         }
@@ -283,10 +283,10 @@ fn fail(halt: Halt, begin: usize, out: &mut Replies) -> Result<(), TurnPause> {
 }
 
 fn exec(
-    rows: &mut OfTurn<'_>,
-    queue: &Queue,
-    watched: &Watched,
-    talker: &mut Talker<'_>,
+    rows: &mut BatchRows<'_>,
+    queue: &MultiQueue,
+    watched: &WatchedKeys,
+    context: &mut ServerContext<'_>,
     out: &mut Replies,
 ) -> Result<(), TurnPause> {
     let (mark, begin) = (rows.turn.mark(), out.len());
@@ -303,7 +303,7 @@ fn exec(
     }
     out.array(queue.commands.len());
     for (command, words) in &queue.commands {
-        one(rows, command, words, talker, out)?;
+        one(rows, command, words, context, out)?;
         if out.len() - begin > MAX_BYTES {
             rows.turn.unwrite(mark);
             rows.effects = Effects::default();
@@ -321,7 +321,7 @@ pub(super) fn head_of(key: &[u8]) -> Option<Bytes> {
 }
 
 /// Keys that are read next, and how many commands have them.
-fn keys_of(asked: &Asked<'_>, escapes: bool, has_heads: bool) -> (Vec<Bytes>, usize) {
+fn keys_of(asked: &BatchInput<'_>, escapes: bool, has_heads: bool) -> (Vec<Bytes>, usize) {
     let mut keys = Vec::new();
     let mut add = |command: &Command, words: &[Bytes]| {
         keys.extend(command.keys(words).map(|key| stored(key, escapes).into_owned()));
@@ -329,11 +329,11 @@ fn keys_of(asked: &Asked<'_>, escapes: bool, has_heads: bool) -> (Vec<Bytes>, us
     };
     let mut count = 1;
     match asked {
-        Asked::Exec(queue, watched) => {
+        BatchInput::Exec(queue, watched) => {
             queue.commands.iter().all(|(command, words)| add(command, words));
             keys.extend(watched.keys.iter().map(|(_, key, _)| key.clone()));
         }
-        Asked::Commands(commands, first) => {
+        BatchInput::Commands(commands, first) => {
             let mut has_room =
                 |number| Command::of(commands.get(number)).is_ok_and(|command| add(command, commands.get(number)));
             count = (*first..commands.len())

@@ -1,9 +1,9 @@
-//! The other nodes of the cluster, asked in Redis' own protocol for what they have.
+//! Forwards commands to other nodes of the cluster, over the Redis protocol.
 //!
-//! Four commands are for nodes alone: `WEIR.PUBLISH` brings a message,
-//! `WEIR.FOR` says whose commands follow, in which database and version of the protocol, `WEIR.OFFSET`
-//! asks which state a key has that a client is about to watch, and `WEIR.AT` says which one was watched. A node that is not the right one
-//! for a command answers it with [`ELSEWHERE`], does nothing, and ends the connection: so nothing that came behind it is done either.
+//! Four commands are internal. `WEIR.PUBLISH` delivers a message. `WEIR.FOR` sets the database and protocol version of the forwarded
+//! commands that follow. `WEIR.OFFSET` returns the state of a key that a client is about to watch, and `WEIR.AT` passes on the watched
+//! state. A node that cannot serve a command replies with [`ELSEWHERE`] without executing it and closes the connection, so no later
+//! command is executed either.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -21,7 +21,7 @@ use weir_network::peers::Cluster;
 
 /// Says whose commands follow.
 pub(super) const FOR: &[u8] = b"WEIR.FOR";
-/// Asks which [state](super::watched::State) a key has.
+/// Asks which [state](super::watched::KeyState) a key has.
 pub(super) const OFFSET: &[u8] = b"WEIR.OFFSET";
 /// Says which state of a key was watched.
 pub(super) const AT: &[u8] = b"WEIR.AT";
@@ -35,7 +35,7 @@ const READ_BYTES: usize = 64 << 10;
 const HEARTBEAT_POLL: Duration = Duration::from_millis(100);
 
 /// A client's connections to the other nodes.
-pub(super) struct Others {
+pub(super) struct Forwarder {
     cluster: Arc<Cluster>,
     node: Arc<Node>,
     open: BTreeMap<i32, Connection>,
@@ -48,18 +48,18 @@ struct Connection {
     said: Option<(String, bool)>,
 }
 
-/// What has become of some commands.
+/// The outcome of forwarded commands.
 #[derive(Debug, Default)]
-pub(super) struct Answered {
+pub(super) struct ForwardOutcome {
     /// The answers to the first ones, each whole.
     pub(super) answers: Vec<Bytes>,
     /// The others may have been done. Else none of them was.
     pub(super) is_in_doubt: bool,
 }
 
-impl Others {
+impl Forwarder {
     pub(super) fn new(cluster: Arc<Cluster>, node: Arc<Node>) -> Self {
-        Others {
+        Forwarder {
             cluster,
             node,
             open: BTreeMap::new(),
@@ -73,7 +73,7 @@ impl Others {
         whose: (&str, bool),
         commands: &[&[Bytes]],
         within: Duration,
-    ) -> Answered {
+    ) -> ForwardOutcome {
         let open = self.open.remove(&node);
         let (open, asked) = self.ask_over(node, open, whose, commands, within).await;
         self.open.extend(open.map(|connection| (node, connection)));
@@ -103,8 +103,8 @@ impl Others {
         whose: (&str, bool),
         commands: &[&[Bytes]],
         within: Duration,
-    ) -> (Option<Connection>, Answered) {
-        let mut asked = Answered::default();
+    ) -> (Option<Connection>, ForwardOutcome) {
+        let mut asked = ForwardOutcome::default();
         let silent = async {
             while self.node.is_known_to_run(node) {
                 sleep(HEARTBEAT_POLL).await;
@@ -138,7 +138,7 @@ impl Connection {
     }
 
     /// The connection stays where all was answered.
-    async fn ask(mut self, whose: (&str, bool), commands: &[&[Bytes]], asked: &mut Answered) -> Option<Self> {
+    async fn ask(mut self, whose: (&str, bool), commands: &[&[Bytes]], asked: &mut ForwardOutcome) -> Option<Self> {
         let (database, is_3) = whose;
         let mut sent = BytesMut::new();
         let is_said = self
@@ -272,7 +272,7 @@ mod tests {
         // Each command is its own answer, and together they are more than sockets hold.
         let (mut reader, mut writer) = listener.accept().await.unwrap().0.into_split();
         tokio::spawn(async move { tokio::io::copy(&mut reader, &mut writer).await });
-        let (words, mut asked) = ([Bytes::from(vec![b'x'; 1 << 20])], Answered::default());
+        let (words, mut asked) = ([Bytes::from(vec![b'x'; 1 << 20])], ForwardOutcome::default());
         let commands = [&words[..]; 100];
         let asking = connection.ask(("0", false), &commands, &mut asked);
         assert!(timeout(Duration::from_secs(60), asking).await.unwrap().is_some());

@@ -1,7 +1,7 @@
-//! Has commands done: those that have arrived together are decided on without a wait for the disk, and answered in their order
-//! when all is there.
+//! Executes the commands of a connection. Pipelined commands run without waiting for the disk, and their replies are sent in order once
+//! everything is committed.
 //!
-//! What follows each other is one turn: it is done as if nobody else did anything meanwhile. If somebody did, it is taken again.
+//! Consecutive commands form a [batch](super::batch), which runs in isolation and is retried after a conflict.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -11,25 +11,25 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::blocking::patience;
-use redis_commands::hub::Message;
+use redis_commands::subscriptions::Message;
 use tables::{LedNow, Settling};
 use weir_network::authentication::Visitor;
 use weir_network::quotas::Toll;
 
-use super::aside::has_lua;
-use super::channels::Published;
-use super::commands::{Command, Does, Flow, Talk};
-use super::others::Others;
+use super::blocked::BlockedCommand;
+use super::commands::{Command, Handler, ServerHandler, SessionCommand};
+use super::forward::Forwarder;
 use super::parse::Commands;
+use super::pubsub::PendingMessages;
 use super::reply::Replies;
 use super::route::PAUSE;
 use super::rows::{Halt, told};
-use super::session::{Queue, Session};
-use super::talk::Client;
+use super::script_pool::has_lua;
+use super::server_commands::Client;
+use super::session::{MultiQueue, Session};
 use super::timer::Timer;
-use super::waiting::Waiting;
-use super::watched::{State, Watched};
-use super::{Inner, number, others, whole};
+use super::watched::{KeyState, WatchedKeys};
+use super::{Inner, forward, keyspace, number};
 
 /// How long anything may take. What was written by then stays.
 pub(super) const TIME_ALLOWED: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ pub(super) struct Runner {
     pub(super) inner: Arc<Inner>,
     pub(super) session: Session,
     /// Turns that were decided on: their answers wait.
-    pub(super) settling: Vec<Part>,
+    pub(super) settling: Vec<PendingReplies>,
     /// A command that came later has seen what was not committed.
     pub(super) saw_all: bool,
     /// Rows were read of which this has to hold, in a cluster.
@@ -49,43 +49,43 @@ pub(super) struct Runner {
     /// Nobody knows any more which answers are true, and none is given: the connection ends, unless all can be done again.
     lost: Option<Error>,
     /// So many commands are done each for itself, for one of them cannot be done.
-    pub(super) apart: usize,
+    pub(super) unbatched: usize,
     /// The command that is next waits for an element.
-    pub(super) waiting: Option<Waiting>,
+    pub(super) waiting: Option<BlockedCommand>,
     /// What is sent to channels once its turns are settled.
-    pub(super) published: Published,
+    pub(super) published: PendingMessages,
     /// The table that the sweeper was told of last.
     pub(super) swept: String,
     /// Other nodes, in a cluster.
-    pub(super) others: Option<Others>,
+    pub(super) forwarder: Option<Forwarder>,
     /// Who has logged in last, and what they have used: for a table that is made.
     pub(super) visitor: Option<Visitor>,
     pub(super) toll: Arc<Toll>,
     pub(super) timer: Timer,
 }
 
-/// The answers to a turn.
-pub(super) struct Part {
+/// The replies to a batch that is not committed yet.
+pub(super) struct PendingReplies {
     pub(super) answers: Range<usize>,
     pub(super) count: usize,
     pub(super) settling: Settling,
 }
 
-/// What a turn is made of.
-pub(super) enum Asked<'c> {
+/// The commands that a batch executes.
+pub(super) enum BatchInput<'c> {
     /// Commands from this one on.
     Commands(&'c Commands, usize),
     /// A transaction.
-    Exec(&'c Queue, &'c Watched),
+    Exec(&'c MultiQueue, &'c WatchedKeys),
 }
 
 impl Runner {
     pub(super) fn new(inner: Arc<Inner>, client: Client, visitor: Option<Visitor>, toll: Arc<Toll>) -> Self {
         let topic = inner.topic(&client.database);
-        let others = inner.cluster.clone();
-        let others = others.map(|cluster| Others::new(cluster, inner.node.clone()));
+        let forwarder = inner.cluster.clone();
+        let forwarder = forwarder.map(|cluster| Forwarder::new(cluster, inner.node.clone()));
         Runner {
-            others,
+            forwarder,
             visitor,
             toll,
             inner,
@@ -93,18 +93,18 @@ impl Runner {
                 client,
                 topic,
                 queue: None,
-                watched: Watched::default(),
+                watched: WatchedKeys::default(),
                 listener: None,
-                is_passed_on: false,
+                is_forwarded: false,
                 quits: false,
             },
             settling: Vec::new(),
             saw_all: false,
             led: None,
             lost: None,
-            apart: 0,
+            unbatched: 0,
             waiting: None,
-            published: Published::default(),
+            published: PendingMessages::default(),
             swept: String::new(),
             timer: Timer::new(TIME_ALLOWED),
         }
@@ -139,9 +139,9 @@ impl Runner {
     /// Answers some commands; how many. The rarer futures are boxed, because this one is copied for every command.
     async fn go_on(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
         let words = commands.get(first);
-        if self.others.is_some() {
+        if self.forwarder.is_some() {
             if let [name, key] = words
-                && name == others::OFFSET
+                && name == forward::OFFSET
             {
                 Box::pin(self.tell_offset(key, out)).await;
                 return 1;
@@ -162,43 +162,47 @@ impl Runner {
         }
         if let Some(patience) = patience(command, words)
             && self.session.queue.is_none()
-            && !self.session.is_passed_on
+            && !self.session.is_forwarded
         {
             return usize::from(Box::pin(self.try_waiting(command, words, patience, out)).await);
         }
         let done = match (command.does, &mut self.session.queue) {
-            (Does::Talk(does), None) if has_lua(command) => Box::pin(self.talk_aside(does, words, out)).await,
+            (Handler::Talk(does), None) if has_lua(command) => {
+                Box::pin(self.run_script_command(does, words, out)).await
+            }
             // It is about this connection, or about no rows at all: no other node is asked, and no table is needed.
-            (Does::Talk(does), None) if self.others.is_some() => {
-                self.talk(does, words, out);
+            (Handler::Talk(does), None) if self.forwarder.is_some() => {
+                self.run_server_command(does, words, out);
                 return 1;
             }
-            (Does::Rows(_), None) if self.others.is_some() => {
-                return Box::pin(self.turn_in_cluster(commands, first, out)).await;
+            (Handler::Rows(_), None) if self.forwarder.is_some() => {
+                return Box::pin(self.run_in_cluster(commands, first, out)).await;
             }
-            (Does::Rows(_) | Does::Talk(_), None) => {
-                return self.turn(&Asked::Commands(commands, first), usize::MAX, out).await;
+            (Handler::Rows(_) | Handler::Talk(_), None) => {
+                return self
+                    .run_batch(&BatchInput::Commands(commands, first), usize::MAX, out)
+                    .await;
             }
-            (Does::Rows(_) | Does::Talk(_) | Does::Flow(Flow::Unwatch), Some(queue)) => queue
+            (Handler::Rows(_) | Handler::Talk(_) | Handler::Flow(SessionCommand::Unwatch), Some(queue)) => queue
                 .push(command, words)
                 .map(|()| out.simple("QUEUED"))
                 .map_err(Halt::from),
-            (Does::Whole(_), Some(_)) => {
+            (Handler::Whole(_), Some(_)) => {
                 Err("ERR a transaction cannot go through all keys: ask for them before MULTI".into())
             }
-            (Does::Whole(kind), None) => {
+            (Handler::Whole(kind), None) => {
                 self.settle(out).await;
                 if self.session.quits {
                     return 1;
                 }
-                if self.others.is_some() && Box::pin(self.whole_in_cluster(words, out)).await {
+                if self.forwarder.is_some() && Box::pin(self.keyspace_in_cluster(words, out)).await {
                     return 1;
                 }
-                Box::pin(whole::run(kind, words, &self.session.topic, out)).await
+                Box::pin(keyspace::run(kind, words, &self.session.topic, out)).await
             }
-            (Does::Flow(flow), _) => Box::pin(self.flow(flow, words, out)).await,
+            (Handler::Flow(flow), _) => Box::pin(self.run_session_command(flow, words, out)).await,
         };
-        if done.is_err() && !matches!(command.does, Does::Flow(_)) {
+        if done.is_err() && !matches!(command.does, Handler::Flow(_)) {
             self.spoil();
         }
         answer(done, out);
@@ -206,9 +210,9 @@ impl Runner {
     }
 
     /// Answers a command that is about no rows.
-    pub(super) fn talk(&mut self, does: Talk, words: &[Bytes], out: &mut Replies) {
+    pub(super) fn run_server_command(&mut self, does: ServerHandler, words: &[Bytes], out: &mut Replies) {
         let begin = out.len();
-        let done = does(&mut self.inner.talker(&mut self.session.client), words, out);
+        let done = does(&mut self.inner.context(&mut self.session.client), words, out);
         let done = done.and_then(|()| out.check_length(begin));
         if done.is_err() {
             out.truncate(begin);
@@ -220,20 +224,22 @@ impl Runner {
     fn is_of_nodes(&mut self, words: &[Bytes], out: &mut Replies) -> bool {
         let session = &mut self.session;
         match words {
-            [name, database, version] if name == others::FOR => {
+            [name, database, version] if name == forward::FOR => {
                 let database = String::from_utf8_lossy(database).into_owned();
                 session.topic = self.inner.topic(&database);
                 session.client.database = database;
-                session.is_passed_on = true;
+                session.is_forwarded = true;
                 out.is_3 = version == "3";
             }
-            [name, key, state] if name == others::AT => {
-                let push = |state| session.watched.push(&session.topic, key, State::decode(state));
+            [name, key, state] if name == forward::AT => {
+                let push = |state| session.watched.push(&session.topic, key, KeyState::decode(state));
                 let is_watched = number::whole(state).map(push) == Some(Ok(()));
                 session.watched.is_incomplete |= !is_watched;
             }
-            [name, channel, text] if name == others::PUBLISH => {
-                self.inner.hub.send(session.topic.name(), &Message::new(channel, text));
+            [name, channel, text] if name == forward::PUBLISH => {
+                self.inner
+                    .subscriptions
+                    .send(session.topic.name(), &Message::new(channel, text));
             }
             _ => return false,
         }
@@ -312,9 +318,10 @@ pub(super) fn in_doubt(error: &Error) -> String {
 
 /// Whether a command can be done twice as if that were once.
 fn is_repeatable(words: &[Bytes]) -> bool {
-    let only_tells = |command: &Command| matches!(command.does, Does::Talk(_)) || command.flags.contains(&"readonly");
+    let only_tells =
+        |command: &Command| matches!(command.does, Handler::Talk(_)) || command.flags.contains(&"readonly");
     // Nodes say whose commands follow before all others.
-    words[0] == others::FOR || Command::of(words).is_ok_and(only_tells)
+    words[0] == forward::FOR || Command::of(words).is_ok_and(only_tells)
 }
 
 fn answer(done: Result<(), Halt>, out: &mut Replies) {

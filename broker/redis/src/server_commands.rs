@@ -1,4 +1,4 @@
-//! What clients ask of the server and of their connection, most of it when they connect.
+//! Server and connection commands (`PING`, `HELLO`, `CLIENT`, `INFO`, `COMMAND`, `CONFIG`), which access no rows.
 
 use std::fmt::Write;
 use std::net::IpAddr;
@@ -6,13 +6,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
-use super::commands::{COMMANDS, Command, Does, wrong_number};
+use super::commands::{COMMANDS, Command, Handler, wrong_number};
 use super::glob::matches;
 use super::lua::Scripts;
 use super::number::whole;
 use super::reply::Replies;
 use super::rows::{Done, Halt};
 use super::strings::SYNTAX;
+
+// Released names.
+pub use ServerContext as Talker;
 
 /// The release of Redis whose commands are served: clients choose by it what they send.
 const VERSION: &str = "7.0.0";
@@ -65,8 +68,8 @@ impl Client {
     }
 }
 
-/// Who is answered.
-pub struct Talker<'s> {
+/// The connection and server state that server commands can access.
+pub struct ServerContext<'s> {
     /// The client.
     pub client: &'s mut Client,
     /// How many the server has.
@@ -77,7 +80,7 @@ pub struct Talker<'s> {
     pub scripts: &'s Scripts,
 }
 
-pub(super) fn ping(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn ping(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     match words {
         [_] => out.simple("PONG"),
         [_, text] => out.bulk(text),
@@ -86,12 +89,12 @@ pub(super) fn ping(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Do
     Ok(())
 }
 
-pub(super) fn echo(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn echo(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     out.bulk(&words[1]);
     Ok(())
 }
 
-pub(super) fn time(_: &mut Talker<'_>, _: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn time(_: &mut ServerContext<'_>, _: &[Bytes], out: &mut Replies) -> Done {
     tell_time(out);
     Ok(())
 }
@@ -104,7 +107,7 @@ pub(super) fn tell_time(out: &mut Replies) {
 }
 
 /// Where the listener asks nobody for a password. Else the gate has answered.
-pub(super) fn auth(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn auth(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     match words {
         [_, _] => Err(
             "ERR AUTH <password> called without any password configured for the default user. \
@@ -128,7 +131,7 @@ fn check_user(user: &[u8]) -> Done {
 }
 
 /// `HELLO`: the version of the protocol, and who they both are.
-pub fn hello(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub fn hello(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     let mut is_3 = out.is_3;
     if let Some(version) = words.get(1) {
         let version = whole(version).ok_or("ERR Protocol version is not an integer or out of range")?;
@@ -146,7 +149,7 @@ pub fn hello(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Don
                 rest
             }
             (b"SETNAME", [name, rest @ ..]) => {
-                talker.client.set_name(name)?;
+                context.client.set_name(name)?;
                 rest
             }
             _ => {
@@ -166,7 +169,7 @@ pub fn hello(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Don
     out.bulk(b"proto");
     out.number(if is_3 { 3 } else { 2 });
     out.bulk(b"id");
-    out.number(talker.client.id as i64);
+    out.number(context.client.id as i64);
     for (name, value) in [("mode", "standalone"), ("role", "master")] {
         out.bulk(name.as_bytes());
         out.bulk(value.as_bytes());
@@ -192,8 +195,8 @@ pub(super) fn unknown_sub(command: &str, words: &[Bytes]) -> Halt {
     Halt::Error(format!("ERR unknown subcommand '{name}'. Try {command} HELP.").into())
 }
 
-pub(super) fn client(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
-    let client = &mut *talker.client;
+pub(super) fn client(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+    let client = &mut *context.client;
     match words[1].to_ascii_uppercase().as_slice() {
         b"ID" => {
             sub("client", words, 0)?;
@@ -234,7 +237,7 @@ const SETTINGS: [(&str, &str); 6] = [
     ("save", ""),
 ];
 
-pub(super) fn config(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn config(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     match words[1].to_ascii_uppercase().as_slice() {
         b"GET" if words.len() > 2 => {
             let is_asked = |name: &str| {
@@ -255,7 +258,7 @@ pub(super) fn config(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> 
     }
 }
 
-pub(super) fn info(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn info(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     let sections = [
         (
             "Server",
@@ -265,10 +268,10 @@ pub(super) fn info(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) 
                 env!("CARGO_PKG_VERSION"),
                 std::env::consts::OS,
                 std::process::id(),
-                talker.runs_for.as_secs()
+                context.runs_for.as_secs()
             ),
         ),
-        ("Clients", format!("connected_clients:{}\r\n", talker.connections)),
+        ("Clients", format!("connected_clients:{}\r\n", context.connections)),
         ("Memory", "maxmemory:0\r\nmaxmemory_policy:noeviction\r\n".to_owned()),
         ("Persistence", "loading:0\r\naof_enabled:1\r\n".to_owned()),
         ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),
@@ -291,7 +294,7 @@ pub(super) fn info(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) 
     Ok(())
 }
 
-pub(super) fn command(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub(super) fn command(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     let named = |name: &Bytes| Command::named(name);
     let Some(what) = words.get(1) else {
         out.array(COMMANDS.len());
@@ -332,8 +335,8 @@ pub(super) fn command(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) ->
                 out.map(1);
                 out.bulk(b"group");
                 let group = match command.does {
-                    Does::Rows(_) | Does::Whole(_) => "generic",
-                    Does::Talk(_) | Does::Flow(_) => "connection",
+                    Handler::Rows(_) | Handler::Whole(_) => "generic",
+                    Handler::Talk(_) | Handler::Flow(_) => "connection",
                 };
                 out.bulk(group.as_bytes());
             }

@@ -1,4 +1,4 @@
-//! Commands as people type them: one in a line, with blanks between the words, and quotes around those that have some.
+//! Inline commands: one per line, with arguments separated by spaces and optionally quoted.
 
 use bytes::Bytes;
 

@@ -8,8 +8,8 @@ use std::ops::Range;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 
-use super::term::{Ask, Term};
-use crate::read::Part;
+use super::predicate::{Comparison, Predicate};
+use crate::read::RecordPart;
 
 /// Where records may lie.
 #[derive(Debug, Default)]
@@ -29,14 +29,14 @@ struct Span {
 }
 
 impl Bounds {
-    pub(super) fn of(terms: &[Term<'_>]) -> Self {
+    pub(super) fn of(terms: &[Predicate<'_>]) -> Self {
         let mut bounds = Bounds::default();
-        for Term { part, ask } in terms {
+        for Predicate { part, ask } in terms {
             match part {
-                Part::Partition => bounds.partition.narrow(ask, 1),
-                Part::Offset => bounds.offset.narrow(ask, 1),
+                RecordPart::Partition => bounds.partition.narrow(ask, 1),
+                RecordPart::Offset => bounds.offset.narrow(ask, 1),
                 // The moment may lie between two milliseconds.
-                Part::Timestamp => bounds.time.narrow(ask, 0),
+                RecordPart::Timestamp => bounds.time.narrow(ask, 0),
                 _ => None,
             };
         }
@@ -66,14 +66,14 @@ impl Bounds {
 
 impl Span {
     /// `step`: how far the next number lies from a bound that is excluded.
-    fn narrow(&mut self, ask: &Ask, step: i64) -> Option<()> {
+    fn narrow(&mut self, ask: &Comparison, step: i64) -> Option<()> {
         let (least, most) = match ask {
-            Ask::Compare(Operator::Eq, value) => (number(value), number(value)),
-            Ask::Compare(Operator::GtEq, value) => (number(value), None),
-            Ask::Compare(Operator::LtEq, value) => (None, number(value)),
-            Ask::Compare(Operator::Gt, value) => (number(value)?.checked_add(step), None),
-            Ask::Compare(Operator::Lt, value) => (None, number(value)?.checked_sub(step)),
-            Ask::OneOf(values) => {
+            Comparison::Compare(Operator::Eq, value) => (number(value), number(value)),
+            Comparison::Compare(Operator::GtEq, value) => (number(value), None),
+            Comparison::Compare(Operator::LtEq, value) => (None, number(value)),
+            Comparison::Compare(Operator::Gt, value) => (number(value)?.checked_add(step), None),
+            Comparison::Compare(Operator::Lt, value) => (None, number(value)?.checked_sub(step)),
+            Comparison::OneOf(values) => {
                 let mut among = values.iter().map(number).collect::<Option<Vec<_>>>()?;
                 among.sort_unstable();
                 let among = self.among.insert(among);

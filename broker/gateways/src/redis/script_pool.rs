@@ -1,4 +1,4 @@
-//! Lua runs on other threads than connections do: a script may take seconds, and Kafka's clients share those.
+//! Runs Lua on the blocking pool: a script can take seconds, and the connection threads also serve Kafka clients.
 
 use std::sync::Arc;
 
@@ -6,27 +6,27 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use super::Inner;
-use super::commands::{Command, Talk};
+use super::commands::{Command, ServerHandler};
 use super::reply::Replies;
 use super::rows::Done;
-use super::run::{Asked, Runner};
-use super::talk::Client;
+use super::runner::{BatchInput, Runner};
+use super::server_commands::Client;
 use crate::rights::Need;
 
-/// Places for scripts that run at once, each with its memory: one for each core, and two at least. Those who may only read have as many
-/// of their own, so that they hold up nobody who writes.
-pub(super) struct Places {
+/// Permits for concurrent scripts: one per core, and at least two. Read-only users have a separate set of the same size, so they cannot
+/// delay scripts that write.
+pub(super) struct ScriptPool {
     of_writers: Arc<Semaphore>,
     of_readers: Arc<Semaphore>,
 }
 
-impl Default for Places {
+impl Default for ScriptPool {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let places = || Arc::new(Semaphore::new(cores.max(2)));
-        Places {
-            of_writers: places(),
-            of_readers: places(),
+        let script_pool = || Arc::new(Semaphore::new(cores.max(2)));
+        ScriptPool {
+            of_writers: script_pool(),
+            of_readers: script_pool(),
         }
     }
 }
@@ -36,12 +36,12 @@ pub(super) fn has_lua(command: &Command) -> bool {
     command.is_script() || command.name == "script"
 }
 
-impl Asked<'_> {
+impl BatchInput<'_> {
     /// Whether the first command does, or any of a transaction.
     pub(super) fn has_lua(&self) -> bool {
         match self {
-            Asked::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(has_lua),
-            Asked::Exec(queue, _) => queue.commands.iter().any(|(command, _)| has_lua(command)),
+            BatchInput::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(has_lua),
+            BatchInput::Exec(queue, _) => queue.commands.iter().any(|(command, _)| has_lua(command)),
         }
     }
 
@@ -49,15 +49,15 @@ impl Asked<'_> {
     pub(super) fn writes(&self) -> bool {
         let writes = |command: &Command| command.flags.contains(&"write");
         match self {
-            Asked::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(writes),
-            Asked::Exec(queue, _) => queue.commands.iter().any(|(command, _)| writes(command)),
+            BatchInput::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(writes),
+            BatchInput::Exec(queue, _) => queue.commands.iter().any(|(command, _)| writes(command)),
         }
     }
 }
 
 impl Runner {
     /// Has work done on another thread once there is a place, and puts its answers behind the others. `writes`: it takes the right to.
-    pub(super) async fn aside<T: Send + 'static>(
+    pub(super) async fn run_in_script_pool<T: Send + 'static>(
         &mut self,
         writes: bool,
         out: &mut Replies,
@@ -66,7 +66,7 @@ impl Runner {
         let (inner, mut client) = (self.inner.clone(), self.session.client.clone());
         let mut answers = Replies::default();
         answers.is_3 = out.is_3;
-        let place = self.places(writes).acquire_owned().await;
+        let place = self.script_pool(writes).acquire_owned().await;
         let working = tokio::task::spawn_blocking(move || {
             let done = work(&inner, &mut client, &mut answers);
             drop(place);
@@ -84,24 +84,26 @@ impl Runner {
         }
     }
 
-    fn places(&self, writes: bool) -> Arc<Semaphore> {
-        let Inner { rights, places, .. } = &*self.inner;
+    fn script_pool(&self, writes: bool) -> Arc<Semaphore> {
+        let Inner {
+            rights, script_pool, ..
+        } = &*self.inner;
         let only_reads = match self.visitor.as_ref().filter(|visitor| rights.restrict(visitor)) {
             Some(visitor) => (rights.of_table(visitor, Need::Write, self.session.topic.name(), false)).is_err(),
             // Another node does not say for whom it asks.
-            None => self.session.is_passed_on && !writes,
+            None => self.session.is_forwarded && !writes,
         };
         match only_reads {
-            true => places.of_readers.clone(),
-            false => places.of_writers.clone(),
+            true => script_pool.of_readers.clone(),
+            false => script_pool.of_writers.clone(),
         }
     }
 
     /// Answers `SCRIPT`.
-    pub(super) async fn talk_aside(&mut self, does: Talk, words: &[Bytes], out: &mut Replies) -> Done {
+    pub(super) async fn run_script_command(&mut self, does: ServerHandler, words: &[Bytes], out: &mut Replies) -> Done {
         let words = words.to_vec();
-        self.aside(false, out, move |inner, client, out| {
-            does(&mut inner.talker(client), &words, out)
+        self.run_in_script_pool(false, out, move |inner, client, out| {
+            does(&mut inner.context(client), &words, out)
         })
         .await
     }

@@ -1,4 +1,4 @@
-//! Commands on single members of sorted sets, and on their ends.
+//! Sorted set commands that work on single members or on the lowest and highest ones.
 
 use bytes::Bytes;
 

@@ -1,30 +1,30 @@
-//! Channels. A message is written nowhere: once the writes before it are committed it goes to those that listen, on all nodes that answer.
+//! Pub/sub. Messages are not stored. Once the preceding writes are committed, they go to the subscribers on all responsive nodes.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use redis_commands::hub::{Listener, Message, Source};
+use redis_commands::subscriptions::{Listener, Message, Source};
 
-use super::commands::{Command, Does, Flow};
-use super::others::PUBLISH;
+use super::commands::{Command, Handler, SessionCommand};
+use super::forward::PUBLISH;
 use super::reply::Replies;
 use super::rows::Halt;
-use super::run::Runner;
+use super::runner::Runner;
 
 /// So long another node is waited for.
 const WITHIN: Duration = Duration::from_secs(2);
 /// What a message takes beside its bytes.
 const FRAME: usize = 64;
 
-/// Messages that are not sent yet.
+/// Published messages that have not been delivered yet.
 #[derive(Default)]
-pub(super) struct Published {
+pub(super) struct PendingMessages {
     /// Each with the place where the answers to its turn begin.
     messages: Vec<(usize, Message)>,
     pub(super) bytes: usize,
 }
 
-impl Published {
+impl PendingMessages {
     pub(super) fn add(&mut self, turn: usize, messages: Vec<Message>) {
         for message in messages {
             self.bytes += message.channel.len() + message.text.len() + FRAME;
@@ -42,18 +42,20 @@ impl Runner {
     pub(super) async fn send_published(&mut self) {
         let messages = std::mem::take(&mut self.published).messages;
         for (_, message) in &messages {
-            self.inner.hub.send(self.session.topic.name(), message);
+            self.inner.subscriptions.send(self.session.topic.name(), message);
         }
-        let Some(others) = &mut self.others else { return };
+        let Some(forwarder) = &mut self.forwarder else { return };
         let words = |(_, message): (usize, Message)| [Bytes::from_static(PUBLISH), message.channel, message.text];
         let words: Vec<_> = messages.into_iter().map(words).collect();
         let commands: Vec<&[Bytes]> = words.iter().map(|words| &words[..]).collect();
-        others.broadcast(&self.session.client.database, &commands, WITHIN).await;
+        forwarder
+            .broadcast(&self.session.client.database, &commands, WITHIN)
+            .await;
     }
 
     pub(super) fn subscribe(&mut self, source: Source, words: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
         let session = &mut self.session;
-        let new = || Listener::new(self.inner.hub.clone(), session.topic.name());
+        let new = || Listener::new(self.inner.subscriptions.clone(), session.topic.name());
         let mut listener = session.listener.take().unwrap_or_else(new);
         let done = words[1..].iter().try_for_each(|name| {
             listener.add(source, name)?;
@@ -66,7 +68,7 @@ impl Runner {
 
     pub(super) fn unsubscribe(&mut self, source: Source, words: &[Bytes], out: &mut Replies) {
         let session = &mut self.session;
-        let new = || Listener::new(self.inner.hub.clone(), session.topic.name());
+        let new = || Listener::new(self.inner.subscriptions.clone(), session.topic.name());
         let mut listener = session.listener.take().unwrap_or_else(new);
         let names = match &words[1..] {
             [] => listener.names(source),
@@ -87,7 +89,15 @@ impl Runner {
     /// In version 2 of the protocol answers could not be told from messages. Whether this has answered a command of one who listens.
     pub(super) fn answer_listener(&self, command: &Command, words: &[Bytes], out: &mut Replies) -> bool {
         match (command.does, command.name) {
-            (Does::Flow(Flow::Subscribe(_) | Flow::Unsubscribe(_) | Flow::Quit | Flow::Reset), _) => return false,
+            (
+                Handler::Flow(
+                    SessionCommand::Subscribe(_)
+                    | SessionCommand::Unsubscribe(_)
+                    | SessionCommand::Quit
+                    | SessionCommand::Reset,
+                ),
+                _,
+            ) => return false,
             (_, "ping") => {
                 out.array(2);
                 out.bulk(b"pong");
