@@ -1,5 +1,6 @@
 //! Tables over Redis' protocol, at the port of Kafka's.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -386,5 +387,53 @@ fn the_keys_that_a_script_reads_are_bounded() {
     let answer = client.ask(&format!("EVAL {script} 0"));
     // On a busy machine its time may be over first.
     assert!(answer.contains("48 MiB") || answer.contains("has run for"), "{answer}");
+    weir.stop();
+}
+
+#[test]
+fn reads_of_several_records_in_one_partition_are_atomic() {
+    let mut weir = start(&[]);
+    let mut writer = Client::connect(&weir);
+    let keys: Vec<_> = (0..300).map(|number| format!("k{number}")).collect();
+    let pairs = |value: usize| keys.iter().map(|key| format!(" {key} {value}")).collect::<String>();
+    let all = keys.join(" ");
+    // Repeated keys make a read long enough to overlap with writes.
+    let repeated = [&*all; 5].join(" ");
+    writer.check(&[(&format!("SADD left {all}"), ":300")]);
+    let is_uniform = |reply: &str| !reply.starts_with('-') && reply.split(' ').collect::<BTreeSet<_>>().len() == 1;
+    type Check = fn(&str) -> bool;
+    let readers: [(String, Check); 4] = [
+        (format!("MGET {repeated}"), is_uniform),
+        (format!("EXISTS {repeated}"), |reply| matches!(reply, ":0" | ":1500")),
+        ("HVALS hash".to_owned(), is_uniform),
+        ("SUNION left right".to_owned(), |reply| reply.split(' ').count() == 300),
+    ];
+    let end = Instant::now() + Duration::from_secs(2);
+    std::thread::scope(|scope| {
+        for (command, is_consistent) in &readers {
+            let mut reader = Client::connect(&weir);
+            scope.spawn(move || {
+                while Instant::now() < end {
+                    let reply = reader.ask(command);
+                    assert!(is_consistent(&reply), "{command:.20}: {reply}");
+                }
+            });
+        }
+        for round in (0..).take_while(|_| Instant::now() < end) {
+            for command in [
+                format!("MSET{}", pairs(2 * round)),
+                format!("MSET{}", pairs(2 * round + 1)),
+                format!("HSET hash{}", pairs(round)),
+                ["RENAME left right", "RENAME right left"][round % 2].to_owned(),
+                format!("DEL {all}"),
+            ] {
+                let reply = writer.ask(&command);
+                assert!(!reply.starts_with('-'), "{command:.20}: {reply}");
+            }
+        }
+    });
+    // A read that is too large to validate is still served.
+    let many: String = (0..60_000).map(|number| format!(" absent{number}")).collect();
+    writer.check(&[(&format!("EXISTS left right{many}"), ":1")]);
     weir.stop();
 }
