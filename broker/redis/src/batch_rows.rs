@@ -23,7 +23,7 @@ const MAX_PUBLISHED: usize = 16 << 20;
 const FRAME: usize = 64;
 /// Bytes of the keys that a script or a transaction has read. They are kept until the commit, outside Lua's memory.
 const MAX_READ_KEY_BYTES: usize = 48 << 20;
-const TOO_MANY_KEYS: &str = "ERR the keys that one script or transaction reads have 48 MiB at most";
+const TOO_MANY_KEYS: &str = "ERR a script or transaction can read at most 48 MiB of keys";
 
 /// What others are to hear of if a turn is done.
 #[derive(Debug, Default)]

@@ -67,7 +67,7 @@ pub(super) fn rename<const REPLACES: bool>(rows: &mut dyn Rows, words: &[Bytes],
 /// `PUBLISH`: its channel is no key, but it is done with the writes around it.
 pub(super) fn publish(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     if words[1].len() > LONGEST_CHANNEL {
-        return Err("ERR the name of a channel has 1 KiB at most".into());
+        return Err("ERR channel name exceeds 1 KiB".into());
     }
     rows.publish(&words[1], &words[2])
         .map(|listeners| out.number(listeners as i64))

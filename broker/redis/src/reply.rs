@@ -38,7 +38,7 @@ impl Replies {
     pub fn check_length(&self, begin: usize) -> Done {
         match self.len() - begin <= MAX_BYTES {
             true => Ok(()),
-            false => Err("ERR the answer would have more than 32 MiB: ask for less at once".into()),
+            false => Err("ERR the reply would exceed 32 MiB; request less data".into()),
         }
     }
 

@@ -58,7 +58,7 @@ impl Client {
 
     pub(super) fn set_name(&mut self, name: &[u8]) -> Result<(), Halt> {
         if name.len() > MAX_OF_NAME {
-            return Err("ERR Client names have 256 bytes at most".into());
+            return Err("ERR Client names cannot exceed 256 bytes".into());
         }
         if !name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
             return Err("ERR Client names cannot contain spaces, newlines or special characters.".into());
@@ -253,7 +253,7 @@ pub(super) fn config(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Repli
             Ok(())
         }
         b"GET" => Err(wrong_number("config|get")),
-        b"SET" => Err("ERR CONFIG SET changes nothing here: settings are changed by weir config set".into()),
+        b"SET" => Err("ERR CONFIG SET is not supported; use weir config set".into()),
         _ => Err(unknown_sub("CONFIG", words)),
     }
 }

@@ -171,7 +171,11 @@ impl Listener {
     /// Listens to one more.
     pub fn add(&mut self, source: Source, name: &[u8]) -> Done {
         if name.len() > LONGEST_NAME || self.bytes + source.weight(name) > MAX_NAMES {
-            return Err("ERR a connection waits for names of 16 KiB each and 4 MiB together at most, or for 256 KiB of patterns".into());
+            return Err(
+                "ERR too many or too long names to wait for: the limits are 16 KiB per name, 4 MiB per connection \
+                        and 256 KiB of patterns"
+                    .into(),
+            );
         }
         let named = (source, Bytes::copy_from_slice(name));
         if self.names.insert(named.clone()) {

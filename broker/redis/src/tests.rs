@@ -206,12 +206,12 @@ fn scripts_reach_nothing_outside_and_come_to_an_end() {
         ("return(string.dump)", "$-1"),
         ("\x1bLuaQ", "only text"),
         ("return(#string.rep('x',1e9))", "memory"),
-        ("local\tt={}t[1]=t;return(t)", "64 deep"),
-        ("local\tt={}t[1]=t;return(cjson.encode(t))", "64 deep"),
-        ("return(cmsgpack.unpack(string.rep('\\145',1e5)))", "64 deep"),
+        ("local\tt={}t[1]=t;return(t)", "64 levels"),
+        ("local\tt={}t[1]=t;return(cjson.encode(t))", "64 levels"),
+        ("return(cmsgpack.unpack(string.rep('\\145',1e5)))", "64 levels"),
         ("return(('a'):rep(99):find(('a*'):rep(30)..'b'))", "takes too long"),
         ("return(('a:b'):match('.*:(.*)'))", "$1 b"),
-        ("local\tf;f=function()string.gsub('a','.',f)end;f()", "16 deep"),
+        ("local\tf;f=function()string.gsub('a','.',f)end;f()", "16 levels"),
         ("local\tf;f=function()table.sort({1,2},f)end;f()", "stack overflow"),
         ("return(unpack({},-2^31,2^31-1))", "out of range"),
         (
@@ -254,7 +254,7 @@ fn json_is_decoded_within_the_memory_limit() {
         &format!("EVAL return(cjson.encode(cjson.decode(ARGV[1]).a)) 0 {json}"),
     );
     assert!(decoded.ends_with(r#" [1,-2,2.5,"é",true,null]"#), "{decoded}");
-    assert!(ask(&mut rows, "EVAL return(cjson.decode('[1]x')) 0").contains("no JSON"));
+    assert!(ask(&mut rows, "EVAL return(cjson.decode('[1]x')) 0").contains("invalid JSON"));
     // A decoder that parses the whole text first would report the syntax error at its end.
     let large = ask(&mut rows, "EVAL return(cjson.decode('['..('[[[]]],'):rep(1e6)..'!')) 0");
     assert!(large.contains("64 MiB") || large.contains("has run for"), "{large}");

@@ -104,7 +104,7 @@ impl ScalarUDFImpl for Checked {
             _ => numeric::mul,
         };
         apply(left, right, operation).map_err(|problem| {
-            let advice = "cast one side to numeric or to double precision";
+            let advice = "cast one operand to numeric or double precision";
             Fault::Data.because(format!("{}: {advice}", problem.message())).into()
         })
     }

@@ -62,7 +62,8 @@ impl Encoder {
             RowFormat::Json => self.json(row, out),
             RowFormat::Postgres(formats) => self.message(row, formats, out),
         };
-        written.ok_or_else(|| Fault::Data.because("a time, or the size of a row, is beyond what can be written"))
+        written
+            .ok_or_else(|| Fault::Data.because("cannot encode the row: a time value or the row size is out of range"))
     }
 
     fn json(&self, row: usize, out: &mut Vec<u8>) -> Option<()> {

@@ -67,9 +67,8 @@ impl Engine {
     /// Answers one query as `{"columns":[{"name","type"},…],"rows":[[…],…]}`.
     pub async fn json(&self, source: Arc<dyn Source>, text: &str) -> Result<Vec<u8>> {
         let Ok([Statement::Query(query)]) = <[_; 1]>::try_from(Statement::read(text)?) else {
-            return Err(
-                Fault::Invalid.because("send one query: sessions, with SET and BEGIN, are PostgreSQL's protocol's")
-            );
+            return Err(Fault::Invalid
+                .because("send exactly one query; SET, BEGIN and sessions require the PostgreSQL protocol"));
         };
         source.admit().await?;
         let mut running = self.start(source, Settings::default(), query, Some(RowFormat::Json))?;
@@ -79,7 +78,7 @@ impl Engine {
             bytes += rows.bytes.len();
             if bytes > MAX_JSON_BYTES {
                 return Err(Fault::TooLarge.because(format!(
-                    "an answer over HTTP has {MAX_JSON_BYTES} bytes at most: add a LIMIT, or use PostgreSQL's protocol"
+                    "the result exceeds the HTTP limit of {MAX_JSON_BYTES} bytes; add a LIMIT or use the PostgreSQL protocol"
                 )));
             }
             all.push(rows);
@@ -115,10 +114,7 @@ impl Engine {
             Some(asked) => (asked, "statement_timeout"),
             None => (self.limits.time, "weir.sql.timeout.ms"),
         };
-        let late = Fault::Late.because(format!(
-            "the query has taken more than {} ms ({limit})",
-            time.as_millis()
-        ));
+        let late = Fault::Late.because(format!("the query timed out after {} ms ({limit})", time.as_millis()));
         let end = Instant::now() + time;
         // An answer of one piece fits, so that its place is free whenever it is read.
         let (sender, pieces) = mpsc::channel(3);
@@ -161,7 +157,7 @@ impl Engine {
             .enable_all()
             .build();
         let runtime =
-            runtime.map_err(|error| Fault::Unavailable.because(format!("no threads for queries: {error}")))?;
+            runtime.map_err(|error| Fault::Unavailable.because(format!("cannot start the query threads: {error}")))?;
         let shared = Shared {
             environment,
             shapes: Arc::default(),
@@ -223,5 +219,5 @@ impl Drop for Running {
 }
 
 fn failed() -> Error {
-    Fault::Internal.because("the engine has failed at this query: the broker's log says where")
+    Fault::Internal.because("internal error in the query engine; see the broker log")
 }

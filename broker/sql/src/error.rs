@@ -107,13 +107,12 @@ impl From<DataFusionError> for Error {
                 None => Fault::Data,
             },
             DataFusionError::SchemaError(inner, _) if matches!(**inner, SchemaError::FieldNotFound { .. }) => {
-                let advice = "A field that the sampled rows lack is read as value ->> 'NAME'.";
+                let advice = "To read a field that the sampled rows lack, use value ->> 'NAME'.";
                 return Fault::NoColumn.because(format!("{inner}\n{advice}"));
             }
             DataFusionError::ResourcesExhausted(_) => {
-                return Fault::Memory.because(
-                    "queries need more memory than they may have (weir.sql.memory.bytes): ask for fewer rows, groups or columns",
-                );
+                return Fault::Memory
+                    .because("out of query memory (weir.sql.memory.bytes); select fewer rows, groups or columns");
             }
             DataFusionError::SQL(..) => Fault::Syntax,
             DataFusionError::NotImplemented(_) => Fault::Unsupported,
@@ -141,7 +140,7 @@ impl From<ParserError> for Error {
         match error {
             ParserError::RecursionLimitExceeded => Fault::TooLarge.because("the query is nested too deeply"),
             ParserError::ParserError(said) if said.contains("found: -") => Fault::Syntax.because(format!(
-                "syntax error: {said}. A name with a dash stands in double quotes"
+                "syntax error: {said}. Put names that contain a dash in double quotes"
             )),
             ParserError::ParserError(said) | ParserError::TokenizerError(said) => {
                 Fault::Syntax.because(format!("syntax error: {said}"))

@@ -169,7 +169,7 @@ impl ResultHeader {
     fn of(schema: &Schema) -> Result<Self> {
         let fields = schema.fields();
         if fields.len() > MAX_COLUMNS {
-            return Err(Fault::TooLarge.because(format!("a query has {MAX_COLUMNS} columns at most")));
+            return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_COLUMNS} columns")));
         }
         Ok(ResultHeader {
             names: fields.iter().map(|field| told(field.name()).to_owned()).collect(),
@@ -199,5 +199,5 @@ fn lines(steps: &DisplayableExecutionPlan<'_>) -> Vec<Vec<String>> {
 
 async fn send(pieces: &mpsc::Sender<JobOutput>, piece: JobOutput) -> Result<()> {
     let sent = pieces.send(piece).await;
-    sent.map_err(|_| Fault::Cancelled.because("nobody waits for the answer"))
+    sent.map_err(|_| Fault::Cancelled.because("the query was canceled"))
 }

@@ -63,7 +63,7 @@ impl ScalarUDFImpl for WhileAwaited {
 
     fn invoke_with_args(&self, called: ScalarFunctionArgs) -> Planned<ColumnarValue> {
         match self.awaited.strong_count() {
-            0 => Err(Fault::Cancelled.because("nobody waits for the answer").into()),
+            0 => Err(Fault::Cancelled.because("the query was canceled").into()),
             _ => Ok(called.args[0].clone()),
         }
     }

@@ -75,7 +75,7 @@ impl Plan {
             .with_allow_copy(false)
             .with_allow_statements(false)
             .verify_plan(&logical);
-        checked.map_err(|_| Fault::ReadOnly.because("SQL only reads here, and this query would write"))?;
+        checked.map_err(|_| Fault::ReadOnly.because("the query would write, but SQL is read-only"))?;
         Ok(Plan { state, logical })
     }
 
@@ -111,11 +111,7 @@ fn context(job: &Job, catalog: &Arc<Catalog>) -> Result<SessionContext> {
 /// The topic of a name: as it is written, else the only one in any case. Who may not read it is not told whether there is one.
 async fn open(source: &dyn Source, reference: &TableReference) -> Result<Topic> {
     let name = reference.table();
-    let missing = || {
-        Fault::NoTopic.because(format!(
-            "there is no table or topic '{reference}': SHOW TABLES lists them"
-        ))
-    };
+    let missing = || Fault::NoTopic.because(format!("table or topic '{reference}' does not exist; see SHOW TABLES"));
     if reference.schema() == Some(INFORMATION_SCHEMA) {
         return Err(missing());
     }

@@ -89,12 +89,12 @@ impl Settings {
             Rule::Zone if lower == "utc" => return self.keep(name, default),
             // PostgreSQL counts such hours to the west, and the engine to the east.
             Rule::Zone if value.starts_with(['+', '-']) || value.parse::<Tz>().is_err() => {
-                "name a zone such as 'UTC' or 'Europe/Oslo'".to_owned()
+                "use a time zone such as 'UTC' or 'Europe/Oslo'".to_owned()
             }
-            Rule::Time if time(value).is_none() => "give a time such as '500ms', '30s' or '5min'".to_owned(),
+            Rule::Time if time(value).is_none() => "use a duration such as '500ms', '30s' or '5min'".to_owned(),
             Rule::Any | Rule::Zone | Rule::Time => return self.keep(name, value),
         };
-        Err(Fault::Unsupported.because(format!("{name} cannot be '{value}': {problem}")))
+        Err(Fault::Unsupported.because(format!("cannot set {name} to '{value}': {problem}")))
     }
 
     fn keep(&mut self, name: &'static str, value: &str) -> Result<()> {
@@ -129,7 +129,7 @@ impl Settings {
 
 fn known(name: &str) -> Result<(&'static str, &'static str, Rule)> {
     let found = KNOWN.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
-    let unknown = || Fault::Invalid.because(format!("there is no setting '{name}': SHOW ALL lists them"));
+    let unknown = || Fault::Invalid.because(format!("unknown setting '{name}'; see SHOW ALL"));
     found.copied().ok_or_else(unknown)
 }
 

@@ -66,7 +66,7 @@ impl Statement {
     /// All that stand in a text.
     pub(crate) fn read(text: &str) -> Result<Vec<Self>> {
         if text.len() > MAX_QUERY_BYTES {
-            return Err(Fault::TooLarge.because(format!("a query has {MAX_QUERY_BYTES} bytes at most")));
+            return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_QUERY_BYTES} bytes")));
         }
         let tokens = tokens(text)?;
         let each = tokens.split(|it| it.token == Token::SemiColon);
@@ -94,9 +94,7 @@ impl Statement {
             ["show", "time", "zone"] => show("TimeZone")?,
             ["show", name] => show(name)?,
             ["begin" | "start" | "set", ..] if words.contains(&"isolation") && !is_committed(&words) => {
-                return Err(
-                    Fault::Unsupported.because("each query reads for itself: the isolation level is read committed")
-                );
+                return Err(Fault::Unsupported.because("only the READ COMMITTED isolation level is supported"));
             }
             ["begin", ..] | ["start", "transaction", ..] => Statement::Begin,
             ["commit" | "end", ..] => Statement::Commit,
@@ -115,11 +113,11 @@ impl Statement {
             ["deallocate", .., name] => Statement::Deallocate(Some(name.to_owned())),
             _ if WRITING.split(' ').any(|it| it == words[0]) => {
                 let said = words[0].to_uppercase();
-                return Err(Fault::ReadOnly.because(format!("SQL only reads here: there is no {said}")));
+                return Err(Fault::ReadOnly.because(format!("cannot execute {said}: SQL is read-only")));
             }
             _ => {
                 let (first, known) = (&tokens[0].token, "SELECT, WITH, VALUES, EXPLAIN, DESCRIBE, SHOW or SET");
-                return Err(Fault::Syntax.because(format!("syntax error at or behind '{first}': there is {known}")));
+                return Err(Fault::Syntax.because(format!("syntax error at or after '{first}': expected {known}")));
             }
         })
     }
@@ -135,7 +133,7 @@ impl Query {
         };
         if tokens.len() > MAX_TOKENS || tokens.iter().filter(is_operator).count() > MAX_OPERATORS {
             return Err(Fault::TooLarge.because(format!(
-                "a query has {MAX_TOKENS} tokens at most, and {MAX_OPERATORS} keywords and operators: write IN (…) for many ORs"
+                "the query exceeds {MAX_TOKENS} tokens or {MAX_OPERATORS} keywords and operators; replace many ORs with IN (…)"
             )));
         }
         let tokens = plain(tokens).into();
@@ -160,9 +158,7 @@ impl Query {
                 None => tokens.push(it.clone()),
             }
             if bytes > MAX_BOUND_BYTES {
-                return Err(
-                    Fault::TooLarge.because(format!("a query's parameters take {MAX_BOUND_BYTES} bytes at most"))
-                );
+                return Err(Fault::TooLarge.because(format!("the query's parameters exceed {MAX_BOUND_BYTES} bytes")));
             }
         }
         Ok(Query {

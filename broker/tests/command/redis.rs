@@ -223,7 +223,7 @@ fn what_cannot_be_done_is_told_and_harms_nobody() {
         ("GET k", "$-1"),
         (
             "SET k v",
-            "-ERR there is no topic 'redis', and auto.create.topics.enable=false",
+            "-ERR topic 'redis' does not exist and auto.create.topics.enable=false",
         ),
         ("GET k", "$-1"),
     ]);
@@ -255,7 +255,11 @@ fn what_cannot_be_done_is_told_and_harms_nobody() {
         .write_all(b"*1\r\n$4\r\nPING\r\nPOST / HTTP/1.1\r\n")
         .unwrap();
     assert_eq!(client.answer(), "+PONG");
-    assert!(client.answer().starts_with("-ERR Protocol error: this is HTTP"));
+    assert!(
+        client
+            .answer()
+            .starts_with("-ERR Protocol error: HTTP request on a Redis connection")
+    );
     assert_eq!(client.stream.read(&mut [0]).unwrap(), 0);
 
     // Who does not read his answers gets no more, and others go on.

@@ -26,7 +26,7 @@ use crate::rights::{CREATE_TABLE, Need, TOO_MANY_MADE};
 const READ_IN: usize = 256;
 const READERS: usize = 8;
 
-const LOADING: &str = "LOADING the table is being read from its log, which goes on: try again soon";
+const LOADING: &str = "LOADING the table is still being loaded from its log; retry shortly";
 
 /// How many commands a batch executed, why it stopped, and their side effects.
 type BatchOutcome = (usize, Option<TurnPause>, Effects);
@@ -190,7 +190,7 @@ impl Runner {
         let topic = &self.session.topic;
         if !self.inner.creates {
             return Err(format!(
-                "ERR there is no topic '{}', and auto.create.topics.enable=false: make it with `weir topic create {0} \
+                "ERR topic '{}' does not exist and auto.create.topics.enable=false; create it with `weir topic create {0} \
                  --config cleanup.policy=compact --config kv.enable=true --config kv.value=bytes`",
                 topic.name()
             ));
@@ -328,7 +328,7 @@ fn exec(
             rows.turn.unwrite(mark);
             rows.effects = Effects::default();
             out.truncate(begin);
-            out.error("ERR the answers would have more than 32 MiB, and nothing was done: ask for less at once");
+            out.error("ERR transaction not applied: its replies would exceed 32 MiB; split it up");
             return Ok(());
         }
     }
@@ -381,7 +381,7 @@ pub(super) async fn read_in(topic: &Topic, keys: Vec<Bytes>) -> Result<Vec<Optio
     });
     let mut offsets = Vec::with_capacity(keys.len());
     for reading in reading.collect::<Vec<_>>() {
-        let failed = || Error::Unavailable("rows could not be read: see the log".to_owned());
+        let failed = || Error::Unavailable("cannot read the rows; see the broker log".to_owned());
         offsets.extend(reading.await.unwrap_or_else(|_| Err(failed()))?);
     }
     Ok(offsets)

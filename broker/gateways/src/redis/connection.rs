@@ -46,11 +46,11 @@ const PASSED_OVER: (usize, Duration) = (64 << 20, Duration::from_secs(5));
 enum CloseReason {
     #[error("closed by the client")]
     ByClient,
-    #[error("the server stops")]
+    #[error("the broker is shutting down")]
     Stopped,
-    #[error("a command did not arrive in time, or none did")]
+    #[error("timed out waiting for a command")]
     Idle,
-    #[error("it has not taken its messages in time, or may not have them any more")]
+    #[error("the subscriber is too slow or no longer authorized")]
     SubscriberDropped,
     #[error("{0}")]
     Malformed(#[from] Malformed),

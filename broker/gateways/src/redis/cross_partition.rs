@@ -69,7 +69,11 @@ impl Runner {
                 Some(TurnPause::Cold) if !reads => reads = true,
                 Some(TurnPause::Full) => return Ok(Some(TOO_MUCH.to_owned())),
                 Some(TurnPause::Refused(error)) => return Err(error),
-                Some(_) => return Err(Error::Elsewhere("the table has become another one".to_owned())),
+                Some(_) => {
+                    return Err(Error::Elsewhere(
+                        "the table changed while the command was running".to_owned(),
+                    ));
+                }
             }
         }
         Ok(Some(CONTENDED.to_owned()))

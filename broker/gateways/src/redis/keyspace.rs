@@ -87,9 +87,9 @@ async fn scan(topic: &Topic, asked: Scan) -> Result<Keys> {
 }
 
 async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
-    let too_many = |what: &str| Err(Error::invalid(format!("{what}: go through them with SCAN")));
+    let too_many = |what: &str| Err(Error::invalid(format!("{what}; use SCAN instead")));
     if topic.len().await? > MAX_KEYS && size(topic).await? > MAX_KEYS {
-        return too_many("KEYS is for tables of up to 100000 keys, and there are more");
+        return too_many("KEYS is limited to tables of up to 100000 keys");
     }
     let (mut found, mut bytes, mut cursor) = (Vec::new(), 0, 0);
     loop {
@@ -102,7 +102,7 @@ async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
         let page = scan(topic, asked).await?;
         bytes += page.keys.iter().map(|key| key.len() + 16).sum::<usize>();
         if bytes > MAX_BYTES {
-            return too_many("the keys have more than 32 MiB");
+            return too_many("the matching keys exceed 32 MiB");
         }
         found.extend(page.keys);
         if page.next == 0 {
@@ -116,7 +116,7 @@ pub(super) async fn off_thread<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T, Halt> {
     let done = tokio::task::spawn_blocking(move || tables::block_on(work)).await;
-    let failed = || Error::Unavailable("the command could not be done: see the log".to_owned());
+    let failed = || Error::Unavailable("the command failed; see the broker log".to_owned());
     done.unwrap_or_else(|_| Err(failed()))
         .map_err(|error| Halt::Error(told(&error).into()))
 }

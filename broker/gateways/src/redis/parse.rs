@@ -27,10 +27,10 @@ const MAX_DIGITS: usize = 20;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// A line is too long, or its quotes do not end.
-    #[error("Protocol error: a typed command has 64 KiB at most, and quotes that end before a blank")]
+    #[error("Protocol error: inline command exceeds 64 KiB or has unbalanced quotes")]
     Line,
     /// It is a request that a browser may have been made to send.
-    #[error("Protocol error: this is HTTP")]
+    #[error("Protocol error: HTTP request on a Redis connection")]
     Http,
     /// A word begins otherwise.
     #[error("Protocol error: expected '$', got '{}'", shown(*.0))]
@@ -42,13 +42,13 @@ pub enum Malformed {
     #[error("Protocol error: invalid bulk length")]
     Length,
     /// The command is too long.
-    #[error("Protocol error: a command has {MAX_BYTES} bytes at most")]
+    #[error("Protocol error: command exceeds {MAX_BYTES} bytes")]
     TooLong,
     /// It is too long for somebody who has not logged in.
-    #[error("Protocol error: before AUTH a command has 64 KiB at most")]
+    #[error("Protocol error: command exceeds 64 KiB, the limit before AUTH")]
     BeforeLogin,
     /// A word does not end where it was said to.
-    #[error("Protocol error: a word is longer than its length says")]
+    #[error("Protocol error: bulk string is longer than its declared length")]
     NoEnd,
 }
 

@@ -104,7 +104,7 @@ impl Runner {
                 out.bulk(words.get(1).map_or(&[][..], |text| text));
             }
             (_, name) => out.error(&format!(
-                "ERR Can't execute '{name}': a connection that listens only subscribes, unsubscribes, pings or ends"
+                "ERR Can't execute '{name}': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
             )),
         }
         true

@@ -30,9 +30,9 @@ const NO_REPLICA_WAIT: Duration = Duration::from_secs(3);
 const AT_ONCE: usize = 1_000;
 
 const IN_DOUBT: &str =
-    "ERR the node that has the key has not answered: it may have been written: look before you repeat it";
+    "ERR no response from the partition leader; the data may have been written, so check before retrying";
 
-const NOBODY_LEADS: &str = "ERR no node leads the partition of this key for now: a majority of its replicas has to run";
+const NOBODY_LEADS: &str = "ERR the key's partition has no leader; a majority of its replicas must be running";
 
 /// Consecutive commands that the same node executes.
 #[derive(Debug)]
@@ -199,7 +199,9 @@ impl Runner {
         out.array(answers.len());
         for ((command, words), answer) in queue.commands.iter().zip(answers) {
             match command.does {
-                Handler::Talk(_) if out.len() - begin > MAX_BYTES => out.error("ERR the answers have more than 32 MiB"),
+                Handler::Talk(_) if out.len() - begin > MAX_BYTES => {
+                    out.error("ERR the transaction's replies exceed 32 MiB")
+                }
                 Handler::Talk(does) if has_lua(command) => {
                     if let Err(Halt::Error(error)) = Box::pin(self.run_script_command(does, words, out)).await {
                         out.error(&error);
@@ -409,7 +411,7 @@ impl Runner {
             // One answer for each command that nobody knows of: the client counts them.
             for words in &commands[done..] {
                 out.error(match only_reads(words) {
-                    true => "ERR the node that has the key has not answered: try again",
+                    true => "ERR no response from the node that serves the key; retry the command",
                     false => IN_DOUBT,
                 });
             }
@@ -452,7 +454,7 @@ impl Runner {
 
     /// Tells the node that has passed a command on that it is for another one, and does nothing that comes behind it.
     fn refuse(&mut self, out: &mut Replies) -> usize {
-        out.error(&format!("{ELSEWHERE} another node has the key"));
+        out.error(&format!("{ELSEWHERE} another node serves the key"));
         self.session.quits = true;
         1
     }

@@ -188,7 +188,7 @@ impl Runner {
                 .map(|()| out.simple("QUEUED"))
                 .map_err(Halt::from),
             (Handler::Whole(_), Some(_)) => {
-                Err("ERR a transaction cannot go through all keys: ask for them before MULTI".into())
+                Err("ERR SCAN, KEYS and DBSIZE are not allowed in a transaction; run them before MULTI".into())
             }
             (Handler::Whole(kind), None) => {
                 self.settle(out).await;
@@ -304,16 +304,20 @@ impl Runner {
     }
 }
 
-pub(super) const TOO_MUCH: &str = "ERR too much at once: 10000 rows and 16 MiB are written together at most";
+pub(super) const TOO_MUCH: &str =
+    "ERR command or transaction too large: at most 10000 rows and 16 MiB can be written at once";
 
-pub(super) const CONTENDED: &str = "ERR others write these keys all the time: try again";
+pub(super) const CONTENDED: &str = "ERR too many conflicts with concurrent writes to these keys; retry the command";
 
-const NOT_KNOWN: &str = "ERR another node leads what was read before it was answered: what was to be written may have been: look before \
-                         you repeat it";
+const NOT_KNOWN: &str = "ERR the partition leader changed before the reply was sent; the data may have been written, so check \
+                         before retrying";
 
 /// What was appended may still be written, whatever has happened.
 pub(super) fn in_doubt(error: &Error) -> String {
-    format!("{}: it may have been written: look before you repeat it", told(error))
+    format!(
+        "{}; the data may have been written, so check before retrying",
+        told(error)
+    )
 }
 
 /// Whether a command can be done twice as if that were once.
@@ -328,7 +332,7 @@ fn answer(done: Result<(), Halt>, out: &mut Replies) {
     match done {
         Ok(()) => {}
         Err(Halt::Error(error)) => out.error(&error),
-        Err(Halt::Pause(_)) => out.error("ERR the table does not serve: try again"),
+        Err(Halt::Pause(_)) => out.error("ERR the table is unavailable; retry the command"),
     }
 }
 

@@ -43,7 +43,7 @@ impl MultiQueue {
     pub(super) fn push(&mut self, command: &'static Command, words: &[Bytes]) -> Result<(), &'static str> {
         let bytes: usize = words.iter().map(|word| word.len() + FRAME).sum();
         if self.commands.len() == MAX_QUEUED || self.bytes + bytes > MAX_QUEUED_BYTES {
-            return Err("ERR a transaction has 10000 commands and 16 MiB at most");
+            return Err("ERR transaction too large: the limit is 10000 commands and 16 MiB");
         }
         self.bytes += bytes;
         let words = words.iter().map(|word| Bytes::copy_from_slice(word)).collect();

@@ -33,7 +33,7 @@ impl Runner {
                     return Err("EXECABORT Transaction discarded because WATCH failed: watch the keys again".into());
                 }
                 if watched.keys.iter().any(|(of, ..)| of.name() != session.topic.name()) {
-                    return Err("EXECABORT keys of another database are watched: a transaction has one".into());
+                    return Err("EXECABORT Transaction discarded because it watches keys in another database".into());
                 }
                 match self.forwarder.is_some() {
                     true => self.exec_in_cluster(&queue, &watched, out).await,
@@ -87,7 +87,7 @@ impl Runner {
                 return Ok(());
             }
             (SessionCommand::Select, None) if session.listener.is_some() => {
-                return Err("ERR each database has its own channels: unsubscribe before SELECT".into());
+                return Err("ERR channels are per database; unsubscribe before SELECT".into());
             }
             (SessionCommand::Select, None) => {
                 self.settle(out).await;

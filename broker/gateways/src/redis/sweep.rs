@@ -62,7 +62,7 @@ async fn rounds(inner: Weak<Inner>) {
                     target: LOG_TARGET,
                     table = name,
                     ?halt,
-                    "what Redis' collections have left is deleted later"
+                    "cannot remove the records of deleted Redis collections; will retry"
                 ),
             }
         }

@@ -75,7 +75,7 @@ impl WatchedKeys {
         self.bytes += key.len() + FRAME;
         if self.bytes > MAX_WATCHED_BYTES {
             self.is_incomplete = true;
-            return Err("ERR too many keys are watched: 64 KiB of them at most");
+            return Err("ERR too many watched keys: the limit is 64 KiB per connection");
         }
         self.keys.push((topic.clone(), Bytes::copy_from_slice(key), state));
         Ok(())
@@ -109,7 +109,7 @@ impl Runner {
         }
         let topic = self.session.topic.clone();
         let reading = tokio::task::spawn_blocking(move || tables::block_on(topic.may_be_written_since(&here)));
-        let failed = || Error::Unavailable("the watched keys could not be checked: see the log".to_owned());
+        let failed = || Error::Unavailable("cannot check the watched keys; see the broker log".to_owned());
         in_time(async { reading.await.unwrap_or_else(|_| Err(failed())) }).await
     }
 

@@ -19,9 +19,10 @@ pub(crate) use order::{MAX_READ, TOO_MANY};
 use order::{MAX_READ_BYTES, Pages};
 use page::Page;
 
-pub(crate) const DAMAGED: &str = "ERR the records of this key were changed by other means than Redis' commands: DEL it";
-const NOT_HERE: &str = "ERR hashes, lists, sets, sorted sets and streams need a table of one partition, with \
-                        kv.value=bytes and plain keys: SELECT a database by its number";
+pub(crate) const DAMAGED: &str =
+    "ERR this key is corrupt: its records were modified outside the Redis protocol; DEL it";
+const NOT_HERE: &str = "ERR hashes, lists, sets, sorted sets and streams require a table with one partition, \
+                        kv.value=bytes and plain keys; SELECT a numbered database";
 /// The first byte of a head.
 const VERSION: u8 = 1;
 

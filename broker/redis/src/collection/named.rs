@@ -46,7 +46,7 @@ impl Collection {
     /// Adds an element that is not there.
     pub(crate) fn add(&mut self, rows: &mut dyn Rows, number: u64, name: &[u8], value: &[u8]) -> Done {
         if name.len() > LONGEST_NAME {
-            return Err("ERR a field or a member has 128 KiB at most".into());
+            return Err("ERR field or member exceeds 128 KiB".into());
         }
         let rank = self.rank_of(rows, number, name)?;
         self.insert(rows, rank, joined(number, name), joined(number, value))

@@ -17,7 +17,7 @@ use crate::rows::{Done, Halt, Read, Rows};
 /// The most entries that are read at once, and their bytes.
 pub(crate) const MAX_READ: u64 = 1_000_000;
 pub(super) const MAX_READ_BYTES: usize = 64 << 20;
-pub(crate) const TOO_MANY: &str = "ERR a command reads 1000000 elements and 64 MiB at most: ask for a range, or scan";
+pub(crate) const TOO_MANY: &str = "ERR a command can read at most 1000000 elements and 64 MiB; use a range or a scan";
 
 /// The pages below the root.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use crate::reply::{MAX_BYTES, Replies};
 pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Result<Value> {
     let all = *bytes;
     let Some(end @ 1..) = all.iter().position(|byte| *byte == b'\r') else {
-        return refusal("a command has no answer");
+        return refusal("the command returned no reply");
     };
     let (line, rest) = (&all[1..end], &all[end + 2..]);
     let number = whole(line).unwrap_or_default();
@@ -43,7 +43,7 @@ pub(super) fn write(value: &Value, out: &mut Replies, deadline: Deadline) -> mlu
 fn write_within(value: &Value, out: &mut Replies, end: usize, depth: usize, deadline: Deadline) -> mlua::Result<()> {
     deadline.check()?;
     if depth == 0 || out.len() + string_len(value) > end {
-        return refusal("a script answers 32 MiB at most, in tables that are 64 deep at most");
+        return refusal("the script's reply exceeds 32 MiB or 64 levels of nesting");
     }
     match value {
         Value::Boolean(true) => out.number(1),

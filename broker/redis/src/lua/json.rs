@@ -13,12 +13,12 @@ use crate::score::with_exponent;
 pub(super) const LONGEST: usize = 8 << 20;
 /// A table with gaps is an array up to this length, and beyond it while half of it is there.
 const SHORT: usize = 10;
-const TOO_LARGE: &str = "JSON has 8 MiB at most, and is 64 deep at most";
+const TOO_LARGE: &str = "JSON exceeds 8 MiB or 64 levels of nesting";
 
 pub(super) fn decode(lua: &Lua, text: LuaString, deadline: Deadline) -> mlua::Result<Value> {
     let text = text.as_bytes();
     if text.len() > LONGEST {
-        return refusal("JSON has 8 MiB at most");
+        return refusal("JSON exceeds 8 MiB");
     }
     let failure = Cell::new(None);
     let mut json = serde_json::Deserializer::from_slice(&text);
@@ -31,7 +31,7 @@ pub(super) fn decode(lua: &Lua, text: LuaString, deadline: Deadline) -> mlua::Re
     match (decoded.and_then(|value| json.end().map(|()| value)), failure.take()) {
         (Ok(value), _) => Ok(value),
         (Err(_), Some(error)) => Err(error),
-        (Err(error), None) => refusal(&format!("this is no JSON: {error}")),
+        (Err(error), None) => refusal(&format!("invalid JSON: {error}")),
     }
 }
 

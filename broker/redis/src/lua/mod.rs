@@ -25,7 +25,8 @@ pub(crate) use cache::script;
 
 /// So long the scripts of one turn may take.
 const TIME_ALLOWED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
-pub(crate) const TOO_SLOW: &str = "ERR the script has run for 5 seconds, and nothing of it was done";
+pub(crate) const TOO_SLOW: &str =
+    "ERR the script has run for 5 seconds and was aborted; none of its writes were applied";
 /// The clock is looked at after so many instructions.
 const STEPS: u32 = 200;
 /// Bytes that a script has.
@@ -38,7 +39,7 @@ const COMPILED_AT_ONCE: usize = 1 << 10;
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
-const UNDECLARED: &str = "ERR in a table of several partitions a script can only use the keys that it is given as KEYS";
+const UNDECLARED: &str = "ERR in a partitioned table, a script can access only the keys passed in KEYS";
 
 /// When a script has to end. Lua's hook checks it only between instructions, so a library function that can take long checks it itself.
 #[derive(Debug, Clone, Copy)]
@@ -103,11 +104,11 @@ pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
 
 fn compile(source: &[u8], end: Deadline) -> Result<(Lua, Function), Halt> {
     if source.len() > cache::LONGEST {
-        return Err("ERR a script has 1 MiB at most".into());
+        return Err("ERR the script's source exceeds 1 MiB".into());
     }
     // Lua takes what begins so for bytecode, which it does not check.
     if source.starts_with(b"\x1b") {
-        return Err("ERR Error compiling script (new function): only text is taken".into());
+        return Err("ERR Error compiling script (new function): only text is accepted, not bytecode".into());
     }
     let compiled = || -> mlua::Result<_> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
@@ -154,7 +155,7 @@ fn message(text: &LuaString) -> String {
 fn failed(error: &mlua::Error) -> Halt {
     match error {
         mlua::Error::CallbackError { cause, .. } => failed(cause),
-        mlua::Error::MemoryError(_) => "ERR the script needs more than 64 MiB".into(),
+        mlua::Error::MemoryError(_) => "ERR the script exceeded its memory limit of 64 MiB".into(),
         mlua::Error::RuntimeError(text) => Halt::Error(format!("ERR {text}").into()),
         error => Halt::Error(format!("ERR {error}").into()),
     }
@@ -235,7 +236,7 @@ impl Host<'_> {
     /// Fails if the script has to end.
     fn check(&self) -> mlua::Result<()> {
         match self.pause.borrow().is_some() || self.end.has_passed() {
-            true => refusal("the script has to end"),
+            true => refusal("the script was aborted"),
             false => Ok(()),
         }
     }
@@ -253,7 +254,7 @@ impl Host<'_> {
             };
             bytes += word.len();
             if bytes > MAX_MEMORY {
-                return refusal("a command of a script has 64 MiB at most");
+                return refusal("a command called from a script cannot exceed 64 MiB");
             }
             words.push(word);
         }

@@ -11,7 +11,7 @@ pub(super) fn unpack(lua: &Lua, bytes: LuaString, deadline: Deadline) -> mlua::R
     let bytes = bytes.as_bytes();
     let (mut rest, values, mut count) = (&bytes[..], lua.create_table()?, 0);
     if rest.len() > LONGEST {
-        return refusal("MessagePack has 8 MiB at most");
+        return refusal("MessagePack exceeds 8 MiB");
     }
     while !rest.is_empty() {
         count += 1;
@@ -34,7 +34,7 @@ fn number(bytes: &mut &[u8], len: u64) -> mlua::Result<u64> {
 fn read(lua: &Lua, bytes: &mut &[u8], depth: usize, deadline: Deadline) -> mlua::Result<Value> {
     deadline.check()?;
     if depth == 0 {
-        return refusal("MessagePack is 64 deep at most");
+        return refusal("MessagePack exceeds 64 levels of nesting");
     }
     let sign = number(bytes, 1)?;
     let len = match sign {
@@ -92,7 +92,7 @@ fn head(out: &mut Vec<u8>, len: usize, (short, few): (u8, usize), long: u8) {
 fn write(value: &Value, out: &mut Vec<u8>, depth: usize, deadline: Deadline) -> mlua::Result<()> {
     deadline.check()?;
     if depth == 0 || out.len() + string_len(value) > LONGEST {
-        return refusal("MessagePack has 8 MiB at most, and is 64 deep at most");
+        return refusal("MessagePack exceeds 8 MiB or 64 levels of nesting");
     }
     match *value {
         Value::Boolean(is) => out.put_u8(0xC2 + u8::from(is)),

@@ -9,7 +9,7 @@ const MAX_STEPS: usize = 10_000_000;
 const LONGEST: usize = 512;
 /// So many bytes are compared in one step where the pattern is plain text.
 const AT_ONCE: usize = 256;
-const TOO_HARD: &str = "this pattern takes too long to look for, has more than 512 bytes, or refers back to a capture";
+const TOO_HARD: &str = "the pattern takes too long to match, exceeds 512 bytes, or uses a back-reference";
 
 /// Fails unless the function `how` of Lua's strings comes to an end soon.
 pub(super) fn probe(

@@ -89,7 +89,7 @@ local function bounded(text, pattern, with, most)
 end
 function string.gsub(text, pattern, with, most)
   with = bounded(text, pattern, with, most)
-  if depth == 16 then error("gsub within gsub goes 16 deep at most", 2) end
+  if depth == 16 then error("gsub exceeds 16 levels of nesting", 2) end
   depth = depth + 1
   return left(raw_pcall(gsub, text, pattern, with, most))
 end

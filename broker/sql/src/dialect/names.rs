@@ -86,7 +86,7 @@ impl VisitorMut for Names<'_> {
 
     fn post_visit_select(&mut self, select: &mut Select) -> Visited {
         if select.projection.len() > MAX_COLUMNS {
-            return ControlFlow::Break(Fault::TooLarge.because(format!("a query has {MAX_COLUMNS} columns at most")));
+            return ControlFlow::Break(Fault::TooLarge.because(format!("the query exceeds {MAX_COLUMNS} columns")));
         }
         let has_all = select.projection.iter().any(|it| matches!(it, SelectItem::Wildcard(_)));
         let (mut counts, mut plain) = (HashMap::<String, usize>::new(), HashSet::new());

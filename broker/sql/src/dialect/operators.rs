@@ -34,7 +34,7 @@ impl VisitorMut for OperatorRewriter {
             {
                 // DataFusion does not count how often a row is on each side.
                 if *op != SetOperator::Union && *set_quantifier == SetQuantifier::All {
-                    return unsupported(format!("there is no {op} ALL: leave out ALL, or write it with EXISTS"));
+                    return unsupported(format!("{op} ALL is not supported; omit ALL or use EXISTS"));
                 }
                 bodies.extend([&**left, &**right]);
             }
@@ -46,7 +46,7 @@ impl VisitorMut for OperatorRewriter {
         match relation {
             // DataFusion would pass it over.
             TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
-                unsupported("there is no TABLESAMPLE: write WHERE random() < 0.1")
+                unsupported("TABLESAMPLE is not supported; use WHERE random() < 0.1")
             }
             _ => GO_ON,
         }
@@ -188,7 +188,7 @@ fn adapt(function: &mut Function) -> Visited {
     let name = last(&function.name);
     // Each row would get a copy of all before it, in memory that is not counted.
     if function.over.is_some() && matches!(name.as_str(), "string_agg" | "array_agg") {
-        return unsupported(format!("there is no {name} over a window: use GROUP BY"));
+        return unsupported(format!("{name} cannot be a window function; use GROUP BY"));
     }
     let FunctionArguments::List(list) = &mut function.args else {
         return GO_ON;
@@ -209,13 +209,13 @@ fn adapt(function: &mut Function) -> Visited {
         ("sum", [value]) => **value = call("exact", vec![take(value)]),
         // DataFusion would answer with the pattern itself.
         ("to_char", [_, pattern]) if text(pattern).is_some_and(|pattern| !pattern.contains('%')) => {
-            return unsupported("to_char takes the patterns of strftime, such as '%Y-%m-%d %H:%M:%S'");
+            return unsupported("to_char requires a strftime pattern, such as '%Y-%m-%d %H:%M:%S'");
         }
         ("lpad" | "rpad", [_, count, ..]) if is_short(count) => {}
         ("repeat", [part, count]) if is_short(count) && text(part).is_some_and(|part| part.len() <= 10) => {}
         ("lpad" | "rpad" | "repeat", _) => {
             return ControlFlow::Break(Fault::TooLarge.because(format!(
-                "{name} takes its count as a number up to {LONGEST_MADE}, and repeat a string of up to 10 bytes"
+                "{name} requires a literal count of at most {LONGEST_MADE}; repeat also requires a string of at most 10 bytes"
             )));
         }
         _ => {}

@@ -53,7 +53,7 @@ impl VisitorMut for References {
     fn pre_visit_table_factor(&mut self, relation: &mut TableFactor) -> Visited {
         self.relations += 1;
         if self.relations > MAX_RELATIONS {
-            let problem = format!("a query reads from {MAX_RELATIONS} tables and subqueries at most");
+            let problem = format!("the query exceeds {MAX_RELATIONS} tables and subqueries");
             return ControlFlow::Break(Fault::TooLarge.because(problem));
         }
         if let TableFactor::Table {
@@ -86,7 +86,7 @@ impl VisitorMut for References {
     fn pre_visit_expr(&mut self, expression: &mut Expr) -> Visited {
         self.depth += 1;
         if self.depth > DEEPEST {
-            let problem = format!("an expression has {DEEPEST} operators in a row at most: write IN (…) for many ORs");
+            let problem = format!("an expression chains more than {DEEPEST} operators; replace many ORs with IN (…)");
             return ControlFlow::Break(Fault::TooLarge.because(problem));
         }
         match expression {

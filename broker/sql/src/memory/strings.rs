@@ -153,7 +153,7 @@ impl ScalarUDFImpl for Counted {
             ColumnarValue::Scalar(value) => value.size(),
         };
         if is_constant && bytes > LONGEST_CONSTANT {
-            let problem = format!("a text that is made of constants has {LONGEST_CONSTANT} bytes at most");
+            let problem = format!("a constant string expression exceeds {LONGEST_CONSTANT} bytes");
             return Err(Fault::TooLarge.because(problem).into());
         }
         if let ColumnarValue::Array(column) = &result {

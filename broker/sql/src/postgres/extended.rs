@@ -46,7 +46,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         self.prepared.remove(&name);
         let mut statements = Statement::read(&text)?;
         if statements.len() > 1 {
-            return Err(Fault::Syntax.because("one statement can be prepared, not several at once"));
+            return Err(Fault::Syntax.because("cannot insert multiple commands into a prepared statement"));
         }
         let statement = statements.pop();
         if let Some(Statement::Query(query)) = &statement {
@@ -79,7 +79,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         let oids = &self.prepared.get(&of).ok_or_else(|| missing(&of))?.oids;
         if oids.len() != values.len() {
             return Err(Fault::Invalid.because(format!(
-                "the statement has {} parameters, not {}",
+                "the statement requires {} parameters, but {} were supplied",
                 oids.len(),
                 values.len()
             )));
@@ -142,7 +142,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         let mut portal = self.open(&name).await?;
         match (&mut portal.answer, &portal.statement) {
             (Some(answer), _) if portal.told.as_ref().is_some_and(|told| *told != answer.head.types) => {
-                let problem = "cached plan must not change result type: the columns are others by now, prepare it anew";
+                let problem =
+                    "cached plan must not change result type: the columns have changed; prepare the statement again";
                 return Err(Fault::Changed.because(problem));
             }
             (Some(answer), _) => self.send(answer, most.unwrap_or(usize::MAX)).await?,
@@ -207,11 +208,11 @@ fn check_room(what: &str, most: usize, bytes: usize, kept: impl ExactSizeIterato
     match kept.len() < most && bytes + kept.sum::<usize>() <= MAX_BYTES {
         true => Ok(()),
         false => Err(Fault::TooLarge.because(format!(
-            "a session keeps {most} {what} at most, of {MAX_BYTES} bytes: close some"
+            "too many {what}: a session can keep {most}, totaling {MAX_BYTES} bytes; close some"
         ))),
     }
 }
 
 fn missing(name: &str) -> Error {
-    Fault::NoStatement.because(format!("there is no prepared statement or portal '{name}'"))
+    Fault::NoStatement.because(format!("prepared statement or portal '{name}' does not exist"))
 }

@@ -75,7 +75,7 @@ fn text(oid: u32, bytes: Bytes) -> Result<String> {
         let count = match dimensions {
             0 => 0,
             1 => (fields.i32()?, fields.i32()?).0,
-            _ => return Err(Fault::Unsupported.because("a list has one dimension")),
+            _ => return Err(Fault::Unsupported.because("only one-dimensional arrays are supported")),
         };
         let elements = (0..count).map(|_| fields.value()?.map(|bytes| single(of, Fields(bytes))).transpose());
         return Ok(arrays::write(elements.collect::<Result<Vec<_>>>()?));
@@ -92,7 +92,7 @@ fn single(oid: u32, mut fields: Fields) -> Result<String> {
             let it = format!("{:032x}", u128::from_be_bytes(fields.take()?));
             return Ok([&it[..8], &it[8..12], &it[12..16], &it[16..20], &it[20..]].join("-"));
         }
-        None => return Err(Fault::Unsupported.because(format!("send a value of the type {oid} as text"))),
+        None => return Err(Fault::Unsupported.because(format!("send parameters of type {oid} in text format"))),
     };
     Ok(match of {
         Type::Bool => (fields.take()? != [0]).to_string(),
@@ -140,5 +140,5 @@ fn numeric(fields: &mut Fields) -> Result<String> {
 }
 
 fn beyond() -> Error {
-    Fault::Data.because("a parameter is beyond what its type holds here")
+    Fault::Data.because("parameter value is out of range for its type")
 }

@@ -97,7 +97,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
                 b'E' => self.execute(fields).await,
                 b'C' => self.close(fields),
                 b'H' => self.line.flush().await,
-                _ => Err(Fault::Protocol.because(format!("the message '{}' is not served", letter.escape_ascii()))),
+                _ => Err(Fault::Protocol.because(format!("unsupported message type '{}'", letter.escape_ascii()))),
             };
             match done {
                 Err(error) if matches!(error.fault, Fault::Ended | Fault::Protocol) => return Err(error),
@@ -240,7 +240,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
                 "DEALLOCATE ALL"
             }
             Statement::Nothing(done) => *done,
-            Statement::Query(_) => return Err(Fault::Internal.because("a query is no command")),
+            Statement::Query(_) => return Err(Fault::Internal.because("expected a session command, not a query")),
         };
         self.line.say(b'C', &[done]);
         Ok(())
@@ -248,7 +248,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
 
     fn check_transaction(&self) -> Result<()> {
         match self.transaction {
-            Transaction::Failed => Err(Fault::Aborted.because("the transaction has failed: end it with ROLLBACK")),
+            Transaction::Failed => Err(Fault::Aborted.because("current transaction is aborted; end it with ROLLBACK")),
             Transaction::None | Transaction::Open => Ok(()),
         }
     }
@@ -262,7 +262,7 @@ async fn wait<S: AsyncRead + AsyncWrite + Unpin, T>(
 ) -> Result<T> {
     tokio::select! {
         biased;
-        Ok(()) = cancelled.changed() => Err(Fault::Cancelled.because("the client has called off the query")),
+        Ok(()) = cancelled.changed() => Err(Fault::Cancelled.because("canceling statement due to user request")),
         done = work => done,
         error = line.gone() => Err(error),
     }

@@ -36,7 +36,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             if let [letter, a, b, c, d, ..] = self.input[..] {
                 let length = u32::from_be_bytes([a, b, c, d]) as usize;
                 if !(4..=MAX_BYTES).contains(&length) {
-                    return Err(Fault::Protocol.because(format!("a message has 4 to {MAX_BYTES} bytes, not {length}")));
+                    return Err(
+                        Fault::Protocol.because(format!("invalid message length {length}: must be 4 to {MAX_BYTES}"))
+                    );
                 }
                 if self.input.len() > length {
                     self.flush_if_full().await?;
@@ -64,7 +66,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.input.reserve(4 << 10);
         match self.stream.read_buf(&mut self.input).await? {
-            0 => Err(Fault::Ended.because("the client has gone")),
+            0 => Err(Fault::Ended.because("the client disconnected")),
             _ => Ok(()),
         }
     }
@@ -179,9 +181,9 @@ impl Fields {
 }
 
 pub(super) fn utf8(bytes: &[u8]) -> Result<String> {
-    String::from_utf8(bytes.to_vec()).map_err(|_| Fault::Data.because("the client has sent text that is no UTF-8"))
+    String::from_utf8(bytes.to_vec()).map_err(|_| Fault::Data.because("the client sent invalid UTF-8"))
 }
 
 fn short() -> Error {
-    Fault::Protocol.because("a message or a value ends too early")
+    Fault::Protocol.because("truncated message or value")
 }

@@ -117,7 +117,7 @@ impl Decoder {
         let Relation { shapes, topic, .. } = &self.relation;
         shapes.widen(topic, path, wider);
         Err(Fault::Changed.because(format!(
-            "the field {} of {} also has values such as {value:.60}, so its column has another type from now on: ask again",
+            "the column type of field {} in {} was widened to fit the value {value:.60}; run the query again",
             path.join("."),
             topic.name
         )))

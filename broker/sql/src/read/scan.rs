@@ -198,7 +198,7 @@ impl Reader {
                 .await
                 .map_err(|error| Fault::Internal.because(error.to_string()))??;
             let sent = self.batches.send(Ok(batch)).await;
-            sent.map_err(|_| Fault::Cancelled.because("no more rows are wanted"))?;
+            sent.map_err(|_| Fault::Cancelled.because("the scan was canceled"))?;
         }
         Ok(())
     }
