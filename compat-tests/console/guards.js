@@ -229,7 +229,7 @@ export const checks = {
           await broker.weir(['acl', 'deny', 'alice', 'read', 'topic:open'])
           await broker.produce('open', [{ key: 'two', value: 'x' }])
           await sees("User:alice is not allowed to read the topic 'open'")
-          await sees('The tail has ended')
+          await sees('Live tail stopped')
           await lists(KEYS, ['one'])
         },
       )

@@ -112,7 +112,7 @@ export const checks = {
         KEYS,
         range(100, (number) => `order-${ORDERS - 1 - number}`),
       )
-      await page.getByLabel('Where to begin').selectOption('oldest')
+      await page.getByLabel('Start position').selectOption('oldest')
       await lists(
         KEYS,
         range(50, (number) => `order-${number}`),
@@ -233,7 +233,7 @@ export const checks = {
         range(1000, (number) => ({ key: `flood-${number}`, value: 'c', partition: 0 })),
       )
       await sees('flood-999', 'details:first-child')
-      await sees('came too fast, and were passed over')
+      await sees('skipped to keep up')
     })
   },
 
@@ -266,7 +266,7 @@ export const checks = {
       await sees('100 records behind', '.chart')
       await page.locator('.chart').hover({ position: { x: 60, y: 90 } })
       await sees(': 6 records behind', '.chart')
-      await page.getByTitle('The records that it reads next').click()
+      await page.getByTitle('Show records from this offset').click()
       await sees(/^4$/, 'details:first-child summary > :nth-child(3)')
     }).finally(() => member.kill())
   },
@@ -286,7 +286,7 @@ export const checks = {
         range(50, (number) => String(118 - 2 * number)),
       )
       await page.getByRole('button', { name: 'Count all' }).click()
-      await sees('51 in all')
+      await sees('51 total')
       await page.getByRole('link', { name: 'Next' }).click()
       await lists('td', ['user-018', 'Oslo', '18'])
       await page.getByRole('button', { name: 'user-018' }).click()

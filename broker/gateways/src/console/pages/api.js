@@ -39,12 +39,12 @@ export async function ask(what, words, signal) {
     text = await response.text()
   } catch {
     signal?.throwIfAborted()
-    throw new Refusal('the broker cannot be reached: look whether it runs', 0)
+    throw new Refusal('cannot reach the broker; check that it is running', 0)
   }
   signal?.throwIfAborted()
-  if (response.status === 401) throw new Refusal('your login does not hold any more: load the page again', 401)
+  if (response.status === 401) throw new Refusal('your login is no longer valid; reload the page', 401)
   const isOurs = response.headers.get('content-type') === 'application/json'
-  if (!isOurs) throw new Refusal(`the answer is ${response.status} ${response.statusText}, and not the console's`, response.status)
+  if (!isOurs) throw new Refusal(`unexpected response ${response.status} ${response.statusText}, not from the console`, response.status)
   const answer = JSON.parse(text)
   if (!response.ok) throw new Refusal(answer.message, response.status, answer.wait_ms ?? 0)
   return answer

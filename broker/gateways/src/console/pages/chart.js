@@ -74,7 +74,7 @@ export function trend(points) {
   const [now, lag] = points[points.length - 1] ?? [0, null]
   const [then, before] = points.find(([time, lag]) => time >= now - LATELY && lag != null) ?? [now, null]
   if (lag === 0) return 'caught up'
-  if (lag == null || before == null || then === now) return 'not known yet'
+  if (lag == null || before == null || then === now) return 'unknown'
   const perSecond = ((lag - before) / (now - then)) * 1000
   if (perSecond === 0) return 'unchanged'
   return (perSecond > 0 ? 'growing' : 'shrinking') + (Math.abs(perSecond) < 1 ? ' slowly' : `, ${short(Math.abs(perSecond))}/s`)
@@ -110,10 +110,10 @@ export function chart() {
     const [time, lag] = points.find(([time]) => time === chosen) ?? points[points.length - 1]
     const dot = lag != null && svg('circle', { class: 'dot', cx: place(time), cy: y(lag), r: 3.5 })
     fill(area, svg('svg', { viewBox: `0 0 ${width} ${HEIGHT}`, 'aria-hidden': 'true' }, levels, labels, lines, dot))
-    const since = `Noted since ${clock(first)}, at most ${number(Math.max(...points.map(([, lag]) => lag ?? 0)))}`
+    const since = `Tracked since ${clock(first)}, peak ${number(Math.max(...points.map(([, lag]) => lag ?? 0)))}`
     fill(
       reading,
-      h('span', {}, `${clock(time)}: ${lag == null ? 'not known' : `${counted(lag, 'record')} behind`}`),
+      h('span', {}, `${clock(time)}: ${lag == null ? 'unknown' : `${counted(lag, 'record')} behind`}`),
       h('span', { class: 'end' }, since),
     )
   }

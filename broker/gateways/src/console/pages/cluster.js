@@ -36,16 +36,16 @@ function mayStop({ id, lives, is_silent, needed_by, not_spread }, { nodes: all, 
   const unwell = all.find((it) => it.id !== id && (!it.lives || it.is_silent || hasProblem(it.id)))
   if (all.length === 1) return [state('warn', 'No'), why(': it is the only node')]
   if (!lives || is_silent) return why(UNKNOWN)
-  if (needed_by.count > 0) return [state('bad', 'No'), why(`: it is needed by ${named(needed_by)}`)]
-  if (unwell) return [state('bad', 'No'), why(`: see to node ${unwell.id} first`)]
-  if (not_spread.count > 0) return [state('warn', 'Yes'), why(`, but for ${named(not_spread)}, with too few replicas`)]
+  if (needed_by.count > 0) return [state('bad', 'No'), why(`: required by ${named(needed_by)}`)]
+  if (unwell) return [state('bad', 'No'), why(`: fix node ${unwell.id} first`)]
+  if (not_spread.count > 0) return [state('warn', 'Yes'), why(`, except for ${named(not_spread)} (too few replicas)`)]
   return state('good', 'Yes')
 }
 
 /** @param {any} node */
 function standing({ lives, is_silent, to_be_replaced }) {
-  if (lives) return is_silent ? state('bad', 'No answer') : state('good', 'Alive')
-  return state('bad', to_be_replaced ? 'Waits for an empty node' : 'Not heard')
+  if (lives) return is_silent ? state('bad', 'Not responding') : state('good', 'Alive')
+  return state('bad', to_be_replaced ? 'Awaiting replacement' : 'No heartbeat')
 }
 
 /** @param {{ total: number, free: number } | null} disk */
@@ -61,9 +61,9 @@ function nodes(cluster) {
   const columns = [
     { title: 'Node', cell: (it) => [h('b', {}, it.id), it.is_controller && h('span', { class: 'tag minor' }, 'controller')] },
     { title: 'State', cell: standing },
-    { title: 'May be stopped', class: 'wrap', cell: (it) => mayStop(it, cluster), hint: 'One node at a time' },
+    { title: 'Safe to stop', class: 'wrap', cell: (it) => mayStop(it, cluster), hint: 'One node at a time' },
     { title: 'Address', class: 'minor', cell: (it) => [it.address ?? UNKNOWN, it.rack && h('span', { class: 'tag' }, it.rack)] },
-    { title: 'Leads', class: 'right minor', cell: (it) => number(it.leads) },
+    { title: 'Leaders', class: 'right minor', cell: (it) => number(it.leads) },
     { title: 'Replicas', class: 'right minor', cell: (it) => number(it.replicas) },
     { title: 'Disk', class: 'minor', cell: (it) => room(it.disk) },
   ]
@@ -95,7 +95,7 @@ function findings(all) {
 function draw(cluster) {
   const living = cluster.nodes.filter((/** @type {any} */ it) => it.lives && !it.is_silent).length
   return [
-    h('div', { class: 'facts' }, fact('Id', cluster.id), fact('Version', cluster.version)),
+    h('div', { class: 'facts' }, fact('ID', cluster.id), fact('Version', cluster.version)),
     tiles([
       ['Health', verdict(cluster)],
       ['Nodes alive', `${living} of ${cluster.nodes.length}`],
@@ -109,12 +109,12 @@ function draw(cluster) {
       {},
       findings(cluster.findings),
       cluster.untold > 0 &&
-        h('p', { class: 'note' }, `And ${number(cluster.untold)} more, too many to list or of topics that you may not see.`),
+        h('p', { class: 'note' }, `And ${number(cluster.untold)} more, omitted for length or because you lack permission.`),
     ),
     h('h2', {}, 'Nodes'),
     nodes(cluster),
     cluster.nodes.length > 1 &&
-      h('p', { class: 'note' }, h('span', {}, said('Stop one node at a time. In scripts ask `weir cluster status --spare ID --wait 60`'))),
+      h('p', { class: 'note' }, h('span', {}, said('Stop one node at a time. In scripts, use `weir cluster status --spare ID --wait 60`'))),
   ]
 }
 
@@ -128,7 +128,7 @@ export function view(signal) {
     h(
       'div',
       { class: 'pair' },
-      h('section', {}, h('h2', {}, 'Most behind'), live(h('div'), behind, signal)),
+      h('section', {}, h('h2', {}, 'Highest consumer lag'), live(h('div'), behind, signal)),
       h('section', {}, h('h2', {}, 'Busiest topics'), live(h('div'), busy, signal)),
     ),
   ]

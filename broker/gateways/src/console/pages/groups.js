@@ -27,10 +27,10 @@ const topics = (/** @type {any} */ { topics, topic_count }) => [
 /** @type {Record<string, Column>} */
 const COLUMN = {
   name: { title: 'Group', sort: 'name', cell: (it) => opens(to(['groups', it.name]), it.name) },
-  lag: { title: 'Lag', sort: 'lag', class: 'right', cell: (it) => lag(it.lag), hint: 'Records behind what the group has committed' },
-  history: { title: 'Over time', cell: (it) => sketch(it.history) },
+  lag: { title: 'Lag', sort: 'lag', class: 'right', cell: (it) => lag(it.lag), hint: 'Records after the committed offsets' },
+  history: { title: 'History', cell: (it) => sketch(it.history) },
   state: { title: 'State', class: 'minor', cell: (it) => standing(it.state) },
-  kind: { title: 'Kind', class: 'minor dim', cell: (it) => it.kind },
+  kind: { title: 'Type', class: 'minor dim', cell: (it) => it.kind },
   topics: { title: 'Topics', class: 'minor', cell: topics },
 }
 
@@ -39,13 +39,13 @@ const MEMBERS = [
   { title: 'Client', cell: (it) => [h('bdi', {}, it.client_id), it.instance && h('bdi', { class: 'tag' }, it.instance)] },
   { title: 'Host', cell: (it) => it.host },
   { title: 'Partitions', class: 'right', cell: (it) => number(it.partitions) },
-  { title: 'Member', class: 'minor mono dim', cell: (it) => h('bdi', { title: it.id }, it.id) },
+  { title: 'Member ID', class: 'minor mono dim', cell: (it) => h('bdi', { title: it.id }, it.id) },
 ]
 
 const none = (name = 'TOPIC') =>
   empty(
     'No groups',
-    'A group appears when its first consumer joins, if you may see it. This is one:',
+    'A group appears here when its first consumer joins, if you have permission to see it. To start one:',
     `weir consume ${inCommand(name)} --group readers`,
   )
 
@@ -69,7 +69,7 @@ export const ofTopic = (name, answer) =>
 export function list(signal) {
   const draw = (/** @type {any} */ answer) => {
     const { filter, sort = 'lag' } = here().words
-    if (answer.count === 0) return filter ? empty(`No group has “${filter}” in its name`, 'Try fewer letters.') : none()
+    if (answer.count === 0) return filter ? empty(`No groups match “${filter}”`, 'Try a shorter filter.') : none()
     return [table(Object.values(COLUMN), answer.rows, sort), pager(answer, 'group')]
   }
   return [title('Groups'), ...filtered({ what: 'groups', label: 'Filter groups' }, draw, signal)]
@@ -85,16 +85,16 @@ function offsets(group) {
     { title: 'Partition', class: 'right', cell: (it) => it.partition },
     { title: 'Lag', class: 'right', cell: (it) => lag(it.lag) },
     {
-      title: group.kind === 'share' ? 'Start' : 'Committed',
+      title: group.kind === 'share' ? 'Start offset' : 'Committed offset',
       class: 'right',
       cell: (it) =>
         it.committed == null
           ? UNKNOWN
-          : h('a', { href: next(it), 'data-row': true, title: 'The records that it reads next' }, number(it.committed)),
+          : h('a', { href: next(it), 'data-row': true, title: 'Show records from this offset' }, number(it.committed)),
     },
-    { title: 'End', class: 'right minor', cell: (it) => number(it.latest) },
+    { title: 'End offset', class: 'right minor', cell: (it) => number(it.latest) },
     {
-      title: 'Read by',
+      title: 'Consumer',
       class: 'minor dim',
       cell: (it) => (it.members?.length > 1 ? `${it.members.length} members` : h('bdi', {}, clients.get(it.member) ?? UNKNOWN)),
     },
@@ -102,7 +102,7 @@ function offsets(group) {
   const rows = group.offsets.toSorted((/** @type {any} */ a, /** @type {any} */ b) => (b.lag ?? -1) - (a.lag ?? -1))
   return rows.length
     ? paged(columns, rows, 'partition')
-    : [empty('No offsets', 'The group has committed none, or only for topics that you may not see.')]
+    : [empty('No offsets', 'The group has no committed offsets for topics that you can access.')]
 }
 
 /**
@@ -119,7 +119,7 @@ export function view(name, signal) {
     const members = group.members.length > 0 && [h('h2', {}, 'Members'), table(MEMBERS, group.members)]
     update(below, h('h2', {}, 'Partitions'), h('div', {}, offsets(group)), members)
     return [
-      h('div', { class: 'facts' }, fact('Kind', group.kind), group.assignor ? fact('Assignor', group.assignor) : null),
+      h('div', { class: 'facts' }, fact('Type', group.kind), group.assignor ? fact('Assignor', group.assignor) : null),
       tiles([
         ['Lag', number(group.lag)],
         ['Trend', trend(group.history)],

@@ -28,7 +28,7 @@ function view(list, name, signal) {
   if (list === 'topics') return name ? topic.view(name, signal) : topics.list(false, signal)
   if (list === 'groups') return name ? groups.view(name, signal) : groups.list(signal)
   if (list === 'tables') return name ? table.view(name, signal) : topics.list(true, signal)
-  return [title('Not found'), empty('The console has no such page', 'Choose one of the views above.')]
+  return [title('Not found'), empty('This page does not exist', 'Choose one of the views above.')]
 }
 
 /** @param {Session} session */
@@ -71,7 +71,7 @@ function watchHealth() {
   const health = byId('health')
   const tell = (/** @type {unknown} */ problem) => {
     health.hidden = false
-    if (problem != null) update(health, state('bad', 'No answer'))
+    if (problem != null) update(health, state('bad', 'Not responding'))
   }
   repeat(async () => update(health, cluster.verdict(await ask('cluster', {}))), tell, new AbortController().signal, REFRESH)
 }
@@ -83,8 +83,8 @@ function begin(session) {
     const { why, how } = session.closed
     document.title = 'No data · Weir'
     byId('views').hidden = true
-    const words = [why, how, 'then start the broker anew. docs/operating/console.md says more'].map((text) => h('p', {}, said(text)))
-    return fill(byId('view'), h('div', { class: 'panel closed' }, h('h1', {}, 'The console shows no data here'), words))
+    const words = [why, how, 'then restart the broker. See docs/operating/console.md for details'].map((text) => h('p', {}, said(text)))
+    return fill(byId('view'), h('div', { class: 'panel closed' }, h('h1', {}, 'The console is disabled on this listener'), words))
   }
   addEventListener('hashchange', () => show(session))
   show(session)

@@ -26,7 +26,7 @@ export const heads = () =>
 function all(name, record, sought) {
   const { partition, offset, timestamp, headers, header_count } = record
   const link = h('a', { href: to(['topics', name, 'records', partition, offset]) }, `Partition ${partition}, offset ${offset}`)
-  const around = h('a', { class: 'end', href: to(['topics', name], { from: 'offset', at: offset, partition }) }, 'Read on from here')
+  const around = h('a', { class: 'end', href: to(['topics', name], { from: 'offset', at: offset, partition }) }, 'Browse from this offset')
   const text = (/** @type {Shown | null} */ it) => (it?.form === 'hex' || !it?.text ? line(it) : h('bdi', {}, it.text, it.is_cut && '…'))
   const rows = headers.map(([key, value]) => h('tr', {}, h('td', { class: 'dim' }, text(key)), h('td', {}, text(value))))
   const cut = header_count > headers.length && `the first ${headers.length} of ${number(header_count)}`

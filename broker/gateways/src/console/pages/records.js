@@ -33,7 +33,7 @@ function controls(name) {
   })
   const place = h(
     'select',
-    { id: 'from', 'aria-label': 'Where to begin' },
+    { id: 'from', 'aria-label': 'Start position' },
     Object.entries(PLACES).map(([value, text]) => h('option', { value, selected: value === from }, text)),
   )
   const since = time(from === 'time' && at ? Number(at) : Date.now() - 3_600_000)
@@ -92,7 +92,7 @@ export function view(name, signal) {
     const made = page.records.map((/** @type {any} */ it) => row(name, it, search, signal))
     const lacks =
       page.missing.length > 0 &&
-      `no leader answers for ${counted(page.missing.length, 'partition')} (${page.missing.slice(0, 10).join(', ')}): their records are missing here`
+      `no leader is available for ${counted(page.missing.length, 'partition')} (${page.missing.slice(0, 10).join(', ')}); their records are not shown`
     return { ...page, made, lacks }
   }
   const settle = (/** @type {HTMLElement | false} */ instead) => {
@@ -117,15 +117,15 @@ export function view(name, signal) {
       settle(
         empty(
           'Waiting for records',
-          search ? `Those that have “${search}” appear here as they are written.` : 'They appear here as they are written.',
+          search ? `Records that contain “${search}” appear here as they are written.` : 'They appear here as they are written.',
         ),
       )
-      update(status, 'Following new records', skipped > 0 && `; ${number(skipped)} came too fast, and were passed over`)
+      update(status, 'Following new records', skipped > 0 && `; ${number(skipped)} skipped to keep up`)
       if (page.lacks) throw new Refusal(page.lacks, 503)
     }
     const told = (/** @type {unknown} */ problem) => {
       tell(problem)
-      if (problem instanceof Refusal && problem.isFinal) update(status, 'The tail has ended')
+      if (problem instanceof Refusal && problem.isFinal) update(status, 'Live tail stopped')
     }
     repeat(look, told, signal, TAIL)
   }
@@ -136,16 +136,16 @@ export function view(name, signal) {
   /** While a page is looked for. @type {AbortController | null} */
   let looking = null
   const progress = () => {
-    const shown = rows.childElementCount < found ? `, of which the last ${number(rows.childElementCount)} are shown` : ''
+    const shown = rows.childElementCount < found ? ` (showing the last ${number(rows.childElementCount)})` : ''
     if (!search) return counted(found, 'record') + shown + (left > 0 ? `; up to ${number(left)} more` : '')
     return `${number(found)} found in ${left > 0 ? `${number(passed)} of ${number(passed + left)}` : `all ${number(passed)}`} offsets${shown}`
   }
   const none = () => {
-    if (search) return empty(`No record has “${search}”`, 'A search finds the text as it is typed, in any case of letters.')
-    if (from === 'time' || from === 'offset' || partition) return empty('No records here', 'Begin earlier, or read all partitions.')
+    if (search) return empty(`No records contain “${search}”`, 'The search is literal and case-insensitive.')
+    if (from === 'time' || from === 'offset' || partition) return empty('No records here', 'Start earlier or select all partitions.')
     return empty(
       'No records',
-      'Nothing is written yet, or retention has taken it. Press Live to wait for records, or write one:',
+      'The topic is empty or its records have expired. Press Live to wait for records, or write one:',
       `echo hello | weir produce ${inCommand(name)}`,
     )
   }
@@ -172,7 +172,7 @@ export function view(name, signal) {
     }
     looking = null
     if (!cursor || (found === 0 && !search)) update(status)
-    fill(more, !cursor ? 'Try again' : search ? 'Search on' : 'offset' in start || 'time' in start ? 'Newer records' : 'Older records')
+    fill(more, !cursor ? 'Try again' : search ? 'Continue search' : 'offset' in start || 'time' in start ? 'Newer records' : 'Older records')
     more.hidden = left === 0
   }
   more.addEventListener('click', () => (looking ? looking.abort() : turnPage()))

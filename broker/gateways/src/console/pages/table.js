@@ -16,7 +16,7 @@ const MOST_COLUMNS = 24
 const CELL = 120
 
 const HINT =
-  "Conditions have `= != < <= > >= in`, `starts with`, `contains`, `has`, `is null`, `and`, `or`, `not`. Text stands in 'single quotes'"
+  "Operators: `= != < <= > >= in`, `starts with`, `contains`, `has`, `is null`, `and`, `or`, `not`. Put strings in 'single quotes'"
 
 /** @param {string} name */
 function controls(name) {
@@ -35,7 +35,7 @@ function controls(name) {
     { id: 'explain', type: 'button', 'aria-pressed': String(!!words.explain), click: () => run(!words.explain) },
     'Explain',
   )
-  const boxes = [h('label', { class: 'grow wide' }, 'Where', where), h('label', { class: 'grow' }, 'Order', order)]
+  const boxes = [h('label', { class: 'grow wide' }, 'Where', where), h('label', { class: 'grow' }, 'Order by', order)]
   return h('form', { class: 'bar', submit }, boxes, h('button', { id: 'run', class: 'main' }, 'Run'), explain)
 }
 
@@ -70,7 +70,7 @@ function grid(rows) {
         'div',
         { class: 'note' },
         h('span', {}, `Revision ${revision}`),
-        expires != null && h('span', {}, `Ends ${time(expires)}`),
+        expires != null && h('span', {}, `Expires ${time(expires)}`),
       )
       const all = h('div', { class: 'whole' }, about, whole('Key', key), whole('Value', value))
       element.after(h('tr', { class: 'detail' }, h('td', { colspan: Math.max(names.length, 1) + 1 }, all)))
@@ -99,8 +99,8 @@ async function result(name, signal) {
   const took = `${counted(rows.length, 'row')} in ${number(Math.ceil(performance.now() - begun))} ms`
   if (rows.length === 0 && !after) {
     return where
-      ? empty('No row meets this condition', "Text is compared exactly, and 18 is not the same as '18'.")
-      : empty('No rows', 'This writes one:', `weir kv put ${inCommand(name)} ada '{"city":"London"}'`)
+      ? empty('No matching rows', "Strings must match exactly, and 18 is not the same as '18'.")
+      : empty('No rows', 'To write one:', `weir kv put ${inCommand(name)} ada '{"city":"London"}'`)
   }
   const total = h('span', { role: 'status' })
   const count = async () => {
@@ -108,7 +108,7 @@ async function result(name, signal) {
     fill(
       total,
       await ask('rows', { name, where, scan, count: true }, signal).then(
-        ({ count }) => `${number(count)} in all`,
+        ({ count }) => `${number(count)} total`,
         (problem) => said(problem.message),
       ),
     )
@@ -134,7 +134,7 @@ async function result(name, signal) {
 /** @param {unknown} problem */
 function refused(problem) {
   const needsScan = problem instanceof Refusal && problem.status === 400 && /\bscan\b/.test(problem.message) && !here().words.scan
-  return [failure(problem), needsScan && h('a', { class: 'button', href: changed({ scan: true }) }, 'Read all rows')]
+  return [failure(problem), needsScan && h('a', { class: 'button', href: changed({ scan: true }) }, 'Run a full scan')]
 }
 
 /**
@@ -149,12 +149,12 @@ export function view(name, signal) {
     h('div'),
     h('div', {}, h('p', { class: 'note' }, 'Loading…')),
   ]
-  heading.append(h('a', { class: 'button', href: to(['topics', name]) }, 'Records of its topic'))
+  heading.append(h('a', { class: 'button', href: to(['topics', name]) }, 'View topic records'))
   const describe = (/** @type {any} */ { rows, invalid, bytes: size, indexes }) =>
     fill(
       summary,
       fact('Rows', number(rows)),
-      invalid > 0 && fact('Records that are no rows', number(invalid)),
+      invalid > 0 && fact('Skipped records', number(invalid)),
       fact('Size', bytes(size)),
       fact('Indexes', indexes.join(', ') || 'none'),
     )

@@ -15,7 +15,7 @@ const TABS = ['Records', 'Partitions', 'Groups', 'Settings']
 const SETTINGS = [
   { title: 'Setting', cell: (it) => [h('span', { class: 'mono' }, it.name), it.is_set && h('span', { class: 'tag' }, 'set')] },
   { title: 'Value', cell: (it) => h('bdi', { class: 'mono', title: it.value }, it.value ?? UNKNOWN) },
-  { title: 'Meaning', class: 'wrap minor dim', cell: (it) => it.about },
+  { title: 'Description', class: 'wrap minor dim', cell: (it) => it.about },
 ]
 
 /** @param {any} partition */
@@ -38,8 +38,8 @@ function partitions(name, all) {
     { title: 'Leader', cell: (it) => it.leader ?? UNKNOWN },
     { title: 'Replicas', class: 'minor', cell: (it) => it.replicas.join(', ') },
     { title: 'In sync', class: 'minor', cell: (it) => it.in_sync.join(', ') },
-    { title: 'First offset', class: 'right minor', cell: (it) => number(it.begin) },
-    { title: 'Next offset', class: 'right', cell: (it) => number(it.end) },
+    { title: 'Start offset', class: 'right minor', cell: (it) => number(it.begin) },
+    { title: 'End offset', class: 'right', cell: (it) => number(it.end) },
     { title: 'Size', class: 'right minor', cell: (it) => bytes(it.bytes) },
     { title: 'State', cell: standing },
   ]
@@ -97,5 +97,5 @@ export function view(name, signal) {
       text,
     )
   })
-  return [head, summary, h('nav', { class: 'tabs', 'aria-label': 'Of this topic' }, tabs), content()]
+  return [head, summary, h('nav', { class: 'tabs', 'aria-label': 'Topic views' }, tabs), content()]
 }

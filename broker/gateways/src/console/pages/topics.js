@@ -22,32 +22,32 @@ const COLUMN = {
     sort: 'records',
     class: 'right',
     cell: (it) => number(it.records),
-    hint: 'Offsets from beginning to end. Compaction and transactions leave fewer records.',
+    hint: 'End offset minus start offset. Compacted and transactional topics hold fewer records.',
   },
   rate: {
-    title: 'Per second',
+    title: 'Records/s',
     sort: 'rate',
     class: 'right minor',
     cell: (it) => h('span', { class: !it.per_second && 'dim' }, short(it.per_second)),
-    hint: 'Records that were written',
+    hint: 'Records written per second',
   },
-  size: { title: 'Size', sort: 'size', class: 'right minor', cell: (it) => bytes(it.bytes), hint: 'Of one replica' },
+  size: { title: 'Size', sort: 'size', class: 'right minor', cell: (it) => bytes(it.bytes), hint: 'Size of one replica' },
   partitions: { title: 'Partitions', sort: 'partitions', class: 'right minor', cell: (it) => number(it.partitions) },
   replicas: { title: 'Replicas', class: 'right minor', cell: (it) => it.replicas },
   state: {
     title: 'State',
     sort: 'state',
-    cell: (it) => (it.impaired ? state('bad', `${number(it.impaired)} impaired`) : state('good', 'OK')),
+    cell: (it) => (it.impaired ? state('bad', `${number(it.impaired)} unhealthy`) : state('good', 'OK')),
   },
 }
 const FIGURES = [COLUMN.records, COLUMN.rate, COLUMN.size, COLUMN.partitions, COLUMN.replicas, COLUMN.state]
 
 const noTopics = () =>
-  empty('No topics', 'There is none yet, or none that you may see. This makes one:', 'echo hello | weir produce greetings --create')
+  empty('No topics', 'No topic exists that you can access. To create one:', 'echo hello | weir produce greetings --create')
 const noTables = () =>
   empty(
     'No tables',
-    'A table is a compacted topic whose latest records can be asked for. This makes one:',
+    'A table is a compacted topic that you can query by key. To create one:',
     `weir kv put users ada '{"city":"London"}'`,
   )
 
@@ -65,11 +65,11 @@ export function list(ofTables, signal) {
   const what = ofTables ? 'table' : 'topic'
   const draw = (/** @type {any} */ answer) => {
     const { filter, sort = 'name' } = here().words
-    if (answer.count === 0 && filter) return empty(`No ${what} has “${filter}” in its name`, 'Try fewer letters.')
+    if (answer.count === 0 && filter) return empty(`No ${what}s match “${filter}”`, 'Try a shorter filter.')
     if (answer.count === 0) return ofTables ? noTables() : noTopics()
     return [
       table([COLUMN[what], ...FIGURES], answer.rows, sort),
-      pager(answer, what, answer.impaired > 0 && state('bad', `${number(answer.impaired)} impaired`)),
+      pager(answer, what, answer.impaired > 0 && state('bad', `${number(answer.impaired)} unhealthy`)),
     ]
   }
   /** @type {[string, string][]} */

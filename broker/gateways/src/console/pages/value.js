@@ -95,14 +95,14 @@ export function whole(title, shown, sought = '') {
   if (!shown) return h('div', {}, head, h('pre', { class: 'panel dim' }, 'null'))
   head.append(
     h('span', { class: 'tag' }, shown.label ?? shown.form),
-    bytes(shown.bytes) + (shown.is_cut ? ', of which this is the beginning' : ''),
+    bytes(shown.bytes) + (shown.is_cut ? ' (truncated)' : ''),
   )
   // Browsers give the clipboard only to pages of localhost or with TLS.
   if (navigator.clipboard && !shown.is_cut) {
     const copy = async () => {
       button.textContent = await navigator.clipboard.writeText(shown.text).then(
         () => 'Copied',
-        () => 'The browser does not allow it',
+        () => 'Clipboard access denied',
       )
     }
     const button = h('button', { class: 'link', type: 'button', 'aria-label': `Copy ${title.toLowerCase()}`, click: copy }, 'Copy')
