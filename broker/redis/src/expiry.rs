@@ -17,17 +17,25 @@ pub(super) struct Unit {
 }
 
 impl Unit {
-    /// The unit of an option of `SET` and `GETEX`.
-    pub(super) fn of_option(option: &[u8]) -> Option<Unit> {
-        let unit = |is_seconds, is_absolute| Unit {
+    pub(super) const EX: Unit = Unit::new(true, false);
+    pub(super) const PX: Unit = Unit::new(false, false);
+    pub(super) const EXAT: Unit = Unit::new(true, true);
+    pub(super) const PXAT: Unit = Unit::new(false, true);
+
+    const fn new(is_seconds: bool, is_absolute: bool) -> Unit {
+        Unit {
             is_seconds,
             is_absolute,
-        };
+        }
+    }
+
+    /// The unit of an option of `SET` and `GETEX`.
+    pub(super) fn of_option(option: &[u8]) -> Option<Unit> {
         let known = [
-            (&b"EX"[..], unit(true, false)),
-            (b"PX", unit(false, false)),
-            (b"EXAT", unit(true, true)),
-            (b"PXAT", unit(false, true)),
+            (&b"EX"[..], Unit::EX),
+            (b"PX", Unit::PX),
+            (b"EXAT", Unit::EXAT),
+            (b"PXAT", Unit::PXAT),
         ];
         let found = known.iter().find(|(name, _)| option.eq_ignore_ascii_case(name));
         found.map(|(_, unit)| *unit)

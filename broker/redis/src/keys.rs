@@ -82,59 +82,19 @@ fn write_end(rows: &mut dyn Rows, key: &Bytes, found: Found, ends_ms: Option<i64
 }
 
 pub(super) fn expire(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (is_seconds, is_absolute) = (true, false);
-    set_end(
-        rows,
-        words,
-        out,
-        Unit {
-            is_seconds,
-            is_absolute,
-        },
-        "expire",
-    )
+    set_end(rows, words, out, Unit::EX, "expire")
 }
 
 pub(super) fn pexpire(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (is_seconds, is_absolute) = (false, false);
-    set_end(
-        rows,
-        words,
-        out,
-        Unit {
-            is_seconds,
-            is_absolute,
-        },
-        "pexpire",
-    )
+    set_end(rows, words, out, Unit::PX, "pexpire")
 }
 
 pub(super) fn expireat(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (is_seconds, is_absolute) = (true, true);
-    set_end(
-        rows,
-        words,
-        out,
-        Unit {
-            is_seconds,
-            is_absolute,
-        },
-        "expireat",
-    )
+    set_end(rows, words, out, Unit::EXAT, "expireat")
 }
 
 pub(super) fn pexpireat(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (is_seconds, is_absolute) = (false, true);
-    set_end(
-        rows,
-        words,
-        out,
-        Unit {
-            is_seconds,
-            is_absolute,
-        },
-        "pexpireat",
-    )
+    set_end(rows, words, out, Unit::PXAT, "pexpireat")
 }
 
 fn set_end(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, unit: Unit, command: &str) -> Done {

@@ -142,18 +142,14 @@ pub(super) fn setnx(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> 
 }
 
 pub(super) fn setex(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    set_for(rows, words, out, true, "setex")
+    set_for(rows, words, out, Unit::EX, "setex")
 }
 
 pub(super) fn psetex(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    set_for(rows, words, out, false, "psetex")
+    set_for(rows, words, out, Unit::PX, "psetex")
 }
 
-fn set_for(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, is_seconds: bool, command: &str) -> Done {
-    let unit = Unit {
-        is_seconds,
-        is_absolute: false,
-    };
+fn set_for(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, unit: Unit, command: &str) -> Done {
     let end = unit.end_of_new(&words[2], rows.now_ms(), command)?;
     rows.write(&words[1], Some(words[3].clone()), Some(end))?;
     out.ok();

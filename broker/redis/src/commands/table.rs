@@ -45,11 +45,8 @@ const fn rows(
     does: OnRows,
 ) -> Command {
     Command {
-        name,
-        words,
-        flags,
         keys,
-        does: Handler::Rows(does),
+        ..other(name, words, flags, Handler::Rows(does))
     }
 }
 
