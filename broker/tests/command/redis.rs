@@ -371,7 +371,7 @@ fn a_transaction_is_discarded_after_a_failed_watch() {
     let mut weir = start(&[]);
     let keys: Vec<_> = (0..2_000).map(|key| key.to_string()).collect();
     Client::connect(&weir).check(&[
-        (&format!("WATCH {}", keys.join(" ")), "too many keys are watched"),
+        (&format!("WATCH {}", keys.join(" ")), "too many watched keys"),
         ("MULTI", "+OK"),
         ("SET k v", "+QUEUED"),
         ("EXEC", "-EXECABORT Transaction discarded because WATCH failed"),
