@@ -154,19 +154,11 @@ impl AccessControl {
             }
             _ => grant(needs(command, words), true).map_err(no_perm)?,
         }
-        let mut goes_along = |words: &[Bytes]| match Command::of(words) {
-            Ok(command)
-                if matches!(
-                    command.does,
-                    Handler::Flow(
-                        SessionCommand::Select | SessionCommand::Reset | SessionCommand::Exec | SessionCommand::Hello
-                    )
-                ) =>
-            {
-                false
-            }
-            Ok(command) => command.name != "auth" && grant(needs(command, words), false).is_ok(),
-            Err(_) => false,
+        let mut goes_along = |words: &[Bytes]| {
+            Command::of(words).is_ok_and(|command| {
+                !matches!(command.name, "select" | "reset" | "exec" | "hello" | "auth")
+                    && grant(needs(command, words), false).is_ok()
+            })
         };
         let behind = first + 1..commands.len().min(first + MAX_AHEAD);
         Ok(1 + behind.take_while(|place| goes_along(commands.get(*place))).count())

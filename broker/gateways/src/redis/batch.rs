@@ -110,9 +110,7 @@ impl Runner {
                 }
                 // Somebody has written a row meanwhile.
                 Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => breathe().await,
-                Ok(None) => {
-                    break (1, Some(CONTENDED.to_owned()));
-                }
+                Ok(None) => break (1, Some(CONTENDED.to_owned())),
                 Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => break (1, Some(in_doubt(&error))),
                 Err(Error::Elsewhere(_)) => break (0, None),
                 Err(error) if done == 1 => break (1, Some(told(&error))),
@@ -150,7 +148,7 @@ impl Runner {
                 Err(error) => return (turn, (0, Some(error.into()), Effects::default())),
             }
         }
-        if !asked.has_lua() {
+        if !asked.any(has_lua) {
             let (table, client) = (self.session.topic.name(), &mut self.session.client);
             let filled = fill(&self.inner, (table, client), &mut turn, asked, most, out);
             return (turn, filled);
@@ -163,7 +161,8 @@ impl Runner {
                 Some((MultiQueue::clone(queue), WatchedKeys::clone(watched))),
             ),
         };
-        Box::pin(self.run_in_script_pool(asked.writes(), out, move |inner, client, out| {
+        let writes = asked.any(|command| command.flags.contains(&"write"));
+        Box::pin(self.run_in_script_pool(writes, out, move |inner, client, out| {
             let asked = match &transaction {
                 Some((queue, watched)) => BatchInput::Exec(queue, watched),
                 None => BatchInput::Commands(&command, 0),

@@ -103,14 +103,8 @@ impl Runner {
 
     /// The id behind which a stream has what is added from now on.
     async fn last_id(&mut self, key: Bytes, out: &mut Replies) -> Result<Bytes, Halt> {
-        let words = vec![
-            "XREVRANGE".into(),
-            key,
-            "+".into(),
-            "-".into(),
-            "COUNT".into(),
-            "1".into(),
-        ];
+        let mut words = vec!["XREVRANGE".into(), key];
+        words.extend(["+", "-", "COUNT", "1"].map(Bytes::from));
         let begin = out.len();
         self.do_alone(&Commands::one(words), out).await;
         if self.session.quits {

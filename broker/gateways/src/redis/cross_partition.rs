@@ -13,7 +13,7 @@ use super::runner::{BatchInput, CONTENDED, Runner, TIME_ALLOWED, TOO_MUCH, in_do
 
 impl Runner {
     /// Answers one command, or a transaction, that has these keys. Whether it has: else another node is to be asked.
-    pub(super) async fn run_cross_partition(
+    pub(super) async fn run_distributed(
         &mut self,
         asked: &BatchInput<'_>,
         mut keys: Vec<Bytes>,
@@ -27,7 +27,7 @@ impl Runner {
         keys.sort_unstable();
         keys.dedup();
         let begin = out.len();
-        let refusal = match self.try_cross_partition(asked, &keys, out).await {
+        let refusal = match self.attempt(asked, &keys, out).await {
             Ok(None) => return true,
             Ok(refusal) => refusal,
             Err(Error::Elsewhere(_)) => None,
@@ -38,12 +38,7 @@ impl Runner {
     }
 
     /// Answers what the client is told in place of what was put into `out`, if anything.
-    async fn try_cross_partition(
-        &mut self,
-        asked: &BatchInput<'_>,
-        keys: &[Bytes],
-        out: &mut Replies,
-    ) -> Result<Option<String>> {
+    async fn attempt(&mut self, asked: &BatchInput<'_>, keys: &[Bytes], out: &mut Replies) -> Result<Option<String>> {
         let (topic, begin, begun) = (self.session.topic.clone(), out.len(), Instant::now());
         // What only writes needs no rows.
         let mut reads = false;
@@ -70,9 +65,7 @@ impl Runner {
                 Some(TurnPause::Full) => return Ok(Some(TOO_MUCH.to_owned())),
                 Some(TurnPause::Refused(error)) => return Err(error),
                 Some(_) => {
-                    return Err(Error::Elsewhere(
-                        "the table changed while the command was running".to_owned(),
-                    ));
+                    return Err(Error::Elsewhere("the table changed during the command".to_owned()));
                 }
             }
         }

@@ -12,12 +12,10 @@ use bytes::{Bytes, BytesMut};
 
 /// The most bytes of one command. What it writes can have 16 MiB.
 pub const MAX_BYTES: usize = 24 << 20;
-// Released name.
-pub use MAX_BYTES as MOST_BYTES;
 /// The most words of one command.
 pub const MAX_WORDS: usize = 1 << 20;
-// Released name.
-pub use MAX_WORDS as MOST_WORDS;
+// Released names.
+pub use {MAX_BYTES as MOST_BYTES, MAX_WORDS as MOST_WORDS};
 /// Bytes of a line that is typed.
 const LONGEST_LINE: usize = 64 << 10;
 /// Digits of a length, with its sign and its end.

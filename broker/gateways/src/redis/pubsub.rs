@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use redis_commands::subscriptions::{Listener, Message, Source};
 
-use super::commands::{Command, Handler, SessionCommand};
+use super::commands::Command;
 use super::forward::PUBLISH;
 use super::reply::Replies;
 use super::rows::Halt;
@@ -88,22 +88,14 @@ impl Runner {
 
     /// In version 2 of the protocol answers could not be told from messages. Whether this has answered a command of one who listens.
     pub(super) fn answer_listener(&self, command: &Command, words: &[Bytes], out: &mut Replies) -> bool {
-        match (command.does, command.name) {
-            (
-                Handler::Flow(
-                    SessionCommand::Subscribe(_)
-                    | SessionCommand::Unsubscribe(_)
-                    | SessionCommand::Quit
-                    | SessionCommand::Reset,
-                ),
-                _,
-            ) => return false,
-            (_, "ping") => {
+        match command.name {
+            "subscribe" | "psubscribe" | "unsubscribe" | "punsubscribe" | "quit" | "reset" => return false,
+            "ping" => {
                 out.array(2);
                 out.bulk(b"pong");
                 out.bulk(words.get(1).map_or(&[][..], |text| text));
             }
-            (_, name) => out.error(&format!(
+            name => out.error(&format!(
                 "ERR Can't execute '{name}': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
             )),
         }

@@ -61,10 +61,8 @@ impl Runner {
             match run.at {
                 ServedAt::Here if run.is_cross_partition => {
                     let words = commands.get(first);
-                    let keys = Command::of(words)
-                        .map(|command| self.keys(command, words))
-                        .unwrap_or_default();
-                    if Box::pin(self.run_cross_partition(&BatchInput::Commands(commands, first), keys, out)).await {
+                    let keys = Command::of(words).map_or(Vec::new(), |command| self.keys(command, words));
+                    if Box::pin(self.run_distributed(&BatchInput::Commands(commands, first), keys, out)).await {
                         return 1;
                     }
                 }
@@ -76,7 +74,7 @@ impl Runner {
                 _ if self.session.is_forwarded => return self.refuse(out),
                 ServedAt::Node(node) => {
                     let words: Vec<_> = (first..first + run.count).map(|place| commands.get(place)).collect();
-                    if let Some(done) = self.forward_commands(node, &words, begun, out).await {
+                    if let Some(done) = self.forward(node, &words, begun, out).await {
                         return done;
                     }
                 }
@@ -106,7 +104,7 @@ impl Runner {
             };
             match at {
                 ServedAt::Here if is_cross_partition => {
-                    if Box::pin(self.run_cross_partition(&BatchInput::Exec(queue, watched), keys, out)).await {
+                    if Box::pin(self.run_distributed(&BatchInput::Exec(queue, watched), keys, out)).await {
                         return;
                     }
                 }
@@ -203,7 +201,7 @@ impl Runner {
                     out.error("ERR the transaction's replies exceed 32 MiB")
                 }
                 Handler::Talk(does) if has_lua(command) => {
-                    if let Err(Halt::Error(error)) = Box::pin(self.run_script_command(does, words, out)).await {
+                    if let Err(Halt::Error(error)) = Box::pin(self.run_in_pool(does, words, out)).await {
                         out.error(&error);
                     }
                 }
@@ -224,7 +222,7 @@ impl Runner {
                     return true;
                 }
                 ServedAt::Node(node) => {
-                    if self.forward_commands(node, &[words], begun, out).await.is_some() {
+                    if self.forward(node, &[words], begun, out).await.is_some() {
                         return true;
                     }
                 }
@@ -394,13 +392,7 @@ impl Runner {
     }
 
     /// Has another node do some commands; how many it has. `None`: it does none for now.
-    async fn forward_commands(
-        &mut self,
-        node: i32,
-        commands: &[&[Bytes]],
-        begun: Instant,
-        out: &mut Replies,
-    ) -> Option<usize> {
+    async fn forward(&mut self, node: i32, commands: &[&[Bytes]], begun: Instant, out: &mut Replies) -> Option<usize> {
         let asked = self.ask(node, commands, begun, out).await;
         asked.answers.iter().for_each(|answer| out.append(answer));
         let done = asked.answers.len();

@@ -167,9 +167,7 @@ impl Runner {
             return usize::from(Box::pin(self.try_waiting(command, words, patience, out)).await);
         }
         let done = match (command.does, &mut self.session.queue) {
-            (Handler::Talk(does), None) if has_lua(command) => {
-                Box::pin(self.run_script_command(does, words, out)).await
-            }
+            (Handler::Talk(does), None) if has_lua(command) => Box::pin(self.run_in_pool(does, words, out)).await,
             // It is about this connection, or about no rows at all: no other node is asked, and no table is needed.
             (Handler::Talk(does), None) if self.forwarder.is_some() => {
                 self.run_server_command(does, words, out);
@@ -200,7 +198,7 @@ impl Runner {
                 }
                 Box::pin(keyspace::run(kind, words, &self.session.topic, out)).await
             }
-            (Handler::Flow(flow), _) => Box::pin(self.run_session_command(flow, words, out)).await,
+            (Handler::Flow(flow), _) => Box::pin(self.run_session(flow, words, out)).await,
         };
         if done.is_err() && !matches!(command.does, Handler::Flow(_)) {
             self.spoil();
@@ -314,10 +312,7 @@ const NOT_KNOWN: &str = "ERR the partition leader changed before the reply was s
 
 /// What was appended may still be written, whatever has happened.
 pub(super) fn in_doubt(error: &Error) -> String {
-    format!(
-        "{}; the data may have been written, so check before retrying",
-        told(error)
-    )
+    told(error) + "; the data may have been written, so check before retrying"
 }
 
 /// Whether a command can be done twice as if that were once.

@@ -37,20 +37,11 @@ pub(super) fn has_lua(command: &Command) -> bool {
 }
 
 impl BatchInput<'_> {
-    /// Whether the first command does, or any of a transaction.
-    pub(super) fn has_lua(&self) -> bool {
+    /// Whether the first command, or any command of a transaction, passes a test.
+    pub(super) fn any(&self, test: impl Fn(&Command) -> bool) -> bool {
         match self {
-            BatchInput::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(has_lua),
-            BatchInput::Exec(queue, _) => queue.commands.iter().any(|(command, _)| has_lua(command)),
-        }
-    }
-
-    /// Whether it takes the right to write.
-    pub(super) fn writes(&self) -> bool {
-        let writes = |command: &Command| command.flags.contains(&"write");
-        match self {
-            BatchInput::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(writes),
-            BatchInput::Exec(queue, _) => queue.commands.iter().any(|(command, _)| writes(command)),
+            BatchInput::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(test),
+            BatchInput::Exec(queue, _) => queue.commands.iter().any(|(command, _)| test(command)),
         }
     }
 }
@@ -85,9 +76,7 @@ impl Runner {
     }
 
     fn script_pool(&self, writes: bool) -> Arc<Semaphore> {
-        let Inner {
-            rights, script_pool, ..
-        } = &*self.inner;
+        let (rights, script_pool) = (&self.inner.rights, &self.inner.script_pool);
         let only_reads = match self.visitor.as_ref().filter(|visitor| rights.restrict(visitor)) {
             Some(visitor) => (rights.of_table(visitor, Need::Write, self.session.topic.name(), false)).is_err(),
             // Another node does not say for whom it asks.
@@ -100,7 +89,7 @@ impl Runner {
     }
 
     /// Answers `SCRIPT`.
-    pub(super) async fn run_script_command(&mut self, does: ServerHandler, words: &[Bytes], out: &mut Replies) -> Done {
+    pub(super) async fn run_in_pool(&mut self, does: ServerHandler, words: &[Bytes], out: &mut Replies) -> Done {
         let words = words.to_vec();
         self.run_in_script_pool(false, out, move |inner, client, out| {
             does(&mut inner.context(client), &words, out)

@@ -13,7 +13,7 @@ use super::watched::WatchedKeys;
 
 impl Runner {
     /// Does one of them.
-    pub(super) async fn run_session_command(
+    pub(super) async fn run_session(
         &mut self,
         flow: SessionCommand,
         words: &[Bytes],
@@ -112,13 +112,11 @@ impl Runner {
             return Err("ERR DB index is out of range".into());
         }
         let topic = self.inner.topic(&name);
-        let found = in_time(topic.exists()).await;
-        let found = match found {
-            // It does, on other nodes.
-            Err(Error::Elsewhere(_)) => Ok(true),
-            found => found,
-        };
-        found.map_err(|error| Halt::Error(told(&error).into()))?;
+        match in_time(topic.exists()).await {
+            // `Elsewhere`: it exists, on other nodes.
+            Ok(_) | Err(Error::Elsewhere(_)) => {}
+            Err(error) => return Err(Halt::Error(told(&error).into())),
+        }
         (self.session.topic, self.session.client.database) = (topic, name);
         Ok(())
     }

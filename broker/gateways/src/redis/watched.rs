@@ -185,9 +185,7 @@ async fn read_offsets(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64>>>
     }
     let heads = keys.iter().map(|key| head_of(key).unwrap_or_else(|| key.clone()));
     let heads = read_in(topic, heads.collect()).await?;
-    Ok(strings
-        .into_iter()
-        .zip(heads)
+    Ok(std::iter::zip(strings, heads)
         .map(|(string, head)| string.or(head))
         .collect())
 }

@@ -1,13 +1,12 @@
 //! All commands, one in a line.
 
+use super::SessionCommand::{Subscribe, Unsubscribe};
 use super::{Command, Handler, KeyspaceCommand, OnRows, SessionCommand};
 use crate::collection::Kind;
 use crate::sets::{COMMON, DIFFERENCE, UNION};
-use crate::sorted_set_ranges::{BYTES, RANK, SCORE};
+use crate::sorted_set_ranges::{BYTES, RANK, SCORE, count, range, remove};
 use crate::subscriptions::Source;
-use crate::{
-    elements, hashes, keys, lists, lua, server_commands, sets, sorted_set_ranges, sorted_sets, streams, strings,
-};
+use crate::{elements, hashes, keys, lists, lua, server_commands, sets, sorted_sets, streams, strings};
 
 /// What several types have, for one of them.
 macro_rules! of {
@@ -165,59 +164,17 @@ pub static COMMANDS: &[Command] = &[
     rows("zpopmax", -2, END, ONE_KEY, sorted_sets::pop::<false>),
     rows("bzpopmin", -3, BLOCKS, BUT_LAST, sorted_sets::pop_any::<true>),
     rows("bzpopmax", -3, BLOCKS, BUT_LAST, sorted_sets::pop_any::<false>),
-    rows(
-        "zrange",
-        -4,
-        READ_SLOW,
-        ONE_KEY,
-        sorted_set_ranges::range::<RANK, false>,
-    ),
-    rows(
-        "zrevrange",
-        -4,
-        READ_SLOW,
-        ONE_KEY,
-        sorted_set_ranges::range::<RANK, true>,
-    ),
-    rows(
-        "zrangebyscore",
-        -4,
-        READ_SLOW,
-        ONE_KEY,
-        sorted_set_ranges::range::<SCORE, false>,
-    ),
-    rows(
-        "zrevrangebyscore",
-        -4,
-        READ_SLOW,
-        ONE_KEY,
-        sorted_set_ranges::range::<SCORE, true>,
-    ),
-    rows(
-        "zrangebylex",
-        -4,
-        READ_SLOW,
-        ONE_KEY,
-        sorted_set_ranges::range::<BYTES, false>,
-    ),
-    rows(
-        "zrevrangebylex",
-        -4,
-        READ_SLOW,
-        ONE_KEY,
-        sorted_set_ranges::range::<BYTES, true>,
-    ),
-    rows("zcount", 4, READ, ONE_KEY, sorted_set_ranges::count::<SCORE>),
-    rows("zlexcount", 4, READ, ONE_KEY, sorted_set_ranges::count::<BYTES>),
-    rows("zremrangebyrank", 4, DELETE, ONE_KEY, sorted_set_ranges::remove::<RANK>),
-    rows(
-        "zremrangebyscore",
-        4,
-        DELETE,
-        ONE_KEY,
-        sorted_set_ranges::remove::<SCORE>,
-    ),
-    rows("zremrangebylex", 4, DELETE, ONE_KEY, sorted_set_ranges::remove::<BYTES>),
+    rows("zrange", -4, READ_SLOW, ONE_KEY, range::<RANK, false>),
+    rows("zrevrange", -4, READ_SLOW, ONE_KEY, range::<RANK, true>),
+    rows("zrangebyscore", -4, READ_SLOW, ONE_KEY, range::<SCORE, false>),
+    rows("zrevrangebyscore", -4, READ_SLOW, ONE_KEY, range::<SCORE, true>),
+    rows("zrangebylex", -4, READ_SLOW, ONE_KEY, range::<BYTES, false>),
+    rows("zrevrangebylex", -4, READ_SLOW, ONE_KEY, range::<BYTES, true>),
+    rows("zcount", 4, READ, ONE_KEY, count::<SCORE>),
+    rows("zlexcount", 4, READ, ONE_KEY, count::<BYTES>),
+    rows("zremrangebyrank", 4, DELETE, ONE_KEY, remove::<RANK>),
+    rows("zremrangebyscore", 4, DELETE, ONE_KEY, remove::<SCORE>),
+    rows("zremrangebylex", 4, DELETE, ONE_KEY, remove::<BYTES>),
     rows("xadd", -5, WRITE_FAST, ONE_KEY, streams::xadd),
     rows("xtrim", -4, DELETE, ONE_KEY, streams::xtrim),
     rows("xdel", -3, END, ONE_KEY, streams::xdel),
@@ -230,30 +187,10 @@ pub static COMMANDS: &[Command] = &[
     rows("eval_ro", -3, READ_SCRIPT, NO_KEY, lua::eval::<false, false>),
     rows("evalsha_ro", -3, READ_SCRIPT, NO_KEY, lua::eval::<true, false>),
     other("script", -2, FLOW, Handler::Talk(lua::script)),
-    other(
-        "subscribe",
-        -2,
-        FLOW,
-        Handler::Flow(SessionCommand::Subscribe(Source::Channel)),
-    ),
-    other(
-        "psubscribe",
-        -2,
-        FLOW,
-        Handler::Flow(SessionCommand::Subscribe(Source::Pattern)),
-    ),
-    other(
-        "unsubscribe",
-        -1,
-        FLOW,
-        Handler::Flow(SessionCommand::Unsubscribe(Source::Channel)),
-    ),
-    other(
-        "punsubscribe",
-        -1,
-        FLOW,
-        Handler::Flow(SessionCommand::Unsubscribe(Source::Pattern)),
-    ),
+    other("subscribe", -2, FLOW, Handler::Flow(Subscribe(Source::Channel))),
+    other("psubscribe", -2, FLOW, Handler::Flow(Subscribe(Source::Pattern))),
+    other("unsubscribe", -1, FLOW, Handler::Flow(Unsubscribe(Source::Channel))),
+    other("punsubscribe", -1, FLOW, Handler::Flow(Unsubscribe(Source::Pattern))),
     other("scan", -2, READ_SLOW, Handler::Whole(KeyspaceCommand::Scan)),
     other("keys", 2, READ_SLOW, Handler::Whole(KeyspaceCommand::Keys)),
     other("dbsize", 1, READ, Handler::Whole(KeyspaceCommand::Size)),
