@@ -84,7 +84,7 @@ function begin(session) {
     document.title = 'No data · Weir'
     byId('views').hidden = true
     const words = [why, how, 'then restart the broker. See docs/operating/console.md for details'].map((text) => h('p', {}, said(text)))
-    return fill(byId('view'), h('div', { class: 'panel closed' }, h('h1', {}, 'The console is disabled on this listener'), words))
+    return fill(byId('view'), h('div', { class: 'panel closed' }, h('h1', {}, 'The console cannot show data here'), words))
   }
   addEventListener('hashchange', () => show(session))
   show(session)

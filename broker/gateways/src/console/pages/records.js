@@ -172,7 +172,10 @@ export function view(name, signal) {
     }
     looking = null
     if (!cursor || (found === 0 && !search)) update(status)
-    fill(more, !cursor ? 'Try again' : search ? 'Continue search' : 'offset' in start || 'time' in start ? 'Newer records' : 'Older records')
+    fill(
+      more,
+      !cursor ? 'Try again' : search ? 'Continue search' : 'offset' in start || 'time' in start ? 'Newer records' : 'Older records',
+    )
     more.hidden = left === 0
   }
   more.addEventListener('click', () => (looking ? looking.abort() : turnPage()))

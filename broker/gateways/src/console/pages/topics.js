@@ -45,11 +45,7 @@ const FIGURES = [COLUMN.records, COLUMN.rate, COLUMN.size, COLUMN.partitions, CO
 const noTopics = () =>
   empty('No topics', 'No topic exists that you can access. To create one:', 'echo hello | weir produce greetings --create')
 const noTables = () =>
-  empty(
-    'No tables',
-    'A table is a compacted topic that you can query by key. To create one:',
-    `weir kv put users ada '{"city":"London"}'`,
-  )
+  empty('No tables', 'A table is a compacted topic that you can query by key. To create one:', `weir kv put users ada '{"city":"London"}'`)
 
 /**
  * Some topics, for the first page.

@@ -93,10 +93,7 @@ export function line(shown, sought = '') {
 export function whole(title, shown, sought = '') {
   const head = h('div', { class: 'note' }, h('b', {}, title))
   if (!shown) return h('div', {}, head, h('pre', { class: 'panel dim' }, 'null'))
-  head.append(
-    h('span', { class: 'tag' }, shown.label ?? shown.form),
-    bytes(shown.bytes) + (shown.is_cut ? ' (truncated)' : ''),
-  )
+  head.append(h('span', { class: 'tag' }, shown.label ?? shown.form), bytes(shown.bytes) + (shown.is_cut ? ' (truncated)' : ''))
   // Browsers give the clipboard only to pages of localhost or with TLS.
   if (navigator.clipboard && !shown.is_cut) {
     const copy = async () => {
