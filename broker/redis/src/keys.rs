@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::collection::{Collection, type_name};
 use super::expiry::{OnlyIf, Unit};
-use super::hub::LONGEST_CHANNEL;
 use super::reply::Replies;
 use super::rows::{Done, Found, Read, Rows};
+use super::subscriptions::LONGEST_CHANNEL;
 
 pub(super) fn del(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let mut deleted = 0;
@@ -67,7 +67,7 @@ pub(super) fn rename<const REPLACES: bool>(rows: &mut dyn Rows, words: &[Bytes],
 /// `PUBLISH`: its channel is no key, but it is done with the writes around it.
 pub(super) fn publish(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     if words[1].len() > LONGEST_CHANNEL {
-        return Err("ERR the name of a channel has 1 KiB at most".into());
+        return Err("ERR channel name exceeds 1 KiB".into());
     }
     rows.publish(&words[1], &words[2])
         .map(|listeners| out.number(listeners as i64))
@@ -82,59 +82,19 @@ fn write_end(rows: &mut dyn Rows, key: &Bytes, found: Found, ends_ms: Option<i64
 }
 
 pub(super) fn expire(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (is_seconds, is_absolute) = (true, false);
-    set_end(
-        rows,
-        words,
-        out,
-        Unit {
-            is_seconds,
-            is_absolute,
-        },
-        "expire",
-    )
+    set_end(rows, words, out, Unit::EX, "expire")
 }
 
 pub(super) fn pexpire(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (is_seconds, is_absolute) = (false, false);
-    set_end(
-        rows,
-        words,
-        out,
-        Unit {
-            is_seconds,
-            is_absolute,
-        },
-        "pexpire",
-    )
+    set_end(rows, words, out, Unit::PX, "pexpire")
 }
 
 pub(super) fn expireat(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (is_seconds, is_absolute) = (true, true);
-    set_end(
-        rows,
-        words,
-        out,
-        Unit {
-            is_seconds,
-            is_absolute,
-        },
-        "expireat",
-    )
+    set_end(rows, words, out, Unit::EXAT, "expireat")
 }
 
 pub(super) fn pexpireat(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (is_seconds, is_absolute) = (false, true);
-    set_end(
-        rows,
-        words,
-        out,
-        Unit {
-            is_seconds,
-            is_absolute,
-        },
-        "pexpireat",
-    )
+    set_end(rows, words, out, Unit::PXAT, "pexpireat")
 }
 
 fn set_end(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, unit: Unit, command: &str) -> Done {

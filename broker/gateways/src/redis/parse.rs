@@ -1,4 +1,4 @@
-//! Cuts what arrives into commands: arrays of bulk strings, as every client sends them, and lines that somebody has [typed](super::typed).
+//! Cuts what arrives into commands: arrays of bulk strings, as every client sends them, and lines that somebody has [typed](super::inline).
 //!
 //! ```text
 //! *2␍␊ $3␍␊ GET␍␊ $1␍␊ k␍␊
@@ -12,12 +12,10 @@ use bytes::{Bytes, BytesMut};
 
 /// The most bytes of one command. What it writes can have 16 MiB.
 pub const MAX_BYTES: usize = 24 << 20;
-// Released name.
-pub use MAX_BYTES as MOST_BYTES;
 /// The most words of one command.
 pub const MAX_WORDS: usize = 1 << 20;
-// Released name.
-pub use MAX_WORDS as MOST_WORDS;
+// Released names.
+pub use {MAX_BYTES as MOST_BYTES, MAX_WORDS as MOST_WORDS};
 /// Bytes of a line that is typed.
 const LONGEST_LINE: usize = 64 << 10;
 /// Digits of a length, with its sign and its end.
@@ -27,10 +25,10 @@ const MAX_DIGITS: usize = 20;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// A line is too long, or its quotes do not end.
-    #[error("Protocol error: a typed command has 64 KiB at most, and quotes that end before a blank")]
+    #[error("Protocol error: inline command exceeds 64 KiB or has unbalanced quotes")]
     Line,
     /// It is a request that a browser may have been made to send.
-    #[error("Protocol error: this is HTTP")]
+    #[error("Protocol error: HTTP request on a Redis connection")]
     Http,
     /// A word begins otherwise.
     #[error("Protocol error: expected '$', got '{}'", shown(*.0))]
@@ -42,13 +40,13 @@ pub enum Malformed {
     #[error("Protocol error: invalid bulk length")]
     Length,
     /// The command is too long.
-    #[error("Protocol error: a command has {MAX_BYTES} bytes at most")]
+    #[error("Protocol error: command exceeds {MAX_BYTES} bytes")]
     TooLong,
     /// It is too long for somebody who has not logged in.
-    #[error("Protocol error: before AUTH a command has 64 KiB at most")]
+    #[error("Protocol error: command exceeds 64 KiB, the limit before AUTH")]
     BeforeLogin,
     /// A word does not end where it was said to.
-    #[error("Protocol error: a word is longer than its length says")]
+    #[error("Protocol error: bulk string is longer than its declared length")]
     NoEnd,
 }
 
@@ -187,7 +185,7 @@ impl Parser {
             };
         };
         let end = std::mem::take(&mut self.of_line) + end;
-        let words = super::typed::words(&line[..end])?;
+        let words = super::inline::words(&line[..end])?;
         // An empty one asks nothing: `redis-cli --pipe` ends with it.
         if !words.is_empty() {
             self.ends.push(self.words.len() + words.len());

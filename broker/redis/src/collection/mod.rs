@@ -19,9 +19,10 @@ pub(crate) use order::{MAX_READ, TOO_MANY};
 use order::{MAX_READ_BYTES, Pages};
 use page::Page;
 
-pub(crate) const DAMAGED: &str = "ERR the records of this key were changed by other means than Redis' commands: DEL it";
-const NOT_HERE: &str = "ERR hashes, lists, sets, sorted sets and streams need a table of one partition, with \
-                        kv.value=bytes and plain keys: SELECT a database by its number";
+pub(crate) const DAMAGED: &str =
+    "ERR this key is corrupt: its records were modified outside the Redis protocol; DEL it";
+const NOT_HERE: &str = "ERR hashes, lists, sets, sorted sets and streams require a table with one partition, \
+                        kv.value=bytes and plain keys; SELECT a numbered database";
 /// The first byte of a head.
 const VERSION: u8 = 1;
 
@@ -67,7 +68,7 @@ pub fn is_abandoned(rows: &mut dyn Rows, id: &Id) -> Result<bool, Halt> {
     };
     // Both what is committed and what is newest have to say so. Nothing rests on the head: its key may be in use again, and busy.
     for how in [Read::Told, Read::Along] {
-        // What a later release has written is left alone, and so is what an import still writes: see `arrival`.
+        // What a later release has written is left alone, and so is what an import still writes: see `import_order`.
         let has_it = |head: Row| !head.value.starts_with(&[VERSION]) || head.value.get(2..18) == Some(id);
         if rows.read(&owner.value, how)?.is_some_and(has_it) {
             return Ok(false);

@@ -8,8 +8,8 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Select, SelectItem, VisitorMut};
 
-use super::mentions::joined;
-use super::{GO_ON, Mentions, Visited, last, meant, quoted};
+use super::references::joined;
+use super::{GO_ON, References, Visited, last, meant, quoted};
 use crate::{Error, Fault};
 
 /// Of an answer, as in PostgreSQL.
@@ -24,14 +24,14 @@ pub(crate) fn told(name: &str) -> &str {
 }
 
 pub(super) struct Names<'m> {
-    mentions: &'m Mentions,
+    mentions: &'m References,
     columns: HashSet<String>,
     /// The columns by their names in lower case.
     by_lower: HashMap<String, HashSet<String>>,
 }
 
 impl<'m> Names<'m> {
-    pub(super) fn new(mentions: &'m Mentions, columns: Vec<String>) -> Self {
+    pub(super) fn new(mentions: &'m References, columns: Vec<String>) -> Self {
         let mut by_lower: HashMap<_, HashSet<_>> = HashMap::new();
         for name in &columns {
             by_lower.entry(name.to_lowercase()).or_default().insert(name.clone());
@@ -86,7 +86,7 @@ impl VisitorMut for Names<'_> {
 
     fn post_visit_select(&mut self, select: &mut Select) -> Visited {
         if select.projection.len() > MAX_COLUMNS {
-            return ControlFlow::Break(Fault::TooLarge.because(format!("a query has {MAX_COLUMNS} columns at most")));
+            return ControlFlow::Break(Fault::TooLarge.because(format!("the query exceeds {MAX_COLUMNS} columns")));
         }
         let has_all = select.projection.iter().any(|it| matches!(it, SelectItem::Wildcard(_)));
         let (mut counts, mut plain) = (HashMap::<String, usize>::new(), HashSet::new());

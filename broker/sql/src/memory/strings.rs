@@ -1,6 +1,4 @@
-//! Functions whose result can be larger than their arguments.
-//!
-//! Invariant: there is room for the most that one can make before it is called, and what it has made counts as long as it is kept.
+//! Memory accounting for string functions whose result can be larger than their arguments.
 
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Weak};
@@ -155,7 +153,7 @@ impl ScalarUDFImpl for Counted {
             ColumnarValue::Scalar(value) => value.size(),
         };
         if is_constant && bytes > LONGEST_CONSTANT {
-            let problem = format!("a text that is made of constants has {LONGEST_CONSTANT} bytes at most");
+            let problem = format!("a constant string expression exceeds {LONGEST_CONSTANT} bytes");
             return Err(Fault::TooLarge.because(problem).into());
         }
         if let ColumnarValue::Array(column) = &result {

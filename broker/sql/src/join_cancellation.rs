@@ -1,4 +1,4 @@
-//! Lets joins be called off. DataFusion looks up from its work only where rows are read, and a join can work for hours on a few of them.
+//! Makes joins cancellable. DataFusion yields only where it reads rows, and a join can compute for hours on a few of them.
 
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Weak};
@@ -63,7 +63,7 @@ impl ScalarUDFImpl for WhileAwaited {
 
     fn invoke_with_args(&self, called: ScalarFunctionArgs) -> Planned<ColumnarValue> {
         match self.awaited.strong_count() {
-            0 => Err(Fault::Cancelled.because("nobody waits for the answer").into()),
+            0 => Err(Fault::Cancelled.because("the query was canceled").into()),
             _ => Ok(called.args[0].clone()),
         }
     }

@@ -1,4 +1,4 @@
-//! What a query names.
+//! Collects the names that a query references.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -13,9 +13,9 @@ const MAX_RELATIONS: usize = 100;
 /// Of an expression. Planning takes ever longer with it, and cannot be called off.
 const DEEPEST: usize = 200;
 
-/// What a query names.
+/// The names that a query references.
 #[derive(Debug, Default)]
-pub(crate) struct Mentions {
+pub(crate) struct References {
     /// Functions that stand in place of tables.
     pub(crate) functions: HashSet<String>,
     /// Strings and numbers.
@@ -27,7 +27,7 @@ pub(crate) struct Mentions {
     depth: usize,
 }
 
-impl Mentions {
+impl References {
     /// Names of fields inside others, such as `address.zip`, in lower case.
     pub(crate) fn nested(&self) -> HashSet<String> {
         let columns = self.paths.iter().map(|path| joined(&path[self.qualifying(path)..]));
@@ -41,7 +41,7 @@ impl Mentions {
     }
 }
 
-impl VisitorMut for Mentions {
+impl VisitorMut for References {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> Visited {
@@ -53,7 +53,7 @@ impl VisitorMut for Mentions {
     fn pre_visit_table_factor(&mut self, relation: &mut TableFactor) -> Visited {
         self.relations += 1;
         if self.relations > MAX_RELATIONS {
-            let problem = format!("a query reads from {MAX_RELATIONS} tables and subqueries at most");
+            let problem = format!("the query exceeds {MAX_RELATIONS} tables and subqueries");
             return ControlFlow::Break(Fault::TooLarge.because(problem));
         }
         if let TableFactor::Table {
@@ -86,7 +86,7 @@ impl VisitorMut for Mentions {
     fn pre_visit_expr(&mut self, expression: &mut Expr) -> Visited {
         self.depth += 1;
         if self.depth > DEEPEST {
-            let problem = format!("an expression has {DEEPEST} operators in a row at most: write IN (…) for many ORs");
+            let problem = format!("an expression chains more than {DEEPEST} operators; replace many ORs with IN (…)");
             return ControlFlow::Break(Fault::TooLarge.because(problem));
         }
         match expression {
