@@ -13,13 +13,13 @@ use tokio::task::JoinHandle;
 use weir_config::BrokerConfig;
 use weir_kafka::api::Context;
 use weir_metrics::{Collector, Kind, Metrics, TextWriter};
-use weir_network::internal_client::Inside;
+use weir_network::internal_client::InternalClient;
 
 /// How long a link's question to its own cluster may take.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Broker {
-    inside: Arc<Inside>,
+    inside: Arc<InternalClient>,
     config: Arc<ArcSwap<BrokerConfig>>,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    pub(crate) fn start(context: &Context, inside: Arc<Inside>, metrics: &Metrics) -> Self {
+    pub(crate) fn start(context: &Context, inside: Arc<InternalClient>, metrics: &Metrics) -> Self {
         let config = context.config.clone();
         let links = Arc::new(Links::new(context.node.clone(), Arc::new(Broker { inside, config })));
         let _ = context.links.set(links.clone());

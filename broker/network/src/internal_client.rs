@@ -1,4 +1,4 @@
-//! The broker as a client of its own cluster: for the doors that show or keep what lies on any node.
+//! The broker as a client of its own cluster, for gateways that read or write data on any node.
 //!
 //! Invariant: these connections are a node's, to which everything is allowed. Who uses one for a visitor asks
 //! [`Rights`](weir_gateways::Rights) first, and tells the visitor nothing of a topic or group that is not his to see.
@@ -17,14 +17,17 @@ use weir_config::HostPort;
 
 use crate::peers::Cluster;
 
-/// Connections to this node and to the others. On them one speaks as clients do: Kafka's protocol, or that of a door that is open.
-pub struct Inside {
+// Released names.
+pub use self::InternalClient as Inside;
+
+/// Opens client connections to this node and the others, for Kafka's protocol or an enabled gateway.
+pub struct InternalClient {
     node_id: i32,
     cluster: Option<Arc<Cluster>>,
     door: Box<dyn Fn(std::net::TcpStream) + Send + Sync>,
 }
 
-impl Inside {
+impl InternalClient {
     /// `door` takes a connection as one of a node.
     pub fn new(
         node_id: i32,
@@ -32,7 +35,7 @@ impl Inside {
         door: impl Fn(std::net::TcpStream) + Send + Sync + 'static,
     ) -> Arc<Self> {
         let door = Box::new(door);
-        Arc::new(Inside { node_id, cluster, door })
+        Arc::new(InternalClient { node_id, cluster, door })
     }
 
     /// A Kafka client of its own, which has `timeout` for each question.
@@ -69,7 +72,7 @@ impl Inside {
     }
 }
 
-impl Way for Inside {
+impl Way for InternalClient {
     fn reach(&self, id: Option<i32>) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + '_>> {
         Box::pin(async move {
             match (id, &self.cluster) {
@@ -80,7 +83,7 @@ impl Way for Inside {
     }
 }
 
-impl fmt::Debug for Inside {
+impl fmt::Debug for InternalClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Inside")
     }

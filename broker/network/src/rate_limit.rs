@@ -1,4 +1,4 @@
-//! How fast the log cleaner goes, and files between nodes: what was read and written is owed, and paid off at the configured rate.
+//! Rate limiter for the log cleaner and for file transfers between nodes: I/O adds a debt that is repaid at the configured rate.
 //!
 //! Invariant: no rate makes it panic, and none makes anybody wait for longer than a moment at a time: then the rate may be
 //! another. One that is no rate (zero, below, not a number) lets nothing be paid off, as in Kafka.
@@ -8,6 +8,9 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
+// Released names.
+pub use self::RateLimiter as Pace;
+
 /// The longest wait before the rate is looked at again.
 pub const LOOK: Duration = Duration::from_secs(1);
 /// Bytes that are read and written before it is looked whether to go on.
@@ -15,19 +18,19 @@ const MAX_STEP: f64 = (4 << 20) as f64;
 /// Into how many steps a second's bytes are cut, where they are bounded.
 const STEPS_PER_SECOND: f64 = 10.0;
 
-/// What is owed, of all threads together.
+/// The byte debt of all threads together.
 #[derive(Debug)]
-pub struct Pace {
+pub struct RateLimiter {
     /// As of when.
     at: Instant,
     /// Bytes, not below zero: what was not used is not saved up.
     owed: f64,
 }
 
-impl Pace {
+impl RateLimiter {
     /// Nothing is owed.
     pub fn new(now: Instant) -> Self {
-        Pace { at: now, owed: 0.0 }
+        RateLimiter { at: now, owed: 0.0 }
     }
 
     /// The bytes of a step at `rate` bytes a second; at least one.

@@ -12,7 +12,7 @@ use axum::routing::any;
 use schemas::registry::{self, Code, MAX_BODY_BYTES, ROOTS, Refusal};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::host_check::{self, Guard};
 
 use super::{Registry, failed};
@@ -29,14 +29,14 @@ const BODIES_BYTES: usize = 64 << 20;
 /// So long a body may take to come.
 const SENT_WITHIN: Duration = Duration::from_secs(30);
 
-struct Door {
+struct HttpState {
     registry: Arc<Registry>,
     guard: Guard,
     is_open: bool,
     bodies: Semaphore,
 }
 
-/// The paths. A request has its [`Visitor`] among its extensions where the port has a login or rules. `is_open`: one without may
+/// The paths. A request has its [`Caller`] among its extensions where the port has a login or rules. `is_open`: one without may
 /// do anything, as he could at a listener for clients.
 pub fn router(registry: Arc<Registry>, guard: Guard, is_open: bool) -> Router {
     let bodies = Semaphore::new(BODIES_BYTES);
@@ -44,7 +44,7 @@ pub fn router(registry: Arc<Registry>, guard: Guard, is_open: bool) -> Router {
         .iter()
         .flat_map(|root| [format!("/{root}"), format!("/{root}/"), format!("/{root}/{{*rest}}")]);
     let router = paths.fold(Router::new(), |router, path| router.route(&path, any(serve)));
-    router.with_state(Arc::new(Door {
+    router.with_state(Arc::new(HttpState {
         registry,
         guard,
         is_open,
@@ -52,7 +52,7 @@ pub fn router(registry: Arc<Registry>, guard: Guard, is_open: bool) -> Router {
     }))
 }
 
-async fn serve(State(door): State<Arc<Door>>, request: Request) -> Response {
+async fn serve(State(door): State<Arc<HttpState>>, request: Request) -> Response {
     let of_answer = type_of_answer(request.headers());
     let (origin, outcome) = match door.guard.check(request.headers()) {
         Ok(origin) if request.method() == Method::OPTIONS => return host_check::preflight(origin.as_ref()),
@@ -70,10 +70,10 @@ async fn serve(State(door): State<Arc<Door>>, request: Request) -> Response {
     response
 }
 
-impl Door {
+impl HttpState {
     async fn answer(&self, request: Request) -> Result<String, Refusal> {
         let (mut head, body) = request.into_parts();
-        let visitor = head.extensions.remove::<Visitor>();
+        let visitor = head.extensions.remove::<Caller>();
         if visitor.is_none() && !self.is_open {
             return Err(Code::Denied.because(
                 "This port asks nobody who he is: give it the login and the rules of a listener with weir.admin.listener.name. \

@@ -1,4 +1,4 @@
-//! The schema registry's shell: its [`topic`], what this node [knows](known) of that, its paths ([`http`], [`permit`]), and the
+//! The schema registry's shell: its [`topic`], what this node [caches](cache) of that, its paths ([`http`], [`authorization`]), and the
 //! [`values`] that are checked and shown by it, also as [`rows`] of tables. What is decided, `schemas::registry` decides.
 //!
 //! Invariant: no node leads the registry. Each answers by all that was committed when it was asked, and a change is appended only right
@@ -8,9 +8,9 @@
 
 #![forbid(unsafe_code)]
 
+mod authorization;
+mod cache;
 mod http;
-mod known;
-mod permit;
 mod rows;
 mod topic;
 mod values;
@@ -26,14 +26,14 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 use weir_network::audit::{Audit, Ending};
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::authorization::Access;
 use weir_network::broker_context::BrokerContext;
-use weir_network::internal_client::Inside;
+use weir_network::internal_client::InternalClient;
 
-use known::Known;
-use permit::Permit;
-use topic::{Topic, Trouble};
+use authorization::Permit;
+use cache::RegistryCache;
+use topic::{Topic, TopicError};
 
 pub use http::router;
 pub use schemas::registry::is_path;
@@ -56,7 +56,7 @@ pub struct Registry {
     audit: Arc<Audit>,
     /// Its connections live there, whichever thread asks.
     runtime: Handle,
-    known: ArcSwap<Known>,
+    known: ArcSwap<RegistryCache>,
     parsed: Parsed,
     /// One reads the topic at a time, for all who wait.
     reading: Mutex<()>,
@@ -70,7 +70,7 @@ pub struct Registry {
     writing: Mutex<()>,
     deciding: Arc<Semaphore>,
     looking: Arc<Semaphore>,
-    missed: parking_lot::Mutex<values::Missed>,
+    missed: parking_lot::Mutex<values::MissingIds>,
 }
 
 /// A broker with a schema registry.
@@ -81,7 +81,7 @@ pub trait RegistryContext: BrokerContext {
 
 impl Registry {
     /// To be called on the runtime that is to read and write its topic.
-    pub fn new(context: &impl BrokerContext, inside: Arc<Inside>) -> Arc<Self> {
+    pub fn new(context: &impl BrokerContext, inside: Arc<InternalClient>) -> Arc<Self> {
         let replicas = context.config().offsets.topic_replication_factor;
         Arc::new(Registry {
             topic: Topic::new(context.node().clone(), inside, replicas),
@@ -102,7 +102,7 @@ impl Registry {
     }
 
     /// The body of the answer. No visitor: the port asks nobody who he is, and nothing is refused to anybody.
-    async fn answer(self: Arc<Self>, request: Request, visitor: Option<Visitor>) -> Result<String, Refusal> {
+    async fn answer(self: Arc<Self>, request: Request, visitor: Option<Caller>) -> Result<String, Refusal> {
         let request = Arc::new(request);
         let permit = Arc::new(Permit::new(self.access.clone(), self.audit.clone(), visitor));
         let known = self.fresh().await?;
@@ -121,7 +121,7 @@ impl Registry {
         self: &Arc<Self>,
         request: &Arc<Request>,
         permit: &Arc<Permit>,
-        mut known: Arc<Known>,
+        mut known: Arc<RegistryCache>,
         mut decision: Decision,
     ) -> Result<String, Refusal> {
         let deadline = Instant::now() + PATIENCE;
@@ -141,18 +141,18 @@ impl Registry {
             };
             let why = match self.topic.append(known.place, &change.records).await {
                 Ok(()) => return Ok(self.done(permit, &change, answer)),
-                Err(Trouble::Lasting(refusal)) => {
+                Err(TopicError::Lasting(refusal)) => {
                     permit.note(&change, Ending::Failed(&refusal.message));
                     break refusal;
                 }
-                Err(Trouble::Passing(why)) => why,
-                Err(Trouble::Unanswered(why)) => {
+                Err(TopicError::Passing(why)) => why,
+                Err(TopicError::Unanswered(why)) => {
                     if !doubted.iter().any(|(_, before)| before.records == change.records) {
                         doubted.push((answer, change));
                     }
                     why
                 }
-                Err(Trouble::Moved) => "others write to it all the time".to_owned(),
+                Err(TopicError::Moved) => "others write to it all the time".to_owned(),
             };
             if Instant::now() >= deadline {
                 break late(&why);
@@ -191,7 +191,7 @@ impl Registry {
     async fn decided(
         self: &Arc<Self>,
         request: &Arc<Request>,
-        known: &Known,
+        known: &RegistryCache,
         permit: &Arc<Permit>,
     ) -> Result<Decision, Refusal> {
         let (this, request, state, permit) = (self.clone(), request.clone(), known.state.clone(), permit.clone());

@@ -16,7 +16,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::timeout;
 use weir_network::server::Workers;
 
-use super::known::Known;
+use super::cache::RegistryCache;
 use super::values::subject;
 use super::{Registry, TOPIC};
 
@@ -36,7 +36,7 @@ impl Schemas for Registry {
     }
 
     fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, Unread> {
-        let by = |known: &Known| Values::new(&known.state, &self.parsed, value.len()).row_of(value);
+        let by = |known: &RegistryCache| Values::new(&known.state, &self.parsed, value.len()).row_of(value);
         let known = self.known.load_full();
         // An id keeps its meaning, so an old state serves while it is renewed.
         self.is_current(&known);
@@ -108,7 +108,11 @@ impl Registry {
         }))
     }
 
-    async fn write_by(self: &Arc<Self>, known: Arc<Known>, row: &Unwritten) -> model::Result<Result<Vec<u8>, Unfit>> {
+    async fn write_by(
+        self: &Arc<Self>,
+        known: Arc<RegistryCache>,
+        row: &Unwritten,
+    ) -> model::Result<Result<Vec<u8>, Unfit>> {
         let value = row.by(Values::in_passing(&known.state, &self.parsed, row.bytes()));
         if value != Err(Unfit::TakesLonger) {
             return Ok(value);
@@ -120,7 +124,7 @@ impl Registry {
     }
 
     /// As [`Registry::fresh`], on any executor. Once it was waited for in vain, nobody waits until it answers again.
-    async fn wait(self: Arc<Self>) -> Result<Arc<Known>, String> {
+    async fn wait(self: Arc<Self>) -> Result<Arc<RegistryCache>, String> {
         if self.is_failing.load(Relaxed) && self.was_awaited_in_vain.load(Relaxed) {
             self.renew();
             return Err(away());
@@ -137,7 +141,7 @@ impl Registry {
 
     /// The same on the caller's thread. If that is one of the runtime's, another takes over what it has to do. A thread of
     /// connections does not wait: the registry's own connection may be among them.
-    fn wait_here(self: &Arc<Self>) -> Result<Arc<Known>, String> {
+    fn wait_here(self: &Arc<Self>) -> Result<Arc<RegistryCache>, String> {
         if Workers::is_this_thread() {
             self.renew();
             return Err(NOT_AT_HAND.to_owned());

@@ -23,7 +23,7 @@ use storage::record_batch::BatchBuilder;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 use uuid::Uuid;
-use weir_network::internal_client::Inside;
+use weir_network::internal_client::InternalClient;
 
 use super::failed;
 
@@ -45,15 +45,15 @@ const SETTINGS: [(&str, &str); 5] = [
 /// So long one answer is waited for.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 
-/// An offset in one life of the topic.
+/// An offset in one incarnation of the topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct TopicPosition {
     pub(super) topic: Uuid,
     pub(super) offset: i64,
 }
 
-/// Why a try has come to nothing.
-pub(super) enum Trouble {
+/// Why an attempt failed.
+pub(super) enum TopicError {
     /// The topic is not as it was known: nothing was done.
     Moved,
     /// Nothing was done, and later it may be.
@@ -64,22 +64,22 @@ pub(super) enum Trouble {
     Lasting(Refusal),
 }
 
-impl From<ClientError> for Trouble {
+impl From<ClientError> for TopicError {
     fn from(error: ClientError) -> Self {
-        Trouble::Passing(error.to_string())
+        TopicError::Passing(error.to_string())
     }
 }
 
 pub(super) struct Topic {
     node: Arc<Node>,
-    inside: Arc<Inside>,
+    inside: Arc<InternalClient>,
     /// It is made with so many, where there are so many brokers.
     replicas: i16,
     client: OnceCell<Arc<Cluster>>,
 }
 
 impl Topic {
-    pub(super) fn new(node: Arc<Node>, inside: Arc<Inside>, replicas: i16) -> Self {
+    pub(super) fn new(node: Arc<Node>, inside: Arc<InternalClient>, replicas: i16) -> Self {
         let client = OnceCell::new();
         Topic {
             node,
@@ -95,14 +95,14 @@ impl Topic {
     }
 
     /// Where it begins, and where it ends with all that anybody was told of; `None` where there is no such topic.
-    pub(super) async fn bounds(&self) -> Result<Option<(i64, Place)>, Trouble> {
+    pub(super) async fn bounds(&self) -> Result<Option<(i64, TopicPosition)>, TopicError> {
         if self.id().is_none() {
             self.hear_all().await?;
         }
         let Some(topic) = self.id() else { return Ok(None) };
         let told = self.at_end(topic, None).await?;
         let offset = told.base_offset;
-        Ok(Some((told.log_start_offset, Place { topic, offset })))
+        Ok(Some((told.log_start_offset, TopicPosition { topic, offset })))
     }
 
     /// Hands on key and value of each record between two offsets, and answers how many there were.
@@ -111,7 +111,7 @@ impl Topic {
         next: i64,
         end: i64,
         mut take: impl FnMut(&[u8], Option<&[u8]>),
-    ) -> Result<i64, Trouble> {
+    ) -> Result<i64, TopicError> {
         if next == end {
             return Ok(0);
         }
@@ -121,7 +121,7 @@ impl Topic {
             ..FetchOptions::default()
         };
         let (mut consumer, mut count) = (Consumer::start(self.client().await?.clone(), position, options), 0);
-        let stalled = |_| Trouble::Passing(format!("no records come from {TOPIC}"));
+        let stalled = |_| TopicError::Passing(format!("no records come from {TOPIC}"));
         while let Some(chunk) = timeout(2 * ANSWERED_WITHIN, consumer.next()).await.map_err(stalled)?? {
             for (record, _) in chunk.decoded.records {
                 take(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
@@ -133,10 +133,10 @@ impl Topic {
     }
 
     /// Appends one batch if the topic still ends there, and waits until that is committed. No place: there was no topic.
-    pub(super) async fn append(&self, place: Option<Place>, records: &[Record]) -> Result<(), Trouble> {
-        let Some(Place { topic, offset }) = place else {
+    pub(super) async fn append(&self, place: Option<TopicPosition>, records: &[Record]) -> Result<(), TopicError> {
+        let Some(TopicPosition { topic, offset }) = place else {
             self.make().await?;
-            return Err(Trouble::Moved);
+            return Err(TopicError::Moved);
         };
         self.check_ours().await?;
         let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), self.node.clock().wall_ms());
@@ -146,23 +146,23 @@ impl Topic {
         self.at_end(topic, Some((offset, batch.build()))).await.map(drop)
     }
 
-    async fn check_ours(&self) -> Result<(), Trouble> {
+    async fn check_ours(&self) -> Result<(), TopicError> {
         self.hear_all().await?;
         let image = self.node.image();
         match image.topic(TOPIC) {
-            None => Err(Trouble::Moved),
+            None => Err(TopicError::Moved),
             Some(_) if is_ours(&image) => Ok(()),
-            Some(_) => Err(Trouble::Lasting(Code::NotPermitted.because(format!(
+            Some(_) => Err(TopicError::Lasting(Code::NotPermitted.because(format!(
                 "The topic {TOPIC} is another registry's, and is only read here. Stop what writes to it, then hand it over: weir config \
                  set cleanup.policy=compact {OURS}=true --topic {TOPIC}"
             )))),
         }
     }
 
-    async fn at_end(&self, topic: Uuid, batch: Option<(i64, Bytes)>) -> Result<PartitionProduceResponse, Trouble> {
+    async fn at_end(&self, topic: Uuid, batch: Option<(i64, Bytes)>) -> Result<PartitionProduceResponse, TopicError> {
         let client = self.client().await?;
         let leader = client.leaders(&[TOPIC]).await?.remove(&(TOPIC.to_owned(), 0));
-        let leader = leader.ok_or_else(|| Trouble::Passing(format!("{TOPIC} has no leader")))?;
+        let leader = leader.ok_or_else(|| TopicError::Passing(format!("{TOPIC} has no leader")))?;
         let connection = client.broker(leader).await?;
         let (offset, batch) = batch.map_or((-1, None), |(offset, batch)| (offset, Some(batch)));
         let data = TopicProduceData::default()
@@ -174,12 +174,12 @@ impl Topic {
             .with_timeout_ms(ANSWERED_WITHIN.as_millis() as i32)
             .with_topic_data(vec![data]);
         let answer = connection.call(&request).await;
-        let mut answer = answer.map_err(|error| Trouble::Unanswered(error.to_string()))?;
+        let mut answer = answer.map_err(|error| TopicError::Unanswered(error.to_string()))?;
         let told = answer
             .responses
             .pop()
             .and_then(|mut topic| topic.partition_responses.pop());
-        let told = told.ok_or_else(|| Trouble::Unanswered(format!("node {leader} has said nothing of {TOPIC}")))?;
+        let told = told.ok_or_else(|| TopicError::Unanswered(format!("node {leader} has said nothing of {TOPIC}")))?;
         let Some(error) = ResponseError::try_from_code(told.error_code) else {
             return Ok(told);
         };
@@ -189,20 +189,20 @@ impl Topic {
             told.error_message.as_deref().unwrap_or_default()
         );
         Err(match error {
-            ResponseError::OffsetOutOfRange => Trouble::Moved,
-            ResponseError::RequestTimedOut => Trouble::Unanswered(why),
+            ResponseError::OffsetOutOfRange => TopicError::Moved,
+            ResponseError::RequestTimedOut => TopicError::Unanswered(why),
             ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge => {
-                Trouble::Lasting(Code::SchemaTooLarge.because(why))
+                TopicError::Lasting(Code::SchemaTooLarge.because(why))
             }
-            ResponseError::InvalidRequiredAcks | ResponseError::InvalidRecord => Trouble::Lasting(failed(format!(
+            ResponseError::InvalidRequiredAcks | ResponseError::InvalidRecord => TopicError::Lasting(failed(format!(
                 "node {leader} leads {TOPIC}, and runs an earlier release: upgrade it"
             ))),
-            error if error.is_retriable() => Trouble::Passing(why),
-            _ => Trouble::Lasting(failed(why)),
+            error if error.is_retriable() => TopicError::Passing(why),
+            _ => TopicError::Lasting(failed(why)),
         })
     }
 
-    async fn make(&self) -> Result<(), Trouble> {
+    async fn make(&self) -> Result<(), TopicError> {
         let brokers = i16::try_from(self.node.image().brokers().count()).unwrap_or(i16::MAX);
         let setting = |(name, value)| {
             let config = CreatableTopicConfig::default().with_name(StrBytes::from_static_str(name));
@@ -229,13 +229,13 @@ impl Topic {
         };
         match ResponseError::try_from_code(told.error_code) {
             None | Some(ResponseError::TopicAlreadyExists) => Ok(()),
-            Some(error) if error.is_retriable() => Err(Trouble::Passing(why())),
-            Some(_) => Err(Trouble::Lasting(failed(why()))),
+            Some(error) if error.is_retriable() => Err(TopicError::Passing(why())),
+            Some(_) => Err(TopicError::Lasting(failed(why()))),
         }
     }
 
     /// Waits until this node has all of the cluster's metadata that anybody was told of.
-    async fn hear_all(&self) -> Result<(), Trouble> {
+    async fn hear_all(&self) -> Result<(), TopicError> {
         let hearing = async {
             let metadata = self.node.metadata_partition();
             if let Some(readable) = metadata.readable() {
@@ -246,7 +246,7 @@ impl Topic {
             applied.wait_for(|applied| *applied >= committed).await.ok().map(drop)
         };
         let heard = timeout(ANSWERED_WITHIN, hearing).await.ok().flatten();
-        heard.ok_or_else(|| Trouble::Passing("no majority of the cluster is heard".to_owned()))
+        heard.ok_or_else(|| TopicError::Passing("no majority of the cluster is heard".to_owned()))
     }
 
     async fn client(&self) -> Result<&Arc<Cluster>, ClientError> {

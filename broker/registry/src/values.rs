@@ -15,7 +15,7 @@ use tables::{ValueCheck, Write};
 use tokio::time::{Instant, timeout};
 
 use super::Registry;
-use super::known::Known;
+use super::cache::RegistryCache;
 
 /// What is known is renewed behind a check that finds it so old, and before one that finds it so old.
 const RENEWED_AFTER: Duration = Duration::from_secs(1);
@@ -54,15 +54,15 @@ impl Demand<'_> {
     }
 }
 
-/// Ids that were asked for in vain, and since when.
+/// Schema ids that were not found, and since when.
 #[derive(Default)]
-pub(super) struct Missed(HashSet<i32>, Option<Instant>);
+pub(super) struct MissingIds(HashSet<i32>, Option<Instant>);
 
-impl Missed {
+impl MissingIds {
     /// Whether this one is worth asking for. Any binary value may look as if it had an id.
     fn is_new(&mut self, id: i32) -> bool {
         if self.1.is_none_or(|since| since.elapsed() > RENEWED_AFTER) {
-            *self = Missed(HashSet::new(), Some(Instant::now()));
+            *self = MissingIds(HashSet::new(), Some(Instant::now()));
         }
         self.0.len() < MAX_MISSED && self.0.insert(id)
     }
@@ -117,7 +117,7 @@ impl Registry {
         I: Iterator<Item = Option<Bytes>>,
     {
         let bytes = values().flatten().map(|value| value.len()).sum();
-        let by = |known: &Known| demand.check(Values::new(&known.state, &self.parsed, bytes), values());
+        let by = |known: &RegistryCache| demand.check(Values::new(&known.state, &self.parsed, bytes), values());
         let lacks_schema = |checked: &Result<(), _>| matches!(checked, Err((_, Unfit::Unknown { .. })));
         let known = self.known.load_full();
         let at_hand = self.is_current(&known).then(|| by(&known));
@@ -135,7 +135,7 @@ impl Registry {
     }
 
     /// Whether what is known is young enough to go by, or the best that is to be had.
-    pub(super) fn is_current(self: &Arc<Self>, known: &Known) -> bool {
+    pub(super) fn is_current(self: &Arc<Self>, known: &RegistryCache) -> bool {
         let age = known.as_of.map_or(Duration::MAX, |as_of| as_of.elapsed());
         if age > RENEWED_AFTER {
             self.renew();
@@ -144,7 +144,7 @@ impl Registry {
     }
 
     /// As [`Registry::fresh`], for who holds others up.
-    async fn soon(self: &Arc<Self>) -> Result<Arc<Known>, String> {
+    async fn soon(self: &Arc<Self>) -> Result<Arc<RegistryCache>, String> {
         let away = || {
             format!(
                 "the schema registry's topic {} does not answer: try again",

@@ -11,7 +11,7 @@ use node::{CleanRound, CleanerSettings, Node};
 use parking_lot::{Condvar, Mutex};
 use uuid::Uuid;
 use weir_config::{BrokerConfig, CleanerConfig};
-use weir_network::rate_limit::{LOOK, Pace};
+use weir_network::rate_limit::{LOOK, RateLimiter};
 
 /// The shortest time between two looks for a log to be cleaned, whatever `log.cleaner.backoff.ms` says: a look is not for
 /// nothing.
@@ -33,7 +33,7 @@ struct Shared {
     secret: (u64, u64),
     is_ending: Mutex<bool>,
     ending: Condvar,
-    pace: Mutex<Pace>,
+    pace: Mutex<RateLimiter>,
 }
 
 impl CleanerThreads {
@@ -45,7 +45,7 @@ impl CleanerThreads {
             secret: Uuid::new_v4().as_u64_pair(),
             is_ending: Mutex::new(false),
             ending: Condvar::new(),
-            pace: Mutex::new(Pace::new(Instant::now())),
+            pace: Mutex::new(RateLimiter::new(Instant::now())),
         });
         let managing = shared.clone();
         let manager = std::thread::Builder::new()
@@ -165,7 +165,7 @@ impl Shared {
                 return None;
             }
             if owed.is_none() {
-                return Some(Pace::step(rate));
+                return Some(RateLimiter::step(rate));
             }
         }
     }

@@ -7,7 +7,7 @@ use storage::disk::LockError;
 use weir_cli::LoadError;
 use weir_config::encryption::KeyError;
 use weir_kafka::users;
-use weir_network::authentication::EntranceError;
+use weir_network::authentication::AuthenticatorError;
 use weir_network::peers::ClusterError;
 use weir_network::traces::TraceError;
 
@@ -75,7 +75,7 @@ pub enum ServeError {
     Host(#[from] quotas::UnknownHost),
     /// A listener's TLS or login.
     #[error(transparent)]
-    Entrance(#[from] EntranceError),
+    Entrance(#[from] AuthenticatorError),
     /// Where traces are to go.
     #[error(transparent)]
     Traces(#[from] TraceError),

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use uuid::Uuid;
 use weir_config::{BrokerConfig, HostPort, Origin};
 use weir_gateways::http::Guard;
-use weir_network::authentication::renew::Entrances;
+use weir_network::authentication::reload::Authenticators;
 use weir_network::connection::{Limits, Service};
 use weir_network::server::Server;
 
@@ -104,7 +104,7 @@ pub(super) fn is_registry_open(listeners: &[Bound], admin: SocketAddr, is_wished
 
 impl Bound {
     /// Accepts connections from now on.
-    pub(super) fn serve(self, server: &Arc<Server<impl Service>>, entrances: &Entrances) {
+    pub(super) fn serve(self, server: &Arc<Server<impl Service>>, entrances: &Authenticators) {
         let entrance = entrances.of(&self.name).expect("every listener has one");
         for socket in self.sockets {
             server.listen(socket, entrance.clone());

@@ -5,19 +5,18 @@
 //! at stop: no new connections, what is in flight is answered, everything is synced and checkpointed, the journal notes
 //! the stop.
 
-mod chores;
 mod cleaner;
-mod collect;
-mod collect_cluster;
-mod collect_dirs;
-mod collect_rings;
+mod cluster_metrics;
 mod data_dir;
 mod doors;
 mod ephemeral;
 mod error;
 mod escape;
 mod listen;
+mod log_dir_metrics;
 mod logging;
+mod maintenance;
+mod node_metrics;
 mod notify;
 mod private;
 mod process;
@@ -25,6 +24,7 @@ mod quotas;
 mod reachable;
 mod readiness;
 mod ready_line;
+mod ring_metrics;
 mod secure;
 mod signals;
 mod sockets;
@@ -45,13 +45,13 @@ use weir_network::peers::{ByCluster, Cluster};
 use weir_network::server::{Server, Workers};
 use weir_network::traces::Traces;
 
-use self::chores::Chores;
 use self::doors::Doors;
 use self::ephemeral::Folder;
+use self::maintenance::Maintenance;
 use crate::links;
 pub use error::ServeError;
 use node::{Node, NodeThreads, TopicObserver};
-use reachable::Place;
+use reachable::Environment;
 use ready_line::ReadyLine;
 use sockets::{SocketOptions, bind};
 
@@ -153,7 +153,7 @@ async fn serve(
         Some(cluster) => {
             cluster.recall_tls(&LiveConfig::of(&config, &node.image()));
             cluster.connect(&node)?;
-            tokio::spawn(chores::housekeep_node(node.clone()));
+            tokio::spawn(maintenance::housekeep_node(node.clone()));
             let (cluster, registration) = (cluster.clone(), listen::registration(&config, &listeners));
             let registering = notify.opening(stop.or_exit(move || cluster.register(registration)));
             registering.await.map_err(ServeError::Threads)??;
@@ -195,14 +195,14 @@ async fn serve(
     tokio::spawn(quotas::follow(watch, context.config.clone(), server.clone()));
     let readiness = readiness::NodeReadiness::new(node.clone(), coordinators.clone());
     let readiness = Arc::new(readiness.with_tables(tables.clone()));
-    metrics.register(Arc::new(collect::NodeCollector::new(
+    metrics.register(Arc::new(node_metrics::NodeCollector::new(
         node.clone(),
         coordinators.clone(),
     )));
-    metrics.register(Arc::new(collect::TablesCollector(tables.clone())));
+    metrics.register(Arc::new(node_metrics::TablesCollector(tables.clone())));
     metrics.register(context.rejected_records.clone());
     if cluster.is_some() {
-        metrics.register(Arc::new(collect_cluster::ClusterCollector(node.clone())));
+        metrics.register(Arc::new(cluster_metrics::ClusterCollector(node.clone())));
     }
     if let Some(traces) = traces {
         metrics.register(traces.clone());
@@ -245,7 +245,7 @@ async fn serve(
             secured,
         ));
     }
-    let chores = Chores::start(&config, &context, &tables);
+    let chores = Maintenance::start(&config, &context, &tables);
     let cleaner = cleaner::CleanerThreads::start(node.clone(), context.config.clone()).map_err(ServeError::Threads)?;
     // Who is told that the broker is ready may kill it at once.
     if let Some(folder) = ephemeral {
@@ -254,7 +254,7 @@ async fn serve(
     ready.say(started.elapsed());
     notify.ready(&address);
     let image = node.image();
-    tokio::spawn(async move { reachable::warn(Place::here(), told, image.cluster_id()).await });
+    tokio::spawn(async move { reachable::warn(Environment::here(), told, image.cluster_id()).await });
 
     let signal = stop.wait().await;
     tracing::info!(signal, "stopping");

@@ -21,17 +21,17 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Where the broker runs.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct Environment {
     /// The machine's own name, or the container's.
     host_name: String,
     /// In a pod of Kubernetes, where others find it only by a name that has its service in it.
     is_pod: bool,
 }
 
-impl Place {
+impl Environment {
     /// Of this process.
     pub(super) fn here() -> Self {
-        Place {
+        Environment {
             host_name: weir_cli::host_name(),
             is_pod: std::env::var_os("KUBERNETES_SERVICE_HOST").is_some(),
         }
@@ -59,7 +59,7 @@ impl Place {
 }
 
 /// Warns of each address by which clients will not reach this cluster, in a line. `told`: each with the one that is listened on, and its protocol.
-pub(super) async fn warn(place: Place, told: Vec<(HostPort, SocketAddr, Protocol)>, cluster_id: &str) {
+pub(super) async fn warn(place: Environment, told: Vec<(HostPort, SocketAddr, Protocol)>, cluster_id: &str) {
     for (address, listens_on, protocol) in told {
         let is_ip = address.host.parse::<IpAddr>().is_ok();
         let mut doubt = place.doubt(&address.host);
@@ -109,7 +109,7 @@ mod tests {
 
     fn doubt(host_name: &str, is_pod: bool, host: &str) -> String {
         let host_name = host_name.to_owned();
-        Place { host_name, is_pod }.doubt(host).unwrap_or_default()
+        Environment { host_name, is_pod }.doubt(host).unwrap_or_default()
     }
 
     #[test]

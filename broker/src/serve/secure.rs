@@ -7,8 +7,8 @@ use security::{Protocol, tls};
 use weir_config::BrokerConfig;
 use weir_kafka::api::Context;
 use weir_metrics::Metrics;
-use weir_network::authentication::renew::Entrances;
-use weir_network::authentication::{Entrance, EntranceError, Hall};
+use weir_network::authentication::reload::Authenticators;
+use weir_network::authentication::{Authenticator, AuthenticatorError, PreAuthLimits};
 
 use super::listen::Bound;
 
@@ -16,8 +16,8 @@ use super::listen::Bound;
 pub(super) struct Keys(Vec<Option<tls::Server>>);
 
 impl Keys {
-    pub(super) fn read(config: &BrokerConfig) -> Result<Self, EntranceError> {
-        let each = config.listeners.clients.iter().map(Entrance::tls_of);
+    pub(super) fn read(config: &BrokerConfig) -> Result<Self, AuthenticatorError> {
+        let each = config.listeners.clients.iter().map(Authenticator::tls_of);
         each.collect::<Result<_, _>>().map(Keys)
     }
 
@@ -27,18 +27,18 @@ impl Keys {
         config: &BrokerConfig,
         context: &Context,
         metrics: &Metrics,
-    ) -> Result<Arc<Entrances>, EntranceError> {
-        let hall = Hall::new(config.handshakes.clone(), context.audit.clone(), context.limits.clone());
+    ) -> Result<Arc<Authenticators>, AuthenticatorError> {
+        let hall = PreAuthLimits::new(config.handshakes.clone(), context.audit.clone(), context.limits.clone());
         let credentials = weir_kafka::users::credentials(&context.node, config);
         let each = config.listeners.clients.iter().zip(self.0);
-        let each = each.map(|(listener, tls)| Entrance::new(listener, tls, &credentials, &hall));
+        let each = each.map(|(listener, tls)| Authenticator::new(listener, tls, &credentials, &hall));
         let all: Vec<_> = each.collect::<Result<_, _>>()?;
         for closed in all.iter().filter(|entrance| entrance.admits_nobody()) {
             let name = closed.name();
             tracing::warn!("nobody can log in at the listener {name}, for there are no users: start with --admin-user");
         }
         let of_nodes = context.cluster.as_ref().and_then(|cluster| cluster.tls());
-        let entrances = Entrances::new(all, of_nodes, credentials);
+        let entrances = Authenticators::new(all, of_nodes, credentials);
         entrances.follow(config, context.config.clone()).await;
         let _ = context.entrances.set(entrances.clone());
         metrics.register(hall);

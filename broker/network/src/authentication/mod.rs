@@ -1,18 +1,18 @@
-//! Who is let in at a listener: TLS, and the login.
+//! Authentication on a listener: TLS and SASL.
 //!
 //! Invariant: until a client has shown who it is, it is a *stranger*. Strangers have a number, a time, memory and processors of their own
-//! ([`Hall`]), so that those who are let in do not feel them.
+//! ([`PreAuthLimits`]), so that those who are let in do not feel them.
 //!
-//! An [`Entrance`] is a listener's security, and a [`Guest`] one connection to it. Kafka's clients log in by a [`Session`]; those of the
-//! other protocols become a [`Visitor`]. [`renew`] keeps certificates and settings up to date.
+//! An [`Authenticator`] is a listener's security, and a [`IncomingConnection`] one connection to it. Kafka's clients log in by a [`Session`]; those of the
+//! other protocols become a [`Caller`]. [`reload`] keeps certificates and settings up to date.
 
-mod guest;
-mod hall;
-mod lanes;
-pub mod renew;
+mod caller;
+mod fair_semaphore;
+mod incoming;
+mod pre_auth_limits;
+pub mod reload;
 mod session;
-mod strangers;
-mod visitor;
+mod unauthenticated;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -23,10 +23,16 @@ use security::sasl::{self, Credentials};
 use security::{Properties, tls};
 use weir_config::Listener;
 
-pub use guest::{Guest, TurnedAway};
-pub use hall::{Hall, Port};
+pub use caller::{Caller, Credential};
+pub use incoming::{ConnectionRejected, IncomingConnection};
+pub use pre_auth_limits::{Port, PreAuthLimits};
 pub use session::Session;
-pub use visitor::{Credential, Visitor};
+
+// Released names.
+pub use self::{
+    Authenticator as Entrance, AuthenticatorError as EntranceError, Caller as Visitor,
+    ConnectionRejected as TurnedAway, IncomingConnection as Guest, PreAuthLimits as Hall, reload as renew,
+};
 
 /// How long a login holds at most.
 const MAX_REAUTH: &str = "connections.max.reauth.ms";
@@ -34,29 +40,29 @@ const MAX_REAUTH: &str = "connections.max.reauth.ms";
 /// Why a listener cannot be what its settings say.
 #[derive(Debug, thiserror::Error)]
 #[error("the listener {listener}: {problem}")]
-pub struct EntranceError {
+pub struct AuthenticatorError {
     listener: String,
     problem: String,
 }
 
-impl EntranceError {
+impl AuthenticatorError {
     fn new(listener: &str, problem: impl ToString) -> Self {
-        EntranceError {
+        AuthenticatorError {
             listener: listener.to_owned(),
             problem: problem.to_string(),
         }
     }
 }
 
-/// What a listener asks of those who come.
-pub struct Entrance {
+/// The TLS and SASL requirements of a listener.
+pub struct Authenticator {
     name: Arc<str>,
     /// `None` where that is nothing.
     checks: Option<Checks>,
 }
 
 struct Checks {
-    hall: Arc<Hall>,
+    hall: Arc<PreAuthLimits>,
     tls: Option<tls::Server>,
     logins: Option<ArcSwap<Logins>>,
     /// What requests had set before this start is not in force yet, and may ask more than the file does: nobody is let in.
@@ -69,33 +75,34 @@ struct Logins {
     properties: Properties,
 }
 
-impl Entrance {
+impl Authenticator {
     /// One that asks nothing. Without a name it is for the other nodes, which have shown elsewhere that they are.
     pub fn open(name: &str) -> Arc<Self> {
-        Arc::new(Entrance {
+        Arc::new(Authenticator {
             name: name.into(),
             checks: None,
         })
     }
 
     /// Reads a listener's certificates and keys, if it has TLS.
-    pub fn tls_of(listener: &Listener) -> Result<Option<tls::Server>, EntranceError> {
-        let read = || tls::Server::new(&listener.security).map_err(|error| EntranceError::new(&listener.name, error));
+    pub fn tls_of(listener: &Listener) -> Result<Option<tls::Server>, AuthenticatorError> {
+        let read =
+            || tls::Server::new(&listener.security).map_err(|error| AuthenticatorError::new(&listener.name, error));
         listener.protocol.has_tls().then(read).transpose()
     }
 
-    /// That of a listener, with what [`Entrance::tls_of`] has read for it.
+    /// That of a listener, with what [`Authenticator::tls_of`] has read for it.
     pub fn new(
         listener: &Listener,
         tls: Option<tls::Server>,
         credentials: &Arc<dyn Credentials>,
-        hall: &Arc<Hall>,
-    ) -> Result<Arc<Self>, EntranceError> {
+        hall: &Arc<PreAuthLimits>,
+    ) -> Result<Arc<Self>, AuthenticatorError> {
         assert_eq!(tls.is_some(), listener.protocol.has_tls(), "{}", listener.name);
         let logins = listener.protocol.has_sasl().then(|| Logins::new(listener, credentials));
         let logins = logins.transpose()?.map(ArcSwap::from_pointee);
         let hall = hall.clone();
-        Ok(Arc::new(Entrance {
+        Ok(Arc::new(Authenticator {
             name: listener.name.as_str().into(),
             checks: (tls.is_some() || logins.is_some()).then_some(Checks {
                 hall,
@@ -126,10 +133,10 @@ impl Entrance {
 }
 
 impl Logins {
-    fn new(listener: &Listener, credentials: &Arc<dyn Credentials>) -> Result<Self, EntranceError> {
+    fn new(listener: &Listener, credentials: &Arc<dyn Credentials>) -> Result<Self, AuthenticatorError> {
         let sasl = sasl::Server::new(&listener.security, credentials.clone());
         Ok(Logins {
-            sasl: sasl.map_err(|error| EntranceError::new(&listener.name, error))?,
+            sasl: sasl.map_err(|error| AuthenticatorError::new(&listener.name, error))?,
             properties: listener.security.clone(),
         })
     }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use security::sasl::{Exchange, Login, Refusal, Step};
 use weir_wire::{RequestHeader, Response};
 
-use super::{Guest, Logins, now_ms};
+use super::{IncomingConnection, Logins, now_ms};
 use crate::connection::{Outcome, Request};
 
 /// Of a SaslAuthenticate, which has one: a stranger's tagged fields would keep the connection's thread busy.
@@ -29,7 +29,7 @@ const ILLEGAL_STATE: i16 = ResponseError::IllegalSaslState.code();
 
 /// The login of one connection.
 pub struct Session {
-    guest: Guest,
+    guest: IncomingConnection,
     state: Mutex<State>,
 }
 
@@ -56,8 +56,8 @@ enum Stage {
     Failed,
 }
 
-/// What a message of the mechanism is answered.
-pub struct Stepped {
+/// The response to one message of a SASL mechanism.
+pub struct SaslStep {
     /// The mechanism's next one.
     pub reply: Vec<u8>,
     /// How long the login holds, if this was its last step and that is not for ever.
@@ -66,7 +66,7 @@ pub struct Stepped {
 
 impl Session {
     /// That of a new connection, where the listener has SASL.
-    pub fn of(guest: &Guest) -> Option<Arc<Self>> {
+    pub fn of(guest: &IncomingConnection) -> Option<Arc<Self>> {
         guest.asks_for_login().then(|| {
             Arc::new(Session {
                 guest: guest.clone(),
@@ -199,7 +199,7 @@ impl Session {
         Outcome::later(async move {
             let response = SaslAuthenticateResponse::default();
             match session.step(token).await {
-                Ok(Stepped { reply, lifetime }) => {
+                Ok(SaslStep { reply, lifetime }) => {
                     let lifetime = lifetime.filter(|_| header.api_version > 0).unwrap_or_default();
                     let response = response
                         .with_auth_bytes(reply.into())
@@ -217,7 +217,7 @@ impl Session {
     }
 
     /// Takes a message of the mechanism. The error is what the client is told.
-    pub async fn step(&self, token: Bytes) -> Result<Stepped, String> {
+    pub async fn step(&self, token: Bytes) -> Result<SaslStep, String> {
         let stage = mem::replace(&mut self.state.lock().stage, Stage::Checking);
         let Stage::Talking { mut exchange, is_bare } = stage else {
             unreachable!("a step is answered before the next request is looked at");
@@ -226,9 +226,9 @@ impl Session {
         let stepped = match self.guest.hall().check(&self.guest, work).await {
             Ok((Step::Challenge(reply), exchange)) => {
                 self.state.lock().stage = Stage::Talking { exchange, is_bare };
-                Ok(Stepped { reply, lifetime: None })
+                Ok(SaslStep { reply, lifetime: None })
             }
-            Ok((Step::Done { reply, login }, _)) => self.accept(&login).map(|lifetime| Stepped { reply, lifetime }),
+            Ok((Step::Done { reply, login }, _)) => self.accept(&login).map(|lifetime| SaslStep { reply, lifetime }),
             Err(refusal) => Err(refusal),
         };
         if let Err(refusal) = &stepped {

@@ -1,4 +1,4 @@
-//! The access rules in force on this node, for every door.
+//! Authorization: the ACLs in effect on this node, for every protocol.
 //!
 //! Invariant: a question is decided by the rules of the metadata as this node has them at that moment: nobody has to be told of a
 //! change, and there is no time after a start in which they are not loaded. Without an authorizer, and for nodes, all is allowed.

@@ -29,14 +29,14 @@ use weir_wire::{Part, Response};
 use super::budget::{Budget, Charge, Wait};
 use super::fault_in::FaultIn;
 use super::frames::FrameReader;
-use super::handover::{Door, Doors, HandedOver, SharedMemory};
+use super::handover::{HandedOver, ProtocolHandler, ProtocolHandlers, SharedMemory};
 use super::limits::Limits;
 use super::output::Output;
 use super::response_memory::{ResponseMemory, ResponseShare};
 use super::service::{ConnectionInfo, Outcome, Request, Service};
 use super::stream::Stream;
-use crate::authentication::{Guest, Session};
-use crate::quotas::Toll;
+use crate::authentication::{IncomingConnection, Session};
+use crate::quotas::ByteThrottle;
 use crate::traces::Traces;
 use timer::tick;
 
@@ -59,7 +59,7 @@ pub struct Shared<S> {
     /// The admin listener, for those who look for it here.
     pub admin: OnceLock<SocketAddr>,
     /// Who serves other protocols.
-    pub doors: Doors,
+    pub doors: ProtocolHandlers,
     /// Who is told of slow requests, if anybody.
     pub traces: OnceLock<Arc<Traces>>,
 }
@@ -80,7 +80,7 @@ impl<S: Service> Shared<S> {
             fault_in,
             metrics,
             admin: OnceLock::new(),
-            doors: Doors::default(),
+            doors: ProtocolHandlers::default(),
             traces: OnceLock::new(),
         }
     }
@@ -123,7 +123,7 @@ pub enum Ended {
     NotLetIn,
     /// It goes on at this door, as [`Connection::hand_over`] gives it.
     #[error("it speaks another protocol")]
-    Elsewhere(Arc<dyn Door>),
+    Elsewhere(Arc<dyn ProtocolHandler>),
     /// The socket, or a file that was being sent.
     #[error("{0}")]
     Io(#[from] io::Error),
@@ -198,7 +198,7 @@ struct Pending {
 /// One connection.
 pub struct Connection<S> {
     stream: Stream,
-    guest: Guest,
+    guest: IncomingConnection,
     /// Its login, where the listener has SASL.
     session: Option<Arc<Session>>,
     shared: Arc<Shared<S>>,
@@ -254,7 +254,7 @@ pub struct Connection<S> {
 
 impl<S: Service> Connection<S> {
     /// A connection over a socket that was just accepted.
-    pub fn new(stream: Stream, shared: Arc<Shared<S>>, guest: Guest, control: Arc<Control>) -> Self {
+    pub fn new(stream: Stream, shared: Arc<Shared<S>>, guest: IncomingConnection, control: Arc<Control>) -> Self {
         let info = guest.info().clone();
         let now = Instant::now();
         let limits = &shared.limits;
@@ -312,7 +312,7 @@ impl<S: Service> Connection<S> {
         let network = &shared.metrics.network;
         let read = frames.into_read();
         HandedOver {
-            toll: Arc::new(Toll::new(shared.doors.quotas.get().cloned(), read.len())),
+            toll: Arc::new(ByteThrottle::new(shared.doors.quotas.get().cloned(), read.len())),
             guest,
             address,
             memory: SharedMemory {

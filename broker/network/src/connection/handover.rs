@@ -20,41 +20,44 @@ use super::foreign::Foreign;
 use super::limits::Limits;
 use super::response_memory::ResponseMemory;
 use super::stream::Stream;
-use crate::authentication::Guest;
-use crate::quotas::{Quotas, Toll};
+use crate::authentication::IncomingConnection;
+use crate::quotas::{ByteThrottle, Quotas};
+
+// Released names.
+pub use self::{ProtocolHandler as Door, ProtocolHandlers as Doors};
 
 /// Serves connections of another protocol.
-pub trait Door: Send + Sync + 'static {
+pub trait ProtocolHandler: Send + Sync + 'static {
     /// Serves one until it ends, or `control` ends it.
     fn serve(&self, stream: HandedOver, control: Arc<Control>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 }
 
-impl fmt::Debug for dyn Door {
+impl fmt::Debug for dyn ProtocolHandler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Door")
     }
 }
 
-/// Who serves the other protocols, as far as anybody does.
+/// The handlers of the other enabled protocols.
 #[derive(Default)]
-pub struct Doors {
+pub struct ProtocolHandlers {
     /// Those of clients.
     pub quotas: OnceLock<Arc<Quotas>>,
     /// HTTP.
-    pub http: OnceLock<Arc<dyn Door>>,
+    pub http: OnceLock<Arc<dyn ProtocolHandler>>,
     /// HTTP for the other nodes alone, which pass calls of gRPC on by it.
-    pub http_of_nodes: OnceLock<Arc<dyn Door>>,
+    pub http_of_nodes: OnceLock<Arc<dyn ProtocolHandler>>,
     /// gRPC.
-    pub grpc: OnceLock<Arc<dyn Door>>,
+    pub grpc: OnceLock<Arc<dyn ProtocolHandler>>,
     /// Redis' protocol.
-    pub redis: OnceLock<Arc<dyn Door>>,
+    pub redis: OnceLock<Arc<dyn ProtocolHandler>>,
     /// PostgreSQL's.
-    pub postgres: OnceLock<Arc<dyn Door>>,
+    pub postgres: OnceLock<Arc<dyn ProtocolHandler>>,
 }
 
-impl Doors {
+impl ProtocolHandlers {
     /// Who serves what a connection begins with.
-    pub(super) fn of(&self, foreign: Foreign, guest: &Guest) -> Option<Arc<dyn Door>> {
+    pub(super) fn of(&self, foreign: Foreign, guest: &IncomingConnection) -> Option<Arc<dyn ProtocolHandler>> {
         match foreign {
             Foreign::Http if guest.info().identity().is_node() => self.http.get().or(self.http_of_nodes.get()).cloned(),
             Foreign::Http => self.http.get().cloned(),
@@ -69,7 +72,7 @@ impl Doors {
 /// A connection, with what was read of it.
 pub struct HandedOver {
     /// Who it is, or how that is found out: a door lets nobody in who has not logged in where the listener asks for that.
-    pub guest: Guest,
+    pub guest: IncomingConnection,
     /// Where it comes from.
     pub address: IpAddr,
     /// What all connections may hold together.
@@ -77,7 +80,7 @@ pub struct HandedOver {
     /// The limits of each.
     pub limits: Limits,
     /// Counts its bytes for quotas: a door has it paid before each request.
-    pub toll: Arc<Toll>,
+    pub toll: Arc<ByteThrottle>,
     pub(super) read: BytesMut,
     pub(super) stream: Stream,
     pub(super) bytes_in: Counter,

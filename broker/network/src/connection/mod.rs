@@ -8,7 +8,6 @@
 //! output, [`budget`] and [`response_memory`] what all connections together may hold. [`handover`] is for connections that turn out
 //! to speak another protocol, which this port serves, too. Who may come in is decided by [`crate::authentication`].
 
-mod astray;
 pub mod budget;
 pub mod driver;
 pub mod fault_in;
@@ -16,6 +15,7 @@ pub mod foreign;
 pub mod frames;
 pub mod handover;
 pub mod limits;
+mod misdirected;
 mod output;
 pub mod postgres;
 pub mod response_memory;
@@ -24,11 +24,14 @@ mod sequence;
 pub mod service;
 pub mod stream;
 
-pub use astray::Astray;
 pub use driver::{Connection, Control, Muting, Order, Shared};
 pub use limits::Limits;
+pub use misdirected::MisdirectedRequests;
 pub use sequence::Sequence;
 pub use service::{ClientSoftware, ConnectionInfo, Outcome, Request, Service};
+
+// Released names.
+pub use self::MisdirectedRequests as Astray;
 
 /// Partitions of which something is noted for one connection, at most.
 const MAX_NOTED: usize = 10_000;

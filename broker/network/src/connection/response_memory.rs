@@ -5,7 +5,7 @@
 //! one large answer of each address, and small ones; each address goes on by its own answers' leaving, and who does not
 //! read them is closed soon, so nobody waits long for another.
 //!
-//! Large answers are built one at a time ([`Room::build`]), since what one is built of takes far more than itself.
+//! Large answers are built one at a time ([`ResponseReservation::build`]), since what one is built of takes far more than itself.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,6 +19,9 @@ use tokio::sync::Semaphore;
 use weir_metrics::{Collector, Kind, TextWriter};
 
 use super::service::{Build, Outcome};
+
+// Released names.
+pub use self::ResponseReservation as Room;
 
 /// How often it is looked whether there is memory for a large answer again: nobody tells.
 pub(super) const POLL: Duration = Duration::from_millis(20);
@@ -78,7 +81,7 @@ impl Collector for ResponseMemory {
 /// One connection's part; given back when it is dropped.
 #[derive(Debug)]
 pub struct ResponseShare {
-    room: Room,
+    room: ResponseReservation,
     bytes: u64,
 }
 
@@ -92,7 +95,7 @@ impl ResponseShare {
             })
         };
         let of_address = all.addresses.lock().entry(address).or_insert_with(new).clone();
-        Room(Arc::new(Handles {
+        ResponseReservation(Arc::new(Handles {
             all,
             address,
             of_address,
@@ -121,7 +124,7 @@ impl ResponseShare {
     }
 
     /// What its address has left for an answer that may be large.
-    pub fn room(&self) -> Room {
+    pub fn room(&self) -> ResponseReservation {
         self.room.clone()
     }
 }
@@ -142,9 +145,9 @@ impl Drop for Handles {
     }
 }
 
-/// What an address has left for an answer that may be large.
+/// The memory available to a client address for a response that may be large.
 #[derive(Debug, Clone)]
-pub struct Room(Arc<Handles>);
+pub struct ResponseReservation(Arc<Handles>);
 
 /// One for each connection, so that its requests change no shared reference count.
 #[derive(Debug)]
@@ -154,7 +157,7 @@ struct Handles {
     of_address: Arc<OfAddress>,
 }
 
-impl Room {
+impl ResponseReservation {
     /// A further share of the same connection.
     pub fn new_share(&self) -> ResponseShare {
         ResponseShare {

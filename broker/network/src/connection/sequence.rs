@@ -6,16 +6,16 @@
 //! producer that the partition does not know yet the next would be taken, and stand before the first. So the batches behind one
 //! that was turned away are told what that one was told.
 
-mod taken;
-mod turned_away;
+mod accepted;
+mod rejected;
 
 use kafka_protocol::error::ResponseError;
 use storage::journal::GroupId;
 use storage::record_batch::BatchHeader;
 use weir_wire::produce::{ProducePartition, ProduceTopic};
 
-use taken::Taken;
-use turned_away::TurnedAway;
+use accepted::AcceptedBatches;
+use rejected::RejectedBatches;
 
 /// So many batches can be on their way behind one. A gap that outlasts them is a true one.
 const BEHIND: u8 = 4;
@@ -23,8 +23,8 @@ const BEHIND: u8 = 4;
 /// What has become of the last batches of one connection.
 #[derive(Debug, Default)]
 pub struct Sequence {
-    turned_away: TurnedAway,
-    taken: Taken,
+    turned_away: RejectedBatches,
+    taken: AcceptedBatches,
 }
 
 /// A partition with other replicas, and the epoch in which this node leads it.

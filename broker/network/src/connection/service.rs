@@ -11,7 +11,7 @@ use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use security::Identity;
 use weir_wire::{DecodeError, EncodeError, RequestHeader, Response};
 
-use super::{Astray, Muting, Sequence};
+use super::{MisdirectedRequests, Muting, Sequence};
 
 /// What answers requests.
 pub trait Service: Send + Sync + 'static {
@@ -144,7 +144,7 @@ pub struct ConnectionInfo {
     /// What has become of its last batches.
     pub sequence: Sequence,
     /// The partitions for which it was sent to another broker.
-    pub astray: Astray,
+    pub astray: MisdirectedRequests,
     /// The pause that its quotas ask for.
     pub muting: Muting,
 }
@@ -160,7 +160,7 @@ impl ConnectionInfo {
             shown: OnceLock::new(),
             software: OnceLock::new(),
             sequence: Sequence::default(),
-            astray: Astray::default(),
+            astray: MisdirectedRequests::default(),
             muting: Muting::default(),
         }
     }

@@ -141,7 +141,7 @@ async fn start(limits: Limits, quotas: ConnectionQuotas) -> Fixture {
     );
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    server.listen(listener, crate::authentication::Entrance::open("PLAINTEXT"));
+    server.listen(listener, crate::authentication::Authenticator::open("PLAINTEXT"));
     Fixture {
         server,
         service,

@@ -1,4 +1,4 @@
-//! Questions between nodes, one for each connection.
+//! Requests and responses between nodes, one per connection.
 //!
 //! ```text
 //! length u32 | question or answer as JSON | length u32 | bytes that belong to it
@@ -11,16 +11,16 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::hello::Identity;
+use super::handshake::Identity;
 use super::wire::Wire;
 use crate::connection::ConnectionInfo;
 
 /// The most bytes of a part.
 const MAX_PART: usize = 128 << 20;
 
-/// What a node asks another.
+/// A request from one node to another.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Question {
+pub(super) enum PeerRequest {
     /// Whether it belongs to a cluster, and which list it was given.
     State,
     /// To be admitted.
@@ -39,7 +39,7 @@ pub(super) enum Question {
     /// The files of a partition that the node leads.
     Files { topic_id: Uuid, partition: i32 },
     /// A client's request, which follows: its frame without the size.
-    Request(Asker),
+    Request(RequestOrigin),
     /// To change a topic that is a table, or becomes one.
     Table { topic: String, change: TableChange },
     /// To answer once it has applied the metadata below this offset.
@@ -52,9 +52,9 @@ pub(super) enum Question {
     Stopping { node_id: i32, life: Uuid },
 }
 
-/// Whose request is passed on.
+/// The client on whose behalf a request is forwarded.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Asker {
+pub struct RequestOrigin {
     /// The listener that it came by; empty for a broker's own, as by default.
     pub listener: String,
     /// The client's address.
@@ -64,10 +64,10 @@ pub struct Asker {
     identity: Option<security::Identity>,
 }
 
-impl Asker {
+impl RequestOrigin {
     /// The client of a connection.
     pub fn on(connection: &ConnectionInfo) -> Self {
-        Asker {
+        RequestOrigin {
             listener: connection.listener.to_string(),
             client: connection.peer.to_string(),
             identity: Some(connection.identity().clone()),
@@ -118,9 +118,9 @@ pub(super) struct Endpoint {
     pub(super) security_protocol: i16,
 }
 
-/// What it is answered.
+/// The response to a [`PeerRequest`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(super) enum PeerResponse {
     State {
         node_id: i32,
         cluster_id: Option<String>,
@@ -129,7 +129,7 @@ pub(super) enum Answer {
     },
     /// Who asked has a place in the cluster now.
     Joined { cluster_id: String, first: u64, own: u64 },
-    /// It is done, and stands in the metadata below this offset. The answer to a request follows; to [`Question::Table`] it is a byte, and 0
+    /// It is done, and stands in the metadata below this offset. The answer to a request follows; to [`PeerRequest::Table`] it is a byte, and 0
     /// where there was no such index.
     Done { applied: i64 },
     /// That node is heard here, and leads these.
@@ -145,21 +145,21 @@ pub(super) enum Answer {
 /// Asks on a new connection for a call, and waits for the answer.
 pub(super) fn ask(
     dialled: io::Result<(Wire, Identity)>,
-    (question, body): (&Question, &[u8]),
+    (question, body): (&PeerRequest, &[u8]),
     patience: Duration,
-) -> Result<(Answer, Bytes), AskError> {
-    let (mut stream, _) = dialled.map_err(AskError::NotAsked)?;
+) -> Result<(PeerResponse, Bytes), CallError> {
+    let (mut stream, _) = dialled.map_err(CallError::NotAsked)?;
     stream
         .socket()
         .set_read_timeout(Some(patience))
-        .map_err(AskError::NotAsked)?;
-    write(&mut stream, question, body).map_err(AskError::NotAnswered)?;
-    read(&mut stream).map_err(AskError::NotAnswered)
+        .map_err(CallError::NotAsked)?;
+    write(&mut stream, question, body).map_err(CallError::NotAnswered)?;
+    read(&mut stream).map_err(CallError::NotAnswered)
 }
 
 /// Why there is no answer.
 #[derive(Debug)]
-pub(super) enum AskError {
+pub(super) enum CallError {
     /// The question has surely not arrived.
     NotAsked(io::Error),
     /// It may have.

@@ -14,10 +14,10 @@ use security::client::Stream;
 use tables::{Controller, Definition, Tables};
 
 use super::Cluster;
-use super::between_tables::{BetweenTables, GREETING};
 use super::call::TableChange;
-use super::hello::Purpose;
+use super::handshake::Purpose;
 use super::keys::Session;
+use super::table_rpc::{GREETING, TableRpc};
 use super::wire::Wire;
 
 /// A node connects when it has something to ask.
@@ -27,11 +27,11 @@ const SPEAKS_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct Served {
     pub(super) tables: OnceLock<Arc<Tables>>,
-    pub(super) between: OnceLock<Arc<BetweenTables>>,
-    door: OnceLock<Door>,
+    pub(super) between: OnceLock<Arc<TableRpc>>,
+    door: OnceLock<PeerHandler>,
 }
 
-type Door = Box<dyn Fn(TcpStream, Option<Session>) + Send + Sync>;
+type PeerHandler = Box<dyn Fn(TcpStream, Option<Session>) + Send + Sync>;
 
 impl fmt::Debug for Served {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

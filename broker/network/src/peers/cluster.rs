@@ -1,12 +1,12 @@
 //! A node's part in its cluster: how it comes in, whom it knows, and what it answers the others.
 
-mod answer;
-mod ask;
-mod hearsay;
+mod gossip;
+mod handlers;
 mod join;
 mod leave;
 mod releases;
-mod renew;
+mod reload_tls;
+mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
@@ -30,8 +30,8 @@ use uuid::Uuid;
 use weir_config::{ClusterConfig, HostPort, TransferRates};
 
 use super::ForwardedRequests;
-use super::founding::Told;
-use super::hello::Identity;
+use super::bootstrap::NodeState;
+use super::handshake::Identity;
 use super::keys::Keys;
 use super::listen::Streams;
 use super::relay::Relayed;
@@ -214,11 +214,11 @@ impl Cluster {
     }
 
     /// What this node says of itself.
-    fn told(&self) -> Told {
+    fn told(&self) -> NodeState {
         let addresses: BTreeSet<String> = self.config.founders.iter().map(|it| it.address.to_string()).collect();
         let list: Vec<String> = addresses.into_iter().collect();
         let cluster_id = self.cluster_id();
-        Told {
+        NodeState {
             node_id: self.node_id,
             cluster_id: (!cluster_id.is_empty()).then_some(cluster_id),
             list: list.join(","),

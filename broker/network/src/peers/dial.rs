@@ -1,7 +1,7 @@
 //! The streams that this node sends on: one to each other node, made anew whenever it breaks.
 
-mod line;
 pub(super) mod parts;
+mod sender;
 
 use std::io;
 use std::net::Shutdown;
@@ -15,9 +15,9 @@ use node::peers::Outbox;
 use uuid::Uuid;
 
 use super::cluster::Cluster;
-use super::hello::Purpose;
+use super::handshake::Purpose;
 use super::wire::Wire;
-use line::Line;
+use sender::PeerSender;
 
 const LOG_TARGET: &str = "broker::peers::dial";
 
@@ -174,7 +174,7 @@ fn send_relayed(cluster: &Cluster, stream: Wire, outbox: &Outbox, relay: i32, pe
 fn send(cluster: &Cluster, stream: Wire, outbox: &Outbox) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::net::sockopt::set_tcp_user_timeout(stream.socket(), UNACKNOWLEDGED_MS)?;
-    let line = Arc::new(Line::new(stream));
+    let line = Arc::new(PeerSender::new(stream));
     outbox.set_courier(line.clone());
     while !cluster.is_ending() && outbox.wait(Duration::from_millis(500)) {
         line.send(outbox)?;

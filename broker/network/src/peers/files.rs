@@ -16,10 +16,10 @@ use storage::journal::GroupId;
 use storage::log::{Beginning, Outline, Slice};
 use tokio::sync::Semaphore;
 
-use super::call::{self, Answer, Question};
+use super::call::{self, PeerRequest, PeerResponse};
 use super::cluster::Cluster;
 use super::dial::parts;
-use super::hello::Purpose;
+use super::handshake::Purpose;
 use super::wire::Wire;
 use rate::{Rate, Side};
 
@@ -63,9 +63,9 @@ impl Default for Transfers {
     }
 }
 
-/// What a replica asks about a segment of the manifest.
+/// A replica's request for a segment of the manifest.
 #[derive(Debug, Serialize, Deserialize)]
-enum Ask {
+enum SegmentRequest {
     /// Whether it begins so; answered by a byte.
     Begins { len: u64, crc: u32 },
     /// For some of these bytes, from the first on.
@@ -120,18 +120,18 @@ fn ask_for_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Resul
     let (stream, _) = cluster.dial(leader, Purpose::Call)?;
     let mut stream = stream.read_ahead();
     be_patient(&stream)?;
-    let question = Question::Files {
+    let question = PeerRequest::Files {
         topic_id: group.topic_id,
         partition: group.partition,
     };
     call::write(&mut stream, &question, &[])?;
     match call::read(&mut stream)? {
-        (Answer::Done { .. }, manifest) => {
+        (PeerResponse::Done { .. }, manifest) => {
             let manifest = Manifest::decode(manifest).ok_or(io::ErrorKind::InvalidData)?;
             Ok(Some((manifest, stream)))
         }
-        (Answer::Later(_), _) => Ok(None),
-        (Answer::Refused(reason), _) => Err(io::Error::other(reason)),
+        (PeerResponse::Later(_), _) => Ok(None),
+        (PeerResponse::Refused(reason), _) => Err(io::Error::other(reason)),
         _ => Err(io::ErrorKind::InvalidData.into()),
     }
 }
@@ -152,7 +152,7 @@ struct Leader<'a> {
 }
 
 impl Leader<'_> {
-    fn ask(&mut self, segment: usize, ask: Ask) -> io::Result<()> {
+    fn ask(&mut self, segment: usize, ask: SegmentRequest) -> io::Result<()> {
         io::copy(
             &mut (&mut self.stream).take(std::mem::take(&mut self.coming)),
             &mut io::sink(),
@@ -168,7 +168,7 @@ impl Leader<'_> {
 
 impl Source for Leader<'_> {
     fn begins_with(&mut self, segment: usize, Beginning { len, crc }: Beginning) -> io::Result<bool> {
-        self.ask(segment, Ask::Begins { len, crc })?;
+        self.ask(segment, SegmentRequest::Begins { len, crc })?;
         Ok(self.answer()? == [1])
     }
 
@@ -176,7 +176,7 @@ impl Source for Leader<'_> {
         if self.coming == 0 {
             let left = self.segments[segment].size - position;
             let len = self.cluster.transfers.taken.allow(self.cluster, self.group, left)?;
-            self.ask(segment, Ask::Range { position, len })?;
+            self.ask(segment, SegmentRequest::Range { position, len })?;
             self.coming = u32::from_be_bytes(self.answer()?).into();
             if !(1..=len).contains(&self.coming) {
                 return Err(io::ErrorKind::InvalidData.into());
@@ -196,7 +196,7 @@ impl Source for Leader<'_> {
 
     fn doubt(&mut self, segment: usize) {
         // Else it is told after the next try.
-        _ = self.ask(segment, Ask::Doubt);
+        _ = self.ask(segment, SegmentRequest::Doubt);
     }
 }
 
@@ -207,28 +207,32 @@ pub(super) fn send(cluster: &Cluster, stream: &mut Wire, group: GroupId) -> io::
         false => &cluster.transfers.sending,
     };
     let Ok(_place) = places.try_acquire() else {
-        return call::write(stream, &Answer::Later("it sends other files".to_owned()), &[]);
+        return call::write(stream, &PeerResponse::Later("it sends other files".to_owned()), &[]);
     };
     let Some(mut offer) = cluster.node().and_then(|node| node.offer(group)) else {
-        return call::write(stream, &Answer::Later("it offers no files for now".to_owned()), &[]);
+        return call::write(
+            stream,
+            &PeerResponse::Later("it offers no files for now".to_owned()),
+            &[],
+        );
     };
     be_patient(stream)?;
     call::write(
         stream,
-        &Answer::Done { applied: offer.end },
+        &PeerResponse::Done { applied: offer.end },
         &Manifest::of(&offer).encode(),
     )?;
     loop {
         match call::read(stream)?.0 {
-            (segment, Ask::Begins { len, crc }) => {
+            (segment, SegmentRequest::Begins { len, crc }) => {
                 stream.write_all(&[offer.begins_with(segment, Beginning { len, crc })?.into()])?;
             }
-            (segment, Ask::Range { position, len }) => {
+            (segment, SegmentRequest::Range { position, len }) => {
                 let len = cluster.transfers.sent.allow(cluster, group, len)?;
                 cluster.transfers.sent.count(cluster, group, len);
                 send_range(stream, range_of(&offer, segment, position, len)?)?;
             }
-            (segment, Ask::Doubt) => offer.doubt(segment),
+            (segment, SegmentRequest::Doubt) => offer.doubt(segment),
         }
     }
 }

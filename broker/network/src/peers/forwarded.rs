@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use weir_config::BrokerConfig;
 
-use super::Asker;
+use super::RequestOrigin;
 
 /// The Kafka request handlers, as the peer connections see them.
 pub trait ForwardedRequests: Send + Sync {
@@ -14,5 +14,5 @@ pub trait ForwardedRequests: Send + Sync {
     fn config(&self) -> Arc<BrokerConfig>;
 
     /// Runs a forwarded request as `asker`. Returns the whole response frame, or the reason why there is none.
-    fn handle<'a>(&'a self, asker: &'a Asker, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>>;
+    fn handle<'a>(&'a self, asker: &'a RequestOrigin, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>>;
 }

@@ -20,7 +20,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use weir_config::{HostPort, PeerTls};
 
-use super::hello::{self, Identity, Purpose};
+use super::handshake::{self, Identity, Purpose};
 use super::wire::Wire;
 
 /// So long a connection may take to be made.
@@ -70,7 +70,7 @@ impl Keys {
         purpose: Purpose,
     ) -> io::Result<(Wire, Identity)> {
         let greeted = self.open(connect, address).and_then(|mut wire| {
-            let peer = hello::dial(&mut wire, own, purpose, &self.secret)?;
+            let peer = handshake::dial(&mut wire, own, purpose, &self.secret)?;
             wire.set_deadline(None)?;
             Ok((wire, peer))
         });
@@ -94,7 +94,7 @@ impl Keys {
         {
             wire.encrypt(ServerConnection::new(tls.config()).map_err(io::Error::other)?.into())?;
         }
-        let greeted = hello::answer(wire, own, &self.secret, takes_streams)?;
+        let greeted = handshake::answer(wire, own, &self.secret, takes_streams)?;
         wire.set_deadline(None).map(|()| greeted)
     }
 

@@ -1,7 +1,7 @@
 //! What other nodes send, and ask.
 
-mod spares;
-mod strangers;
+mod buffer_pool;
+mod unauthenticated;
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read};
@@ -16,13 +16,13 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::call::{self, Answer, Question};
+use super::call::{self, PeerRequest, PeerResponse};
 use super::cluster::Cluster;
 use super::files;
-use super::hello::{Identity, Purpose};
+use super::handshake::{Identity, Purpose};
 use super::wire::Wire;
-use spares::Spares;
-use strangers::{Place, Strangers};
+use buffer_pool::BufferPool;
+use unauthenticated::{HandshakeSlot, PendingHandshakes};
 
 const LOG_TARGET: &str = "broker::peers::listen";
 
@@ -77,7 +77,7 @@ impl Streams {
 
 /// Takes connections until the cluster is left.
 pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
-    let strangers = Arc::<Strangers>::default();
+    let strangers = Arc::<PendingHandshakes>::default();
     for stream in listener.incoming().take_while(|_| !cluster.is_ending()) {
         let Ok(stream) = stream else {
             cluster.pause(Duration::from_millis(50));
@@ -96,7 +96,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
     }
 }
 
-fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: Place) -> io::Result<()> {
+fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let from = socket.peer_addr()?.ip().to_string();
     let mut stream = Wire::new(socket);
@@ -115,33 +115,33 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: Place) -> io::Result<
     };
     if purpose == Purpose::Call {
         let (question, body) = call::read(&mut stream)?;
-        let is_of_any = matches!(question, Question::State | Question::Join { .. });
+        let is_of_any = matches!(question, PeerRequest::State | PeerRequest::Join { .. });
         // It cannot know yet who belongs to its cluster, and who is refused would ask no other node.
         if !is_of_any && cluster.cluster_id().is_empty() {
             return call::write(
                 &mut stream,
-                &Answer::Later("it has not joined a cluster yet".to_owned()),
+                &PeerResponse::Later("it has not joined a cluster yet".to_owned()),
                 &[],
             );
         }
         if !is_of_any && let Some(reason) = cluster.is_out(&peer) {
-            return call::write(&mut stream, &Answer::Refused(reason), &[]);
+            return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
         }
-        if matches!(question, Question::Join { .. })
+        if matches!(question, PeerRequest::Join { .. })
             && let Some(reason) = cluster.is_too_old(&peer)
         {
-            return call::write(&mut stream, &Answer::Refused(reason), &[]);
+            return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
         }
-        if let Question::Files { topic_id, partition } = question {
+        if let PeerRequest::Files { topic_id, partition } = question {
             return files::send(cluster, &mut stream, GroupId { topic_id, partition });
         }
-        if let Question::Relay { node_id } = question {
+        if let PeerRequest::Relay { node_id } = question {
             return cluster.relay(stream, node_id);
         }
-        if matches!(question, Question::Register { .. })
+        if matches!(question, PeerRequest::Register { .. })
             && let Some(reason) = cluster.streams().twin(&peer)
         {
-            return call::write(&mut stream, &Answer::Refused(reason), &[]);
+            return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
         }
         let (answer, body) = cluster.answer(question, body);
         return call::write(&mut stream, &answer, &body);
@@ -196,7 +196,7 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: Place) -> io::Result<
 
 fn receive(node: &Arc<Node>, peer: i32, stream: impl Read, incoming: &Incoming) -> io::Result<()> {
     let mut stream = BufReader::with_capacity(READ_BYTES, stream);
-    let (mut frames, mut spares) = (Vec::new(), Spares::default());
+    let (mut frames, mut spares) = (Vec::new(), BufferPool::default());
     while !stream.fill_buf()?.is_empty() {
         frames.push(read_frame(&mut stream, &mut spares)?);
         while has_frame(stream.buffer()) {
@@ -219,7 +219,7 @@ fn has_frame(bytes: &[u8]) -> bool {
 }
 
 /// Each frame has memory of its own: one that waits for its replica holds on to no other.
-fn read_frame(stream: &mut impl BufRead, spares: &mut Spares) -> io::Result<Frame> {
+fn read_frame(stream: &mut impl BufRead, spares: &mut BufferPool) -> io::Result<Frame> {
     let mut length = [0; LENGTH];
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;

@@ -1,6 +1,6 @@
 //! Connections through a third node, for two nodes that cannot reach each other.
 //!
-//! The dialler asks the relay with [`Question::Relay`]. After the answer the relay only copies bytes between two sockets, and TLS and
+//! The dialler asks the relay with [`PeerRequest::Relay`]. After the answer the relay only copies bytes between two sockets, and TLS and
 //! the greeting start again, end to end. So the target needs no support for this, and trusts the relay with nothing.
 //!
 //! Invariants: a route has one relay, which reaches both ends directly. A relay connects only to nodes of its cluster, and only for them.
@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use node::Node;
 
-use super::call::{self, Answer, Question};
+use super::call::{self, PeerRequest, PeerResponse};
 use super::cluster::Cluster;
-use super::hello::{Identity, Purpose};
+use super::handshake::{Identity, Purpose};
 use super::keys;
 use super::wire::Wire;
 
@@ -51,11 +51,13 @@ impl Cluster {
     fn open_tunnel(&self, relay: i32, node_id: i32) -> io::Result<TcpStream> {
         let mut wire = self.dial_by(None, relay, Purpose::Call)?.0;
         wire.socket().set_read_timeout(Some(CONNECT_TIMEOUT))?;
-        call::write(&mut wire, &Question::Relay { node_id }, &[])?;
+        call::write(&mut wire, &PeerRequest::Relay { node_id }, &[])?;
         match call::read(&mut wire)?.0 {
             // The target speaks second, so no byte of it has been read.
-            Answer::Done { .. } => Ok(wire.into_parts().0),
-            Answer::Later(reason) | Answer::Refused(reason) => Err(io::Error::other(format!("node {relay}: {reason}"))),
+            PeerResponse::Done { .. } => Ok(wire.into_parts().0),
+            PeerResponse::Later(reason) | PeerResponse::Refused(reason) => {
+                Err(io::Error::other(format!("node {relay}: {reason}")))
+            }
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }
@@ -67,13 +69,13 @@ impl Cluster {
         peers
     }
 
-    /// Answers [`Question::Relay`], and copies until the connection ends.
+    /// Answers [`PeerRequest::Relay`], and copies until the connection ends.
     pub(super) fn relay(&self, mut asker: Wire, target: i32) -> io::Result<()> {
         let count = self.relayed.0.fetch_add(1, Ordering::Relaxed);
         let ended = match self.connect_onward(target, count) {
-            Ok(onward) => call::write(&mut asker, &Answer::Done { applied: 0 }, &[])
+            Ok(onward) => call::write(&mut asker, &PeerResponse::Done { applied: 0 }, &[])
                 .and_then(|()| copy_both_ways(&asker.into_parts().0, &onward)),
-            Err(error) => call::write(&mut asker, &Answer::Later(error.to_string()), &[]),
+            Err(error) => call::write(&mut asker, &PeerResponse::Later(error.to_string()), &[]),
         };
         self.relayed.0.fetch_sub(1, Ordering::Relaxed);
         ended

@@ -101,7 +101,7 @@ impl Wire {
 
     /// Sends what needs no wait. How many of the bytes it took, and whether those have all left.
     pub(super) fn try_send(&mut self, bytes: &[u8]) -> io::Result<(usize, bool)> {
-        let mut socket = Hasty(self.socket.reader.get_ref());
+        let mut socket = NonBlocking(self.socket.reader.get_ref());
         let Some(tls) = &mut self.tls else {
             return Ok((socket.write(bytes)?, true));
         };
@@ -200,10 +200,10 @@ fn left_until(until: Instant) -> io::Result<Duration> {
         .ok_or(io::ErrorKind::TimedOut.into())
 }
 
-/// A socket that takes what it can without a wait.
-struct Hasty<'a>(&'a TcpStream);
+/// Writes what the socket accepts without blocking.
+struct NonBlocking<'a>(&'a TcpStream);
 
-impl Write for Hasty<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(rustix::net::send(self.0, bytes, SendFlags::DONTWAIT)?)
     }

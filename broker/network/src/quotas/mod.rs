@@ -1,10 +1,10 @@
 //! Clients' quotas on this broker: those that the metadata has, what is used of them, and who was told to pause.
 //!
 //! Invariant: while no quota is set nothing is measured, and a request costs one look at the metadata. Nodes have none. What decides is
-//! in [`security::quota`]; `api/throttle` applies it to Kafka's requests, [`Toll`] to those of the other protocols.
+//! in [`security::quota`]; `api/throttle` applies it to Kafka's requests, [`ByteThrottle`] to those of the other protocols.
 
 mod client;
-mod toll;
+mod throttle;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -22,7 +22,10 @@ use weir_config::quotas::QuotaConfig;
 use weir_metrics::{Collector, Kind as Family, TextWriter};
 
 pub use client::Client;
-pub use toll::Toll;
+pub use throttle::ByteThrottle;
+
+// Released names.
+pub use self::ByteThrottle as Toll;
 
 const LOG_TARGET: &str = "broker::quotas";
 

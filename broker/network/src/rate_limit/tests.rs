@@ -22,8 +22,8 @@ const RATES: [f64; 14] = [
 fn no_rate_panics_or_makes_a_wait_long_or_a_step_empty() {
     let start = Instant::now();
     for rate in RATES {
-        assert!((1..=4 << 20).contains(&Pace::step(rate)), "{rate}");
-        let mut pace = Pace::new(start);
+        assert!((1..=4 << 20).contains(&RateLimiter::step(rate)), "{rate}");
+        let mut pace = RateLimiter::new(start);
         assert_eq!(pace.wait(start, rate), None, "{rate}: nothing is owed yet");
         for bytes in [1, 4 << 20, u64::MAX] {
             pace.add(bytes);
@@ -41,15 +41,15 @@ fn no_rate_panics_or_makes_a_wait_long_or_a_step_empty() {
 #[test]
 fn what_was_read_and_written_is_paid_off_at_the_rate() {
     let start = Instant::now();
-    let mut pace = Pace::new(start);
+    let mut pace = RateLimiter::new(start);
     let mut now = start;
     let mut bytes = 0;
     while now < start + Duration::from_secs(60) {
         match pace.wait(now, 1_000.0) {
             Some(wait) => now += wait,
             None => {
-                bytes += Pace::step(1_000.0);
-                pace.add(Pace::step(1_000.0));
+                bytes += RateLimiter::step(1_000.0);
+                pace.add(RateLimiter::step(1_000.0));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Listens, accepts, shuts down.
+//! The TCP server: listens, accepts connections and shuts them down.
 //!
 //! Invariant: every accepted connection is counted until its task has ended, so that the limits (`max.connections`,
 //! `max.connections.per.ip` and its overrides) hold at any moment and a stop knows when nobody is left.
@@ -7,8 +7,8 @@
 //! for its address a connection is closed at once, as in Kafka. The limits can change at any time; connections above a
 //! new limit stay.
 
-mod arrivals;
-mod places;
+mod connection_limits;
+mod connection_rate;
 mod workers;
 
 use std::collections::BTreeMap;
@@ -30,16 +30,16 @@ use tracing::{debug, info, warn};
 use weir_config::quotas::QuotaConfig;
 use weir_metrics::{Limit, Metrics};
 
-use crate::authentication::{Entrance, Guest, Port};
+use crate::authentication::{Authenticator, IncomingConnection, Port};
 use crate::connection::driver::Ended;
-use crate::connection::handover::Door;
+use crate::connection::handover::ProtocolHandler;
 use crate::connection::stream::ReadAhead;
 use crate::connection::{Connection, ConnectionInfo, Control, Limits, Order, Service, Shared};
 use crate::peers::Session;
 use crate::quotas::Quotas;
 use crate::traces::Traces;
-use arrivals::Arrivals;
-use places::{Full, Places};
+use connection_limits::{ConnectionLimits, Full};
+use connection_rate::ConnectionRate;
 
 pub use workers::Workers;
 
@@ -82,8 +82,8 @@ pub struct Server<S> {
     shared: Arc<Shared<S>>,
     workers: Workers,
     quotas: ArcSwap<ConnectionQuotas>,
-    places: Places,
-    arrivals: Arrivals,
+    places: ConnectionLimits,
+    arrivals: ConnectionRate,
     stopping: watch::Sender<bool>,
     /// A connection has closed, or the quotas are others.
     changed: Notify,
@@ -104,8 +104,8 @@ impl<S: Service> Server<S> {
             shared: Arc::new(Shared::new(service, limits, metrics)),
             workers,
             quotas: ArcSwap::from_pointee(quotas),
-            places: Places::default(),
-            arrivals: Arrivals::default(),
+            places: ConnectionLimits::default(),
+            arrivals: ConnectionRate::default(),
             stopping: watch::Sender::new(false),
             changed: Notify::new(),
             repeats: Mutex::default(),
@@ -113,7 +113,7 @@ impl<S: Service> Server<S> {
     }
 
     /// Accepts connections until [`Server::stop`], in a task of its own. A listener may have several sockets.
-    pub fn listen(self: &Arc<Self>, socket: TcpListener, entrance: Arc<Entrance>) {
+    pub fn listen(self: &Arc<Self>, socket: TcpListener, entrance: Arc<Authenticator>) {
         let server = self.clone();
         let mut stopping = self.stopping.subscribe();
         tokio::spawn(async move {
@@ -132,7 +132,7 @@ impl<S: Service> Server<S> {
             let taken = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
             let taken = taken.and_then(|stream| Ok((stream.peer_addr()?, stream)));
             match taken {
-                Ok((peer, stream)) => server.admit(stream, peer, &Entrance::open(""), session).await,
+                Ok((peer, stream)) => server.admit(stream, peer, &Authenticator::open(""), session).await,
                 Err(error) => debug!(target: LOGGER, %error, "a connection of another node ended"),
             }
         });
@@ -149,23 +149,23 @@ impl<S: Service> Server<S> {
     }
 
     /// From now on HTTP is served, too.
-    pub fn open_http(&self, door: Arc<dyn Door>) {
+    pub fn open_http(&self, door: Arc<dyn ProtocolHandler>) {
         let _ = self.shared.doors.http.set(door);
     }
 
     /// From now on gRPC is served, too, and to other nodes the HTTP that they pass its calls on by.
-    pub fn open_grpc(&self, door: Arc<dyn Door>, http: Arc<dyn Door>) {
+    pub fn open_grpc(&self, door: Arc<dyn ProtocolHandler>, http: Arc<dyn ProtocolHandler>) {
         let _ = self.shared.doors.grpc.set(door);
         let _ = self.shared.doors.http_of_nodes.set(http);
     }
 
     /// From now on Redis' protocol is served, too.
-    pub fn open_redis(&self, door: Arc<dyn Door>) {
+    pub fn open_redis(&self, door: Arc<dyn ProtocolHandler>) {
         let _ = self.shared.doors.redis.set(door);
     }
 
     /// From now on PostgreSQL's protocol is served, too.
-    pub fn open_postgres(&self, door: Arc<dyn Door>) {
+    pub fn open_postgres(&self, door: Arc<dyn ProtocolHandler>) {
         let _ = self.shared.doors.postgres.set(door);
     }
 
@@ -217,7 +217,7 @@ impl<S: Service> Server<S> {
         }
     }
 
-    async fn accept_all(self: &Arc<Self>, socket: TcpListener, entrance: Arc<Entrance>) {
+    async fn accept_all(self: &Arc<Self>, socket: TcpListener, entrance: Arc<Authenticator>) {
         let (network, name) = (&self.shared.metrics.network, entrance.name());
         loop {
             self.room(name).await;
@@ -271,7 +271,7 @@ impl<S: Service> Server<S> {
         self: &Arc<Self>,
         stream: TcpStream,
         peer: SocketAddr,
-        entrance: &Arc<Entrance>,
+        entrance: &Arc<Authenticator>,
         session: Option<Session>,
     ) {
         let ip = peer.ip().to_canonical();
@@ -301,7 +301,7 @@ impl<S: Service> Server<S> {
         if entrance.name().is_empty() {
             info = info.of(Identity::node());
         }
-        let Ok(guest) = Guest::new(entrance.clone(), Port::Clients, info) else {
+        let Ok(guest) = IncomingConnection::new(entrance.clone(), Port::Clients, info) else {
             return;
         };
         // Its reactor is another one from now on.
@@ -324,7 +324,7 @@ impl<S: Service> Server<S> {
     }
 
     /// Counts a connection, if there may be one more.
-    fn place(self: &Arc<Self>, ip: IpAddr, listener: &Arc<str>) -> Result<Place<S>, Full> {
+    fn place(self: &Arc<Self>, ip: IpAddr, listener: &Arc<str>) -> Result<ConnectionSlot<S>, Full> {
         let quotas = self.quotas.load();
         if !self.arrivals.enter(listener, &quotas.arrivals) {
             return Err(Full::Broker);
@@ -339,7 +339,7 @@ impl<S: Service> Server<S> {
         }
         self.shared.metrics.network.accepted.increment(1);
         self.shared.metrics.network.connections.increment(1.0);
-        Ok(Place {
+        Ok(ConnectionSlot {
             server: self.clone(),
             id,
             ip,
@@ -359,7 +359,7 @@ fn advice(error: &io::Error) -> &'static str {
 }
 
 /// A counted connection, until it is dropped.
-struct Place<S> {
+struct ConnectionSlot<S> {
     server: Arc<Server<S>>,
     id: u64,
     ip: IpAddr,
@@ -367,9 +367,9 @@ struct Place<S> {
     control: Arc<Control>,
 }
 
-impl<S: Service> Place<S> {
+impl<S: Service> ConnectionSlot<S> {
     /// Serves the connection until it ends, and says why it did.
-    async fn serve(&self, socket: TcpStream, session: Option<Session>, guest: &Guest) {
+    async fn serve(&self, socket: TcpStream, session: Option<Session>, guest: &IncomingConnection) {
         let stream = match session {
             // It is large, and other connections are not to have room for it.
             Some(session) => Box::pin(session.over(ReadAhead::new(socket)))
@@ -395,7 +395,7 @@ impl<S: Service> Place<S> {
     }
 }
 
-impl<S> Drop for Place<S> {
+impl<S> Drop for ConnectionSlot<S> {
     fn drop(&mut self) {
         self.server.places.give_back(self.id, self.ip);
         self.server.arrivals.leave(&self.listener);

@@ -36,7 +36,7 @@ pub(super) enum Phase {
 /// A slow request.
 #[derive(Debug)]
 pub(super) struct Trace {
-    pub(super) asked: Asked,
+    pub(super) asked: RequestSummary,
     pub(super) peer: SocketAddr,
     pub(super) listener: Arc<str>,
     pub(super) principal: String,
@@ -48,9 +48,9 @@ pub(super) struct Trace {
     pub(super) failed: bool,
 }
 
-/// What a request said of itself; nothing of its frame is kept.
+/// The header fields of a request; its frame is not retained.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct RequestSummary {
     pub(super) api: &'static str,
     pub(super) version: i16,
     pub(super) correlation_id: i32,
@@ -61,7 +61,7 @@ pub(super) struct Asked {
 /// A request under way.
 struct Watch {
     traces: Arc<Traces>,
-    asked: Asked,
+    asked: RequestSummary,
     connection: Arc<ConnectionInfo>,
     received_at: Instant,
     /// From so long on it is slow.
@@ -84,7 +84,7 @@ impl Traces {
         let client_id = header.client_id.as_deref().unwrap_or_default();
         let watch = Watch {
             traces: self.clone(),
-            asked: Asked {
+            asked: RequestSummary {
                 api: header.api.name,
                 version: header.api_version,
                 correlation_id: header.correlation_id,

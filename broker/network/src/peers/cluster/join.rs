@@ -17,8 +17,8 @@ use uuid::Uuid;
 use weir_config::HostPort;
 
 use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND};
-use crate::peers::call::{Answer, Endpoint, Question};
-use crate::peers::founding::{Decision, decide};
+use crate::peers::bootstrap::{Decision, decide};
+use crate::peers::call::{Endpoint, PeerRequest, PeerResponse};
 
 const LOG_TARGET: &str = "broker::peers::cluster::join";
 
@@ -75,12 +75,12 @@ impl Cluster {
                 }
                 Decision::Join(cluster_id) => {
                     let directory = directory_id(disk, data_dir)?;
-                    let question = Question::Join {
+                    let question = PeerRequest::Join {
                         node_id: self.node_id,
                         directory,
                     };
                     match self.ask_controller(&question) {
-                        Some(Answer::Joined {
+                        Some(PeerResponse::Joined {
                             cluster_id: of,
                             first,
                             own,
@@ -91,7 +91,7 @@ impl Cluster {
                             tracing::info!(target: LOG_TARGET, cluster_id, "joining a cluster");
                             return Ok(Joined(()));
                         }
-                        Some(Answer::Refused(reason)) => return Err(ClusterError::Refused(reason)),
+                        Some(PeerResponse::Refused(reason)) => return Err(ClusterError::Refused(reason)),
                         _ => format!("cluster {cluster_id} has no controller that could admit this node"),
                     }
                 }
@@ -220,8 +220,8 @@ impl Cluster {
                 false => self.ask_controller(&question),
             };
             match answer {
-                Some(Answer::Done { applied }) => return applied,
-                Some(Answer::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
+                Some(PeerResponse::Done { applied }) => return applied,
+                Some(PeerResponse::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
                     tracing::error!(target: LOG_TARGET, reason, "the cluster's controller refuses this node");
                 }
                 _ => {}
@@ -288,14 +288,14 @@ fn directory_id(disk: &dyn Disk, data_dir: &Path) -> Result<Uuid, DataDirError> 
     }
 }
 
-fn question_of(registration: &Registration, directory: Directory, further_dirs: u32) -> Question {
+fn question_of(registration: &Registration, directory: Directory, further_dirs: u32) -> PeerRequest {
     let endpoint = |endpoint: &BrokerEndpoint| Endpoint {
         name: endpoint.name.clone(),
         host: endpoint.host.clone(),
         port: endpoint.port,
         security_protocol: endpoint.security_protocol,
     };
-    Question::Register {
+    PeerRequest::Register {
         node_id: registration.node_id,
         directory: (directory.id, directory.epoch),
         life: registration.incarnation_id,

@@ -14,8 +14,8 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::Cluster;
-use crate::peers::call::{Answer, Question, ask};
-use crate::peers::hello::Purpose;
+use crate::peers::call::{PeerRequest, PeerResponse, ask};
+use crate::peers::handshake::Purpose;
 
 /// How long a stop waits to hear its successors, and for the other nodes to close their streams; and how often it looks.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -51,12 +51,12 @@ impl Cluster {
         };
     }
 
-    /// The answer to [`Question::Stopping`].
-    pub(super) fn note_stopping(&self, node_id: i32, life: Uuid) -> Answer {
+    /// The answer to [`PeerRequest::Stopping`].
+    pub(super) fn note_stopping(&self, node_id: i32, life: Uuid) -> PeerResponse {
         if self.address_of(node_id).is_some() {
             self.departures.lock().announced.insert(node_id, life);
         }
-        Answer::Done { applied: 0 }
+        PeerResponse::Done { applied: 0 }
     }
 
     /// Tells the other nodes that this one stops in order, and then [ends](Self::end).
@@ -90,7 +90,7 @@ impl Cluster {
             let (cluster, asking) = (self.clone(), asking.clone());
             _ = Builder::new().name("weir-leave".to_owned()).spawn(move || {
                 let (node_id, life) = (cluster.node_id, cluster.life);
-                let question = Question::Stopping { node_id, life };
+                let question = PeerRequest::Stopping { node_id, life };
                 _ = ask(cluster.dial(peer, Purpose::Call), (&question, &[]), ANNOUNCE_TIMEOUT);
                 drop(asking);
             });

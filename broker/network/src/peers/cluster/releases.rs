@@ -4,7 +4,7 @@ use node::metadata::features::WEIR_VERSION;
 use node::metadata::image::{Broker, Image};
 
 use super::Cluster;
-use crate::peers::hello::Identity;
+use crate::peers::handshake::Identity;
 
 impl Cluster {
     /// Why the node that has greeted cannot take part with the release that it runs.

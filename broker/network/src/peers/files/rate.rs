@@ -11,7 +11,7 @@ use storage::journal::GroupId;
 
 use super::PATIENCE;
 use crate::peers::Cluster;
-use crate::rate_limit::Pace;
+use crate::rate_limit::RateLimiter;
 
 /// Which end of a transfer this node is.
 #[derive(Debug, Clone, Copy)]
@@ -38,13 +38,13 @@ impl Side {
 #[derive(Debug)]
 pub(super) struct Rate {
     side: Side,
-    all: Mutex<Pace>,
-    throttled: Mutex<Pace>,
+    all: Mutex<RateLimiter>,
+    throttled: Mutex<RateLimiter>,
 }
 
 impl Rate {
     pub(super) fn new(side: Side) -> Self {
-        let pace = || Mutex::new(Pace::new(Instant::now()));
+        let pace = || Mutex::new(RateLimiter::new(Instant::now()));
         Rate {
             side,
             all: pace(),
@@ -63,7 +63,12 @@ impl Rate {
                 .filter_map(|(pace, rate)| pace.lock().wait(Instant::now(), *rate));
             match waits.max() {
                 Some(wait) => cluster.pause(wait),
-                None => return Ok(limits.iter().map(|(_, rate)| Pace::step(*rate)).fold(wanted, u64::min)),
+                None => {
+                    return Ok(limits
+                        .iter()
+                        .map(|(_, rate)| RateLimiter::step(*rate))
+                        .fold(wanted, u64::min));
+                }
             }
         }
         Err(io::Error::other("the node stops, or its rate lets nothing through"))
@@ -84,7 +89,7 @@ impl Rate {
     }
 
     /// Those that hold for a partition now, with their bytes a second.
-    fn limits(&self, cluster: &Cluster, group: GroupId) -> Vec<(&Mutex<Pace>, f64)> {
+    fn limits(&self, cluster: &Cluster, group: GroupId) -> Vec<(&Mutex<RateLimiter>, f64)> {
         let rates = cluster.transfer_rates();
         let rate = match self.side {
             Side::Leader => rates.throttled_leader,

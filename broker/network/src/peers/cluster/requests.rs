@@ -1,4 +1,4 @@
-//! What a node asks the others, and what it has the controller answer for its clients.
+//! Requests to other nodes, including client requests forwarded to the controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use tables::Definition;
 use weir_config::HostPort;
 
 use super::{Cluster, Forwarded};
-use crate::peers::call::{Answer, AskError, Asker, Question, TableChange, ask};
-use crate::peers::founding::Told;
-use crate::peers::hello::Purpose;
+use crate::peers::bootstrap::NodeState;
+use crate::peers::call::{CallError, PeerRequest, PeerResponse, RequestOrigin, TableChange, ask};
+use crate::peers::handshake::Purpose;
 
 const LOG_TARGET: &str = "broker::peers::cluster::ask";
 
@@ -32,11 +32,11 @@ const AGAIN: Duration = Duration::from_millis(50);
 
 impl Cluster {
     /// Asks each node of the list, all at once; and whether this node is on it.
-    pub(super) fn ask_all(&self) -> (BTreeMap<String, Option<Told>>, bool) {
+    pub(super) fn ask_all(&self) -> (BTreeMap<String, Option<NodeState>>, bool) {
         let identity = &self.identity();
         let asked: Vec<_> = std::thread::scope(|scope| {
             let dial = |address: &HostPort| self.keys.dial(address, identity, Purpose::Call);
-            let ask_one = move |address: &HostPort| ask(dial(address), (&Question::State, &[]), QUICK);
+            let ask_one = move |address: &HostPort| ask(dial(address), (&PeerRequest::State, &[]), QUICK);
             let founders = self.config.founders.iter();
             let asking: Vec<_> = founders
                 .map(|founder| (founder.address.clone(), scope.spawn(move || ask_one(&founder.address))))
@@ -50,7 +50,7 @@ impl Cluster {
         for (address, answer) in asked {
             let told = match answer {
                 Ok(Ok((
-                    Answer::State {
+                    PeerResponse::State {
                         node_id,
                         cluster_id,
                         list,
@@ -64,7 +64,7 @@ impl Cluster {
                         continue;
                     }
                     self.addresses.lock().insert(node_id, address.clone());
-                    Some(Told {
+                    Some(NodeState {
                         node_id,
                         cluster_id,
                         list,
@@ -78,14 +78,14 @@ impl Cluster {
     }
 
     /// Asks the nodes that are known until one is the controller. `None`: none answers as such for now.
-    pub(super) fn ask_controller(&self, question: &Question) -> Option<Answer> {
+    pub(super) fn ask_controller(&self, question: &PeerRequest) -> Option<PeerResponse> {
         match self.call_controller((question, &[])) {
-            Called::Answered(answer, _) => Some(answer),
+            ControllerReply::Answered(answer, _) => Some(answer),
             _ => None,
         }
     }
 
-    fn call_controller(&self, (question, body): (&Question, &[u8])) -> Called {
+    fn call_controller(&self, (question, body): (&PeerRequest, &[u8])) -> ControllerReply {
         let known = self.node().and_then(|node| node.metadata_partition().known_leader());
         let mut next: Vec<i32> = self
             .addresses
@@ -101,48 +101,48 @@ impl Cluster {
                 continue;
             }
             match ask(self.dial(id, Purpose::Call), (question, body), SLOW) {
-                Ok((Answer::NotController { controller }, _)) => {
+                Ok((PeerResponse::NotController { controller }, _)) => {
                     next.extend(controller.filter(|id| *id != self.node_id))
                 }
-                Ok((Answer::Later(reason), _)) => {
+                Ok((PeerResponse::Later(reason), _)) => {
                     tracing::debug!(target: LOG_TARGET, id, reason, "a node cannot answer yet")
                 }
-                Ok((answer, body)) => return Called::Answered(answer, body),
-                Err(AskError::NotAsked(error)) => {
+                Ok((answer, body)) => return ControllerReply::Answered(answer, body),
+                Err(CallError::NotAsked(error)) => {
                     tracing::debug!(target: LOG_TARGET, id, %error, "a node cannot be asked")
                 }
                 // It may have been done. Only a client can say whether it is to be asked for again.
-                Err(AskError::NotAnswered(error)) => {
+                Err(CallError::NotAnswered(error)) => {
                     tracing::debug!(target: LOG_TARGET, id, %error, "a node has not answered");
-                    if matches!(question, Question::Request { .. }) {
-                        return Called::Unknown;
+                    if matches!(question, PeerRequest::Request { .. }) {
+                        return ControllerReply::Unknown;
                     }
                 }
             }
         }
-        Called::Nobody
+        ControllerReply::Nobody
     }
 
     /// Has the controller answer a client's request, whose frame this is without its size. It is answered once what the answer tells
     /// is in force here.
-    pub async fn forward(self: &Arc<Self>, asker: Asker, frame: Bytes) -> Forwarded {
+    pub async fn forward(self: &Arc<Self>, asker: RequestOrigin, frame: Bytes) -> Forwarded {
         // Each holds a thread, and those of a broker are for its readers, too.
         let Ok(_place) = tokio::time::timeout(ELECTED_WITHIN, self.passed_on.acquire()).await else {
             return Forwarded::NotSent;
         };
-        let question = Arc::new(Question::Request(asker));
+        let question = Arc::new(PeerRequest::Request(asker));
         let begun = Instant::now();
         let (until, response) = loop {
             let (cluster, question, frame) = (self.clone(), question.clone(), frame.clone());
             let asking = tokio::task::spawn_blocking(move || cluster.call_controller((&question, &frame)));
             match asking.await {
-                Ok(Called::Answered(Answer::Done { applied }, response)) => break (applied, response),
-                Ok(Called::Nobody) if self.node().is_some_and(|node| node.is_controller()) => {
+                Ok(ControllerReply::Answered(PeerResponse::Done { applied }, response)) => break (applied, response),
+                Ok(ControllerReply::Nobody) if self.node().is_some_and(|node| node.is_controller()) => {
                     return Forwarded::NotSent;
                 }
                 // A controller is being elected, most likely.
-                Ok(Called::Nobody) if begun.elapsed() < ELECTED_WITHIN => tokio::time::sleep(AGAIN).await,
-                Ok(Called::Nobody) => return Forwarded::NotSent,
+                Ok(ControllerReply::Nobody) if begun.elapsed() < ELECTED_WITHIN => tokio::time::sleep(AGAIN).await,
+                Ok(ControllerReply::Nobody) => return Forwarded::NotSent,
                 _ => return Forwarded::Unknown,
             }
         };
@@ -178,10 +178,10 @@ impl Cluster {
     }
 
     async fn has_applied(self: &Arc<Self>, node_id: i32, until: i64) -> bool {
-        let (cluster, question) = (self.clone(), Question::Applied { until });
+        let (cluster, question) = (self.clone(), PeerRequest::Applied { until });
         let ask = move || ask(cluster.dial(node_id, Purpose::Call), (&question, &[]), APPLIED_WITHIN);
         let answer = tokio::task::spawn_blocking(ask).await;
-        matches!(answer, Ok(Ok((Answer::Done { applied }, _))) if applied >= until)
+        matches!(answer, Ok(Ok((PeerResponse::Done { applied }, _))) if applied >= until)
     }
 
     /// Has the node that decides on the metadata change a topic, which may be this one. The next request of who has asked for that may be
@@ -192,7 +192,7 @@ impl Cluster {
         let turn = tokio::time::timeout(CHANGED_WITHIN, self.changing_tables.lock()).await;
         let _turn = turn
             .map_err(|_| Error::Unavailable("earlier changes of tables wait for other nodes: try again".to_owned()))?;
-        let question = Arc::new(Question::Table {
+        let question = Arc::new(PeerRequest::Table {
             topic: topic.to_owned(),
             change: TableChange::of(change),
         });
@@ -209,10 +209,12 @@ impl Cluster {
                 _ => {
                     let (cluster, question) = (self.clone(), question.clone());
                     match tokio::task::spawn_blocking(move || cluster.call_controller((&question, &[]))).await {
-                        Ok(Called::Answered(Answer::Done { applied }, had)) => {
+                        Ok(ControllerReply::Answered(PeerResponse::Done { applied }, had)) => {
                             break (applied, had.first() != Some(&0));
                         }
-                        Ok(Called::Answered(Answer::Refused(reason), _)) => return Err(Error::invalid(reason)),
+                        Ok(ControllerReply::Answered(PeerResponse::Refused(reason), _)) => {
+                            return Err(Error::invalid(reason));
+                        }
                         _ => {}
                     }
                 }
@@ -230,9 +232,9 @@ impl Cluster {
     }
 }
 
-/// What has become of a question to the controller.
-enum Called {
-    Answered(Answer, Bytes),
+/// The outcome of a request to the controller.
+enum ControllerReply {
+    Answered(PeerResponse, Bytes),
     Nobody,
     Unknown,
 }

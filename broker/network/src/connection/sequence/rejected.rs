@@ -1,4 +1,4 @@
-//! What a connection's batches were last told to come again for.
+//! The retriable errors with which a connection's batches were last rejected.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -14,9 +14,9 @@ use crate::connection::MAX_NOTED;
 /// After so long without another refusal none is on its way any more.
 const KEPT: Duration = Duration::from_secs(30);
 
-/// The partitions of which a batch on a connection was turned away.
+/// The partitions for which a batch on this connection was rejected.
 #[derive(Debug, Default)]
-pub(super) struct TurnedAway(Mutex<Option<Notes>>);
+pub(super) struct RejectedBatches(Mutex<Option<Notes>>);
 
 #[derive(Debug)]
 struct Notes {
@@ -40,7 +40,7 @@ impl Notes {
     }
 }
 
-impl TurnedAway {
+impl RejectedBatches {
     /// The error for a batch that follows one which was turned away. `leaves_gap` says, by its producer's id, whether that matters.
     pub(super) fn error_behind(
         &self,
@@ -116,12 +116,12 @@ pub(super) mod tests {
         (topic, ProducePartition { index, records })
     }
 
-    fn note(turned: &TurnedAway, index: i32, sequence: i32, code: i16) {
+    fn note(turned: &RejectedBatches, index: i32, sequence: i32, code: i16) {
         let (topic, produced) = sent(index, sequence);
         turned.note(&topic, &produced, code);
     }
 
-    fn told(turned: &TurnedAway, index: i32, sequence: i32) -> i16 {
+    fn told(turned: &RejectedBatches, index: i32, sequence: i32) -> i16 {
         let (topic, produced) = sent(index, sequence);
         let error = turned.error_behind(&topic, &produced, |_| true);
         error.map_or(0, |error| error.code())
@@ -129,7 +129,7 @@ pub(super) mod tests {
 
     #[test]
     fn only_as_many_are_told_as_can_be_behind_the_one_turned_away() {
-        let turned = TurnedAway::default();
+        let turned = RejectedBatches::default();
         note(&turned, 0, i32::MAX, NOT_LEADER);
         assert_eq!([told(&turned, 1, 0), told(&turned, 0, i32::MAX)], [0, 0]);
         assert_eq!([0, 1, 2, 3, 4].map(|it| told(&turned, 0, it)), [6, 6, 6, 6, 0]);
@@ -137,7 +137,7 @@ pub(super) mod tests {
 
     #[test]
     fn it_ends_when_the_earliest_one_is_taken() {
-        let turned = TurnedAway::default();
+        let turned = RejectedBatches::default();
         note(&turned, 0, 5, NOT_LEADER);
         note(&turned, 0, 6, FULL);
         note(&turned, 0, 4, 0);
@@ -149,14 +149,14 @@ pub(super) mod tests {
 
     #[test]
     fn what_is_wrong_with_a_batch_is_not_told_to_the_next() {
-        let turned = TurnedAway::default();
+        let turned = RejectedBatches::default();
         note(&turned, 0, 0, ResponseError::CorruptMessage.code());
         assert_eq!(told(&turned, 0, 1), 0);
     }
 
     #[test]
     fn a_connection_has_notes_of_so_many_partitions_at_most() {
-        let turned = TurnedAway::default();
+        let turned = RejectedBatches::default();
         (0..=MAX_NOTED as i32).for_each(|index| note(&turned, index, 0, NOT_LEADER));
         assert_eq!(
             [told(&turned, 0, 1), told(&turned, MAX_NOTED as i32, 1)],

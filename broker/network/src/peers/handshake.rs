@@ -1,4 +1,4 @@
-//! How two nodes greet each other: each proves that it knows the cluster's secret, over what both have said.
+//! The handshake between nodes: each proves that it knows the cluster secret with an HMAC over both greetings.
 //!
 //! ```text
 //! who dials:   magic, version u8, purpose u8, nonce 32, node id i32, life 16, directory 16, its epoch u32, length u8 and cluster id

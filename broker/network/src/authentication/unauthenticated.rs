@@ -1,4 +1,4 @@
-//! The connections that have not shown yet who they are.
+//! The table of connections that have not authenticated yet.
 //!
 //! Invariant: there are no more than a limit, and one network cannot keep another out. When all places are taken, the network that has most
 //! gives up its oldest; a crowd that is just arriving is left to finish, and who comes on top of it is turned away.
@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 /// So long a stranger is not put out for one of a network that has as many.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// A stranger's place.
+/// The slot of an unauthenticated connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct PreAuthSlot {
     network: IpAddr,
     number: u64,
 }
 
-/// All places, each with a `T` by which its stranger is told to go.
+/// All slots, each with a `T` that evicts its connection.
 #[derive(Debug)]
-pub(super) struct Strangers<T> {
+pub(super) struct PreAuthTable<T> {
     most: usize,
     count: usize,
     next: u64,
@@ -27,9 +27,9 @@ pub(super) struct Strangers<T> {
     by_network: HashMap<IpAddr, BTreeMap<u64, (Instant, T)>>,
 }
 
-impl<T> Strangers<T> {
+impl<T> PreAuthTable<T> {
     pub(super) fn new(most: usize) -> Self {
-        Strangers {
+        PreAuthTable {
             most: most.max(1),
             count: 0,
             next: 0,
@@ -42,7 +42,7 @@ impl<T> Strangers<T> {
     }
 
     /// A place for somebody from this address, and who has lost one for that; `None` where there is none.
-    pub(super) fn enter(&mut self, address: IpAddr, who: T, now: Instant) -> Option<(Place, Option<T>)> {
+    pub(super) fn enter(&mut self, address: IpAddr, who: T, now: Instant) -> Option<(PreAuthSlot, Option<T>)> {
         let network = network_of(address);
         let put_out = match self.count < self.most {
             true => None,
@@ -52,11 +52,11 @@ impl<T> Strangers<T> {
         (self.next, self.count) = (number + 1, self.count + 1);
         self.by_network.entry(network).or_default().insert(number, (now, who));
         assert!(self.count <= self.most);
-        Some((Place { network, number }, put_out))
+        Some((PreAuthSlot { network, number }, put_out))
     }
 
     /// Gives a place back, unless it is lost already.
-    pub(super) fn leave(&mut self, place: Place) -> Option<T> {
+    pub(super) fn leave(&mut self, place: PreAuthSlot) -> Option<T> {
         let of_network = self.by_network.get_mut(&place.network)?;
         let (_, who) = of_network.remove(&place.number)?;
         if of_network.is_empty() {
@@ -67,14 +67,14 @@ impl<T> Strangers<T> {
     }
 
     /// Who goes for one more of this network.
-    fn dispensable(&self, newcomers: IpAddr, now: Instant) -> Option<Place> {
+    fn dispensable(&self, newcomers: IpAddr, now: Instant) -> Option<PreAuthSlot> {
         let oldest = self.by_network.iter().filter_map(|(network, all)| {
             let (number, (since, _)) = all.first_key_value()?;
             Some((all.len(), std::cmp::Reverse(*number), *since, *network))
         });
         let (most, std::cmp::Reverse(number), since, network) = oldest.max()?;
         let own = self.by_network.get(&newcomers).map_or(0, BTreeMap::len);
-        (most > own + 1 || now.saturating_duration_since(since) >= GRACE).then_some(Place { network, number })
+        (most > own + 1 || now.saturating_duration_since(since) >= GRACE).then_some(PreAuthSlot { network, number })
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_flood_takes_the_places_of_its_own_network() {
-        let (mut strangers, now) = (Strangers::new(10), Instant::now());
+        let (mut strangers, now) = (PreAuthTable::new(10), Instant::now());
         let (honest, _) = strangers.enter(address("10.0.0.1"), 0, now).unwrap();
         let flood = |number: u32| address(&format!("2001:db8::{number:x}"));
         for number in 1..10 {
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_crowd_is_left_to_finish_and_then_the_oldest_goes() {
-        let (mut strangers, now) = (Strangers::new(5), Instant::now());
+        let (mut strangers, now) = (PreAuthTable::new(5), Instant::now());
         for number in 0..5 {
             strangers.enter([10, 0, 0, number].into(), number, now).unwrap();
         }

@@ -1,4 +1,4 @@
-//! Clients that keep producing to this broker, or fetching from it, though they are told who leads.
+//! Detects clients that keep producing to or fetching from this broker after being told that another one leads.
 //!
 //! librdkafka can end up at a broker that it does not take for the leader itself, when answers name two leaders within a moment
 //! (its issue 4976). It then stays there for as long as every answer names the true leader. So a connection that is refused on and
@@ -18,9 +18,9 @@ const STUBBORN: Duration = Duration::from_secs(1);
 /// Who is not refused for so long has gone on.
 const FORGOTTEN: Duration = Duration::from_secs(5);
 
-/// The partitions for which a connection was sent to another broker.
+/// The partitions for which a connection was redirected to another broker.
 #[derive(Debug, Default)]
-pub struct Astray(Mutex<BTreeMap<GroupId, Refusals>>);
+pub struct MisdirectedRequests(Mutex<BTreeMap<GroupId, Refusals>>);
 
 #[derive(Debug)]
 struct Refusals {
@@ -30,7 +30,7 @@ struct Refusals {
     last: Instant,
 }
 
-impl Astray {
+impl MisdirectedRequests {
     /// A request was refused, for another broker leads in this epoch. Whether that has gone on for long.
     pub fn note(&self, partition: GroupId, epoch: i32, now: Instant) -> bool {
         let mut all = self.refusals();
@@ -72,7 +72,7 @@ mod tests {
 
     /// What is taken at this time, after refusals at those. The epoch changes at ten seconds.
     fn taken(refused_ms: &[u64], at_ms: u64) -> Vec<i32> {
-        let (astray, begun, topic_id) = (Astray::default(), Instant::now(), Uuid::from_u128(7));
+        let (astray, begun, topic_id) = (MisdirectedRequests::default(), Instant::now(), Uuid::from_u128(7));
         let at = |ms| begun + Duration::from_millis(ms);
         for ms in refused_ms {
             astray.note(GroupId { topic_id, partition: 3 }, (*ms >= 10_000).into(), at(*ms));

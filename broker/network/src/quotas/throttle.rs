@@ -1,4 +1,4 @@
-//! Quotas of bytes for the protocols that cannot tell a client to pause, HTTP and Redis': its next request waits.
+//! Byte quotas for HTTP and Redis, which cannot tell a client to pause: its next request is delayed instead.
 //!
 //! All that a connection brings counts as written, and all that it takes away as read, at once: a client that makes a connection for each
 //! request pays as well.
@@ -23,7 +23,7 @@ const LOOKS_EACH: Duration = Duration::from_secs(1);
 
 /// Counts the bytes of one connection.
 #[derive(Debug)]
-pub struct Toll {
+pub struct ByteThrottle {
     quotas: Option<Arc<Quotas>>,
     /// Who has sent the last request, if they have quotas.
     payer: ArcSwapOption<Client>,
@@ -31,10 +31,10 @@ pub struct Toll {
     unpaid: AtomicU64,
 }
 
-impl Toll {
+impl ByteThrottle {
     /// Of a connection on which so many bytes have come already.
     pub fn new(quotas: Option<Arc<Quotas>>, came: usize) -> Self {
-        Toll {
+        ByteThrottle {
             quotas,
             payer: ArcSwapOption::empty(),
             unpaid: AtomicU64::new(came as u64),

@@ -1,4 +1,4 @@
-//! A node asks those that it hears what the others lead. Else it could not send clients to a leader that it cannot reach itself.
+//! Learns from reachable nodes what the others lead, so that clients can be sent to a leader that this node cannot reach.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use node::peers::Led;
 use storage::journal::GroupId;
 
 use super::Cluster;
-use crate::peers::call::{Answer, Lead, Question, ask};
-use crate::peers::hello::Purpose;
+use crate::peers::call::{Lead, PeerRequest, PeerResponse, ask};
+use crate::peers::handshake::Purpose;
 
 /// Between two rounds of questions; an answer may take as long.
 const ROUND: Duration = Duration::from_secs(1);
@@ -30,18 +30,18 @@ impl Cluster {
         if self.is_ending() {
             return None;
         }
-        let question = Question::LedBy { node_id };
+        let question = PeerRequest::LedBy { node_id };
         match ask(self.dial(witness, Purpose::Call), (&question, &[]), ROUND) {
-            Ok((Answer::Leads(leads), _)) => Some(leads.into_iter().map(Led::from).collect()),
+            Ok((PeerResponse::Leads(leads), _)) => Some(leads.into_iter().map(Led::from).collect()),
             _ => None,
         }
     }
 
-    /// The answer to [`Question::LedBy`].
-    pub(super) fn led_by(&self, node_id: i32) -> Answer {
+    /// The answer to [`PeerRequest::LedBy`].
+    pub(super) fn led_by(&self, node_id: i32) -> PeerResponse {
         match self.node().and_then(|node| node.led_by(node_id)) {
-            Some(led) => Answer::Leads(led.into_iter().map(Lead::from).collect()),
-            None => Answer::Later("it is not heard here".to_owned()),
+            Some(led) => PeerResponse::Leads(led.into_iter().map(Lead::from).collect()),
+            None => PeerResponse::Later("it is not heard here".to_owned()),
         }
     }
 }

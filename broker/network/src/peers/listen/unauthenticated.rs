@@ -1,4 +1,4 @@
-//! Connections that have not said who they are. A new one always gets a place: silent ones keep no node out.
+//! Peer connections that have not authenticated yet. A new one always gets a slot, so idle ones cannot lock a node out.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,20 +11,20 @@ use parking_lot::{Condvar, Mutex};
 /// So many there are at most.
 const MAX_STRANGERS: usize = 64;
 
-/// All of them, the oldest first.
+/// The unauthenticated connections, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Strangers {
+pub(super) struct PendingHandshakes {
     places: Mutex<BTreeMap<u64, (IpAddr, TcpStream)>>,
     left: Condvar,
 }
 
-/// The place of one, until it is dropped.
+/// The slot of one connection; released on drop.
 #[derive(Debug)]
-pub(super) struct Place(Arc<Strangers>, u64);
+pub(super) struct HandshakeSlot(Arc<PendingHandshakes>, u64);
 
-impl Strangers {
+impl PendingHandshakes {
     /// Where no place is free another connection is ended, and its thread waited for.
-    pub(super) fn admit(self: &Arc<Self>, stream: &TcpStream) -> io::Result<Place> {
+    pub(super) fn admit(self: &Arc<Self>, stream: &TcpStream) -> io::Result<HandshakeSlot> {
         let stranger = (stream.peer_addr()?.ip(), stream.try_clone()?);
         let mut places = self.places.lock();
         while places.len() >= MAX_STRANGERS {
@@ -36,11 +36,11 @@ impl Strangers {
         }
         let number = places.last_key_value().map_or(0, |(last, _)| last + 1);
         places.insert(number, stranger);
-        Ok(Place(self.clone(), number))
+        Ok(HandshakeSlot(self.clone(), number))
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakeSlot {
     fn drop(&mut self) {
         self.0.places.lock().remove(&self.1);
         self.0.left.notify_one();

@@ -1,4 +1,4 @@
-//! What this node knows of the registry. It reads on in the topic when somebody has to be sure, and never by itself.
+//! This node's cache of the registry. It catches up with the topic only when a caller needs current data.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use schemas::registry::{Refusal, State};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::topic::{Place, Trouble};
+use super::topic::{TopicError, TopicPosition};
 use super::{PATIENCE, PAUSE, Registry, failed};
 
 const LOG_TARGET: &str = "broker::registry::known";
@@ -15,19 +15,19 @@ const LOG_TARGET: &str = "broker::registry::known";
 /// The longest pause between two tries to read.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// The registry at one moment.
+/// A snapshot of the registry.
 #[derive(Default, Clone)]
-pub(super) struct Known {
+pub(super) struct RegistryCache {
     pub(super) state: Arc<State>,
     /// Behind the last record that it has; `None` while there is no topic.
-    pub(super) place: Option<Place>,
+    pub(super) place: Option<TopicPosition>,
     /// It has all that was answered before this moment, anywhere. `None` where it is known to lack something.
     pub(super) as_of: Option<Instant>,
 }
 
 impl Registry {
     /// With all that was answered by now, at any node.
-    pub(super) async fn fresh(self: &Arc<Self>) -> Result<Arc<Known>, Refusal> {
+    pub(super) async fn fresh(self: &Arc<Self>) -> Result<Arc<RegistryCache>, Refusal> {
         let (this, asked) = (self.clone(), Instant::now());
         // A long reading goes on when who has asked for it does not wait.
         let reading = self.runtime.spawn(async move {
@@ -61,54 +61,58 @@ impl Registry {
 
     /// This node has changed the topic.
     pub(super) fn outdate(&self) {
-        self.known.rcu(|known| Known {
+        self.known.rcu(|known| RegistryCache {
             as_of: None,
-            ..Known::clone(known)
+            ..RegistryCache::clone(known)
         });
     }
 
-    async fn read_patiently(&self, known: Arc<Known>, deadline: Instant) -> Result<Arc<Known>, Refusal> {
+    async fn read_patiently(
+        &self,
+        known: Arc<RegistryCache>,
+        deadline: Instant,
+    ) -> Result<Arc<RegistryCache>, Refusal> {
         let mut pause = PAUSE;
         loop {
-            match self.read_on(Known::clone(&known)).await {
+            match self.read_on(RegistryCache::clone(&known)).await {
                 Ok(known) => return Ok(Arc::new(known)),
-                Err(Trouble::Lasting(refusal)) => return Err(refusal),
-                Err(Trouble::Passing(why) | Trouble::Unanswered(why)) => {
+                Err(TopicError::Lasting(refusal)) => return Err(refusal),
+                Err(TopicError::Passing(why) | TopicError::Unanswered(why)) => {
                     self.is_failing.store(true, Relaxed);
                     if Instant::now() >= deadline {
                         return Err(failed(why));
                     }
                 }
-                Err(Trouble::Moved) => {}
+                Err(TopicError::Moved) => {}
             }
             sleep(pause).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 
-    async fn read_on(&self, mut known: Known) -> Result<Known, Trouble> {
+    async fn read_on(&self, mut known: RegistryCache) -> Result<RegistryCache, TopicError> {
         loop {
             let as_of = Some(Instant::now());
             let Some((start, end)) = self.topic.bounds().await? else {
-                return Ok(Known {
+                return Ok(RegistryCache {
                     as_of,
-                    ..Known::default()
+                    ..RegistryCache::default()
                 });
             };
             let from = known
                 .place
                 .filter(|place| place.topic == end.topic && (start..=end.offset).contains(&place.offset));
             if from.is_none() {
-                known = Known::default();
+                known = RegistryCache::default();
             }
             let first = from.map_or(start, |place| place.offset);
             let apply = |key: &[u8], value: Option<&[u8]>| Arc::make_mut(&mut known.state).apply(key, value);
             let has_all = self.topic.read(first, end.offset, apply).await? == end.offset - first;
             known.place = Some(end);
             match (has_all, from) {
-                (true, _) => return Ok(Known { as_of, ..known }),
+                (true, _) => return Ok(RegistryCache { as_of, ..known }),
                 // The cleaner has been there, and may have taken the removal of something that is known here.
-                (false, Some(_)) => known = Known::default(),
+                (false, Some(_)) => known = RegistryCache::default(),
                 // What it has taken may have been replaced behind the end that was asked for.
                 (false, None) => {}
             }

@@ -1,10 +1,10 @@
-//! What somebody may do with a subject: what he may do with the topic that it is named after.
+//! Authorizes operations on a subject by the ACLs of the topic that it is named after.
 
 use std::sync::Arc;
 
 use schemas::registry::{Change, Code, Need, Refusal, Rights};
 use weir_network::audit::{Act, Audit, Ending, Kind};
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::authorization::{Access, CLUSTER, Operation, ResourceType};
 
 use super::TOPIC;
@@ -14,11 +14,11 @@ pub(super) struct Permit {
     access: Arc<Access>,
     audit: Arc<Audit>,
     /// `None` at a port that asks nobody, which serves only where there are no rules.
-    visitor: Option<Visitor>,
+    visitor: Option<Caller>,
 }
 
 impl Permit {
-    pub(super) fn new(access: Arc<Access>, audit: Arc<Audit>, visitor: Option<Visitor>) -> Self {
+    pub(super) fn new(access: Arc<Access>, audit: Arc<Audit>, visitor: Option<Caller>) -> Self {
         Permit { access, audit, visitor }
     }
 
@@ -39,7 +39,7 @@ impl Permit {
     }
 
     fn may(&self, operation: Operation, topic: &str) -> bool {
-        let may = |visitor: &Visitor| self.access.may(visitor.info(), operation, ResourceType::Topic, topic);
+        let may = |visitor: &Caller| self.access.may(visitor.info(), operation, ResourceType::Topic, topic);
         self.visitor.as_ref().is_none_or(may)
     }
 }

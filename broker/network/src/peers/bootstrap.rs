@@ -1,10 +1,10 @@
-//! Whether a node without a cluster founds one, joins one, or waits. Pure: it is given what the others answered in one round.
+//! Decides whether a node without a cluster bootstraps one, joins one or waits. Pure: its input is one round of responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a node on the list answered.
+/// The state reported by a node in the bootstrap list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct NodeState {
     pub(super) node_id: i32,
     /// The cluster that it belongs to, if it does.
     pub(super) cluster_id: Option<String>,
@@ -25,7 +25,7 @@ pub(super) enum Decision {
 
 /// Decides by one round. `own`: what this node says of itself. `answers`: by the address that was asked, the own one left out;
 /// `None` where nobody answered.
-pub(super) fn decide(own: &Told, is_listed: bool, answers: &BTreeMap<String, Option<Told>>) -> Decision {
+pub(super) fn decide(own: &NodeState, is_listed: bool, answers: &BTreeMap<String, Option<NodeState>>) -> Decision {
     let told = || answers.values().flatten();
     let clusters: BTreeSet<_> = told().filter_map(|told| told.cluster_id.clone()).collect();
     let mut named = clusters.iter();
@@ -74,15 +74,15 @@ pub(super) fn decide(own: &Told, is_listed: bool, answers: &BTreeMap<String, Opt
 mod tests {
     use super::*;
 
-    fn told(node_id: i32, cluster_id: Option<&str>) -> Told {
-        Told {
+    fn told(node_id: i32, cluster_id: Option<&str>) -> NodeState {
+        NodeState {
             node_id,
             cluster_id: cluster_id.map(str::to_owned),
             list: "abc".to_owned(),
         }
     }
 
-    fn answers(all: &[Option<Told>]) -> BTreeMap<String, Option<Told>> {
+    fn answers(all: &[Option<NodeState>]) -> BTreeMap<String, Option<NodeState>> {
         let named = all.iter().enumerate();
         named.map(|(place, told)| (place.to_string(), told.clone())).collect()
     }
@@ -101,7 +101,7 @@ mod tests {
             Decision::Wait(_)
         ));
         assert!(matches!(decide(&own, false, &all), Decision::Wait(_)));
-        let stranger = Told {
+        let stranger = NodeState {
             list: "abd".to_owned(),
             ..other.clone()
         };

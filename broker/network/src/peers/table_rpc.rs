@@ -1,4 +1,4 @@
-//! What the tables of two nodes ask each other: many questions at once on one connection, answered in any order.
+//! RPC between the tables of two nodes: concurrent requests on one connection, with responses in any order.
 //!
 //! It is a connection for [clients](super::clients) that begins with [`GREETING`], as none of theirs does. Then, both ways:
 //!
@@ -41,14 +41,14 @@ const DRAINED_WITHIN: Duration = Duration::from_secs(2);
 const ENDING_EACH: Duration = Duration::from_millis(200);
 
 type Frame = (u64, Bytes);
-type Asked = (Bytes, oneshot::Sender<Result<Bytes, Lost>>);
+type PendingRequest = (Bytes, oneshot::Sender<Result<Bytes, Lost>>);
 
-/// This node's side of all such connections.
-pub(super) struct BetweenTables {
+/// This node's end of the table RPC connections.
+pub(super) struct TableRpc {
     cluster: Arc<Cluster>,
     runtime: Handle,
     /// What is to be asked of each node.
-    queues: Mutex<BTreeMap<i32, mpsc::Sender<Asked>>>,
+    queues: Mutex<BTreeMap<i32, mpsc::Sender<PendingRequest>>>,
     answering: Arc<Semaphore>,
 }
 
@@ -56,7 +56,7 @@ impl Cluster {
     /// Has these tables work with those of the other nodes. To be called once this node is registered.
     pub fn join_tables(self: &Arc<Self>, tables: &Arc<Tables>) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let between = Arc::new(BetweenTables {
+        let between = Arc::new(TableRpc {
             cluster: self.clone(),
             runtime: runtime.handle().clone(),
             queues: Mutex::default(),
@@ -83,7 +83,7 @@ impl Cluster {
     }
 }
 
-impl BetweenTables {
+impl TableRpc {
     /// Answers all that comes on a connection, whose greeting is still to be read.
     pub(super) fn serve(&self, socket: std::net::TcpStream, session: Option<Session>, tables: Arc<Tables>) {
         let answering = self.answering.clone();
@@ -103,7 +103,7 @@ impl BetweenTables {
     }
 }
 
-impl Network for BetweenTables {
+impl Network for TableRpc {
     fn ask(&self, node: i32, question: Bytes) -> Task<Result<Bytes, Lost>> {
         let mut queues = self.queues.lock();
         let queue = queues.entry(node).or_insert_with(|| {
@@ -167,7 +167,7 @@ async fn answer_all(
 }
 
 /// Connects to a node whenever there is a question for it and no connection.
-async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver<Asked>) {
+async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver<PendingRequest>) {
     while let Some(first) = asked.recv().await {
         let ended = match cluster.reach(node).await {
             Ok(stream) => ask_all(stream, first, &mut asked).await,
@@ -183,7 +183,7 @@ async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver
     }
 }
 
-async fn ask_all(stream: Stream, first: Asked, asked: &mut mpsc::Receiver<Asked>) -> io::Result<()> {
+async fn ask_all(stream: Stream, first: PendingRequest, asked: &mut mpsc::Receiver<PendingRequest>) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
     let (mut reader, mut writer) = (BufReader::new(reader), BufWriter::new(writer));
     let open = Mutex::new(HashMap::new());

@@ -1,4 +1,4 @@
-//! Keeps the listeners up to date: with their files, with settings that requests have changed, and with the keys of identity providers.
+//! Reloads the listeners' certificate files, dynamic settings and identity provider keys.
 //!
 //! Invariant: what cannot be put in force changes nothing, and is said once; at a start it keeps its listener shut. Open connections keep what they began with.
 
@@ -13,25 +13,28 @@ use tokio::task::JoinHandle;
 use weir_config::{BrokerConfig, Listener};
 use weir_metrics::{Collector, Kind, TextWriter};
 
-use super::{Entrance, EntranceError, Logins};
+use super::{Authenticator, AuthenticatorError, Logins};
 use crate::peers::PEER_LISTENER;
+
+// Released names.
+pub use self::Authenticators as Entrances;
 
 const LOG_TARGET: &str = "broker::entrance::renew";
 
 /// So often files and settings are looked at.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The entrances of all listeners.
-pub struct Entrances {
-    all: Vec<Arc<Entrance>>,
+/// The authenticators of all listeners.
+pub struct Authenticators {
+    all: Vec<Arc<Authenticator>>,
     /// The TLS between nodes, which the cluster keeps up to date.
     of_nodes: Option<Arc<tls::Server>>,
     credentials: Arc<dyn Credentials>,
 }
 
-/// What is known of one between two looks.
-struct Kept {
-    entrance: Arc<Entrance>,
+/// What is remembered about a listener between two checks.
+struct ReloadState {
+    entrance: Arc<Authenticator>,
     /// What is in force.
     properties: Properties,
     /// What was wrong the last time.
@@ -42,14 +45,14 @@ struct Kept {
     is_first: bool,
 }
 
-impl Entrances {
+impl Authenticators {
     /// These, in the order of the listeners.
     pub fn new(
-        all: Vec<Arc<Entrance>>,
+        all: Vec<Arc<Authenticator>>,
         of_nodes: Option<Arc<tls::Server>>,
         credentials: Arc<dyn Credentials>,
     ) -> Arc<Self> {
-        Arc::new(Entrances {
+        Arc::new(Authenticators {
             all,
             of_nodes,
             credentials,
@@ -57,19 +60,19 @@ impl Entrances {
     }
 
     /// That of a listener.
-    pub fn of(&self, name: &str) -> Option<&Arc<Entrance>> {
+    pub fn of(&self, name: &str) -> Option<&Arc<Authenticator>> {
         self.all.iter().find(|entrance| &*entrance.name == name)
     }
 
     /// Whether the listeners could be what `wanted` says in the place of `now`. It reads files.
-    pub fn check(&self, now: &BrokerConfig, wanted: &BrokerConfig) -> Result<(), EntranceError> {
+    pub fn check(&self, now: &BrokerConfig, wanted: &BrokerConfig) -> Result<(), AuthenticatorError> {
         let changed = wanted.listeners.clients.iter();
         for listener in changed.filter(|listener| !now.listeners.clients.contains(listener)) {
             let Some(entrance) = self.of(&listener.name) else {
                 continue;
             };
             if let Some(Err(error)) = entrance.tls().map(|tls| tls.check(&listener.security)) {
-                return Err(EntranceError::new(&listener.name, error));
+                return Err(AuthenticatorError::new(&listener.name, error));
             }
             if entrance.logins().is_some() {
                 Logins::new(listener, &self.credentials)?;
@@ -78,7 +81,7 @@ impl Entrances {
         let [now, wanted] = [now, wanted].map(|config| config.cluster.as_ref()?.tls.as_ref());
         if let Some((tls, wanted)) = self.of_nodes.as_ref().zip(wanted.filter(|_| wanted != now)) {
             tls.check(&wanted.properties)
-                .map_err(|error| EntranceError::new(&wanted.listener, error))?;
+                .map_err(|error| AuthenticatorError::new(&wanted.listener, error))?;
         }
         Ok(())
     }
@@ -87,7 +90,7 @@ impl Entrances {
     pub async fn follow(self: &Arc<Self>, first: &BrokerConfig, config: Arc<ArcSwap<BrokerConfig>>) {
         let pairs = self.all.iter().zip(&first.listeners.clients);
         for (entrance, listener) in pairs.filter(|(entrance, _)| entrance.checks.is_some()) {
-            let mut kept = Kept {
+            let mut kept = ReloadState {
                 entrance: entrance.clone(),
                 properties: listener.security.clone(),
                 problem: None,
@@ -96,7 +99,7 @@ impl Entrances {
             };
             kept.fetch_keys();
             let (credentials, config) = (self.credentials.clone(), config.clone());
-            let look = move |kept: Kept| {
+            let look = move |kept: ReloadState| {
                 let (credentials, config) = (credentials.clone(), config.load_full());
                 tokio::task::spawn_blocking(move || kept.look(&config, &credentials))
             };
@@ -111,7 +114,7 @@ impl Entrances {
     }
 }
 
-impl Kept {
+impl ReloadState {
     fn look(mut self, config: &BrokerConfig, credentials: &Arc<dyn Credentials>) -> Self {
         let name = self.entrance.name.clone();
         let mut listeners = config.listeners.clients.iter();
@@ -125,7 +128,7 @@ impl Kept {
                 tracing::info!(target: LOG_TARGET, listener = &*name, "certificates and keys were read anew");
                 None
             }
-            Some(Err(error)) => Some(EntranceError::new(&name, error)),
+            Some(Err(error)) => Some(AuthenticatorError::new(&name, error)),
             _ => None,
         };
         let problem = problem.or(unread).map(|problem| problem.to_string());
@@ -142,7 +145,7 @@ impl Kept {
         self
     }
 
-    fn change(&mut self, listener: &Listener, credentials: &Arc<dyn Credentials>) -> Result<(), EntranceError> {
+    fn change(&mut self, listener: &Listener, credentials: &Arc<dyn Credentials>) -> Result<(), AuthenticatorError> {
         let of_logins = |properties: &Properties| -> Properties {
             properties
                 .iter()
@@ -152,7 +155,7 @@ impl Kept {
         let differ = self.entrance.logins().is_some() && of_logins(&self.properties) != of_logins(&listener.security);
         let logins = differ.then(|| Logins::new(listener, credentials)).transpose()?;
         if let Some(Err(error)) = self.entrance.tls().map(|tls| tls.reconfigure(&listener.security)) {
-            return Err(EntranceError::new(&listener.name, error));
+            return Err(AuthenticatorError::new(&listener.name, error));
         }
         if let Some((in_force, logins)) = self.entrance.logins().zip(logins) {
             in_force.store(Arc::new(logins));
@@ -172,7 +175,7 @@ impl Kept {
     }
 }
 
-impl Collector for Entrances {
+impl Collector for Authenticators {
     fn collect(&self, out: &mut TextWriter) {
         let help = "When the certificate of a listener ends, in seconds since 1970.";
         out.family("weir_tls_certificate_expiry_timestamp_seconds", Kind::Gauge, help);
@@ -187,7 +190,7 @@ impl Collector for Entrances {
     }
 }
 
-impl std::fmt::Debug for Entrances {
+impl std::fmt::Debug for Authenticators {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.all.iter().map(|it| &it.name)).finish()
     }

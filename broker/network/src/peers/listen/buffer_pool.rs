@@ -1,4 +1,4 @@
-//! Memory for large frames, used again and again while such come: to get it anew from the system costs more than to fill it.
+//! Reuses buffers while large frames arrive: allocating one costs more than filling it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,9 +17,9 @@ const IDLE: Duration = Duration::from_secs(1);
 
 type Buffers = Arc<Mutex<Vec<Vec<u8>>>>;
 
-/// Of one connection.
+/// The reusable buffers of one connection.
 #[derive(Debug, Default)]
-pub(super) struct Spares {
+pub(super) struct BufferPool {
     buffers: Buffers,
     /// When one was wanted last, while any may be kept.
     wanted: Option<Instant>,
@@ -28,12 +28,12 @@ pub(super) struct Spares {
 /// A buffer that comes back when nobody has its bytes any more.
 struct Lent(Vec<u8>, Buffers);
 
-impl Spares {
+impl BufferPool {
     /// An empty buffer for a frame of this length, at most twice as large.
     pub(super) fn take(&mut self, len: usize) -> Vec<u8> {
         if !(LEAST..=MAX).contains(&len) {
             if self.wanted.is_some_and(|wanted| wanted.elapsed() > IDLE) {
-                *self = Spares::default();
+                *self = BufferPool::default();
             }
             return Vec::with_capacity(len.min(MAX));
         }
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_buffer_is_used_again_once_nobody_has_its_bytes() {
-        let mut spares = Spares::default();
+        let mut spares = BufferPool::default();
         let mut frame = |len: usize| {
             let mut buffer = spares.take(len);
             assert!(buffer.is_empty() && buffer.capacity() <= 2 * len);

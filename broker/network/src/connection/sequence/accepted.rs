@@ -1,7 +1,7 @@
-//! The last batch of a connection that each replicated partition has taken.
+//! The last batch of a connection that each replicated partition accepted.
 //!
 //! A leader that is deposed may lose what it has taken, and lead again while the producer has not learnt of that yet. The batches
-//! behind the lost one then are as those behind one that was [turned away](super::turned_away), and are told to come again.
+//! behind the lost one then are as those behind one that was [turned away](super::rejected), and are told to come again.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,7 @@ use crate::connection::MAX_NOTED;
 
 /// By partition.
 #[derive(Debug, Default)]
-pub(super) struct Taken(Mutex<HashMap<GroupId, Note>>);
+pub(super) struct AcceptedBatches(Mutex<HashMap<GroupId, Note>>);
 
 #[derive(Debug)]
 struct Note {
@@ -25,7 +25,7 @@ struct Note {
     left: u8,
 }
 
-impl Taken {
+impl AcceptedBatches {
     /// This node has taken a batch while it led in this epoch, or in a later one.
     pub(super) fn note(&self, partition: GroupId, lead: i32, produced: &ProducePartition) {
         let Some(batch) = Numbered::of(produced) else { return };
@@ -61,7 +61,7 @@ impl Taken {
 
 #[cfg(test)]
 mod tests {
-    use super::super::turned_away::tests::sent;
+    use super::super::rejected::tests::sent;
     use super::*;
 
     fn partition(partition: i32) -> GroupId {
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_gap_is_excused_in_a_later_lead_for_as_many_as_can_be_on_their_way() {
-        let taken = Taken::default();
+        let taken = AcceptedBatches::default();
         let is_excused = |lead, sequence| taken.is_behind_lost(partition(0), lead, &sent(0, sequence).1, |_| true);
         taken.note(partition(0), 3, &sent(0, 5).1);
         assert!(!is_excused(3, 7), "within a lead nothing is lost");
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_connection_has_notes_of_so_many_partitions_at_most() {
-        let taken = Taken::default();
+        let taken = AcceptedBatches::default();
         (0..=MAX_NOTED as i32).for_each(|index| taken.note(partition(index), 1, &sent(index, 0).1));
         assert_eq!(taken.notes().len(), 1);
     }

@@ -1,4 +1,4 @@
-//! What a node answers the others.
+//! Handles requests from other nodes.
 
 use std::sync::Arc;
 
@@ -13,29 +13,29 @@ use node::metadata::record::{BrokerEndpoint, Directory};
 use uuid::Uuid;
 
 use super::Cluster;
-use super::ask::APPLIED_WITHIN;
-use crate::peers::call::{Answer, Asker, Endpoint, Question, TableChange};
-use crate::peers::founding::Told;
+use super::requests::APPLIED_WITHIN;
+use crate::peers::bootstrap::NodeState;
+use crate::peers::call::{Endpoint, PeerRequest, PeerResponse, RequestOrigin, TableChange};
 
 impl Cluster {
     /// Answers another node.
-    pub(in crate::peers) fn answer(&self, question: Question, body: Bytes) -> (Answer, Bytes) {
+    pub(in crate::peers) fn answer(&self, question: PeerRequest, body: Bytes) -> (PeerResponse, Bytes) {
         let answer = match question {
-            Question::State => {
-                let Told {
+            PeerRequest::State => {
+                let NodeState {
                     node_id,
                     cluster_id,
                     list,
                 } = self.told();
-                Answer::State {
+                PeerResponse::State {
                     node_id,
                     cluster_id,
                     list,
                     life: self.life,
                 }
             }
-            Question::Join { node_id, directory } => self.runtime.block_on(self.admit(node_id, directory)),
-            Question::Register {
+            PeerRequest::Join { node_id, directory } => self.runtime.block_on(self.admit(node_id, directory)),
+            PeerRequest::Register {
                 node_id,
                 directory,
                 life,
@@ -54,7 +54,7 @@ impl Cluster {
                         },
                     )
                 }) {
-                    return (Answer::Refused(reason), Bytes::new());
+                    return (PeerResponse::Refused(reason), Bytes::new());
                 }
                 let endpoint = |endpoint: Endpoint| BrokerEndpoint {
                     name: endpoint.name,
@@ -70,17 +70,19 @@ impl Cluster {
                 };
                 self.runtime.block_on(self.register_here(&registration, further_dirs))
             }
-            Question::Request(asker) => return self.answer_request(&asker, body),
-            Question::Table { topic, change } => return self.runtime.block_on(self.change_here(&topic, change)),
-            Question::Applied { until } => {
+            PeerRequest::Request(asker) => return self.answer_request(&asker, body),
+            PeerRequest::Table { topic, change } => return self.runtime.block_on(self.change_here(&topic, change)),
+            PeerRequest::Applied { until } => {
                 self.runtime.block_on(self.await_applied(until, APPLIED_WITHIN));
                 let applied = self.node().map_or(0, |node| *node.applied().borrow());
-                Answer::Done { applied }
+                PeerResponse::Done { applied }
             }
-            Question::LedBy { node_id } => self.led_by(node_id),
-            Question::Stopping { node_id, life } => self.note_stopping(node_id, life),
+            PeerRequest::LedBy { node_id } => self.led_by(node_id),
+            PeerRequest::Stopping { node_id, life } => self.note_stopping(node_id, life),
             // Answered where the connection is.
-            Question::Files { .. } | Question::Relay { .. } => Answer::Refused("it is asked for apart".to_owned()),
+            PeerRequest::Files { .. } | PeerRequest::Relay { .. } => {
+                PeerResponse::Refused("it is asked for apart".to_owned())
+            }
         };
         (answer, Bytes::new())
     }
@@ -91,13 +93,13 @@ impl Cluster {
         Some(node.image().clone())
     }
 
-    async fn change_here(&self, topic: &str, change: TableChange) -> (Answer, Bytes) {
+    async fn change_here(&self, topic: &str, change: TableChange) -> (PeerResponse, Bytes) {
         let (Some(node), Some(tables)) = (self.node(), self.served.tables.get()) else {
-            return (Answer::Later("it is only starting".to_owned()), Bytes::new());
+            return (PeerResponse::Later("it is only starting".to_owned()), Bytes::new());
         };
         if !node.is_controller() {
             let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
-            return (Answer::NotController { controller }, Bytes::new());
+            return (PeerResponse::NotController { controller }, Bytes::new());
         }
         let changed = match change.read() {
             Ok(change) => tables.change_here(topic, &change).await,
@@ -106,45 +108,45 @@ impl Cluster {
         match changed {
             Ok(had_it) => {
                 let applied = *node.applied().borrow();
-                (Answer::Done { applied }, vec![u8::from(had_it)].into())
+                (PeerResponse::Done { applied }, vec![u8::from(had_it)].into())
             }
-            Err(Error::Invalid { reason, .. }) => (Answer::Refused(reason), Bytes::new()),
-            Err(error) => (Answer::Later(error.to_string()), Bytes::new()),
+            Err(Error::Invalid { reason, .. }) => (PeerResponse::Refused(reason), Bytes::new()),
+            Err(error) => (PeerResponse::Later(error.to_string()), Bytes::new()),
         }
     }
 
-    async fn admit(&self, node_id: i32, directory: Uuid) -> Answer {
+    async fn admit(&self, node_id: i32, directory: Uuid) -> PeerResponse {
         let (admitted, answer) = self.decide_here(|image| admit(image, node_id, directory)).await;
         let first = self.node().and_then(|node| node.meta().place).map(|place| place.first);
         match (admitted, first) {
-            (Some(Ok(directory)), Some(first)) => Answer::Joined {
+            (Some(Ok(directory)), Some(first)) => PeerResponse::Joined {
                 cluster_id: self.cluster_id(),
                 first,
                 own: member_of(node_id, directory.epoch),
             },
-            (Some(Err(refusal)), _) => Answer::Refused(refusal.message),
+            (Some(Err(refusal)), _) => PeerResponse::Refused(refusal.message),
             _ => answer,
         }
     }
 
-    fn answer_request(&self, asker: &Asker, frame: Bytes) -> (Answer, Bytes) {
+    fn answer_request(&self, asker: &RequestOrigin, frame: Bytes) -> (PeerResponse, Bytes) {
         let (Some(node), Some(api)) = (self.node(), self.api.get()) else {
-            return (Answer::Later("it is only starting".to_owned()), Bytes::new());
+            return (PeerResponse::Later("it is only starting".to_owned()), Bytes::new());
         };
         if !node.is_controller() {
             let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
-            return (Answer::NotController { controller }, Bytes::new());
+            return (PeerResponse::NotController { controller }, Bytes::new());
         }
         match self.runtime.block_on(api.handle(asker, frame)) {
             Ok(response) => {
                 let applied = *node.applied().borrow();
-                (Answer::Done { applied }, response)
+                (PeerResponse::Done { applied }, response)
             }
-            Err(reason) => (Answer::Refused(reason), Bytes::new()),
+            Err(reason) => (PeerResponse::Refused(reason), Bytes::new()),
         }
     }
 
-    pub(super) async fn register_here(&self, registration: &Registration, further_dirs: u32) -> Answer {
+    pub(super) async fn register_here(&self, registration: &Registration, further_dirs: u32) -> PeerResponse {
         let register = |image: &Image| {
             let mut decision = register_with_dirs(image, registration, further_dirs);
             // A new cluster has no earlier release to go back to.
@@ -159,15 +161,15 @@ impl Cluster {
     async fn decide_here<R>(
         &self,
         decide: impl FnOnce(&node::metadata::image::Image) -> node::metadata::Decision<R>,
-    ) -> (Option<R>, Answer) {
+    ) -> (Option<R>, PeerResponse) {
         let Some(node) = self.node() else {
-            return (None, Answer::Later("it is only starting".to_owned()));
+            return (None, PeerResponse::Later("it is only starting".to_owned()));
         };
         let controller = || node.metadata_partition().known_leader().map(|(leader, _)| leader);
         if !node.is_controller() {
             return (
                 None,
-                Answer::NotController {
+                PeerResponse::NotController {
                     controller: controller(),
                 },
             );
@@ -180,12 +182,15 @@ impl Cluster {
                     Ok(Committed::Yes) => {
                         let mut applied = node.applied();
                         _ = applied.wait_for(|applied| *applied >= end.offset).await;
-                        (Some(proposal.response), Answer::Done { applied: end.offset })
+                        (Some(proposal.response), PeerResponse::Done { applied: end.offset })
                     }
-                    _ => (None, Answer::Later("another node has become the controller".to_owned())),
+                    _ => (
+                        None,
+                        PeerResponse::Later("another node has become the controller".to_owned()),
+                    ),
                 }
             }
-            Err(error) => (None, Answer::Later(error.to_string())),
+            Err(error) => (None, PeerResponse::Later(error.to_string())),
         }
     }
 }

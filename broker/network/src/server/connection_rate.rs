@@ -1,4 +1,4 @@
-//! How fast connections may come, and how many each listener may have (KIP-402, KIP-612).
+//! Limits on the connection creation rate and on connections per listener (KIP-402, KIP-612).
 //!
 //! Above the rate of the broker or a listener a connection waits, one window at most, and those behind it in the kernel's backlog. Above
 //! the rate of its address it is closed after such a pause, which holds nobody else up.
@@ -20,8 +20,8 @@ use crate::quotas::Quotas;
 /// So many refused connections are kept open for their pause; further ones are closed at once.
 const MAX_HELD: usize = 256;
 
-/// What is counted of the connections that come.
-pub(super) struct Arrivals {
+/// Counts new connections.
+pub(super) struct ConnectionRate {
     /// Where addresses' quotas are.
     pub(super) quotas: OnceLock<Arc<Quotas>>,
     begun: Instant,
@@ -36,9 +36,9 @@ struct OfListener {
     rate: Rate,
 }
 
-impl Default for Arrivals {
+impl Default for ConnectionRate {
     fn default() -> Self {
-        Arrivals {
+        ConnectionRate {
             quotas: OnceLock::new(),
             begun: Instant::now(),
             of_broker: Mutex::default(),
@@ -48,7 +48,7 @@ impl Default for Arrivals {
     }
 }
 
-impl Arrivals {
+impl ConnectionRate {
     /// The connection, unless its address makes too many.
     pub(super) fn unless_too_many(&self, stream: TcpStream, address: IpAddr) -> Option<TcpStream> {
         let Some(pause) = self.quotas.get().and_then(|it| it.refuses_connection(address)) else {

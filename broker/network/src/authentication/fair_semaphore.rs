@@ -1,4 +1,4 @@
-//! Something scarce that networks take turns at.
+//! A semaphore that serves client networks in turn.
 //!
 //! Invariant: a network waits in the common queue with no more than its share, however many connections it has. So who comes from another
 //! waits for one share of each network, and not for all that a flood has asked.
@@ -10,28 +10,28 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::strangers::network_of;
+use super::unauthenticated::network_of;
 
 /// With so many networks known, those are forgotten that have and await nothing.
 const SWEPT_FROM: usize = 64;
 
-pub(super) struct Lanes {
+pub(super) struct FairSemaphore {
     all: Arc<Semaphore>,
     share: u32,
     /// Each network's share, and how many there may be before the next sweep.
     networks: Mutex<(HashMap<IpAddr, Weak<Semaphore>>, usize)>,
 }
 
-/// Some of it, until this is dropped.
-pub struct Taken {
+/// A share of the resource; released on drop.
+pub struct FairPermit {
     _permits: [OwnedSemaphorePermit; 2],
 }
 
-impl Lanes {
+impl FairSemaphore {
     /// So much in all, of which one network has a share at a time.
     pub(super) fn new(all: u32, share: u32) -> Self {
         assert!((1..=all).contains(&share));
-        Lanes {
+        FairSemaphore {
             all: Arc::new(Semaphore::new(all as usize)),
             share,
             networks: Mutex::new((HashMap::new(), SWEPT_FROM)),
@@ -39,13 +39,13 @@ impl Lanes {
     }
 
     /// Waits for so much, or for a whole share where that is less.
-    pub(super) async fn take(&self, address: IpAddr, amount: u32) -> Taken {
+    pub(super) async fn take(&self, address: IpAddr, amount: u32) -> FairPermit {
         let take = async |of: Arc<Semaphore>| {
             let taken = of.acquire_many_owned(amount.min(self.share)).await;
             taken.expect("it is never closed")
         };
         let own = take(self.lane(network_of(address))).await;
-        Taken {
+        FairPermit {
             _permits: [own, take(self.all.clone()).await],
         }
     }
@@ -73,7 +73,7 @@ mod tests {
 
     #[tokio::test]
     async fn who_comes_behind_a_flood_is_next() {
-        let lanes = Lanes::new(1, 1);
+        let lanes = FairSemaphore::new(1, 1);
         let take = |last: u8| Box::pin(lanes.take([10, 0, 0, last].into(), 1));
         let first = take(1).await;
         let mut flood: Vec<_> = (0..20).map(|_| take(1)).collect();
@@ -87,7 +87,7 @@ mod tests {
 
     #[tokio::test]
     async fn networks_that_are_gone_are_forgotten() {
-        let lanes = Lanes::new(4, 2);
+        let lanes = FairSemaphore::new(4, 2);
         for number in 0..1_000_u32 {
             lanes.take(number.to_be_bytes().into(), 9).await;
         }

@@ -1,4 +1,4 @@
-//! One connection at a listener's entrance: its time as a stranger, and its handshake of TLS.
+//! A new connection on a listener: its TLS handshake and its limits until it has authenticated.
 
 use std::io;
 use std::pin::pin;
@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::LazyConfigAcceptor;
 use weir_metrics::Limit;
 
-use super::hall::{Fate, Stranger};
-use super::lanes::Taken;
-use super::{Checks, Entrance, Hall, Port};
+use super::fair_semaphore::FairPermit;
+use super::pre_auth_limits::{HandshakeOutcome, PreAuthPermit};
+use super::{Authenticator, Checks, Port, PreAuthLimits};
 use crate::connection::ConnectionInfo;
 use crate::connection::foreign::Foreign;
 use crate::connection::postgres::{self, Opening};
@@ -30,23 +30,23 @@ const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\
 const USE_REDISS: &str = "-ERR this port speaks TLS: use rediss://, or --tls\r\n";
 const USE_SSLMODE: &str = "this port speaks TLS: use sslmode=verify-full, or require";
 
-/// A connection that is not let in. The log has been told why, where that is worth it.
+/// The connection was rejected. The reason has been logged if it matters.
 #[derive(Debug)]
-pub struct TurnedAway;
+pub struct ConnectionRejected;
 
-/// A connection, and what its listener asks of it.
+/// A new connection with its listener's authenticator.
 #[derive(Clone)]
-pub struct Guest {
-    pub(super) entrance: Arc<Entrance>,
+pub struct IncomingConnection {
+    pub(super) entrance: Arc<Authenticator>,
     info: Arc<ConnectionInfo>,
     port: Port,
     /// Where the listener asks anything.
-    stranger: Option<Arc<Stranger>>,
+    stranger: Option<Arc<PreAuthPermit>>,
 }
 
-impl Guest {
+impl IncomingConnection {
     /// One that was just accepted, if there is a place for it.
-    pub fn new(entrance: Arc<Entrance>, port: Port, info: ConnectionInfo) -> Result<Self, TurnedAway> {
+    pub fn new(entrance: Arc<Authenticator>, port: Port, info: ConnectionInfo) -> Result<Self, ConnectionRejected> {
         let enter = |Checks { hall, is_shut, .. }: &Checks| {
             let entered = match is_shut.load(Relaxed) {
                 true => Err(SHUT),
@@ -54,11 +54,11 @@ impl Guest {
             };
             entered.map(Arc::new).map_err(|reason| {
                 hall.closed(&info, reason);
-                TurnedAway
+                ConnectionRejected
             })
         };
         let stranger = entrance.checks.as_ref().map(enter);
-        Ok(Guest {
+        Ok(IncomingConnection {
             stranger: stranger.transpose()?,
             entrance,
             info: Arc::new(info),
@@ -77,15 +77,19 @@ impl Guest {
         &self,
         work: impl Future<Output = T>,
         stop: impl Future<Output = ()>,
-    ) -> Result<T, TurnedAway> {
+    ) -> Result<T, ConnectionRejected> {
         let mut work = pin!(work);
         if let Some(stranger) = &self.stranger {
             let (hall, mut fate) = (self.hall(), stranger.fate.subscribe());
-            let decided = async { fate.wait_for(|fate| *fate != Fate::Open).await.map(|fate| *fate) };
+            let decided = async {
+                fate.wait_for(|fate| *fate != HandshakeOutcome::Open)
+                    .await
+                    .map(|fate| *fate)
+            };
             let reason = tokio::select! {
                 biased;
                 decided = tokio::time::timeout(hall.config.timeout, decided) => match decided {
-                    Ok(Ok(Fate::Known)) => None,
+                    Ok(Ok(HandshakeOutcome::Known)) => None,
                     Ok(_) => Some(FULL),
                     Err(_) => {
                         hall.limits.reached(Limit::HandshakeTimeoutMs);
@@ -95,19 +99,19 @@ impl Guest {
                 done = &mut work => return Ok(done),
                 () = stop, if !stranger.is_known() => match stranger.is_known() {
                     true => None,
-                    false => return Err(TurnedAway),
+                    false => return Err(ConnectionRejected),
                 },
             };
             if let Some(reason) = reason {
                 hall.closed(&self.info, reason);
-                return Err(TurnedAway);
+                return Err(ConnectionRejected);
             }
         }
         Ok(work.await)
     }
 
     /// Does the handshake of TLS, where the listener has that.
-    pub async fn greet(&self, socket: TcpStream) -> Result<Stream, TurnedAway> {
+    pub async fn greet(&self, socket: TcpStream) -> Result<Stream, ConnectionRejected> {
         match self.entrance.tls() {
             // It is large, and other connections are not to have room for it.
             Some(tls) => Box::pin(self.shake_hands(tls, socket)).await,
@@ -121,17 +125,17 @@ impl Guest {
         self.entrance.tls().is_some() && matches!(socket.peek(&mut first).await, Ok(1)) && first != [HANDSHAKE]
     }
 
-    async fn shake_hands(&self, tls: &tls::Server, mut socket: TcpStream) -> Result<Stream, TurnedAway> {
+    async fn shake_hands(&self, tls: &tls::Server, mut socket: TcpStream) -> Result<Stream, ConnectionRejected> {
         let mut first = [0; 512];
         // Who only looks whether the port is open is no news.
         let length = peek_behind_questions(&mut socket, &mut first)
             .await
             .ok()
             .filter(|length| *length > 0);
-        let first = &first[..length.ok_or(TurnedAway)?];
+        let first = &first[..length.ok_or(ConnectionRejected)?];
         let failed = |reason: &str| {
             self.hall().failed(&self.info, reason);
-            TurnedAway
+            ConnectionRejected
         };
         let advice = match Foreign::of(first) {
             Some(Foreign::Http) => Some(USE_HTTPS.into()),
@@ -197,7 +201,7 @@ impl Guest {
     }
 
     /// Waits until a stranger may send a large frame; the room is taken as long as the answer is kept.
-    pub async fn room_for(&self, size: usize) -> Taken {
+    pub async fn room_for(&self, size: usize) -> FairPermit {
         self.hall().room_for(self.info.peer, size).await
     }
 
@@ -210,7 +214,7 @@ impl Guest {
         self.stranger.iter().for_each(|stranger| stranger.become_known());
     }
 
-    pub(super) fn hall(&self) -> &Hall {
+    pub(super) fn hall(&self) -> &PreAuthLimits {
         let checks = self.entrance.checks.as_ref();
         &checks.expect("only a listener that asks something has strangers").hall
     }

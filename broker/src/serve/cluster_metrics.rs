@@ -1,4 +1,4 @@
-//! The gauges and counters of a node among several, read when somebody scrapes.
+//! Cluster metrics, read at scrape time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use node::peers::PartitionStanding;
 use node::{Node, Partition};
 use weir_metrics::{Collector, Kind, TextWriter};
 
-use super::collect::MAX_SERIES;
+use super::node_metrics::MAX_SERIES;
 
 /// Reads how a node stands with the others.
 pub(super) struct ClusterCollector(pub(super) Arc<Node>);

@@ -1,5 +1,5 @@
-//! The socket to another node. Its own thread may wait for it and for the disk; while that has little to do, whoever has something
-//! light to say sends it himself, and waits for nothing.
+//! The socket to another node. Its own thread may block on the socket and the disk. While that thread is mostly idle, callers
+//! send small messages themselves, without blocking.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ const USUAL_BUFFER: usize = 4 << 20;
 const QUIET: Duration = Duration::from_micros(200);
 
 #[derive(Debug)]
-pub(super) struct Line(Mutex<Sending>);
+pub(super) struct PeerSender(Mutex<Sending>);
 
 #[derive(Debug)]
 struct Sending {
@@ -28,9 +28,9 @@ struct Sending {
     last: Instant,
 }
 
-impl Line {
+impl PeerSender {
     pub(super) fn new(stream: Wire) -> Self {
-        Line(Mutex::new(Sending {
+        PeerSender(Mutex::new(Sending {
             stream,
             buffer: BytesMut::new(),
             last: Instant::now(),
@@ -53,7 +53,7 @@ impl Line {
     }
 }
 
-impl Courier for Line {
+impl Courier for PeerSender {
     fn carry(&self, outbox: &Outbox) -> bool {
         let now = Instant::now();
         let Some(mut sending) = self.0.try_lock().filter(|it| it.last + QUIET <= now) else {

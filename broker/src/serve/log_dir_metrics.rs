@@ -1,4 +1,4 @@
-//! The gauges of a node with several directories, each with the label `dir`.
+//! Gauges of a node with several log directories, labelled by `dir`.
 
 use std::sync::Arc;
 

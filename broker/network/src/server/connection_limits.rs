@@ -1,4 +1,4 @@
-//! The open connections, in all and by address, which all listeners share.
+//! Limits on open connections, in total and per address, shared by all listeners.
 //!
 //! Invariant: at no moment are there more than `max.connections`, or of one address more than its limit.
 
@@ -20,9 +20,9 @@ pub(super) enum Full {
     Address,
 }
 
-/// Places of connections.
+/// Counts open connections against their limits.
 #[derive(Default)]
-pub(super) struct Places {
+pub(super) struct ConnectionLimits {
     /// Connections that have a place.
     taken: AtomicUsize,
     by_address: DashMap<IpAddr, usize>,
@@ -30,7 +30,7 @@ pub(super) struct Places {
     next_id: AtomicU64,
 }
 
-impl Places {
+impl ConnectionLimits {
     /// Connections open at the moment.
     pub(super) fn taken(&self) -> usize {
         self.taken.load(SeqCst)
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn limits_hold_for_listeners_that_accept_at_once() {
-        let places = Places::default();
+        let places = ConnectionLimits::default();
         let quotas = ConnectionQuotas {
             max_connections: 30,
             max_per_ip: 20,

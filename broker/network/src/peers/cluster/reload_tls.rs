@@ -1,4 +1,4 @@
-//! Keeps the certificate between nodes up to date: with its files, and with settings that requests have changed.
+//! Reloads the certificate for peer connections when its files or dynamic settings change.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What is done again and again in the background, from the start of the broker to its stop.
+//! Periodic background tasks that run from startup to shutdown.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -17,6 +17,8 @@ use weir_coordinator::coordinator::Coordinators;
 use weir_kafka::api::Context;
 use weir_kafka::users;
 
+const LOG_TARGET: &str = "broker::serve::chores";
+
 /// How often the node looks for what is due.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(20);
 /// How often rows are deleted that have ended.
@@ -30,15 +32,15 @@ const SCRUBS_PER_SECOND: u64 = 10;
 /// At least so long it leaves the disk alone after each.
 const SCRUB_PAUSE: Duration = Duration::from_millis(1);
 
-/// The tasks that do it.
-pub(super) struct Chores {
+/// The background maintenance tasks.
+pub(super) struct Maintenance {
     node: Arc<Node>,
     ending: watch::Sender<bool>,
     /// Those that a stop waits for.
     awaited: [JoinHandle<()>; 4],
 }
 
-impl Chores {
+impl Maintenance {
     pub(super) fn start(config: &Arc<BrokerConfig>, context: &Context, tables: &Arc<Tables>) -> Self {
         let node = context.node.clone();
         let ending = watch::Sender::new(false);
@@ -79,7 +81,7 @@ impl Chores {
             tokio::spawn(now_and_then(node.clone(), GROWTH_INTERVAL, ending.subscribe(), grow));
         }
         let scrub = tokio::spawn(scrub(node.clone(), config.clone(), ending.subscribe()));
-        Chores {
+        Maintenance {
             node,
             ending,
             awaited: [housekeeping, retries, tables_kept, scrub],
@@ -120,7 +122,7 @@ async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut ending:
                 coordinators.housekeep();
             });
             if catch_unwind(pass).is_err() {
-                tracing::error!("housekeeping failed with a panic");
+                tracing::error!(target: LOG_TARGET, "housekeeping failed with a panic");
             }
             if stopped.recv_timeout(next.saturating_duration_since(Instant::now())) != Err(RecvTimeoutError::Timeout) {
                 return;
@@ -146,7 +148,7 @@ async fn now_and_then(
         }
         let node = node.clone();
         if let Err(error) = tokio::task::spawn_blocking(move || act(&node)).await {
-            tracing::error!(%error, "something that is done now and then has failed");
+            tracing::error!(target: LOG_TARGET, %error, "something that is done now and then has failed");
         }
     }
 }
@@ -160,7 +162,7 @@ async fn housekeep_tables(tables: Arc<Tables>, mut ending: watch::Receiver<bool>
         }
         let tables = tables.clone();
         if let Err(error) = tokio::task::spawn_blocking(move || tables.housekeep()).await {
-            tracing::error!(%error, "rows that have ended cannot be deleted, and transactions not be finished");
+            tracing::error!(target: LOG_TARGET, %error, "rows that have ended cannot be deleted, and transactions not be finished");
         }
     }
 }
@@ -179,7 +181,7 @@ async fn scrub(node: Arc<Node>, config: Arc<BrokerConfig>, mut ending: watch::Re
         let node = node.clone();
         let work = tokio::task::spawn_blocking(move || node.scrubber().run(budget, interval_ms));
         let bytes = work.await.unwrap_or_else(|error| {
-            tracing::error!(%error, "the scrub failed");
+            tracing::error!(target: LOG_TARGET, %error, "the scrub failed");
             budget
         });
         let pause = match bytes {

@@ -1,4 +1,4 @@
-//! The node's gauges and counters, read when somebody scrapes.
+//! Node and table metrics, read at scrape time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -140,7 +140,7 @@ impl NodeCollector {
     /// Of the filesystem that has the data directory.
     fn collect_space(&self, out: &mut TextWriter) {
         if self.node.log_dirs().len() > 1 {
-            return super::collect_dirs::collect(&self.node, out);
+            return super::log_dir_metrics::collect(&self.node, out);
         }
         let (disk, dir) = (self.node.disk(), self.node.data_dir());
         for (name, help, bytes) in [
@@ -216,7 +216,7 @@ impl Collector for NodeCollector {
         );
         out.sample(&[], out_of_service as f64);
         self.collect_cleaner(out);
-        super::collect_rings::collect(&self.node, out);
+        super::ring_metrics::collect(&self.node, out);
         let (flusher, scrub) = (self.node.flusher(), self.node.scrubber().counters());
         let counts = [
             flusher.count(|it| &it.passes),

@@ -1,4 +1,4 @@
-//! What the strangers of all listeners share: places, memory and processors; and what is counted and said of them.
+//! The slots, memory and CPU that unauthenticated connections of all listeners share, with their metrics and log lines.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use tokio::task::JoinError;
 use weir_config::HandshakeConfig;
 use weir_metrics::{Collector, Kind, Limit, LimitCounters, TextWriter};
 
-use super::Guest;
-use super::lanes::{Lanes, Taken};
-use super::strangers::{Place, Strangers};
+use super::IncomingConnection;
+use super::fair_semaphore::{FairPermit, FairSemaphore};
+use super::unauthenticated::{PreAuthSlot, PreAuthTable};
 use crate::audit::Audit;
 use crate::connection::ConnectionInfo;
 
@@ -35,14 +35,14 @@ pub enum Port {
     Admin,
 }
 
-/// What all secured listeners share.
-pub struct Hall {
+/// The limits that all secured listeners share.
+pub struct PreAuthLimits {
     pub(super) config: HandshakeConfig,
     /// By [`Port`].
-    strangers: [Mutex<Strangers<watch::Sender<Fate>>>; 2],
-    large_frames: Lanes,
+    strangers: [Mutex<PreAuthTable<watch::Sender<HandshakeOutcome>>>; 2],
+    large_frames: FairSemaphore,
     /// Turns at signing handshakes and checking passwords: for strangers, and for those who log in again.
-    turns: [Lanes; 2],
+    turns: [FairSemaphore; 2],
     audit: Arc<Audit>,
     pub(super) limits: Arc<LimitCounters>,
     repeats: Mutex<Repeats>,
@@ -51,33 +51,33 @@ pub struct Hall {
     failed_handshakes: AtomicU64,
 }
 
-/// What has become of a stranger.
+/// How the unauthenticated phase of a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum HandshakeOutcome {
     Open,
     Known,
     PutOut,
 }
 
-/// A place among the strangers, until it is dropped.
-pub(super) struct Stranger {
-    hall: Arc<Hall>,
+/// Holds a slot for an unauthenticated connection; released on drop.
+pub(super) struct PreAuthPermit {
+    hall: Arc<PreAuthLimits>,
     port: Port,
-    place: Place,
-    pub(super) fate: watch::Sender<Fate>,
+    place: PreAuthSlot,
+    pub(super) fate: watch::Sender<HandshakeOutcome>,
 }
 
-impl Hall {
+impl PreAuthLimits {
     /// Without strangers. Their handshakes and passwords take half of the processors at most.
     pub fn new(config: HandshakeConfig, audit: Arc<Audit>, limits: Arc<LimitCounters>) -> Arc<Self> {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        Arc::new(Hall {
-            strangers: [config.max_handshakes, AT_ADMIN].map(|most| Mutex::new(Strangers::new(most))),
+        Arc::new(PreAuthLimits {
+            strangers: [config.max_handshakes, AT_ADMIN].map(|most| Mutex::new(PreAuthTable::new(most))),
             config,
-            large_frames: Lanes::new(LARGE_FRAMES.0, LARGE_FRAMES.1),
+            large_frames: FairSemaphore::new(LARGE_FRAMES.0, LARGE_FRAMES.1),
             turns: [2, 4]
                 .map(|part| (processors / part).max(1) as u32)
-                .map(|turns| Lanes::new(turns, turns)),
+                .map(|turns| FairSemaphore::new(turns, turns)),
             audit,
             limits,
             repeats: Mutex::default(),
@@ -88,8 +88,8 @@ impl Hall {
     }
 
     /// A place for one more, if there is one.
-    pub(super) fn enter(self: &Arc<Self>, port: Port, peer: SocketAddr) -> Option<Stranger> {
-        let fate = watch::Sender::new(Fate::Open);
+    pub(super) fn enter(self: &Arc<Self>, port: Port, peer: SocketAddr) -> Option<PreAuthPermit> {
+        let fate = watch::Sender::new(HandshakeOutcome::Open);
         let entered = self.strangers[port as usize]
             .lock()
             .enter(peer.ip(), fate.clone(), Instant::now());
@@ -98,10 +98,10 @@ impl Hall {
         }
         let (place, put_out) = entered?;
         if let Some(put_out) = put_out {
-            put_out.send_replace(Fate::PutOut);
+            put_out.send_replace(HandshakeOutcome::PutOut);
         }
         let hall = self.clone();
-        Some(Stranger {
+        Some(PreAuthPermit {
             hall,
             port,
             place,
@@ -110,7 +110,7 @@ impl Hall {
     }
 
     /// Waits until a stranger may send a large frame.
-    pub(super) async fn room_for(&self, peer: SocketAddr, size: usize) -> Taken {
+    pub(super) async fn room_for(&self, peer: SocketAddr, size: usize) -> FairPermit {
         self.large_frames
             .take(peer.ip(), u32::try_from(size).unwrap_or(u32::MAX))
             .await
@@ -119,7 +119,7 @@ impl Hall {
     /// Computes for a guest in its turn, on a thread that may take its time.
     pub(super) async fn compute<T: Send + 'static>(
         &self,
-        guest: &Guest,
+        guest: &IncomingConnection,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
         let turn = self.turns[usize::from(guest.is_known())]
@@ -135,7 +135,7 @@ impl Hall {
     /// Checks a password or a token so.
     pub(super) async fn check<T: Send + 'static>(
         &self,
-        guest: &Guest,
+        guest: &IncomingConnection,
         work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         let done = self.compute(guest, work);
@@ -185,7 +185,7 @@ impl Hall {
     }
 }
 
-impl Collector for Hall {
+impl Collector for PreAuthLimits {
     fn collect(&self, out: &mut TextWriter) {
         let help = "Connections that have not shown yet who they are.";
         out.single(
@@ -202,7 +202,7 @@ impl Collector for Hall {
     }
 }
 
-impl Stranger {
+impl PreAuthPermit {
     /// It has shown who it is, and needs its place no longer.
     pub(super) fn become_known(&self) {
         if self.hall.strangers[self.port as usize]
@@ -210,16 +210,16 @@ impl Stranger {
             .leave(self.place)
             .is_some()
         {
-            self.fate.send_replace(Fate::Known);
+            self.fate.send_replace(HandshakeOutcome::Known);
         }
     }
 
     pub(super) fn is_known(&self) -> bool {
-        *self.fate.borrow() == Fate::Known
+        *self.fate.borrow() == HandshakeOutcome::Known
     }
 }
 
-impl Drop for Stranger {
+impl Drop for PreAuthPermit {
     fn drop(&mut self) {
         self.hall.strangers[self.port as usize].lock().leave(self.place);
     }

@@ -1,4 +1,4 @@
-//! The metrics of the write-ahead rings, summed over the log directories.
+//! Metrics of the write-ahead rings, summed over the log directories.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

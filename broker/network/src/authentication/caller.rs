@@ -1,4 +1,4 @@
-//! Clients of the other protocols, who send a password or a token as it is.
+//! Authenticates clients of the other protocols, which send a plain password or token.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use security::Proof;
 use security::sasl::Refusal;
 
-use super::{Guest, now_ms};
+use super::{IncomingConnection, now_ms};
 use crate::connection::ConnectionInfo;
 
 /// What somebody logs in with.
@@ -35,14 +35,14 @@ impl Credential {
     }
 }
 
-/// Somebody who is let in.
+/// An authenticated client.
 #[derive(Debug, Clone)]
-pub struct Visitor {
+pub struct Caller {
     info: Arc<ConnectionInfo>,
     ends: Option<Instant>,
 }
 
-impl Visitor {
+impl Caller {
     /// The connection, with the identity that it has now.
     pub fn info(&self) -> &ConnectionInfo {
         &self.info
@@ -59,17 +59,17 @@ impl Visitor {
     }
 }
 
-impl Guest {
+impl IncomingConnection {
     /// Who it is without a login; `None` where the listener asks for one.
-    pub fn as_it_comes(&self) -> Option<Visitor> {
-        (!self.asks_for_login()).then(|| Visitor {
+    pub fn as_it_comes(&self) -> Option<Caller> {
+        (!self.asks_for_login()).then(|| Caller {
             info: self.info().clone(),
             ends: None,
         })
     }
 
     /// Who it is by a credential, if that is right. A listener without SASL does not look at it.
-    pub async fn log_in(&self, credential: Credential) -> Option<Visitor> {
+    pub async fn log_in(&self, credential: Credential) -> Option<Caller> {
         let Some(logins) = self.entrance.logins().map(|logins| logins.load_full()) else {
             return self.as_it_comes();
         };
@@ -91,7 +91,7 @@ impl Guest {
                 hall.logged_in();
                 self.become_known();
                 let info = ConnectionInfo::new(came.id, came.peer, came.local, came.listener.clone());
-                Some(Visitor {
+                Some(Caller {
                     info: Arc::new(info.of(identity)),
                     ends: lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime)),
                 })
