@@ -73,18 +73,18 @@ impl Collector for LinkMetrics {
             }
         };
         let help =
-            "Offsets that the source had at its last answer and that are not committed here, in partitions led here.";
+            "Offsets last reported by the source that are not yet committed here, for partitions led by this node.";
         out.family("weir_link_lag_offsets", Kind::Gauge, help);
         of_topics(out, |lag, _| lag);
-        let help = "Linked partitions led here that cannot be copied now.";
+        let help = "Linked partitions led by this node that cannot be replicated now.";
         out.family("weir_link_failing_partitions", Kind::Gauge, help);
         of_topics(out, |_, failing| failing as i64);
-        let help = "Bytes of batches that a link has appended here.";
+        let help = "Bytes of batches that a link has appended on this node.";
         out.family("weir_link_copied_bytes_total", Kind::Counter, help);
         for (link, _, bytes) in &all {
             out.sample(&[("link", link)], bytes);
         }
-        let help = "At the controller: topics that a link does not follow, and 1 where it cannot look at the source.";
+        let help = "On the controller: topics that a link cannot replicate, or 1 if it cannot query the source.";
         out.family("weir_link_problems", Kind::Gauge, help);
         for (link, report, _) in &all {
             report.problems().inspect(|count| out.sample(&[("link", link)], count));

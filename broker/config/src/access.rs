@@ -10,7 +10,7 @@ use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 /// What holds without one.
-pub(super) const NO_AUTHORIZER: &str = "there is no authorizer, every client may do everything";
+pub(super) const NO_AUTHORIZER: &str = "no authorizer is configured, so all clients have full access";
 /// Kafka's own, and the one that it had with ZooKeeper, which reads rules alike.
 const CLASSES: [&str; 2] = [
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -77,7 +77,7 @@ fn policy(settings: &Settings) -> Result<Option<Policy>, ConfigError> {
     };
     if !CLASSES.contains(&class.as_str()) {
         let problem = format!(
-            "{AUTHORIZER} names a Java class that cannot be loaded: write {}",
+            "{AUTHORIZER} names a Java class, which Weir cannot load: use {}",
             CLASSES[0]
         );
         return Err(conflict(settings, AUTHORIZER, problem));
@@ -88,7 +88,7 @@ fn policy(settings: &Settings) -> Result<Option<Policy>, ConfigError> {
     let is_open_without_rules = match text(settings, OPEN).map(|it| it.to_ascii_lowercase()).as_deref() {
         Some("true") => true,
         Some("false") | None => false,
-        Some(_) => return Err(conflict(settings, OPEN, format!("{OPEN} is true or false"))),
+        Some(_) => return Err(conflict(settings, OPEN, format!("{OPEN} must be true or false"))),
     };
     Ok(Some(Policy {
         super_users,
@@ -104,7 +104,7 @@ fn target(text: &str) -> Result<Option<AuditTarget>, String> {
         Some(("file", path)) if !path.is_empty() => Ok(Some(AuditTarget::File(path.into()))),
         Some(("topic", name)) if is_topic(name) => Ok(Some(AuditTarget::Topic(name.to_owned()))),
         _ => Err(format!(
-            "{AUDIT_TO} cannot be {text:?}: write log, file:PATH, topic:NAME or none"
+            "invalid value {text:?} for {AUDIT_TO}: use log, file:PATH, topic:NAME or none"
         )),
     }
 }

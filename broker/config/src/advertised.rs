@@ -49,12 +49,11 @@ impl Advertised {
             let names = names(&left);
             if is_older {
                 warnings.push(format!(
-                    "{origin}: {NAME} has {names}, without effect: {listeners_origin} sets other listeners"
+                    "{origin}: {NAME} entry {names} has no effect: {listeners_origin} sets other listeners"
                 ));
             } else if missing.is_empty() {
                 warnings.push(format!(
-                    "{origin}: {NAME} has {names}, and listeners does not: no client is told of it. Add it to listeners, \
-                     or remove it here"
+                    "{origin}: {NAME} has {names}, which is not in listeners and is not advertised. Add it to listeners, or remove it here"
                 ));
             } else {
                 let each: Vec<String> = missing.iter().map(|name| format!("{name}://HOST:PORT")).collect();
@@ -64,13 +63,13 @@ impl Advertised {
                     _ => format!("as {}", each[0]),
                 };
                 return conflict(format!(
-                    "{NAME} has {names}, which is no listener, and none for {}: give each listener its own, {how}",
+                    "{NAME} has {names}, which is not a listener, and no entry for {}: add one for each listener, {how}",
                     missing.join(", ")
                 ));
             }
         } else if !by_listener.is_empty() && !missing.is_empty() {
             warnings.push(format!(
-                "{origin}: {NAME} has none for {}: its clients are told where it listens",
+                "{origin}: {NAME} has no entry for {}: its listen address is advertised",
                 missing.join(", ")
             ));
         }
@@ -125,8 +124,8 @@ fn no_effect(origin: &Origin, listeners_origin: &Origin, listeners: &[Named], dr
     let new = dropped.iter().filter_map(|(name, _)| find(listeners, name));
     let new: Vec<String> = new.map(HostPort::to_string).collect();
     format!(
-        "{origin}: {} of {NAME} has no effect: {listeners_origin} listens on {} instead, and clients are told that. Set \
-         --advertise (or {NAME}) to tell them another address",
+        "{origin}: {} of {NAME} has no effect: {listeners_origin} listens on {} instead, and that address is advertised. Set \
+         --advertise (or {NAME}) to advertise another",
         old.join(", "),
         new.join(", ")
     )

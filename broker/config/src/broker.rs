@@ -332,7 +332,7 @@ impl BrokerConfig {
             // Kafka's limiter of connections refuses it; nobody could connect to change it back.
             return Err(ConfigError::Conflict {
                 origin: Origin::Request("broker"),
-                problem: "max.connections must be at least 1, or nobody could connect to change it".to_owned(),
+                problem: "max.connections must be at least 1, or no client could connect to change it".to_owned(),
             });
         }
         BrokerConfig::new(settings, &self.host_name)
@@ -449,17 +449,17 @@ fn check_values(settings: &Settings) -> Result<(), ConfigError> {
         return conflict(settings, name, "offset.metadata.max.bytes must be at least 0");
     }
     if settings.long("group.min.session.timeout.ms") > settings.long("group.max.session.timeout.ms") {
-        let problem = "group.min.session.timeout.ms must not be above group.max.session.timeout.ms";
+        let problem = "group.min.session.timeout.ms must not exceed group.max.session.timeout.ms";
         return conflict(settings, "group.min.session.timeout.ms", problem);
     }
     if !settings.list("weir.doors").iter().any(|door| door == "kafka") {
-        let problem = "Kafka's protocol cannot be closed, for the tools speak it: let weir.doors name kafka, too";
+        let problem = "the Kafka protocol cannot be disabled, because the tools need it: add kafka to weir.doors";
         return conflict(settings, "weir.doors", problem);
     }
     let roles = settings.list("process.roles");
     if !roles.is_empty() && !roles.iter().any(|role| role == "broker") {
-        let problem = "Weir has no nodes that are controllers alone, and needs none: do not start this one. A broker has \
-                       process.roles=broker,controller";
+        let problem = "Weir does not need or support controller-only nodes: do not start this one. Brokers use \
+            process.roles=broker,controller";
         return conflict(settings, "process.roles", problem);
     }
     Ok(())

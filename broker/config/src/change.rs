@@ -26,14 +26,14 @@ impl BrokerConfig {
             let (old, new) = (current.settings().long(name), self.settings().long(name));
             if new < old / 2 || new > old.saturating_mul(2) {
                 return conflict(format!(
-                    "{name} can be halved or doubled at most, and is {old}: {new} is too far"
+                    "{name} can at most be halved or doubled in one step: cannot change it from {old} to {new}"
                 ));
             }
         }
         let network = &self.network;
         if network.max_connections_per_ip == 0 && network.max_connections_per_ip_overrides.is_empty() {
             return conflict(
-                "max.connections.per.ip can be 0 only where addresses have limits of their own".to_owned(),
+                "max.connections.per.ip can be 0 only if max.connections.per.ip.overrides is set".to_owned(),
             );
         }
         Ok(())

@@ -103,7 +103,7 @@ impl Subscription {
                 }
                 (METRICS, _) => {
                     if elements(text).nth(MAX_METRICS).is_some() {
-                        let expected = "prefixes of metrics' names, at most 256 of them";
+                        let expected = "at most 256 metric name prefixes";
                         return Err(invalid(name, text, InvalidValue::Malformed { expected }));
                     }
                     subscription.metrics = elements(text).map(str::to_owned).collect();
@@ -118,7 +118,7 @@ impl Subscription {
 
 fn patterns(text: &str) -> Result<Vec<(ClientField, Regex)>, ConfigError> {
     let malformed = || {
-        let expected = "CLIENT_FIELD=REGULAR_EXPRESSION, at most 16 of them, each of at most 1024 bytes";
+        let expected = "at most 16 entries CLIENT_FIELD=REGULAR_EXPRESSION of at most 1024 bytes each";
         invalid(MATCH, text, InvalidValue::Malformed { expected })
     };
     let mut patterns: Vec<(ClientField, Regex)> = Vec::new();

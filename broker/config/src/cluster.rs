@@ -98,7 +98,7 @@ impl ClusterConfig {
         let founders = entries.iter().map(founder).collect::<Result<Vec<_>, _>>()?;
         let ids: BTreeSet<_> = founders.iter().filter_map(|founder| founder.id).collect();
         if ids.len() < founders.iter().filter(|founder| founder.id.is_some()).count() {
-            let problem = format!("{name} has two nodes of the same id: give each its own");
+            let problem = format!("{name} has a duplicate node id: give each node a unique id");
             let origin = settings.origin(name);
             return Err(ConfigError::Conflict { origin, problem });
         }
@@ -114,8 +114,7 @@ impl ClusterConfig {
                 Some(address) => address,
                 None => {
                     let problem = format!(
-                        "node {node_id} is not in {name}, and nothing says where it listens for the other nodes: set \
-                         {PEER_LISTEN}=HOST:PORT (--peer-listen)"
+                        "node {node_id} is not in {name} and has no peer address: set {PEER_LISTEN}=HOST:PORT (--peer-listen)"
                     );
                     let origin = settings.origin(name);
                     return Err(ConfigError::Conflict { origin, problem });

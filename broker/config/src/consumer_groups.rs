@@ -44,7 +44,7 @@ fn bounded(settings: &Settings, family: Family, rest: &str) -> Result<Bounded, C
     let [name, min, max] = ["", "min.", "max."].map(|which| format!("group.{family}.{which}{rest}"));
     let [default_ms, min_ms, max_ms] = [&name, &min, &max].map(|name| settings.int(name));
     if !(min_ms..=max_ms).contains(&default_ms) {
-        let problem = format!("{name} ({default_ms}) must lie between {min} ({min_ms}) and {max} ({max_ms})");
+        let problem = format!("{name} ({default_ms}) must be between {min} ({min_ms}) and {max} ({max_ms})");
         return Err(conflict(settings, &name, problem));
     }
     Ok(Bounded {
@@ -57,7 +57,7 @@ fn bounded(settings: &Settings, family: Family, rest: &str) -> Result<Bounded, C
 fn assignors(settings: &Settings) -> Result<Vec<Assignor>, ConfigError> {
     let property = "group.consumer.assignors";
     let find = |name: &String| {
-        let problem = || format!("{property} names {name}, and Weir loads no classes: there are uniform and range");
+        let problem = || format!("{property} names {name}, but Weir cannot load Java classes: use uniform or range");
         Assignor::named(name).ok_or_else(|| conflict(settings, property, problem()))
     };
     settings.list(property).iter().map(find).collect()

@@ -47,10 +47,10 @@ fn check_bounds(broker: &Settings, name: &str, value: i64, origin: &Origin) -> R
         Some((bound.name, number(broker.value(bound.name))?))
     };
     if let Some((bound, least)) = bound("min").filter(|(_, least)| value < *least) {
-        return conflict(format!("{name} must be at least {least}, by {bound}"));
+        return conflict(format!("{name} must be at least {least} ({bound})"));
     }
     if let Some((bound, most)) = bound("max").filter(|(_, most)| value > *most) {
-        return conflict(format!("{name} must be at most {most}, by {bound}"));
+        return conflict(format!("{name} must be at most {most} ({bound})"));
     }
     Ok(())
 }

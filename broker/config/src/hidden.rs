@@ -19,7 +19,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
         };
         let Assignment { name, value, origin } = hidden;
         Some(format!(
-            "{} hides {name}={value} of {origin}: {why}",
+            "{} overrides {name}={value} from {origin}: {why}",
             settings.origin(name)
         ))
     };

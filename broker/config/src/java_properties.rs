@@ -31,8 +31,8 @@ pub struct BadSyntax {
     pub problem: &'static str,
 }
 
-const BAD_ESCAPE: &str = "after \\u there must be four hexadecimal digits; write \\\\u for a backslash";
-const NO_TEXT: &str = "this is no text: give a properties file, saved as UTF-8";
+const BAD_ESCAPE: &str = "\\u must be followed by four hexadecimal digits; write \\\\u for a literal backslash";
+const NO_TEXT: &str = "not a text file: expected a properties file in UTF-8";
 
 /// Reads all entries of a file, in their order, or tells the first that is none.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, BadSyntax> {

@@ -25,7 +25,7 @@ impl KeySource {
             let origin = settings.origin(name);
             Err(ConfigError::Conflict { origin, problem })
         };
-        let empty = |name: &str| refused(name, format!("{name} is empty: give it a value, or leave it out"));
+        let empty = |name: &str| refused(name, format!("{name} is empty: set a value or remove it"));
         match (settings.value(FILE).to_text(), settings.value(COMMAND).to_text()) {
             (None, None) => Ok(None),
             (Some(_), Some(_)) => refused(FILE, format!("{FILE} and {COMMAND} are both set: keep one")),

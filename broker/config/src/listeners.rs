@@ -51,7 +51,7 @@ impl Listeners {
             return conflict(
                 settings,
                 "listeners",
-                "listeners has none for clients: add PLAINTEXT://HOST:PORT",
+                "listeners has no client listener: add PLAINTEXT://HOST:PORT",
             );
         }
         let protocols = protocols(settings, &clients)?;
@@ -101,10 +101,10 @@ fn protocols(settings: &Settings, clients: &[(String, HostPort)]) -> Result<Vec<
 fn without_protocol(settings: &Settings, name: &str) -> String {
     let has_controller = settings.list("process.roles").iter().any(|role| role == "controller");
     let advice = match has_controller && name == "CONTROLLER" {
-        true => format!("set controller.listener.names={name}, for it is not for clients"),
+        true => format!("set controller.listener.names={name}, since it is not a client listener"),
         false => format!("add {name}:PLAINTEXT to listener.security.protocol.map"),
     };
-    format!("the listener {name} has no protocol: {advice}")
+    format!("the listener {name} has no security protocol: {advice}")
 }
 
 /// Two listeners cannot share a port, unless their addresses differ for certain.
@@ -115,7 +115,7 @@ fn check_ports(settings: &Settings, clients: &[(String, HostPort)]) -> Result<()
     for (index, (name, address)) in clients.iter().enumerate() {
         if let Some((other, _)) = clients[..index].iter().find(|(_, other)| is_taken(other, address)) {
             let problem = format!(
-                "{other} and {name} both listen on port {}: give each its own",
+                "{other} and {name} both listen on port {}: use different ports",
                 address.port
             );
             return conflict(settings, "listeners", problem);
@@ -137,8 +137,8 @@ fn doubt_default(settings: &Settings, clients: &[(String, HostPort)]) -> Option<
     let advertised = of_clients(settings, "advertised.listeners").ok()?;
     if let Some((_, address)) = advertised.iter().find(|(_, address)| !address.is_loopback()) {
         return Some(format!(
-            "{}: clients are told to connect to {address}, and the broker listens on {listen} alone, which only this machine \
-             reaches: set listeners=PLAINTEXT://:{}",
+            "{}: {address} is advertised, but the broker listens only on {listen}, which other hosts cannot reach: set \
+             listeners=PLAINTEXT://:{}",
             settings.origin("advertised.listeners"),
             listen.port
         ));
@@ -149,8 +149,8 @@ fn doubt_default(settings: &Settings, clients: &[(String, HostPort)]) -> Option<
         _ => None,
     })?;
     Some(format!(
-        "{file} has no listeners, and the broker listens on {listen} alone, which only this machine reaches: if others are to \
-         reach it, set listeners=PLAINTEXT://:{}",
+        "{file} does not set listeners, so the broker listens only on {listen}, which other hosts cannot reach: for remote clients, \
+         set listeners=PLAINTEXT://:{}",
         listen.port
     ))
 }
@@ -170,7 +170,7 @@ fn old_addresses(settings: &Settings) -> Option<String> {
         format!(" and advertised.listeners=PLAINTEXT://{host}:{port}")
     });
     Some(format!(
-        "{}: {first} names an address as Kafka 2 and before did: set {listen}{}",
+        "{}: {first} is an address setting of Kafka 2 and earlier: set {listen}{}",
         settings.origin(first),
         advertise.unwrap_or_default()
     ))
@@ -190,7 +190,7 @@ fn doubt_inter_broker(settings: &Settings, clients: &[(String, HostPort)]) -> Op
     (!is_known).then(|| {
         let origin = settings.origin(NAME);
         format!(
-            "{origin}: {NAME} is {set}, which is no listener: give one of {}",
+            "{origin}: {NAME} is {set}, which is not a listener: use one of {}",
             names.join(", ")
         )
     })
@@ -242,7 +242,7 @@ fn parse_all(settings: &Settings, property: &str) -> Result<Vec<(String, HostPor
             return Err(malformed());
         }
         if all.iter().any(|(other, _)| *other == name) {
-            let problem = format!("{property} has {name} twice: give each listener a name of its own");
+            let problem = format!("{property} has {name} twice: listener names must be unique");
             return conflict(settings, property, problem);
         }
         all.push((name, address));

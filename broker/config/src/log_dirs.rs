@@ -37,16 +37,14 @@ fn overlap(dirs: &[PathBuf]) -> Option<String> {
     let dirs: Vec<_> = dirs.iter().filter(|_| dirs.len() > 1).map(|dir| whole(dir)).collect();
     for (place, dir) in dirs.iter().enumerate() {
         if dir.to_str().is_none_or(|text| text.contains(char::is_control)) {
-            return Some(format!("has {dir:?}: give a path of UTF-8 without control characters"));
+            return Some(format!("has {dir:?}: paths must be UTF-8 without control characters"));
         }
         let is_around = |(other, around): &(usize, &PathBuf)| *other != place && dir.starts_with(around);
         match dirs.iter().enumerate().find(is_around) {
             Some((_, same)) if same == dir => return Some(format!("names {} twice", dir.display())),
             Some((_, around)) => {
                 let (dir, around) = (dir.display(), around.display());
-                return Some(format!(
-                    "has {dir} inside of {around}: give directories beside each other"
-                ));
+                return Some(format!("has {dir} inside {around}: directories must not be nested"));
             }
             None => {}
         }
@@ -59,7 +57,7 @@ fn unknown_cordon(dirs: &[PathBuf], names: &[String]) -> Option<String> {
     let is_unknown = |name: &&String| dirs.len() > 1 && !dirs.iter().any(|dir| names_dir(name, dir));
     let unknown = names.iter().filter(|name| !name.is_empty()).find(is_unknown)?;
     Some(format!(
-        "{CORDONED} has {unknown}, which is none of log.dirs: name some of those, or * for all"
+        "{CORDONED} has {unknown}, which is not in log.dirs: list directories from log.dirs, or * for all"
     ))
 }
 

@@ -28,9 +28,9 @@ pub(super) fn refusal(settings: &Settings, node_id: i32, local: LocalAddresses<'
         _ => return None,
     };
     Some(format!(
-        "{}: {name} {evidence}. This broker would join nobody and form a separate cluster. For one cluster, give every broker the \
-         same list of all brokers: {VOTERS}=1@HOST1:9093,2@HOST2:9093,3@HOST3:9093 (--cluster). For a single broker, remove the \
-         setting or add `--set {name}=`",
+        "{}: {name} {evidence}. This broker would form a separate cluster. For one cluster, give every broker the same list of all \
+         brokers: {VOTERS}=1@HOST1:9093,2@HOST2:9093,3@HOST3:9093 (--cluster). For a single broker, remove the setting or add `--set \
+         {name}=`",
         settings.origin(name)
     ))
 }
@@ -97,16 +97,16 @@ pub(super) fn warnings(settings: &Settings, node_id: i32) -> Vec<String> {
     let factor = settings.int("default.replication.factor");
     let too_many = (factor > 1).then(|| {
         format!(
-            "{}: default.replication.factor is {factor}, and there is one broker: topics that are made without a factor of \
-             their own will be refused. Set it to 1",
+            "{}: default.replication.factor is {factor}, but there is only one broker: creating a topic with the default factor will \
+             fail. Set it to 1",
             settings.origin("default.replication.factor")
         )
     });
     let hints = hints.into_iter().filter(|(_, is_given)| *is_given);
     let sentence = |(name, _)| {
         format!(
-            "{}: {name} is that of a broker among several, and this one joins nobody: it is a cluster of its own. Start no \
-             second one for the same clients",
+            "{}: {name} suggests a cluster of several brokers, but this broker forms its own cluster. Do not start a second one for \
+             the same clients",
             settings.origin(name)
         )
     };

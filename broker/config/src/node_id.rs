@@ -13,7 +13,7 @@ pub(super) fn of(settings: &Settings) -> Result<i32, ConfigError> {
         [Some((_, node)), Some((_, broker))] if node == broker => Ok(node),
         [Some((of_node, node)), Some((of_broker, broker))] if of_node == of_broker => Err(ConfigError::Conflict {
             origin: settings.origin("broker.id"),
-            problem: format!("broker.id is {broker} and node.id {node}: remove broker.id"),
+            problem: format!("broker.id is {broker} but node.id is {node}: remove broker.id"),
         }),
         [Some((of_node, node)), Some((of_broker, _))] if of_node > of_broker => Ok(node),
         [_, Some((_, id))] | [Some((_, id)), None] => Ok(id),
@@ -31,7 +31,7 @@ pub(super) fn warning(settings: &Settings) -> Option<String> {
     let name = NAMES.iter().rfind(|name| settings.origin(name).layer() > 0)?;
     (!is_given(settings)).then(|| {
         format!(
-            "{}: {name} asks for a number to be made, and this node is {}: set node.id to have another",
+            "{}: {name} asks for a generated id, but this node uses id {}: set node.id to change it",
             settings.origin(name),
             Settings::default().int("node.id")
         )

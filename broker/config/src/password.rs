@@ -15,7 +15,7 @@ pub enum PasswordError {
     #[error("cannot be read: {0}")]
     Read(#[from] io::Error),
     /// It has something else.
-    #[error("has no password: that is one line of 1 to {MAX_BYTES} bytes")]
+    #[error("contains no valid password: expected one line of 1 to {MAX_BYTES} bytes")]
     NoPassword,
 }
 

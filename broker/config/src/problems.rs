@@ -16,7 +16,7 @@ impl fmt::Display for Problems {
         if let [problem] = self.0.as_slice() {
             return problem.fmt(f);
         }
-        write!(f, "{} settings stop the start:", self.0.len())?;
+        write!(f, "{} settings prevent startup:", self.0.len())?;
         self.0.iter().try_for_each(|problem| write!(f, "\n  {problem}"))
     }
 }

@@ -29,7 +29,7 @@ fn bounded(settings: &Settings, rest: &str) -> Result<i32, ConfigError> {
         .then_some(value)
         .ok_or_else(|| ConfigError::Conflict {
             origin: settings.origin(&name),
-            problem: format!("{name} ({value}) must lie between {min} ({least}) and {max} ({most})"),
+            problem: format!("{name} ({value}) must be between {min} ({least}) and {max} ({most})"),
         })
 }
 
@@ -37,12 +37,12 @@ fn bounded(settings: &Settings, rest: &str) -> Result<i32, ConfigError> {
 pub(super) fn check_text(name: &str, text: &str, origin: &Origin) -> Result<(), ConfigError> {
     let problem = match (name, text.trim()) {
         (OFFSET_RESET, text) if OffsetReset::parse(text).is_none() => {
-            format!("{name} has no duration of days, hours, minutes and seconds, such as by_duration:P1DT12H")
+            format!("{name} needs a duration in days, hours, minutes and seconds, such as by_duration:P1DT12H")
         }
         (DEAD_LETTER_TOPIC, text)
             if !text.is_empty() && (text.starts_with("__") || validate_topic_name(text).is_err()) =>
         {
-            format!("{name} must be the name of a topic, and not begin with __")
+            format!("{name} must be a topic name that does not begin with __")
         }
         _ => return Ok(()),
     };

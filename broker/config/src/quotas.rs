@@ -79,7 +79,7 @@ pub(super) fn warnings(settings: &Settings, listeners: &Listeners) -> Vec<String
     in_vain
         .map(|name| {
             format!(
-                "{}: {name} has no effect: no listener for clients has that name",
+                "{}: {name} has no effect: no client listener has that name",
                 settings.origin(name)
             )
         })

@@ -71,7 +71,7 @@ pub(super) fn check_principals(settings: &Settings, listeners: &[Listener]) -> R
     match classes.find(|class| *class != KAFKAS_PRINCIPALS) {
         Some(class) => {
             let problem = format!(
-                "{PRINCIPALS} is {class}, and Java classes cannot be loaded: remove it, and name the users of certificates by \
+                "{PRINCIPALS} is {class}, but Weir cannot load Java classes: remove it, and map certificates to users with \
                  ssl.principal.mapping.rules"
             );
             conflict(settings, PRINCIPALS, problem)
@@ -103,7 +103,7 @@ pub(super) fn of_admin(
         None => {
             let names: Vec<_> = listeners.iter().map(|listener| listener.name.as_str()).collect();
             let problem = format!(
-                "{OF_ADMIN} is {name}, which is no listener: give one of {}, or none",
+                "{OF_ADMIN} is {name}, which is not a listener: use one of {}, or none",
                 names.join(", ")
             );
             conflict(settings, OF_ADMIN, problem)
@@ -135,7 +135,11 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
         .set_at_start()
         .filter(|(name, _, origin)| **origin == Origin::Set && is_secret(name));
     shown
-        .map(|(name, ..)| format!("--set {name}: everybody on this machine can read it in the list of processes. Put it into a file (--config)"))
+        .map(|(name, ..)| {
+            format!(
+                "--set {name}: the value is visible to all local users in the process list. Put it in a file (--config)"
+            )
+        })
         .collect()
 }
 
@@ -151,19 +155,16 @@ pub(super) fn unused(settings: &Settings, name: &str) -> Option<&'static str> {
     let (speaks, why): (fn(Protocol) -> bool, _) = match rest {
         CLIENT_AUTH if only.is_none() => (
             |protocol| protocol == Protocol::Ssl,
-            "it is for listeners with the protocol SSL; one with SASL_SSL takes it behind listener.name.NAME.",
+            "it applies to SSL listeners; for a SASL_SSL listener, prefix it with listener.name.NAME.",
         ),
-        _ if rest.starts_with("ssl.") => (
-            Protocol::has_tls,
-            "no listener that it is for has the protocol SSL or SASL_SSL",
-        ),
+        _ if rest.starts_with("ssl.") => (Protocol::has_tls, "it applies to no listener that uses SSL or SASL_SSL"),
         _ if rest.starts_with("sasl.") || rest.contains(".sasl.") || rest.ends_with(OTHERS[0]) => (
             Protocol::has_sasl,
-            "no listener that it is for has the protocol SASL_SSL or SASL_PLAINTEXT",
+            "it applies to no listener that uses SASL_SSL or SASL_PLAINTEXT",
         ),
         PRINCIPALS => (
             |protocol| protocol != Protocol::Plaintext,
-            "no listener that it is for asks who comes",
+            "it applies to no listener that authenticates clients",
         ),
         _ => return None,
     };

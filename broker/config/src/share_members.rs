@@ -12,7 +12,7 @@ const SIMPLE: [&str; 2] = ["simple", "org.apache.kafka.coordinator.group.assigno
 pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ShareGroupConfig, ConfigError> {
     let property = "group.share.assignors";
     if !matches!(&settings.list(property)[..], [name] if SIMPLE.contains(&name.as_str())) {
-        let problem = format!("{property} must be simple: it takes one assignor, and Weir loads no classes");
+        let problem = format!("{property} must be simple: it takes one assignor, and Weir cannot load Java classes");
         return Err(conflict(settings, property, problem));
     }
     let timing = timing(settings, Family::Share, node_id)?;

@@ -13,7 +13,7 @@ pub(super) fn read(settings: &Settings, node_id: i32) -> Result<StreamsConfig, C
         "group.streams.max.standby.replicas",
     ];
     if settings.int(name) > settings.int(max) {
-        return Err(conflict(settings, name, format!("{name} must not be above {max}")));
+        return Err(conflict(settings, name, format!("{name} must not exceed {max}")));
     }
     let protocols = settings.list("group.coordinator.rebalance.protocols");
     Ok(StreamsConfig {

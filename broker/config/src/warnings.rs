@@ -81,7 +81,7 @@ fn note(origin: &Origin, name: &str) -> Option<String> {
         return None;
     }
     if let Some((_, brokers)) = SYNONYMS.iter().find(|(topic, _)| *topic == name) {
-        return Some(format!("a topic's; the broker's is {}", brokers[0].name));
+        return Some(format!("a topic setting; the broker setting is {}", brokers[0].name));
     }
     let nearest = typing_error(name)?;
     Some(match origin {

@@ -88,7 +88,7 @@ impl Default for LimitCounters {
     fn default() -> Self {
         let mut instruments = Instruments::default();
         let mut counter = |limit: Limit| {
-            let help = "Times that a limit refused, closed, cut or delayed something, by the property that sets it.";
+            let help = "Times a limit rejected, closed, truncated or delayed something, by the setting that defines the limit.";
             instruments.counter(FAMILY, help, Some((LABEL, limit.property())))
         };
         LimitCounters {

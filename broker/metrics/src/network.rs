@@ -44,18 +44,25 @@ impl Default for NetworkMetrics {
             accepted: counter("weir_connections_accepted_total", "Connections accepted."),
             refused_per_ip: counter(
                 "weir_connections_refused_per_ip_total",
-                "Connections over max.connections.per.ip.",
+                "Connections rejected by max.connections.per.ip.",
             ),
             accept_errors: counter("weir_accept_errors_total", "Failed accept calls."),
-            closed_malformed: counter("weir_connections_closed_malformed_total", "Closed for a bad request."),
+            closed_malformed: counter(
+                "weir_connections_closed_malformed_total",
+                "Connections closed because of an invalid request.",
+            ),
             closed_idle: counter(
                 "weir_connections_closed_idle_total",
-                "Closed as idle or stuck within a frame.",
+                "Connections closed because they were idle or stalled within a frame.",
             ),
-            budget_waits: counter("weir_request_budget_waits_total", "Waits at queued.max.request.bytes."),
+            budget_waits: counter(
+                "weir_request_budget_waits_total",
+                "Times a connection waited for request memory \
+                (queued.max.request.bytes).",
+            ),
             cold_reads: counter(
                 "weir_fetch_cold_reads_total",
-                "File ranges read in before they were sent.",
+                "File ranges read into the page cache before being sent.",
             ),
             instruments,
         }

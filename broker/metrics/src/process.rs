@@ -15,7 +15,7 @@ pub(super) fn collect(out: &mut TextWriter) {
     out.family(
         "weir_build_info",
         Kind::Gauge,
-        "1, with the version of Weir as a label.",
+        "Always 1; the label holds the Weir version.",
     );
     out.sample(&[("version", version)], 1);
     if let Ok(status) = fs::read_to_string("/proc/self/status") {
@@ -38,12 +38,12 @@ pub(super) fn collect(out: &mut TextWriter) {
             (
                 "Max open files",
                 "process_max_fds",
-                "Most file descriptors that may be open.",
+                "Maximum number of open file descriptors.",
             ),
             (
                 "Max address space",
                 "process_virtual_memory_max_bytes",
-                "Most virtual memory that may be taken.",
+                "Maximum virtual memory in bytes.",
             ),
         ];
         for (limit, name, help) in families {
@@ -58,7 +58,7 @@ fn collect_memory(out: &mut TextWriter, status: &str) {
         (
             "VmRSS:",
             "weir_memory_resident_bytes",
-            "Resident memory, page cache of maps included.",
+            "Resident memory, including the page cache of mapped files.",
         ),
         ("VmRSS:", "process_resident_memory_bytes", "Resident memory."),
         ("VmSize:", "process_virtual_memory_bytes", "Virtual memory."),
@@ -75,10 +75,10 @@ fn collect_stat(out: &mut TextWriter, stat: &Stat) {
     out.single(
         "process_cpu_seconds_total",
         Kind::Counter,
-        "CPU time, in user and system mode.",
+        "Total user and system CPU time.",
         cpu,
     );
-    out.single("process_threads", Kind::Gauge, "Threads.", stat.threads);
+    out.single("process_threads", Kind::Gauge, "Threads in the process.", stat.threads);
     // Once, so that it does not move when the clock is set.
     static STARTED: OnceLock<Option<f64>> = OnceLock::new();
     let started = STARTED.get_or_init(|| {
@@ -86,7 +86,7 @@ fn collect_stat(out: &mut TextWriter, stat: &Stat) {
         Some(boot as f64 + stat.start_ticks as f64 / TICKS_PER_SECOND)
     });
     if let Some(started) = started {
-        let help = "When the process started, in seconds since 1970.";
+        let help = "Process start time in seconds since the Unix epoch.";
         out.single("process_start_time_seconds", Kind::Gauge, help, *started);
     }
 }

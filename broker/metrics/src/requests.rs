@@ -25,7 +25,7 @@ impl Default for RequestMetrics {
         let mut errors_of = |api: &ApiSpec| {
             instruments.counter(
                 "weir_request_errors_total",
-                "Requests answered with an error code at some level.",
+                "Requests whose response has an error code at any level.",
                 Some(("api", api.name)),
             )
         };
@@ -56,14 +56,14 @@ impl RequestMetrics {
             sum
         });
         let named = || APIS.iter().map(|api| api.name).zip(&latencies);
-        out.family("weir_requests_total", Kind::Counter, "Requests answered.");
+        out.family("weir_requests_total", Kind::Counter, "Requests completed.");
         for (name, latency) in named() {
             out.sample(&[("api", name)], latency.count());
         }
         out.family(
             "weir_request_duration_seconds",
             Kind::Histogram,
-            "From a request's last byte to its answer.",
+            "Request latency, from the last byte of the request to its response.",
         );
         // An API that nobody has called yet would add eighteen lines of zeroes.
         for (name, latency) in named().filter(|(_, latency)| latency.count() > 0) {

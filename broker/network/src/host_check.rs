@@ -35,7 +35,7 @@ impl Guard {
         if !self.origins.iter().any(is_allowed) {
             let origin = String::from_utf8_lossy(origin.as_bytes());
             return Err(format!(
-                "web pages of {origin} may not ask here: put it into weir.http.allowed.origins"
+                "cross-origin requests from {origin} are not allowed: add it to weir.http.allowed.origins"
             ));
         }
         Ok(Some(origin.clone()))
@@ -47,7 +47,7 @@ impl Guard {
             let host = String::from_utf8_lossy(host.as_bytes());
             if !self.is_own(without_port(&host)) {
                 return Err(format!(
-                    "'{host}' is no name that this server knows as its own: put it into weir.http.allowed.hosts"
+                    "host '{host}' is not allowed: add it to weir.http.allowed.hosts"
                 ));
             }
         }

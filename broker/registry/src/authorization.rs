@@ -71,7 +71,7 @@ impl Rights for Permit {
         }
         let principal = &visitor.info().identity().principal;
         Err(Code::Denied.because(format!(
-            "{principal} is not allowed to {word} {resource}: `weir acl check` says which rule decides"
+            "{principal} is not allowed to {word} {resource}: `weir acl check` shows which ACL applies"
         )))
     }
 }

@@ -32,7 +32,7 @@ impl Registry {
         // A long reading goes on when who has asked for it does not wait.
         let reading = self.runtime.spawn(async move {
             let turn = timeout(PATIENCE, this.reading.lock()).await;
-            let _turn = turn.map_err(|_| failed("its topic is still being read"))?;
+            let _turn = turn.map_err(|_| failed("its topic is still loading"))?;
             let known = this.known.load_full();
             if known.as_of.is_some_and(|as_of| as_of > asked) {
                 return Ok(known);
@@ -50,7 +50,8 @@ impl Registry {
             let this = self.clone();
             self.runtime.spawn(async move {
                 if let Err(refusal) = this.fresh().await {
-                    tracing::warn!(target: LOG_TARGET, %refusal, "values are checked by the schemas that were known before");
+                    tracing::warn!(target: LOG_TARGET, %refusal, "cannot refresh the schema registry: validating values against the \
+                        cached schemas");
                     // Else each batch would ask again, and have a line in the log.
                     sleep(LONGEST_PAUSE).await;
                 }

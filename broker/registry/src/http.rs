@@ -76,8 +76,9 @@ impl HttpState {
         let visitor = head.extensions.remove::<Caller>();
         if visitor.is_none() && !self.is_open {
             return Err(Code::Denied.because(
-                "This port asks nobody who he is: give it the login and the rules of a listener with weir.admin.listener.name. \
-                 On a broker without logins and rules, weir.schema.registry.open=true lets in all who reach the port",
+                "This port does not authenticate clients: set weir.admin.listener.name to use the authentication and ACLs of a \
+                 listener. On a broker without authentication and ACLs, weir.schema.registry.open=true admits anyone who can reach \
+                 the port",
             ));
         }
         let most = body
@@ -101,9 +102,9 @@ async fn whole(body: Body) -> Result<Vec<u8>, Refusal> {
     match timeout(SENT_WITHIN, axum::body::to_bytes(body, MAX_BODY_BYTES)).await {
         Ok(Ok(bytes)) => Ok(bytes.into()),
         Ok(Err(_)) => Err(Code::BodyTooLarge.because(format!(
-            "The body is broken off, or has more than {MAX_BODY_BYTES} bytes"
+            "The request body is truncated or larger than {MAX_BODY_BYTES} bytes"
         ))),
-        Err(_) => Err(Code::BadRequest.because("The body has not come in time")),
+        Err(_) => Err(Code::BadRequest.because("Timed out reading the request body")),
     }
 }
 

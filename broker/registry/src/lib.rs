@@ -125,10 +125,10 @@ impl Registry {
         mut decision: Decision,
     ) -> Result<String, Refusal> {
         let deadline = Instant::now() + PATIENCE;
-        let late = |why: &str| Code::TimedOut.because(format!("The registry could not be changed in time: {why}"));
+        let late = |why: &str| Code::TimedOut.because(format!("Timed out updating the registry: {why}"));
         let _turn = timeout_at(deadline, self.writing.lock())
             .await
-            .map_err(|_| late("others came first"))?;
+            .map_err(|_| late("earlier writes are still in progress"))?;
         // Those that were sent without an answer. Any of them may be in the topic, or may still get there.
         let mut doubted: Vec<(String, Change)> = Vec::new();
         let refusal = loop {
@@ -152,7 +152,7 @@ impl Registry {
                     }
                     why
                 }
-                Err(TopicError::Moved) => "others write to it all the time".to_owned(),
+                Err(TopicError::Moved) => "too many concurrent writes".to_owned(),
             };
             if Instant::now() >= deadline {
                 break late(&why);
@@ -177,9 +177,9 @@ impl Registry {
             return Err(refusal);
         };
         permit.note(change, Ending::Unknown);
-        Err(refusal
-            .code
-            .because(format!("{refusal}. It may have been done: look before you repeat it")))
+        Err(refusal.code.because(format!(
+            "{refusal}. The change may have been applied: check before you retry"
+        )))
     }
 
     fn done(self: &Arc<Self>, permit: &Permit, change: &Change, answer: String) -> String {
@@ -221,5 +221,5 @@ impl fmt::Debug for Registry {
 }
 
 fn failed(why: impl fmt::Display) -> Refusal {
-    Code::StoreFailed.because(format!("The registry does not serve: {why}"))
+    Code::StoreFailed.because(format!("The registry is unavailable: {why}"))
 }

@@ -22,7 +22,7 @@ use super::{Registry, TOPIC};
 
 /// So long a row waits for the registry's topic, which may be without a leader just after a start.
 const WAITED_FOR: Duration = Duration::from_secs(10);
-const NOT_AT_HAND: &str = "its schema is not known here: try again, or read the row by HTTP, which says more";
+const NOT_AT_HAND: &str = "its schema is not known on this node: try again, or read the row over HTTP for details";
 
 impl Schemas for Registry {
     fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes> {
@@ -46,7 +46,7 @@ impl Schemas for Registry {
         };
         row.map(Bytes::from).map_err(|unfit| match unfit {
             Unfit::Unknown { .. } | Unfit::Unparsed(..) => Unread::NoSchema(format!(
-                "{unfit}. Import that schema with its id, or delete the row, or write it anew"
+                "{unfit}. Import that schema with its id, or delete or rewrite the row"
             )),
             unfit => Unread::Unfit(unfit.to_string()),
         })
@@ -101,7 +101,9 @@ impl Registry {
         let subject = subject(&row.topic);
         Err(Error::invalid(match unfit {
             Unfit::Misfit(..) => {
-                format!("{unfit}. That is the latest of {subject}: change the row, or register one that it fits")
+                format!(
+                    "{unfit}. That is the latest version of {subject}: change the row, or register a schema that it matches"
+                )
             }
             Unfit::NoVersion(_) => format!("{unfit} (kv.value=schema): register one there, or write with a serializer"),
             unfit => format!("{unfit}: write with a serializer"),
@@ -157,5 +159,5 @@ impl Registry {
 }
 
 fn away() -> String {
-    format!("the schema registry's topic {TOPIC} does not answer: try again")
+    format!("the schema registry's topic {TOPIC} is unavailable: try again")
 }

@@ -121,7 +121,7 @@ impl Topic {
             ..FetchOptions::default()
         };
         let (mut consumer, mut count) = (Consumer::start(self.client().await?.clone(), position, options), 0);
-        let stalled = |_| TopicError::Passing(format!("no records come from {TOPIC}"));
+        let stalled = |_| TopicError::Passing(format!("fetching {TOPIC} returned no records"));
         while let Some(chunk) = timeout(2 * ANSWERED_WITHIN, consumer.next()).await.map_err(stalled)?? {
             for (record, _) in chunk.decoded.records {
                 take(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
@@ -153,8 +153,8 @@ impl Topic {
             None => Err(TopicError::Moved),
             Some(_) if is_ours(&image) => Ok(()),
             Some(_) => Err(TopicError::Lasting(Code::NotPermitted.because(format!(
-                "The topic {TOPIC} is another registry's, and is only read here. Stop what writes to it, then hand it over: weir config \
-                 set cleanup.policy=compact {OURS}=true --topic {TOPIC}"
+                "The topic {TOPIC} belongs to another registry and is read-only here. Stop that registry, then take the topic over: \
+                 weir config set cleanup.policy=compact {OURS}=true --topic {TOPIC}"
             )))),
         }
     }
@@ -179,7 +179,8 @@ impl Topic {
             .responses
             .pop()
             .and_then(|mut topic| topic.partition_responses.pop());
-        let told = told.ok_or_else(|| TopicError::Unanswered(format!("node {leader} has said nothing of {TOPIC}")))?;
+        let told = told
+            .ok_or_else(|| TopicError::Unanswered(format!("the response of node {leader} does not include {TOPIC}")))?;
         let Some(error) = ResponseError::try_from_code(told.error_code) else {
             return Ok(told);
         };
@@ -222,7 +223,7 @@ impl Topic {
         };
         let why = || {
             format!(
-                "{TOPIC} cannot be made: {} {}",
+                "cannot create {TOPIC}: {} {}",
                 ErrorCode(told.error_code),
                 told.error_message.as_deref().unwrap_or_default()
             )
@@ -246,7 +247,7 @@ impl Topic {
             applied.wait_for(|applied| *applied >= committed).await.ok().map(drop)
         };
         let heard = timeout(ANSWERED_WITHIN, hearing).await.ok().flatten();
-        heard.ok_or_else(|| TopicError::Passing("no majority of the cluster is heard".to_owned()))
+        heard.ok_or_else(|| TopicError::Passing("a majority of the cluster is unreachable".to_owned()))
     }
 
     async fn client(&self) -> Result<&Arc<Cluster>, ClientError> {

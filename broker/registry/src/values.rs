@@ -145,12 +145,7 @@ impl Registry {
 
     /// As [`Registry::fresh`], for who holds others up.
     async fn soon(self: &Arc<Self>) -> Result<Arc<RegistryCache>, String> {
-        let away = || {
-            format!(
-                "the schema registry's topic {} does not answer: try again",
-                super::TOPIC
-            )
-        };
+        let away = || format!("the schema registry's topic {} is unavailable: try again", super::TOPIC);
         if self.is_failing.load(Relaxed) {
             self.renew();
             return Err(away());
@@ -170,7 +165,7 @@ impl Registry {
         match self.on_thread(&self.looking, check).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(NotTaken::Unfit(place, unfit))) => Err(model::Error::invalid(format!(
-                "{topic} takes only values that fit a schema (weir.schema.validation), and the row '{}' does not: {unfit}",
+                "{topic} accepts only values that match a schema (weir.schema.validation), and the row '{}' does not: {unfit}",
                 String::from_utf8_lossy(&writes[place].key)
             ))),
             Ok(Err(NotTaken::NotYet(why))) => Err(model::Error::Unavailable(why)),

@@ -87,14 +87,14 @@ impl Shared {
         let work = move || {
             // What fails is left to the next thread; the round's partition waits for a restart.
             if catch_unwind(AssertUnwindSafe(|| self.work(number))).is_err() {
-                tracing::error!(number, "a thread of the cleaner has failed");
+                tracing::error!(number, "a log cleaner thread failed");
             }
         };
         let thread = std::thread::Builder::new().name(format!("weir-cleaner-{number}"));
         match thread.spawn(work) {
             Ok(thread) => Some(thread),
             Err(error) => {
-                tracing::error!(number, %error, "a thread of the cleaner cannot be started");
+                tracing::error!(number, %error, "cannot start a log cleaner thread");
                 None
             }
         }

@@ -19,7 +19,7 @@ impl Collector for ClusterCollector {
         self.collect_counts(out, &led);
         self.collect_peers(out, &led);
         let leaders = self.0.peers().leaders();
-        let help = "Times that a partition of the cluster has elected its next leader, as this node has heard";
+        let help = "Partition leader elections in the cluster, as seen by this node.";
         out.single(
             "weir_leader_elections_total",
             Kind::Counter,
@@ -29,7 +29,7 @@ impl Collector for ClusterCollector {
         out.family(
             "weir_in_sync_replicas",
             Kind::Gauge,
-            "Replicas in sync of a partition that this node leads",
+            "In-sync replicas of a partition led by this node.",
         );
         for partition in led.iter().take(MAX_SERIES) {
             let in_sync = leaders.of(partition.id).map_or(1, |known| known.in_sync.len());
@@ -46,28 +46,28 @@ impl ClusterCollector {
         for (name, help, count) in [
             (
                 "weir_controller_active",
-                "1 on the node that decides on the metadata",
+                "1 on the active controller.",
                 usize::from(self.0.is_controller()),
             ),
             (
                 "weir_metadata_confirmed",
-                "1 while the controller confirms this node's metadata; retention, compaction and kv.ttl.ms pause without that",
+                "1 while the controller confirms this node's metadata; otherwise retention, compaction and kv.ttl.ms pause.",
                 usize::from(self.0.is_metadata_confirmed()),
             ),
-            ("weir_partitions_led", "Partitions that this node leads", led.len()),
+            ("weir_partitions_led", "Partitions led by this node.", led.len()),
             (
                 "weir_partitions_under_replicated",
-                "Partitions that this node leads with a replica that is not in sync",
+                "Under-replicated partitions led by this node.",
                 lacking.iter().filter(is_short).count(),
             ),
             (
                 "weir_partitions_under_min_isr",
-                "Partitions that this node leads with fewer replicas in sync than min.insync.replicas",
+                "Partitions led by this node with fewer in-sync replicas than min.insync.replicas.",
                 led.iter().filter(|it| it.lacks_replicas()).count(),
             ),
             (
                 "weir_partitions_without_leader",
-                "Partitions of the cluster of which this node knows no leader",
+                "Partitions in the cluster with no leader known to this node.",
                 lacking.iter().filter(|it| it.leader.is_none()).count(),
             ),
         ] {
@@ -81,7 +81,7 @@ impl ClusterCollector {
         for (node, lag) in led.iter().flat_map(|partition| partition.lags()) {
             lags.entry(node).and_modify(|sum| *sum += lag);
         }
-        let help = "Committed batches that another node lacks of the partitions that this one leads";
+        let help = "Replication lag of another node in committed batches, over the partitions led by this node.";
         out.family("weir_replication_lag_batches", Kind::Gauge, help);
         for (node, lag) in &lags {
             out.sample(&[("node", &node.to_string())], *lag as f64);
@@ -90,12 +90,12 @@ impl ClusterCollector {
         out.family(
             "weir_peer_connected",
             Kind::Gauge,
-            "1 while this node has a connection to that one",
+            "1 while this node is connected to the peer.",
         );
         for node in lags.keys() {
             out.sample(&[("node", &node.to_string())], f64::from(connected.contains(node)));
         }
-        let help = "1 while this node reaches that one only through a third node";
+        let help = "1 while this node reaches the peer only through a third node.";
         out.family("weir_peer_relayed", Kind::Gauge, help);
         for node in lags.keys() {
             let is_relayed = self.0.peers().relay_to(*node).is_some();

@@ -45,7 +45,7 @@ pub(super) struct Folder {
 
 /// There is no place for the data.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot make a folder for --ephemeral in {}: {source}: name a directory that can be written, as in --ephemeral=DIR", .dir.display())]
+#[error("cannot create a directory for --ephemeral in {}: {source}: choose a writable one with --ephemeral=DIR", .dir.display())]
 pub struct NoFolder {
     dir: PathBuf,
     source: io::Error,
@@ -111,7 +111,7 @@ impl Folder {
             Err(error) => tracing::warn!(
                 %error,
                 folder = %self.path.display(),
-                "nobody watches over the data: should this broker be killed, the next one with --ephemeral removes it"
+                "cannot start the cleanup process: if this broker is killed, the next one started with --ephemeral removes its data"
             ),
         }
     }
@@ -120,7 +120,8 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.path) {
-            tracing::warn!(%error, folder = %self.path.display(), "the data is left for the next broker to remove");
+            tracing::warn!(%error, folder = %self.path.display(), "cannot remove the ephemeral data: the next broker started with \
+                --ephemeral removes it");
         }
     }
 }

@@ -18,8 +18,7 @@ use super::{ephemeral, quotas};
 pub enum ServeError {
     /// The system is another one than Linux.
     #[error(
-        "serving needs Linux: run `weir serve` there, or in a container. The other commands work here, and so do programs \
-         with tables of their own"
+        "`weir serve` requires Linux: use a Linux host or a container. The other commands and embedded tables work on this system"
     )]
     OtherSystem,
     /// The configuration.
@@ -98,7 +97,7 @@ pub enum ServeError {
 
 fn in_use_hint(source: &std::io::Error) -> &'static str {
     match source.kind() {
-        std::io::ErrorKind::AddrInUse => "stop what uses it, or ",
+        std::io::ErrorKind::AddrInUse => "stop the process that uses it, or ",
         _ => "",
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn bind_all(config: &BrokerConfig) -> Result<Vec<Bound>, ServeE
     let options = SocketOptions::of(config);
     let clients = &config.listeners.clients;
     let setting = if clients.len() > 1 {
-        "the setting listeners"
+        "the listeners setting"
     } else {
         "--listen"
     };

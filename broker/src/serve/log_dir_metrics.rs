@@ -23,28 +23,28 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
     let (topics, moves) = (node.topics().load_full(), node.moves());
     family(
         "weir_disk_free_bytes",
-        "Room that is left on a directory's filesystem",
+        "Free space on the log directory's filesystem.",
         &|dir| Some(dir.free_and_total().ok()?.0),
     );
-    family("weir_disk_size_bytes", "Size of a directory's filesystem", &|dir| {
-        Some(dir.free_and_total().ok()?.1)
+    family(
+        "weir_disk_size_bytes",
+        "Size of the log directory's filesystem.",
+        &|dir| Some(dir.free_and_total().ok()?.1),
+    );
+    family("weir_log_dir_offline", "1 if the log directory is offline.", &|dir| {
+        Some(dir.why_offline().is_some().into())
     });
     family(
-        "weir_log_dir_offline",
-        "1 where a directory is out of service",
-        &|dir| Some(dir.why_offline().is_some().into()),
-    );
-    family(
         "weir_log_dir_cordoned",
-        "1 where a directory gets no more partitions",
+        "1 if the log directory is cordoned and gets no new partitions.",
         &|dir| Some(node.is_cordoned(dir).into()),
     );
-    family("weir_log_dir_partitions", "Partitions in a directory", &|dir| {
+    family("weir_log_dir_partitions", "Partitions in the log directory.", &|dir| {
         Some(topics.partitions().filter(|it| Arc::ptr_eq(it.dir(), dir)).count() as u64)
     });
     family(
         "weir_log_dir_arriving_partitions",
-        "Partitions that are on their way to a directory",
+        "Partitions being moved to the log directory.",
         &|dir| Some(moves.values().filter(|it| Arc::ptr_eq(&it.to, dir)).count() as u64),
     );
 }

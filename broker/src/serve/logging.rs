@@ -37,7 +37,7 @@ pub(super) fn start(directives: &str, format: LogFormat) -> Result<Loggers, Stri
     Ok(Loggers::new(directives, move |directives| {
         let filter = EnvFilter::try_new(directives).map_err(|error| error.to_string());
         if let Err(error) = filter.and_then(|filter| reload(filter).map_err(|error| error.to_string())) {
-            tracing::error!(error, directives, "the levels of the loggers cannot be changed");
+            tracing::error!(error, directives, "cannot change the log levels");
         }
     }))
 }
@@ -56,10 +56,10 @@ fn parse(filter: &str) -> Result<EnvFilter, String> {
         .filter(|directive| !directive.is_empty());
     if let Some(unknown) = directives.find(|word| is_bare_word(word) && word.parse::<LevelFilter>().is_err()) {
         return Err(format!(
-            "{unknown:?} is no log level: use error, warn, info, debug, trace or off, or directives as in info,broker=debug"
+            "{unknown:?} is not a log level: use error, warn, info, debug, trace or off, or directives such as info,broker=debug"
         ));
     }
-    EnvFilter::try_new(filter).map_err(|error| format!("{filter:?} is no log level: {error}"))
+    EnvFilter::try_new(filter).map_err(|error| format!("{filter:?} is not a log level: {error}"))
 }
 
 #[cfg(test)]

@@ -122,7 +122,7 @@ async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut ending:
                 coordinators.housekeep();
             });
             if catch_unwind(pass).is_err() {
-                tracing::error!(target: LOG_TARGET, "housekeeping failed with a panic");
+                tracing::error!(target: LOG_TARGET, "housekeeping panicked");
             }
             if stopped.recv_timeout(next.saturating_duration_since(Instant::now())) != Err(RecvTimeoutError::Timeout) {
                 return;
@@ -148,7 +148,7 @@ async fn now_and_then(
         }
         let node = node.clone();
         if let Err(error) = tokio::task::spawn_blocking(move || act(&node)).await {
-            tracing::error!(target: LOG_TARGET, %error, "something that is done now and then has failed");
+            tracing::error!(target: LOG_TARGET, %error, "a periodic maintenance task failed");
         }
     }
 }
@@ -162,7 +162,7 @@ async fn housekeep_tables(tables: Arc<Tables>, mut ending: watch::Receiver<bool>
         }
         let tables = tables.clone();
         if let Err(error) = tokio::task::spawn_blocking(move || tables.housekeep()).await {
-            tracing::error!(target: LOG_TARGET, %error, "rows that have ended cannot be deleted, and transactions not be finished");
+            tracing::error!(target: LOG_TARGET, %error, "cannot delete expired rows or complete pending transactions");
         }
     }
 }

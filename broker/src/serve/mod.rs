@@ -262,7 +262,7 @@ async fn serve(
     process::end_within(STOP_LIMIT);
     tokio::spawn(async move {
         stop.wait_for_haste(signal).await;
-        tracing::warn!("stopping at once");
+        tracing::warn!("stopping immediately");
         std::process::exit(1);
     });
     links.end().await;
@@ -275,10 +275,7 @@ async fn serve(
     let groups = tokio::task::spawn_blocking(move || stopping.stop());
     let (cut, _) = tokio::join!(server.stop(REQUESTS_LIMIT), groups);
     if cut > 0 {
-        tracing::warn!(
-            connections = cut,
-            "connections had requests in flight when the time was over"
-        );
+        tracing::warn!(connections = cut, "shutdown timed out with requests still in flight");
     }
     context.end_audit().await;
     context.stop().await;

@@ -14,7 +14,7 @@ pub(super) struct TablesCollector(pub(super) Arc<Tables>);
 
 impl Collector for TablesCollector {
     fn collect(&self, out: &mut TextWriter) {
-        let help = "Partitions whose table cannot be loaded";
+        let help = "Partitions whose table cannot be loaded.";
         out.single(
             "weir_tables_closed_partitions",
             Kind::Gauge,
@@ -25,18 +25,18 @@ impl Collector for TablesCollector {
         for (name, help, bytes) in [
             (
                 "weir_tables_memory_bytes",
-                "Memory that the keys and indexes of tables take, at most",
+                "Upper bound on the memory used by table keys and indexes.",
                 memory.used(),
             ),
             (
                 "weir_tables_memory_max_bytes",
-                "Memory beyond which rows with new keys are refused (weir.tables.memory.bytes)",
+                "Memory limit above which rows with new keys are rejected (weir.tables.memory.bytes).",
                 memory.bound(),
             ),
         ] {
             out.single(name, Kind::Gauge, help, bytes as f64);
         }
-        let help = "Keys that reads of an open table do not see, because their latest record is not a valid row";
+        let help = "Keys hidden from reads of an open table because their latest record is not a valid row.";
         out.family("weir_tables_skipped_keys", Kind::Gauge, help);
         for ((topic, reason), keys) in self.0.skipped().into_iter().take(MAX_SERIES) {
             out.sample(&[("topic", &topic), ("reason", reason.name())], keys);
@@ -65,37 +65,37 @@ impl NodeCollector {
         for (name, help, counter) in [
             (
                 "weir_cleaner_read_bytes_total",
-                "Bytes of batches that the log cleaner has read",
+                "Bytes of batches read by the log cleaner.",
                 &cleaner.bytes_read,
             ),
             (
                 "weir_cleaner_written_bytes_total",
-                "Bytes of batches that the log cleaner has written",
+                "Bytes of batches written by the log cleaner.",
                 &cleaner.bytes_written,
             ),
             (
                 "weir_cleaner_replaced_bytes_total",
-                "Bytes of segments that cleaned ones have replaced",
+                "Bytes of segments replaced by compacted ones.",
                 &cleaner.bytes_replaced,
             ),
             (
                 "weir_cleaner_rounds_total",
-                "Rounds of the log cleaner, each over one log",
+                "Log cleaner runs, each over one log.",
                 &cleaner.rounds,
             ),
             (
                 "weir_cleaner_failures_total",
-                "Rounds of the log cleaner that an error has ended",
+                "Log cleaner runs that failed.",
                 &cleaner.failures,
             ),
             (
                 "weir_cleaner_without_room_total",
-                "Rounds of the log cleaner that were not begun, or given up, for lack of room on the disk",
+                "Log cleaner runs skipped or aborted for lack of disk space.",
                 &cleaner.without_room,
             ),
             (
                 "weir_cleaner_damages_total",
-                "Damages that the log cleaner has found",
+                "Corruptions found by the log cleaner.",
                 &cleaner.damages,
             ),
         ] {
@@ -107,27 +107,27 @@ impl NodeCollector {
         for (name, help, value) in [
             (
                 "weir_cleaner_max_dirty_ratio",
-                "Largest part of a compacted log that is dirty",
+                "Highest dirty ratio of any compacted log.",
                 parts(&cleaner.max_dirty),
             ),
             (
                 "weir_cleaner_map_utilization",
-                "How full the map of keys was in the last round",
+                "Utilization of the log cleaner's key map in its last run.",
                 parts(&cleaner.map_utilization),
             ),
             (
                 "weir_cleaner_seconds_since_last_look",
-                "Time since a log to be cleaned was last looked for",
+                "Time since the log cleaner last looked for a log to compact.",
                 since as f64 / 1e3,
             ),
             (
                 "weir_cleaner_uncleanable_partitions",
-                "Partitions that could not be cleaned",
+                "Partitions that could not be compacted.",
                 cleaner.left_out.load(Ordering::Relaxed) as f64,
             ),
             (
                 "weir_cleaner_uncleanable_bytes",
-                "Bytes of partitions that could not be cleaned",
+                "Bytes in partitions that could not be compacted.",
                 cleaner.left_out_bytes.load(Ordering::Relaxed) as f64,
             ),
         ] {
@@ -146,12 +146,12 @@ impl NodeCollector {
         for (name, help, bytes) in [
             (
                 "weir_disk_free_bytes",
-                "Room that is left on the data directory's filesystem",
+                "Free space on the log directory's filesystem.",
                 disk.free_bytes(dir),
             ),
             (
                 "weir_disk_size_bytes",
-                "Size of the data directory's filesystem",
+                "Size of the log directory's filesystem.",
                 disk.total_bytes(dir),
             ),
         ] {
@@ -171,7 +171,7 @@ impl Collector for NodeCollector {
         out.single(
             "weir_partitions",
             Kind::Gauge,
-            "Partitions on this node",
+            "Partitions on this node.",
             topics.partitions().count() as f64,
         );
         let mut family = |name: &'static str, help: &str, value: &dyn Fn(&Partition) -> f64| {
@@ -181,20 +181,20 @@ impl Collector for NodeCollector {
                 out.sample(&[("topic", &partition.topic), ("partition", &index)], value(partition));
             }
         };
-        family("weir_log_size_bytes", "Bytes of a partition's segments", &|p| {
+        family("weir_log_size_bytes", "Size of a partition's segments.", &|p| {
             p.reader().size() as f64
         });
-        family("weir_log_start_offset", "First offset of a partition's log", &|p| {
+        family("weir_log_start_offset", "Log start offset of a partition.", &|p| {
             p.reader().start_offset() as f64
         });
         family(
             "weir_log_end_offset",
-            "Offset that a partition's next record gets",
+            "Log end offset of a partition: the offset of its next record.",
             &|p| p.reader().end_offset() as f64,
         );
         family(
             "weir_log_high_watermark",
-            "Offset below which a partition's records are committed",
+            "High watermark of a partition: records below it are committed.",
             &|p| p.reader().high_watermark().offset as f64,
         );
         // A partition whose log is in order is out of service all the same when its coordinator cannot load it.
@@ -212,7 +212,7 @@ impl Collector for NodeCollector {
         out.family(
             "weir_partitions_out_of_service",
             Kind::Gauge,
-            "Partitions that do not serve, or not all that is asked of them",
+            "Partitions that are fully or partly out of service.",
         );
         out.sample(&[], out_of_service as f64);
         self.collect_cleaner(out);
@@ -226,27 +226,23 @@ impl Collector for NodeCollector {
         ];
         let [passes, syncs, filesystem_syncs, failures] = counts.map(std::sync::atomic::AtomicU64::new);
         for (name, help, counter) in [
-            ("weir_flush_passes_total", "Passes of the flushers", &passes),
+            ("weir_flush_passes_total", "Flush passes.", &passes),
             (
                 "weir_fsyncs_total",
-                "fdatasync and fsync calls, and writes of a ring",
+                "fdatasync and fsync calls, plus write-ahead ring writes.",
                 &syncs,
             ),
             ("weir_syncfs_total", "syncfs calls", &filesystem_syncs),
-            ("weir_sync_failures_total", "Syncs that failed", &failures),
+            ("weir_sync_failures_total", "Failed syncs.", &failures),
             (
                 "weir_scrubbed_bytes_total",
-                "Bytes that the scrub has verified",
+                "Bytes verified by the scrub.",
                 &scrub.bytes,
             ),
-            (
-                "weir_scrub_rounds_total",
-                "Rounds of the scrub over all logs",
-                &scrub.rounds,
-            ),
+            ("weir_scrub_rounds_total", "Scrub passes over all logs.", &scrub.rounds),
             (
                 "weir_scrub_damages_total",
-                "Damages that the scrub has found",
+                "Corruptions found by the scrub.",
                 &scrub.damages,
             ),
         ] {

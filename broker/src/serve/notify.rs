@@ -33,7 +33,7 @@ impl Notify {
         match Self::to(&name) {
             Ok(to) => Arc::new(Notify { to: Some(to), watchdog }),
             Err(error) => {
-                tracing::warn!(%error, socket = name, "the service manager cannot be told that the broker is ready");
+                tracing::warn!(%error, socket = name, "cannot notify the service manager that the broker is ready");
                 Arc::default()
             }
         }
@@ -54,7 +54,7 @@ impl Notify {
         if let Some((socket, address)) = &self.to
             && let Err(error) = socket.send_to_addr(message.as_bytes(), address)
         {
-            tracing::debug!(%error, message, "the service manager was not told");
+            tracing::debug!(%error, message, "cannot notify the service manager");
         }
     }
 

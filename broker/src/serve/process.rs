@@ -27,13 +27,13 @@ pub(super) fn end_within(limit: Duration) {
         std::thread::sleep(limit);
         tracing::warn!(
             seconds = limit.as_secs_f64(),
-            "the stop takes too long and is broken off: the next start recovers as after a kill"
+            "shutdown timed out and is aborted: the next start runs crash recovery"
         );
         std::process::exit(1);
     };
     let thread = std::thread::Builder::new().name("weir-stop".to_owned());
     if let Err(error) = thread.spawn(end) {
-        tracing::warn!(%error, "nothing limits how long the stop takes");
+        tracing::warn!(%error, "cannot enforce the shutdown timeout");
     }
 }
 
@@ -42,7 +42,7 @@ pub(super) fn end_within(limit: Duration) {
 pub(super) fn refuse_huge_pages() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "transparent huge pages stay as they are");
+        tracing::debug!(%error, "cannot change the transparent huge page setting");
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) fn raise_descriptor_limit() {
             maximum,
         },
     ) {
-        tracing::debug!(%error, "the limit of open files stays as it is");
+        tracing::debug!(%error, "cannot raise the open file limit");
     }
 }
 

@@ -21,7 +21,7 @@ use weir_network::server::{ConnectionQuotas, Server};
 /// A name in `max.connections.per.ip.overrides` that has no address.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "max.connections.per.ip.overrides names {host:?}, which cannot be looked up ({source}): correct it, or give its address"
+    "cannot resolve {host:?} in max.connections.per.ip.overrides ({source}): correct the name, or use an IP address"
 )]
 pub struct UnknownHost {
     host: String,

@@ -44,15 +44,15 @@ impl Environment {
         }
         if host.len() == CONTAINER_NAME_LEN && host.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Some(
-                "that is the random name of this container, which nobody else knows: set --advertise (or \
-                 advertised.listeners) to the address that clients use, as localhost:9092 where that port is published"
+                "that is this container's random host name, which clients cannot resolve: set --advertise (or advertised.listeners) \
+                 to the address that clients use, such as localhost:9092 if that port is published"
                     .to_owned(),
             );
         }
         (self.is_pod && !host.contains('.')).then(|| {
             format!(
-                "other pods do not find a pod by its name alone: set --advertise (or advertised.listeners) to its name with \
-                 the service, as {host}.SERVICE:9092, or to the service"
+                "other pods cannot resolve a bare pod name: set --advertise (or advertised.listeners) to a qualified name such as \
+                 {host}.SERVICE:9092, or to the service"
             )
         })
     }
@@ -71,7 +71,7 @@ pub(super) async fn warn(place: Environment, told: Vec<(HostPort, SocketAddr, Pr
             doubt = anothers(&address, cluster_id).await;
         }
         if let Some(why) = doubt {
-            tracing::warn!("clients are told to connect to {address}, and {why}");
+            tracing::warn!("the advertised address is {address}, but {why}");
         }
     }
 }
@@ -89,8 +89,8 @@ async fn anothers(address: &HostPort, cluster_id: &str) -> Option<String> {
     let other = cluster.metadata(Some(&[]), false).await.ok()?.cluster_id?;
     (*other != *cluster_id).then(|| {
         format!(
-            "a broker of another cluster ({}) answers there: they would write to that. Set --advertise (or \
-             advertised.listeners) to an address of this broker",
+            "it leads to a broker of another cluster ({}), to which clients would write. Set --advertise (or advertised.listeners) to \
+             an address of this broker",
             other.as_str()
         )
     })
@@ -99,7 +99,7 @@ async fn anothers(address: &HostPort, cluster_id: &str) -> Option<String> {
 fn unknown<T>(found: io::Result<T>) -> Option<String> {
     let error = found.err()?;
     Some(format!(
-        "that host is not found from here ({error}): check --advertise, or advertised.listeners"
+        "that host cannot be resolved from here ({error}): check --advertise or advertised.listeners"
     ))
 }
 

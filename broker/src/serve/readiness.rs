@@ -73,7 +73,7 @@ impl Readiness for NodeReadiness {
                     word: "leaderless",
                     topic: partition.topic.to_string(),
                     partition: partition.id.partition,
-                    reason: "no majority of its replicas is reachable".to_owned(),
+                    reason: "a majority of its replicas is unreachable".to_owned(),
                 });
             } else {
                 report.waiting_for = Some(format!("{partition} has no leader yet"));

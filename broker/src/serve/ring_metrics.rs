@@ -16,30 +16,36 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
     };
     counter(
         "weir_ring_writes_total",
-        "Flushes that were written to a write-ahead ring",
+        "Flushes written to a write-ahead ring.",
         |it| &it.writes,
     );
-    counter("weir_ring_written_bytes_total", "Bytes of those writes", |it| &it.bytes);
+    counter(
+        "weir_ring_written_bytes_total",
+        "Bytes written to write-ahead rings.",
+        |it| &it.bytes,
+    );
     counter(
         "weir_ring_bypassed_total",
-        "Flushes that were too large for the ring",
+        "Flushes too large for the write-ahead ring.",
         |it| &it.bypassed,
     );
-    counter("weir_ring_full_total", "Flushes that found the ring full", |it| {
-        &it.refused
-    });
+    counter(
+        "weir_ring_full_total",
+        "Flushes that found the write-ahead ring full.",
+        |it| &it.refused,
+    );
     let usages = dirs.iter().filter_map(|dir| dir.ring_usage());
     let (used, size) = usages.fold((0, 0), |sum, usage| (sum.0 + usage.0, sum.1 + usage.1));
     out.single(
         "weir_ring_used_bytes",
         Kind::Gauge,
-        "Bytes of the rings that are in use",
+        "Bytes in use in the write-ahead rings.",
         used as f64,
     );
     out.single(
         "weir_ring_size_bytes",
         Kind::Gauge,
-        "Size of the rings; 0 if there is none",
+        "Total size of the write-ahead rings; 0 if there are none.",
         size as f64,
     );
 }

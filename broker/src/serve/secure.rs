@@ -35,7 +35,9 @@ impl Keys {
         let all: Vec<_> = each.collect::<Result<_, _>>()?;
         for closed in all.iter().filter(|entrance| entrance.admits_nobody()) {
             let name = closed.name();
-            tracing::warn!("nobody can log in at the listener {name}, for there are no users: start with --admin-user");
+            tracing::warn!(
+                "no client can authenticate on listener {name} because there are no users: start with --admin-user"
+            );
         }
         let of_nodes = context.cluster.as_ref().and_then(|cluster| cluster.tls());
         let entrances = Authenticators::new(all, of_nodes, credentials);
@@ -54,9 +56,9 @@ pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: So
     for (bound, listener) in listeners.iter().zip(&config.listeners.clients) {
         let asks_for_certificate = listener.security.get("ssl.client.auth") == Some("required");
         let lacks = match bound.protocol {
-            Protocol::Plaintext => "neither encrypts nor asks who comes",
-            Protocol::SaslPlaintext => "does not encrypt",
-            Protocol::Ssl if !asks_for_certificate => "does not ask who comes",
+            Protocol::Plaintext => "has no encryption or authentication",
+            Protocol::SaslPlaintext => "has no encryption",
+            Protocol::Ssl if !asks_for_certificate => "has no authentication",
             Protocol::Ssl | Protocol::SaslSsl => continue,
         };
         is_admin_open |= bound.protocol == Protocol::Ssl && config.admin_security.as_deref() == Some(&bound.name);
@@ -65,16 +67,16 @@ pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: So
         }
     }
     if is_reached(&admin) && is_admin_open {
-        open.push(format!("the admin listener at {admin} does not ask who comes"));
+        open.push(format!("the admin listener at {admin} has no authentication"));
     }
     let of_others = config
         .cluster
         .as_ref()
         .filter(|it| it.tls.is_none() && !it.peer_listen.is_loopback());
-    open.extend(of_others.map(|it| format!("the port for other nodes at {} does not encrypt", it.peer_listen)));
+    open.extend(of_others.map(|it| format!("the peer port at {} has no encryption", it.peer_listen)));
     if !open.is_empty() {
         tracing::warn!(
-            "OPEN TO THE NETWORK: {}. docs/security/overview.md says how to close that",
+            "OPEN TO THE NETWORK: {}. See docs/security/overview.md to secure it",
             open.join("; ")
         );
     }

@@ -53,7 +53,7 @@ impl Stop {
         tokio::select! {
             opened = opening => opened.map_err(std::io::Error::other),
             signal = self.wait() => {
-                tracing::warn!(signal, "stopped while the logs were opened; the next start recovers as after a kill");
+                tracing::warn!(signal, "stopped while opening the logs; the next start runs crash recovery");
                 std::process::exit(0);
             }
         }

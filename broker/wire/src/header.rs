@@ -36,7 +36,7 @@ pub enum HeaderError {
         version: i16,
     },
     /// A version that we do not serve.
-    #[error("{api} version {version} is not served ({min} to {max} are)")]
+    #[error("{api} version {version} is not supported (supported: {min} to {max})")]
     UnsupportedVersion {
         /// Kafka's name of the API.
         api: &'static str,

@@ -54,7 +54,7 @@ impl Part {
 #[derive(Debug, thiserror::Error)]
 pub enum EncodeError {
     /// The codec refuses a value: a field that the version lacks is set.
-    #[error("{api} version {version} response cannot be encoded: {reason}")]
+    #[error("cannot encode the {api} version {version} response: {reason}")]
     Codec {
         /// Kafka's name of the API.
         api: &'static str,

@@ -48,7 +48,7 @@ fn lies_in(path: &Path, dir: &Path) -> bool {
 fn read_file(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     let file = File::open(path)?;
     if file.metadata()?.permissions().mode() & 0o004 != 0 {
-        tracing::warn!(target: LOG_TARGET, file = %path.display(), "every user of this machine may read the key: chmod o-r");
+        tracing::warn!(target: LOG_TARGET, file = %path.display(), "the key file is world-readable: run chmod o-r on it");
     }
     read_bounded(file)
 }
@@ -58,7 +58,7 @@ fn read_bounded(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut text = Zeroizing::new(Vec::with_capacity(2 * MAX_BYTES));
     match from.take(MAX_BYTES as u64 + 1).read_to_end(&mut text)? {
         ..=MAX_BYTES => Ok(text),
-        _ => Err(io::Error::other(format!("it has more than {MAX_BYTES} bytes"))),
+        _ => Err(io::Error::other(format!("it is larger than {MAX_BYTES} bytes"))),
     }
 }
 
@@ -69,17 +69,17 @@ pub(super) fn run(command: &str, limit: Duration) -> io::Result<Zeroizing<Vec<u8
     shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = shell
         .spawn()
-        .map_err(|error| io::Error::new(error.kind(), format!("/bin/sh does not start: {error}")))?;
+        .map_err(|error| io::Error::new(error.kind(), format!("cannot start /bin/sh: {error}")))?;
     let output = child.stdout.take().expect("it was asked for");
     let finish = || {
-        let too_slow = || io::Error::other(format!("it has not ended within {limit:?}"));
+        let too_slow = || io::Error::other(format!("it timed out after {limit:?}"));
         let (sender, printed) = mpsc::channel();
         std::thread::Builder::new().spawn(move || drop(sender.send(read_bounded(output))))?;
         let text = printed.recv_timeout(limit).map_err(|_| too_slow())??;
         loop {
             match child.try_wait()? {
                 Some(status) if status.success() => return Ok(text),
-                Some(status) => return Err(io::Error::other(format!("it has ended with {status}"))),
+                Some(status) => return Err(io::Error::other(format!("it failed with {status}"))),
                 None if begun.elapsed() > limit => return Err(too_slow()),
                 None => std::thread::sleep(PAUSE),
             }

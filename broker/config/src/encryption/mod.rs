@@ -24,7 +24,7 @@ const LOG_TARGET: &str = "broker::encryption";
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// The file or the command gives nothing.
-    #[error("{from} gives no key: {problem}")]
+    #[error("cannot get a key from {from}: {problem}")]
     Unavailable {
         /// Where it was to come from.
         from: KeySource,
@@ -33,7 +33,7 @@ pub enum KeyError {
     },
     /// It gives something else.
     #[error(
-        "{from} has no key in line {line}: a key is 32 random bytes in base64 or hex, as `openssl rand -base64 32` makes one"
+        "{from} has an invalid key in line {line}: expected 32 random bytes in base64 or hex, as from `openssl rand -base64 32`"
     )]
     Malformed {
         /// Where it was to come from.
@@ -42,10 +42,10 @@ pub enum KeyError {
         line: usize,
     },
     /// Who takes the data would have it.
-    #[error("the key file {0} lies in the data directory, and so protects nothing: move it to another disk")]
+    #[error("the key file {0} is inside the data directory, where it protects nothing: move it to another disk")]
     BesideTheData(PathBuf),
     /// A tool was given none.
-    #[error("{0} is encrypted: name its key with --key-file or --key-command")]
+    #[error("{0} is encrypted: pass its key with --key-file or --key-command")]
     NotGiven(PathBuf),
     /// The keyring.
     #[error(transparent)]
@@ -54,11 +54,11 @@ pub enum KeyError {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// One of the node's directories would be left out; why.
-    #[error("nothing is converted without {0}, one of the node's log.dirs: {1}")]
+    #[error("cannot convert without {0}, one of the node's log.dirs: {1}")]
     Absent(PathBuf, String),
     /// There is nothing to convert.
     #[error(
-        "{0} is no data directory of Weir: name the directory that holds weir.meta. A new one is encrypted from its first start with a key"
+        "{0} is not a Weir data directory: give the directory that contains weir.meta. To encrypt a new one, start the broker with a key"
     )]
     NoData(PathBuf),
 }

@@ -166,17 +166,17 @@ impl Collector for Audit {
         out.family(
             "weir_audit_events_total",
             counter,
-            "Events for the audit log by kind, written or not.",
+            "Audit events by kind, whether or not they were written.",
         );
         for (kind, (all, _)) in counts {
             out.sample(&[("kind", kind.name())], all);
         }
-        let help = "Events that the audit log lacks, because they came too fast or it could not be written.";
+        let help = "Audit events dropped because of the rate limit or a write failure.";
         out.family("weir_audit_left_out_total", counter, help);
         for (kind, (_, left_out)) in counts {
             out.sample(&[("kind", kind.name())], left_out);
         }
-        let help = "Attempts to write the audit log that have failed.";
+        let help = "Failed writes to the audit log.";
         out.single("weir_audit_write_failures_total", counter, help, failures);
     }
 }

@@ -22,9 +22,10 @@ use crate::connection::stream::{ReadAhead, Stream};
 
 /// What every handshake of TLS begins with.
 const HANDSHAKE: u8 = 0x16;
-const FULL: &str = "too many connections have not shown yet who they are (weir.max.handshakes)";
-const SHUT: &str = "the listener is shut until its stored settings can be put in force: see the error at the start";
-const LATE: &str = "it has not shown in time who it is (weir.handshake.timeout.ms)";
+const FULL: &str = "too many unauthenticated connections (weir.max.handshakes)";
+const SHUT: &str =
+    "the listener is disabled until its dynamic settings can be applied: see the error logged at startup";
+const LATE: &str = "authentication timed out (weir.handshake.timeout.ms)";
 const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 36\r\nConnection: close\r\n\r\n\
                          This port speaks TLS: use https://.\n";
 const USE_REDISS: &str = "-ERR this port speaks TLS: use rediss://, or --tls\r\n";
@@ -152,7 +153,7 @@ impl IncomingConnection {
             let _ = socket.try_read(&mut vec![0; 16 << 10]);
             let _ = socket.write_all(&advice).await;
             return Err(failed(
-                "the client speaks HTTP, Redis' or PostgreSQL's protocol without TLS, which this listener has",
+                "the client uses HTTP, Redis or PostgreSQL without TLS, but this listener requires TLS",
             ));
         }
         let accepted = async {
@@ -185,7 +186,7 @@ impl IncomingConnection {
             _ if first[0] == HANDSHAKE => tls::explain(error),
             Some(foreign @ Foreign::Proxy(_)) => foreign.at_kafka_port(),
             _ => format!(
-                "the client does not speak TLS, this listener is {protocol}: set security.protocol to that in the client"
+                "the client does not use TLS, but this listener is {protocol}: set the client's security.protocol to match"
             ),
         }
     }

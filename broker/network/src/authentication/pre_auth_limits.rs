@@ -187,16 +187,16 @@ impl PreAuthLimits {
 
 impl Collector for PreAuthLimits {
     fn collect(&self, out: &mut TextWriter) {
-        let help = "Connections that have not shown yet who they are.";
+        let help = "Connections that have not authenticated yet.";
         out.single(
             "weir_handshakes",
             Kind::Gauge,
             help,
             self.strangers[Port::Clients as usize].lock().count(),
         );
-        let (name, help) = ("weir_tls_handshakes_failed_total", "Handshakes of TLS that failed.");
+        let (name, help) = ("weir_tls_handshakes_failed_total", "Failed TLS handshakes.");
         out.single(name, Kind::Counter, help, self.failed_handshakes.load(Relaxed));
-        out.family("weir_logins_total", Kind::Counter, "Logins, by how they ended.");
+        out.family("weir_logins_total", Kind::Counter, "Authentication attempts by result.");
         out.sample(&[("outcome", "accepted")], self.logins.load(Relaxed));
         out.sample(&[("outcome", "refused")], self.refused_logins.load(Relaxed));
     }

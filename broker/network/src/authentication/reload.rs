@@ -125,7 +125,7 @@ impl ReloadState {
         checks.inspect(|checks| checks.is_shut.store(self.is_first, Relaxed));
         let unread = match self.entrance.tls().map(|tls| tls.reload()) {
             Some(Ok(true)) => {
-                tracing::info!(target: LOG_TARGET, listener = &*name, "certificates and keys were read anew");
+                tracing::info!(target: LOG_TARGET, listener = &*name, "reloaded certificates and keys");
                 None
             }
             Some(Err(error)) => Some(AuthenticatorError::new(&name, error)),
@@ -136,9 +136,9 @@ impl ReloadState {
             match self.is_first {
                 true => tracing::error!(
                     target: LOG_TARGET,
-                    "{problem}; it lets nobody in until that is mended, or taken back by `weir config set --unset`"
+                    "{problem}; the listener rejects all connections until this is fixed or reverted with `weir config set --unset`"
                 ),
-                false => tracing::error!(target: LOG_TARGET, "{problem}; it goes on with what it had"),
+                false => tracing::error!(target: LOG_TARGET, "{problem}; the previous configuration stays in effect"),
             }
         }
         self.problem = problem;
@@ -162,7 +162,7 @@ impl ReloadState {
             self.fetch_keys();
         }
         self.properties = listener.security.clone();
-        tracing::info!(target: LOG_TARGET, listener = listener.name, "its new settings are in force");
+        tracing::info!(target: LOG_TARGET, listener = listener.name, "applied the listener's new settings");
         Ok(())
     }
 
@@ -177,7 +177,7 @@ impl ReloadState {
 
 impl Collector for Authenticators {
     fn collect(&self, out: &mut TextWriter) {
-        let help = "When the certificate of a listener ends, in seconds since 1970.";
+        let help = "Expiry time of a listener's certificate in seconds since the Unix epoch.";
         out.family("weir_tls_certificate_expiry_timestamp_seconds", Kind::Gauge, help);
         for entrance in &self.all {
             if let Some(tls) = entrance.tls() {

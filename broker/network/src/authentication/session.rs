@@ -124,14 +124,17 @@ impl Session {
             Stage::LoggedIn if is_step => {
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ILLEGAL_STATE)
-                    .with_error_message(Some(StrBytes::from_static_str("This connection is logged in already.")));
+                    .with_error_message(Some(StrBytes::from_static_str(
+                        "This connection is already authenticated.",
+                    )));
                 failure(&request.header, &response)
             }
             Stage::LoggedIn => return None,
             Stage::New if is_handshake => self.begin(&mut state, request),
             Stage::New => {
                 let reason = format!(
-                    "{} came before the login: set security.protocol=SASL_SSL or SASL_PLAINTEXT in the client, as this listener has it",
+                    "received {} before authentication: set the client's security.protocol=SASL_SSL or SASL_PLAINTEXT to match this \
+                     listener",
                     api.name
                 );
                 Outcome::Close(reason.into())
@@ -142,7 +145,7 @@ impl Session {
                 out_of_turn(&request.header)
             }
             Stage::Talking { .. } | Stage::Checking | Stage::Failed => {
-                Outcome::Close(format!("{} came in the middle of a login", api.name).into())
+                Outcome::Close(format!("received {} during authentication", api.name).into())
             }
         })
     }
@@ -164,11 +167,17 @@ impl Session {
                 (state.stage, state.mechanism) = (Stage::Talking { exchange, is_bare }, name);
                 return request.answer(&response);
             }
-            Some((name, _)) => (0, format!("it has logged in by {}, and not by {name}", state.mechanism)),
+            Some((name, _)) => (
+                0,
+                format!(
+                    "the connection authenticated with {} and cannot switch to {name}",
+                    state.mechanism
+                ),
+            ),
             None => {
                 let asked: String = asked.chars().take(40).collect();
                 let reason = format!(
-                    "the client asks for {asked}, and sasl.enabled.mechanisms has {}",
+                    "the client requested {asked}, but sasl.enabled.mechanisms has {}",
                     enabled.join(", ")
                 );
                 (ResponseError::UnsupportedSaslMechanism.code(), reason)
@@ -193,7 +202,7 @@ impl Session {
             Err(error) => return error.into(),
         };
         if token.len() > self.guest.most_login_bytes() {
-            return Outcome::Close("a message of a login is larger than sasl.server.max.receive.size".into());
+            return Outcome::Close("a SASL message is larger than sasl.server.max.receive.size".into());
         }
         let (session, header) = (self.clone(), request.header.clone());
         Outcome::later(async move {
@@ -242,8 +251,9 @@ impl Session {
         let known = self.guest.info().shown.get_or_init(|| login.identity.clone());
         if *known != login.identity {
             let (before, now) = (&known.principal, &login.identity.principal);
-            let reason =
-                format!("this connection has logged in as {before}, and cannot do so as {now}, or by other means");
+            let reason = format!(
+                "this connection authenticated as {before} and cannot re-authenticate as {now} or by another method"
+            );
             return Err(refusal(reason, Some(now.name.clone())));
         }
         let mut state = self.state.lock();

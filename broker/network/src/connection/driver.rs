@@ -104,25 +104,25 @@ pub enum Ended {
     #[error("server stops")]
     Stopped,
     /// The server stops, and its deadline has passed.
-    #[error("server stops, requests in flight were dropped")]
+    #[error("the server is stopping; requests in flight were dropped")]
     Aborted,
     /// `connections.max.idle.ms`.
     #[error("idle")]
     Idle,
     /// `weir.max.response.bytes`.
-    #[error("answers were not read while there was no memory for others")]
+    #[error("the client did not read its responses while response memory was exhausted")]
     Unread,
     /// `weir.frame.timeout.ms`.
-    #[error("a frame did not arrive in time")]
+    #[error("timed out reading a frame")]
     FrameTimeout,
     /// A request that cannot be answered.
     #[error("{0}")]
     Refused(String),
     /// It has not shown who it is, and the log has been told.
-    #[error("it has not logged in")]
+    #[error("the client did not authenticate")]
     NotLetIn,
     /// It goes on at this door, as [`Connection::hand_over`] gives it.
-    #[error("it speaks another protocol")]
+    #[error("the client uses another protocol")]
     Elsewhere(Arc<dyn ProtocolHandler>),
     /// The socket, or a file that was being sent.
     #[error("{0}")]

@@ -89,22 +89,20 @@ impl Foreign {
             Foreign::Tls => "the client speaks TLS (security.protocol=SSL or SASL_SSL), this listener is PLAINTEXT: \
                              set security.protocol=PLAINTEXT in the client"
                 .to_owned(),
-            Foreign::Http => "the client speaks HTTP, this listener speaks Kafka's protocol: \
-                              metrics and health are at the admin listener (weir.admin.listen), and tables are served here \
-                              where weir.doors has http"
+            Foreign::Http => "the client speaks HTTP, this listener speaks Kafka's protocol: use the admin listener \
+                (weir.admin.listen) for metrics and health, or add http to weir.doors for tables"
                 .to_owned(),
-            Foreign::Http2 => "the client speaks HTTP/2 from its first byte, and tables are served over HTTP/1.1: \
-                               let it use that; gRPC is served where weir.doors has grpc"
+            Foreign::Http2 => "the client speaks HTTP/2 with prior knowledge: use HTTP/1.1 for tables, or add grpc to weir.doors for gRPC"
                 .to_owned(),
-            Foreign::Redis => "the client speaks Redis' protocol, this listener speaks Kafka's protocol: tables are served to it \
-                               where weir.doors has redis"
+            Foreign::Redis => "the client speaks Redis' protocol, this listener speaks Kafka's protocol: add redis to weir.doors to \
+                enable it"
                 .to_owned(),
-            Foreign::Postgres => "the client speaks PostgreSQL's protocol, this listener speaks Kafka's protocol: SQL is served \
-                                  to it where weir.doors has postgres"
+            Foreign::Postgres => "the client speaks PostgreSQL's protocol, this listener speaks Kafka's protocol: add postgres to \
+                weir.doors to enable it"
                 .to_owned(),
             Foreign::Proxy(version) => format!(
-                "a PROXY protocol header (version {version}) came, which this listener does not read: \
-                 turn it off in the load balancer in front of the broker"
+                "received a PROXY protocol header (version {version}), which this listener does not support: disable it in the load \
+                 balancer"
             ),
             other => format!(
                 "the client speaks {}, this listener speaks Kafka's protocol: correct the port in that client's settings",
@@ -119,12 +117,14 @@ impl Foreign {
             Foreign::Tls => {
                 "the client speaks TLS, the admin listener is plain HTTP: use http:// in place of https://".to_owned()
             }
-            Foreign::Kafka => "a Kafka client came to the admin listener, which is for HTTP: \
-                               let its bootstrap.servers name the port of the Kafka listener"
-                .to_owned(),
+            Foreign::Kafka => {
+                "a Kafka client connected to the admin listener, which serves HTTP: set its bootstrap.servers to the \
+                Kafka listener's port"
+                    .to_owned()
+            }
             Foreign::Proxy(version) => format!(
-                "a PROXY protocol header (version {version}) came, which the admin listener does not read: \
-                 turn it off in the load balancer in front of the broker"
+                "received a PROXY protocol header (version {version}), which the admin listener does not support: disable it in the \
+                 load balancer"
             ),
             other => format!(
                 "the client speaks {}, the admin listener is for HTTP: correct the port in that client's settings",
@@ -146,7 +146,7 @@ impl Foreign {
             Foreign::Amqp => "AMQP",
             Foreign::Mqtt => "MQTT",
             Foreign::ZooKeeper => "ZooKeeper's commands",
-            Foreign::Text => "a protocol of plain text",
+            Foreign::Text => "a plain-text protocol",
         }
     }
 

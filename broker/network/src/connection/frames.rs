@@ -31,7 +31,7 @@ pub enum FrameError {
     #[error("{}", .0.at_kafka_port())]
     Foreign(Foreign),
     /// Its size is negative, or beyond the limit of all frames.
-    #[error("a frame of {size} bytes is not within 0 to {limit} (socket.request.max.bytes)")]
+    #[error("frame size {size} is outside the range 0 to {limit} (socket.request.max.bytes)")]
     Size {
         /// As sent.
         size: i32,

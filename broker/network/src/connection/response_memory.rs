@@ -68,7 +68,7 @@ impl ResponseMemory {
 
 impl Collector for ResponseMemory {
     fn collect(&self, out: &mut TextWriter) {
-        let help = "Bytes of answers in memory that wait to be sent, as charged to weir.max.response.bytes.";
+        let help = "Bytes of responses waiting to be sent, as charged to weir.max.response.bytes.";
         out.single(
             "weir_responses_in_memory_bytes",
             Kind::Gauge,
@@ -198,7 +198,7 @@ impl ResponseReservation {
         });
         match built.await {
             Ok(outcome) => outcome,
-            Err(_) => Outcome::Close("the answer could not be built".into()),
+            Err(_) => Outcome::Close("cannot build the response".into()),
         }
     }
 }

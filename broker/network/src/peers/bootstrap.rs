@@ -33,39 +33,36 @@ pub(super) fn decide(own: &NodeState, is_listed: bool, answers: &BTreeMap<String
         (Some(one), None) => return Decision::Join(one.clone()),
         (Some(one), Some(other)) => {
             return Decision::Wait(format!(
-                "nodes of the list belong to different clusters, {one} and {other}: empty the data directories of one of them, or \
-                 mend the list"
+                "the nodes in --cluster belong to different clusters, {one} and {other}: correct the list, or empty the data \
+                 directories of one cluster"
             ));
         }
         (None, _) => {}
     }
     if !is_listed {
         return Decision::Wait(
-            "there is no cluster yet, and this node is not on the list of those that found it".to_owned(),
+            "the cluster does not exist yet, and this node is not in its bootstrap list (--cluster)".to_owned(),
         );
     }
     let missing: Vec<_> = answers.iter().filter(|(_, told)| told.is_none()).collect();
     if !missing.is_empty() {
         let addresses: Vec<_> = missing.into_iter().map(|(address, _)| address.as_str()).collect();
-        return Decision::Wait(format!(
-            "not all nodes of the list answer yet: {}",
-            addresses.join(", ")
-        ));
+        return Decision::Wait(format!("no response yet from {}", addresses.join(", ")));
     }
     if let Some(other) = told().find(|told| told.list != own.list) {
         return Decision::Wait(format!(
-            "node {} has another list of nodes: give all the same --cluster ({} here, {} there)",
+            "node {} has a different node list: use the same --cluster on all nodes ({} here, {} there)",
             other.node_id, own.list, other.list
         ));
     }
     if let Some(same) = told().find(|told| told.node_id == own.node_id) {
         return Decision::Wait(format!(
-            "two nodes have the id {}: give each its own --node-id",
+            "two nodes have the id {}: give each a unique --node-id",
             same.node_id
         ));
     }
     match told().map(|told| told.node_id).min() {
-        Some(lowest) if lowest < own.node_id => Decision::Wait(format!("node {lowest} founds the cluster")),
+        Some(lowest) if lowest < own.node_id => Decision::Wait(format!("node {lowest} bootstraps the cluster")),
         _ => Decision::Found,
     }
 }

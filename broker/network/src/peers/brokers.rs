@@ -81,10 +81,7 @@ impl Pool {
         stream.flush().await?;
         let size = stream.read_u32().await?;
         if size > MAX_ANSWER_BYTES {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "an answer that is too large",
-            ));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "response too large"));
         }
         let mut answer = vec![0; size as usize];
         stream.read_exact(&mut answer).await?;

@@ -186,7 +186,7 @@ fn read_part(stream: &mut Wire) -> io::Result<Bytes> {
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > MAX_PART {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a part that is too large"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "message part too large"));
     }
     // It grows with what arrives, not with what is claimed.
     let mut part = Vec::new();

@@ -52,7 +52,7 @@ impl Cluster {
 
     pub(super) fn take_client(&self, mut wire: Wire) -> io::Result<()> {
         let door = self.served.door.get();
-        let door = door.ok_or_else(|| io::Error::other("it is too early for clients"))?;
+        let door = door.ok_or_else(|| io::Error::other("the node is not ready for clients yet"))?;
         wire.socket().set_read_timeout(Some(SPEAKS_WITHIN))?;
         let first = wire.peek()?;
         let (stream, session) = self.keys.hand_over(wire);
@@ -78,7 +78,7 @@ impl Cluster {
     fn dial_for_clients(&self, node_id: i32) -> io::Result<Wire> {
         let (stream, there) = self.dial(node_id, Purpose::Client)?;
         if there.node_id != node_id || there.cluster_id != self.cluster_id() {
-            return Err(io::Error::other(format!("node {} answers in its place", there.node_id)));
+            return Err(io::Error::other(format!("node {} responded instead", there.node_id)));
         }
         #[cfg(target_os = "linux")]
         miss_silent(stream.socket())?;

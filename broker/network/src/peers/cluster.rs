@@ -54,7 +54,7 @@ pub enum ClusterError {
     #[error(transparent)]
     Secret(#[from] SecretError),
     /// The stores for TLS.
-    #[error("the nodes speak TLS with each other, as the listener {listener} does: {source}")]
+    #[error("cannot set up TLS between nodes from the settings of listener {listener}: {source}")]
     Tls {
         /// Whose settings they are.
         listener: String,
@@ -74,8 +74,8 @@ pub enum ClusterError {
     },
     /// It has been in another one.
     #[error(
-        "{dir} belongs to cluster {ours}, and the node at {address} to cluster {theirs}: nodes that have been apart cannot join. \
-         Start this one with an empty --data-dir, or as it was started before"
+        "{dir} belongs to cluster {ours}, but the node at {address} belongs to cluster {theirs}: separate clusters cannot be merged. \
+         Start this node with an empty --data-dir, or with its previous configuration"
     )]
     OfAnother {
         /// The data directory.
@@ -88,7 +88,7 @@ pub enum ClusterError {
         theirs: String,
     },
     /// The others do not take it.
-    #[error("the cluster does not admit this node: {0}")]
+    #[error("the cluster rejected this node: {0}")]
     Refused(String),
     /// Threads.
     #[error("cannot start threads: {0}")]
@@ -251,7 +251,7 @@ impl Cluster {
                     match thread.spawn(move || dial::run(&cluster, &node, id)) {
                         Ok(_) => _ = dialled.insert(id),
                         Err(error) => {
-                            tracing::warn!(target: LOG_TARGET, %error, "no thread for a connection to another node")
+                            tracing::warn!(target: LOG_TARGET, %error, "cannot start a thread for a peer connection")
                         }
                     }
                 }
@@ -309,11 +309,11 @@ impl Cluster {
         match self.node() {
             Some(node) => {
                 if let Some(repeated) = node.may_say(&format!("a node at {from}"), error) {
-                    tracing::warn!(target: LOG_TARGET, from, %error, repeated, "a connection to the port between nodes was refused");
+                    tracing::warn!(target: LOG_TARGET, from, %error, repeated, "rejected a connection to the peer port");
                 }
             }
             None => {
-                tracing::warn!(target: LOG_TARGET, from, %error, "a connection to the port between nodes was refused")
+                tracing::warn!(target: LOG_TARGET, from, %error, "rejected a connection to the peer port")
             }
         }
     }
@@ -341,7 +341,7 @@ impl Cluster {
         if peer.cluster_id != self.cluster_id() {
             let (theirs, ours) = (&peer.cluster_id, self.cluster_id());
             return Some(format!(
-                "node {} belongs to cluster {theirs}, and this one to {ours}",
+                "node {} belongs to cluster {theirs}, but this node belongs to {ours}",
                 peer.node_id
             ));
         }

@@ -67,7 +67,8 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                         send(cluster, stream, &outbox)
                     }
                     Some(through) => {
-                        tracing::warn!(target: LOG_TARGET, peer, %address, through, "no direct link to another node: a third node relays");
+                        tracing::warn!(target: LOG_TARGET, peer, %address, through, "no direct link to another node: relaying through \
+                            a third node");
                         let ended = send_relayed(cluster, stream, &outbox, through, peer);
                         relay = node.peers().relay_to(peer);
                         ended
@@ -77,8 +78,8 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 if !cluster.is_ending() {
                     let reason = ended
                         .err()
-                        .map_or_else(|| "it hung up".to_owned(), |error| error.to_string());
-                    tracing::warn!(target: LOG_TARGET, peer, reason, "the connection to another node broke");
+                        .map_or_else(|| "closed by the peer".to_owned(), |error| error.to_string());
+                    tracing::warn!(target: LOG_TARGET, peer, reason, "lost the connection to another node");
                 }
                 // Whether the node is gone, or only the connection, the next try tells. One that takes no stream, again, is not pressed.
                 let is_brief = begun.elapsed() < PAUSE;
@@ -89,14 +90,15 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             }
             // This says nothing about the node: it may be the relay that is gone.
             Err(error) if relay.is_some() => {
-                tracing::debug!(target: LOG_TARGET, peer, through = relay, %error, "a node does not relay");
+                tracing::debug!(target: LOG_TARGET, peer, through = relay, %error, "cannot relay through a node");
                 relay = None;
                 cluster.pause(PAUSE);
                 continue;
             }
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 if let Some(life) = known.take() {
-                    tracing::warn!(target: LOG_TARGET, peer, "another node is gone: what it led elects new leaders");
+                    tracing::warn!(target: LOG_TARGET, peer, "another node stopped unexpectedly: its partitions elect new leaders; \
+                        check its log and restart it");
                     cluster.note_death(node, peer, life);
                     node.peer_died(peer);
                 }
@@ -134,7 +136,10 @@ fn greet(cluster: &Cluster, relay: Option<i32>, peer: i32) -> io::Result<(Wire, 
     let (stream, identity) = cluster.dial_by(relay, peer, Purpose::Stream)?;
     match cluster.is_out(&identity) {
         None if identity.node_id == peer => Ok((stream, identity.life)),
-        None => Err(io::Error::other(format!("node {} answers there", identity.node_id))),
+        None => Err(io::Error::other(format!(
+            "that address belongs to node {}: check --cluster",
+            identity.node_id
+        ))),
         Some(reason) => Err(io::Error::other(reason)),
     }
 }

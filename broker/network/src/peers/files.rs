@@ -90,7 +90,7 @@ pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>, lane: Lane
         };
         let is_served = take_over(cluster, node, group, leader).unwrap_or_else(|error| {
             if let Some(repeated) = node.may_say("taking over a replica", &error) {
-                tracing::warn!(target: LOG_TARGET, ?group, leader, %error, repeated, "the files of a replica are asked for again");
+                tracing::warn!(target: LOG_TARGET, ?group, leader, %error, repeated, "retrying the transfer of a replica's files");
             }
             false
         });
@@ -207,12 +207,16 @@ pub(super) fn send(cluster: &Cluster, stream: &mut Wire, group: GroupId) -> io::
         false => &cluster.transfers.sending,
     };
     let Ok(_place) = places.try_acquire() else {
-        return call::write(stream, &PeerResponse::Later("it sends other files".to_owned()), &[]);
+        return call::write(
+            stream,
+            &PeerResponse::Later("the leader sent different files".to_owned()),
+            &[],
+        );
     };
     let Some(mut offer) = cluster.node().and_then(|node| node.offer(group)) else {
         return call::write(
             stream,
-            &PeerResponse::Later("it offers no files for now".to_owned()),
+            &PeerResponse::Later("the leader has no files to offer yet".to_owned()),
             &[],
         );
     };

@@ -99,7 +99,7 @@ pub(super) fn answer(
 ) -> io::Result<(Identity, Purpose)> {
     let (greeting, peer, purpose) = read_greeting(wire)?;
     if purpose == Purpose::Stream && !takes_streams {
-        return Err(io::Error::other("it is too early for a stream"));
+        return Err(io::Error::other("the node is not ready for replication yet"));
     }
     let answer = own.greeting(purpose);
     let proof = mac(secret, [b"listens", &greeting, &answer], wire)?.finalize();
@@ -113,22 +113,24 @@ fn read_greeting(wire: &mut Wire) -> io::Result<(Vec<u8>, Identity, Purpose)> {
     let mut bytes = vec![0; HEAD];
     let head = wire.read_exact(&mut bytes);
     if security::tls::begins_a_record(&bytes) {
-        let what = "it speaks TLS, and this node does not; while some nodes have none, set weir.peer.plaintext.allowed=true on those \
-                    that have";
+        let what = "the peer uses TLS and this node does not; until all nodes use TLS, set weir.peer.plaintext.allowed=true on those \
+            that do";
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, what));
     }
     head?;
     if &bytes[..8] != MAGIC {
-        return Err(invalid("it is no node of Weir"));
+        return Err(invalid(
+            "the address is not the peer port of a Weir node: check --cluster and --peer-listen",
+        ));
     }
     if bytes[8] != VERSION {
-        return Err(invalid("it speaks another version of the protocol between nodes"));
+        return Err(invalid("the peer uses an incompatible version of the peer protocol"));
     }
     let purpose = match bytes[9] {
         1 => Purpose::Stream,
         2 => Purpose::Call,
         3 => Purpose::Client,
-        _ => return Err(invalid("it wants something unknown")),
+        _ => return Err(invalid("the peer requested an unknown connection type")),
     };
     let level = match &bytes[10..16] == LEVEL {
         true => i16::from_be_bytes([bytes[16], bytes[17]]),
@@ -143,7 +145,7 @@ fn read_greeting(wire: &mut Wire) -> io::Result<(Vec<u8>, Identity, Purpose)> {
     let mut id = vec![0; usize::from(bytes[82])];
     wire.read_exact(&mut id)?;
     bytes.extend_from_slice(&id);
-    let cluster_id = String::from_utf8(id).map_err(|_| invalid("its cluster has no readable id"))?;
+    let cluster_id = String::from_utf8(id).map_err(|_| invalid("the peer sent an invalid cluster id"))?;
     let identity = Identity {
         node_id,
         life,
@@ -171,7 +173,7 @@ fn check(expected: Hmac<Sha256>, wire: &mut Wire) -> io::Result<()> {
     let mut proof = [0; MAC];
     wire.read_exact(&mut proof)?;
     expected.verify_slice(&proof).map_err(|_| {
-        let what = "it does not know this cluster's secret: all nodes need the same --cluster-secret-file";
+        let what = "the peer does not know this cluster's secret: all nodes need the same --cluster-secret-file";
         io::Error::new(io::ErrorKind::PermissionDenied, what)
     })
 }

@@ -149,7 +149,8 @@ impl Keys {
             }
             Err(_) if self.allows_plaintext => new_wire(),
             Err(error) => {
-                let what = "it hangs up on TLS; while some nodes have none, set weir.peer.plaintext.allowed=true on those that have";
+                let what = "the peer closed the connection during the TLS handshake; until all nodes use TLS, set \
+                    weir.peer.plaintext.allowed=true on those that do";
                 *self.refusal.lock() = Some(format!("{address}: {what}"));
                 Err(io::Error::new(error.kind(), what))
             }

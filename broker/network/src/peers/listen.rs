@@ -68,7 +68,7 @@ impl Streams {
         let lives = known.heard.lock().is_some_and(|heard| heard.elapsed() < LIVES);
         lives.then(|| {
             format!(
-                "two processes are node {}: one of them runs on a copy of the other's data directory, and is to be stopped",
+                "two processes claim to be node {}: stop the one that runs on a copy of the other's data directory",
                 peer.node_id
             )
         })
@@ -87,11 +87,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
         let cluster = cluster.clone();
         let serve = move || {
             if let Err(error) = greet(&cluster, stream, place) {
-                tracing::debug!(target: LOG_TARGET, %error, "a connection between nodes ended");
+                tracing::debug!(target: LOG_TARGET, %error, "peer connection closed");
             }
         };
         if let Err(error) = Builder::new().name("weir-peer".to_owned()).spawn(serve) {
-            tracing::warn!(target: LOG_TARGET, %error, "no thread for a connection between nodes");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot start a thread for a peer connection");
         }
     }
 }
@@ -120,7 +120,7 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io:
         if !is_of_any && cluster.cluster_id().is_empty() {
             return call::write(
                 &mut stream,
-                &PeerResponse::Later("it has not joined a cluster yet".to_owned()),
+                &PeerResponse::Later("the node has not joined a cluster yet".to_owned()),
                 &[],
             );
         }
@@ -153,7 +153,7 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io:
         return cluster.take_client(stream);
     }
     let Some(node) = cluster.node() else {
-        return Err(io::Error::other("it is too early for a stream"));
+        return Err(io::Error::other("the node is not ready for replication yet"));
     };
     let incoming = Arc::new(Incoming {
         stream: stream.socket().try_clone()?,
@@ -224,12 +224,11 @@ fn read_frame(stream: &mut impl BufRead, spares: &mut BufferPool) -> io::Result<
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > MAX_FRAME {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a frame that is too large"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "frame too large"));
     }
     let mut bytes = spares.take(length);
     if stream.take(length as u64).read_to_end(&mut bytes)? < length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Frame::decode(spares.lend(bytes))
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "bytes that are no frame"))
+    Frame::decode(spares.lend(bytes)).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "malformed frame"))
 }

@@ -86,14 +86,14 @@ impl Cluster {
             return Err(io::Error::other("weir.peer.relay.enable is false"));
         }
         if relayed >= MAX_RELAYED {
-            return Err(io::Error::other(format!("it relays {MAX_RELAYED} connections already")));
+            return Err(io::Error::other(format!("it already relays {MAX_RELAYED} connections")));
         }
         let is_direct = self
             .node()
             .is_some_and(|node| self.direct_peers(&node).contains(&target));
         match self.address_of(target).filter(|_| is_direct) {
             Some(address) => keys::connect(&address),
-            None => Err(io::Error::other(format!("it does not reach node {target} either"))),
+            None => Err(io::Error::other(format!("it cannot reach node {target} either"))),
         }
     }
 }

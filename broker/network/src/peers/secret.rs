@@ -21,12 +21,12 @@ const LEAST: usize = 16;
 pub enum SecretError {
     /// Nobody has given one.
     #[error(
-        "the nodes of a cluster need a common secret, and there is none: make one with `openssl rand -base64 32 > {FILE}`, copy \
-         that file to each node, readable for this user alone, and name it with --cluster-secret-file"
+        "a cluster needs a shared secret: create one with `openssl rand -base64 32 > {FILE}`, copy the file to each node, readable \
+         only by the broker's user, and pass it with --cluster-secret-file"
     )]
     Missing,
     /// The file cannot be read.
-    #[error("the cluster's secret cannot be read from {path}: {source}")]
+    #[error("cannot read the cluster secret from {path}: {source}")]
     Io {
         /// The file.
         path: PathBuf,
@@ -34,7 +34,7 @@ pub enum SecretError {
         source: io::Error,
     },
     /// It is none.
-    #[error("{0} has fewer than {LEAST} bytes, which can be guessed: make a longer secret")]
+    #[error("the cluster secret in {0} is shorter than {LEAST} bytes: use a longer one")]
     Short(PathBuf),
 }
 

@@ -97,7 +97,7 @@ impl TableRpc {
                 }
             };
             if let Err(error) = answered.await {
-                tracing::debug!(target: LOG_TARGET, %error, "a connection between tables ended");
+                tracing::debug!(target: LOG_TARGET, %error, "table RPC connection closed");
             }
         });
     }
@@ -178,7 +178,7 @@ async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(target: LOG_TARGET, node, %error, "the tables of another node cannot be asked");
+            tracing::debug!(target: LOG_TARGET, node, %error, "cannot send a table RPC to another node");
         }
     }
 }
@@ -238,6 +238,6 @@ async fn read(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
 fn check_length(length: usize) -> io::Result<()> {
     match length <= MAX_BYTES {
         true => Ok(()),
-        false => Err(io::Error::new(io::ErrorKind::InvalidData, "a frame that is too large")),
+        false => Err(io::Error::new(io::ErrorKind::InvalidData, "frame too large")),
     }
 }

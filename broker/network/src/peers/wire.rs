@@ -112,7 +112,7 @@ impl Wire {
 
     /// For a task to go on with. What has arrived and is not read is in the session.
     pub(super) fn into_parts(self) -> (TcpStream, Option<Connection>) {
-        assert_eq!(self.socket.reader.capacity(), 0, "what was read ahead would be lost");
+        assert_eq!(self.socket.reader.capacity(), 0, "buffered input would be lost");
         (self.socket.reader.into_inner(), self.tls.map(|tls| *tls))
     }
 }
@@ -162,7 +162,7 @@ impl Socket {
             let why = tls::explain(&io::Error::other(error));
             return Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                format!("TLS has failed: {why}"),
+                format!("TLS failed: {why}"),
             ));
         }
         Ok(read)

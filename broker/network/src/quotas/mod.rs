@@ -133,7 +133,7 @@ impl Quotas {
         paused.times.fetch_add(1, Relaxed);
         paused.millis.fetch_add(pause_ms, Relaxed);
         if let Some(repeated) = self.node.may_say("a quota", &kind.key()) {
-            tracing::info!(target: LOG_TARGET, quota = kind.key(), %who, pause_ms, repeated, "a client is above its quota");
+            tracing::info!(target: LOG_TARGET, quota = kind.key(), %who, pause_ms, repeated, "a client exceeded its quota");
         }
     }
 }
@@ -160,13 +160,13 @@ fn rules_of(quotas: &ClientQuotas) -> Rules {
 impl Collector for Quotas {
     fn collect(&self, out: &mut TextWriter) {
         let by_kind = || Kind::ALL.iter().map(|kind| [("quota", kind.key())]).zip(&self.paused);
-        let help = "Times that a client was found above a quota.";
+        let help = "Times a client exceeded a quota.";
         out.family("weir_quota_throttled_total", Family::Counter, help);
         by_kind().for_each(|(labels, paused)| out.sample(&labels, paused.times.load(Relaxed)));
-        let help = "How long clients were told to pause for a quota.";
+        let help = "Total throttle time imposed on clients by quotas.";
         out.family("weir_quota_throttled_seconds_total", Family::Counter, help);
         by_kind().for_each(|(labels, paused)| out.sample(&labels, paused.millis.load(Relaxed) as f64 / 1000.0));
-        let help = "Accounts in which the use of quotas is counted.";
+        let help = "Accounts in which quota usage is tracked.";
         out.single("weir_quota_accounts", Family::Gauge, help, self.ledger.accounts());
     }
 }

@@ -133,7 +133,7 @@ impl<S: Service> Server<S> {
             let taken = taken.and_then(|stream| Ok((stream.peer_addr()?, stream)));
             match taken {
                 Ok((peer, stream)) => server.admit(stream, peer, &Authenticator::open(""), session).await,
-                Err(error) => debug!(target: LOGGER, %error, "a connection of another node ended"),
+                Err(error) => debug!(target: LOGGER, %error, "peer connection closed"),
             }
         });
     }
@@ -239,7 +239,7 @@ impl<S: Service> Server<S> {
                     // The peer that gave up before it was accepted is no reason to rest.
                     if error.kind() != io::ErrorKind::ConnectionAborted {
                         if let Some(repeated) = self.repeats.lock().say(None, &error.to_string(), Instant::now()) {
-                            warn!(target: LOGGER, %error, repeated, "cannot accept connections, trying again{}", advice(&error));
+                            warn!(target: LOGGER, %error, repeated, "cannot accept connections, retrying{}", advice(&error));
                         }
                         tokio::time::sleep(ACCEPT_BACK_OFF).await;
                     }
@@ -353,7 +353,7 @@ impl<S: Service> Server<S> {
 fn advice(error: &io::Error) -> &'static str {
     let errno = rustix::io::Errno::from_io_error(error);
     match errno {
-        Some(rustix::io::Errno::MFILE) => ": raise the limit of open files (LimitNOFILE)",
+        Some(rustix::io::Errno::MFILE) => ": raise the open file limit (LimitNOFILE)",
         _ => "",
     }
 }

@@ -18,7 +18,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why traces cannot be sent as it is asked.
 #[derive(Debug, thiserror::Error)]
-#[error("traces cannot be sent: {name} {problem}")]
+#[error("cannot export traces: {name} {problem}")]
 pub struct TraceError {
     /// The property or the variable.
     pub(super) name: String,
@@ -67,19 +67,19 @@ impl TraceConfig {
         };
         if let Some((name, _)) = of_exporter("PROTOCOL").filter(|(_, protocol)| protocol != "http/protobuf") {
             let problem =
-                "asks for what Weir does not speak: set it to http/protobuf, with the collector's port for that (4318)";
+                "names an unsupported protocol: set it to http/protobuf and use the collector's HTTP port (4318)";
             return Err(wrong(&name, problem));
         }
         let timeout = of_exporter("TIMEOUT").map(|(name, ms)| {
             let ms = ms.parse().ok().filter(|ms| *ms > 0);
-            ms.ok_or_else(|| wrong(&name, "is no number of milliseconds above 0"))
+            ms.ok_or_else(|| wrong(&name, "must be a positive number of milliseconds"))
         });
         let own = match (of_exporter("CLIENT_CERTIFICATE"), of_exporter("CLIENT_KEY")) {
             (Some((_, certificate)), Some((_, key))) => Some((certificate.into(), key.into())),
             (Some((name, _)), None) | (None, Some((name, _))) => {
                 return Err(wrong(
                     &name,
-                    "is half of a pair: set both CLIENT_CERTIFICATE and CLIENT_KEY",
+                    "is incomplete: set both CLIENT_CERTIFICATE and CLIENT_KEY",
                 ));
             }
             (None, None) => None,
@@ -124,11 +124,11 @@ fn endpoint(named: Option<Named>) -> Result<Uri, TraceError> {
     };
     let is_http = |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
     let uri = whole.parse().ok().filter(is_http);
-    let uri = uri.ok_or_else(|| wrong(&name, "is no address like http://collector:4318"))?;
+    let uri = uri.ok_or_else(|| wrong(&name, "must be a URL such as http://collector:4318"))?;
     match uri.authority().is_some_and(|it| it.as_str().contains('@')) {
         true => Err(wrong(
             &name,
-            "has a user in it: put credentials into OTEL_EXPORTER_OTLP_HEADERS",
+            "contains a user name: put credentials in OTEL_EXPORTER_OTLP_HEADERS",
         )),
         false => Ok(uri),
     }
@@ -141,7 +141,7 @@ fn headers(named: &Named) -> Result<HeaderMap, TraceError> {
         Some((HeaderName::try_from(key).ok()?, value))
     };
     let all: Option<HeaderMap> = pairs(named)?.into_iter().map(header).collect();
-    all.ok_or_else(|| wrong(&named.0, "has what cannot stand in a header of HTTP"))
+    all.ok_or_else(|| wrong(&named.0, "contains characters that are invalid in an HTTP header"))
 }
 
 /// `key=value,key=value`, the values percent-encoded.
@@ -152,7 +152,7 @@ fn pairs((name, text): &Named) -> Result<Vec<(String, String)>, TraceError> {
         Some((key.trim().to_owned(), value.into_owned()))
     };
     let all: Option<Vec<_>> = text.split(',').filter(|it| !it.trim().is_empty()).map(pair).collect();
-    all.ok_or_else(|| wrong(name, "is no list like key=value,key=value"))
+    all.ok_or_else(|| wrong(name, "must be a list such as key=value,key=value"))
 }
 
 pub(super) fn wrong(name: &str, problem: impl Into<String>) -> TraceError {

@@ -85,7 +85,7 @@ impl Traces {
 
 impl Collector for Traces {
     fn collect(&self, out: &mut TextWriter) {
-        let help = "Slow requests, by what has become of their traces.";
+        let help = "Slow requests by the outcome of their trace.";
         out.family("weir_traces_total", Kind::Counter, help);
         for (outcome, count) in [
             ("sent", &self.counts.sent),

@@ -87,7 +87,7 @@ impl<S: Service> Connection<S> {
             FrameError::Foreign(foreign) => match (self.shared.doors.of(*foreign, &self.guest), foreign) {
                 (Some(door), _) => return Ended::Elsewhere(door),
                 (None, Foreign::Tls) => {
-                    "the client speaks TLS, this listener is SASL_PLAINTEXT: set security.protocol to that in the client"
+                    "the client uses TLS, but this listener is SASL_PLAINTEXT: set the client's security.protocol to match"
                         .to_owned()
                 }
                 (None, _) => {
@@ -99,7 +99,7 @@ impl<S: Service> Connection<S> {
             },
             FrameError::Size { .. } | FrameError::Request { .. } => {
                 self.shared.metrics.limits.reached(Limit::SaslServerMaxReceiveSize);
-                format!("at this point of a login a frame has {most} bytes at most (sasl.server.max.receive.size)")
+                format!("frames are limited to {most} bytes at this stage of authentication (sasl.server.max.receive.size)")
             }
         };
         Ended::Refused(reason)

@@ -41,7 +41,7 @@ impl Cluster {
     pub(super) fn led_by(&self, node_id: i32) -> PeerResponse {
         match self.node().and_then(|node| node.led_by(node_id)) {
             Some(led) => PeerResponse::Leads(led.into_iter().map(Lead::from).collect()),
-            None => PeerResponse::Later("it is not heard here".to_owned()),
+            None => PeerResponse::Later("the node is not reachable from here".to_owned()),
         }
     }
 }

@@ -81,7 +81,7 @@ impl Cluster {
             PeerRequest::Stopping { node_id, life } => self.note_stopping(node_id, life),
             // Answered where the connection is.
             PeerRequest::Files { .. } | PeerRequest::Relay { .. } => {
-                PeerResponse::Refused("it is asked for apart".to_owned())
+                PeerResponse::Refused("this request needs its own connection".to_owned())
             }
         };
         (answer, Bytes::new())
@@ -95,7 +95,10 @@ impl Cluster {
 
     async fn change_here(&self, topic: &str, change: TableChange) -> (PeerResponse, Bytes) {
         let (Some(node), Some(tables)) = (self.node(), self.served.tables.get()) else {
-            return (PeerResponse::Later("it is only starting".to_owned()), Bytes::new());
+            return (
+                PeerResponse::Later("the node is still starting".to_owned()),
+                Bytes::new(),
+            );
         };
         if !node.is_controller() {
             let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
@@ -131,7 +134,10 @@ impl Cluster {
 
     fn answer_request(&self, asker: &RequestOrigin, frame: Bytes) -> (PeerResponse, Bytes) {
         let (Some(node), Some(api)) = (self.node(), self.api.get()) else {
-            return (PeerResponse::Later("it is only starting".to_owned()), Bytes::new());
+            return (
+                PeerResponse::Later("the node is still starting".to_owned()),
+                Bytes::new(),
+            );
         };
         if !node.is_controller() {
             let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
@@ -163,7 +169,7 @@ impl Cluster {
         decide: impl FnOnce(&node::metadata::image::Image) -> node::metadata::Decision<R>,
     ) -> (Option<R>, PeerResponse) {
         let Some(node) = self.node() else {
-            return (None, PeerResponse::Later("it is only starting".to_owned()));
+            return (None, PeerResponse::Later("the node is still starting".to_owned()));
         };
         let controller = || node.metadata_partition().known_leader().map(|(leader, _)| leader);
         if !node.is_controller() {

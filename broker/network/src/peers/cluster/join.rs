@@ -70,7 +70,7 @@ impl Cluster {
                     let cluster_id = topic_id::encode(Uuid::new_v4());
                     self.write_place(disk, data_dir, &cluster_id, None)?;
                     self.cluster_id.store(Arc::new(cluster_id.clone()));
-                    tracing::info!(target: LOG_TARGET, cluster_id, "founding a cluster");
+                    tracing::info!(target: LOG_TARGET, cluster_id, "bootstrapping a new cluster");
                     return Ok(Joined(()));
                 }
                 Decision::Join(cluster_id) => {
@@ -92,7 +92,7 @@ impl Cluster {
                             return Ok(Joined(()));
                         }
                         Some(PeerResponse::Refused(reason)) => return Err(ClusterError::Refused(reason)),
-                        _ => format!("cluster {cluster_id} has no controller that could admit this node"),
+                        _ => format!("cluster {cluster_id} has no controller to admit this node"),
                     }
                 }
                 Decision::Wait(reason) => reason,
@@ -201,7 +201,7 @@ impl Cluster {
                     target: LOG_TARGET,
                     known,
                     wanted,
-                    "waiting until all nodes of the list are there: one that has left is to be taken off the list"
+                    "waiting for all nodes in --cluster to register and become voters; remove any node that has left from the list"
                 );
             }
             self.pause(ROUND);
@@ -222,12 +222,12 @@ impl Cluster {
             match answer {
                 Some(PeerResponse::Done { applied }) => return applied,
                 Some(PeerResponse::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
-                    tracing::error!(target: LOG_TARGET, reason, "the cluster's controller refuses this node");
+                    tracing::error!(target: LOG_TARGET, reason, "the controller rejected this node");
                 }
                 _ => {}
             }
             if !std::mem::replace(&mut said, true) {
-                tracing::info!(target: LOG_TARGET, "waiting for the cluster's controller");
+                tracing::info!(target: LOG_TARGET, "waiting for the controller");
             }
             self.pause(ROUND);
         }
@@ -252,7 +252,7 @@ impl Cluster {
             if !std::mem::replace(&mut said, true) {
                 tracing::warn!(
                     target: LOG_TARGET,
-                    "the other nodes need an address of this one, and none of the list leads here: set --peer-listen HOST:PORT"
+                    "no address in --cluster leads to this node, so the other nodes cannot reach it: set --peer-listen HOST:PORT"
                 );
             }
             self.pause(ROUND);

@@ -12,7 +12,7 @@ impl Cluster {
         let needed = self.node()?.image().feature_level(WEIR_VERSION);
         (peer.level < needed).then(|| {
             format!(
-                "node {} runs a release of Weir that is too old for this cluster, which has {WEIR_VERSION} {needed}: upgrade that node",
+                "node {} runs a Weir release that is too old for this cluster ({WEIR_VERSION} {needed}): upgrade that node",
                 peer.node_id
             )
         })
@@ -25,7 +25,7 @@ impl Cluster {
         let others = image.brokers().filter(|it| it.id != self.node_id && !is_given_up(it));
         let reasons = others.filter_map(|Broker { id, .. }| match self.streams.level_of(*id) {
             None => Some(format!(
-                "node {id} is not heard: start it, or take it out of the cluster"
+                "node {id} is unreachable: start it, or remove it from the cluster"
             )),
             Some(has) => (has < level).then(|| format!("node {id} runs an earlier release: upgrade it first")),
         });

@@ -29,7 +29,7 @@ impl Cluster {
         {
             tracing::error!(
                 target: LOG_TARGET,
-                "TLS between nodes, as requests have set it: {error}; it goes on with what its settings say"
+                "cannot apply the dynamic TLS settings for peer connections: {error}; the static settings stay in effect"
             );
         }
     }
@@ -41,8 +41,8 @@ impl Cluster {
         if config.allows_plaintext {
             tracing::warn!(
                 target: LOG_TARGET,
-                "weir.peer.plaintext.allowed is set, so who is between two nodes can have them speak without TLS: take it away once all \
-                 nodes have TLS"
+                "weir.peer.plaintext.allowed is set, so an attacker between two nodes can downgrade them to plaintext: remove it once \
+                 all nodes use TLS"
             );
         }
         let (cluster, mut said) = (self.clone(), None);
@@ -55,14 +55,15 @@ impl Cluster {
                 let taken = changed.map(|changed| tls.reconfigure(changed));
                 let read = tls.reload();
                 if matches!(taken, Some(Ok(()))) || matches!(read, Ok(true)) {
-                    tracing::info!(target: LOG_TARGET, "certificates and keys for the other nodes were read anew");
+                    tracing::info!(target: LOG_TARGET, "reloaded certificates and keys for peer connections");
                 }
                 let problem = taken
                     .and_then(Result::err)
                     .or(read.err())
                     .map(|error| error.to_string());
                 if let Some(problem) = problem.as_ref().filter(|_| problem != said) {
-                    tracing::error!(target: LOG_TARGET, "TLS between nodes: {problem}; it goes on with what it had");
+                    tracing::error!(target: LOG_TARGET, "cannot reload TLS for peer connections: {problem}; the previous \
+                        configuration stays in effect");
                 }
                 said = problem;
             }

@@ -105,15 +105,15 @@ impl Cluster {
                     next.extend(controller.filter(|id| *id != self.node_id))
                 }
                 Ok((PeerResponse::Later(reason), _)) => {
-                    tracing::debug!(target: LOG_TARGET, id, reason, "a node cannot answer yet")
+                    tracing::debug!(target: LOG_TARGET, id, reason, "a node is not ready to respond")
                 }
                 Ok((answer, body)) => return ControllerReply::Answered(answer, body),
                 Err(CallError::NotAsked(error)) => {
-                    tracing::debug!(target: LOG_TARGET, id, %error, "a node cannot be asked")
+                    tracing::debug!(target: LOG_TARGET, id, %error, "cannot send a request to a node")
                 }
                 // It may have been done. Only a client can say whether it is to be asked for again.
                 Err(CallError::NotAnswered(error)) => {
-                    tracing::debug!(target: LOG_TARGET, id, %error, "a node has not answered");
+                    tracing::debug!(target: LOG_TARGET, id, %error, "a node did not respond");
                     if matches!(question, PeerRequest::Request { .. }) {
                         return ControllerReply::Unknown;
                     }
@@ -190,8 +190,9 @@ impl Cluster {
         let begun = Instant::now();
         // One at a time, for each takes threads and connections: all first writes to a table ask for the same.
         let turn = tokio::time::timeout(CHANGED_WITHIN, self.changing_tables.lock()).await;
-        let _turn = turn
-            .map_err(|_| Error::Unavailable("earlier changes of tables wait for other nodes: try again".to_owned()))?;
+        let _turn = turn.map_err(|_| {
+            Error::Unavailable("earlier table changes are waiting for other nodes: try again".to_owned())
+        })?;
         let question = Arc::new(PeerRequest::Table {
             topic: topic.to_owned(),
             change: TableChange::of(change),

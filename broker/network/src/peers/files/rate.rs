@@ -71,7 +71,7 @@ impl Rate {
                 }
             }
         }
-        Err(io::Error::other("the node stops, or its rate lets nothing through"))
+        Err(io::Error::other("the node is stopping, or its transfer rate is zero"))
     }
 
     /// So many go.
