@@ -83,6 +83,10 @@ mod tests {
         for bad in ["debugg", "info,verbose", "broker", "9", "broker=loud"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
-        assert!(parse("debugg").unwrap_err().starts_with("\"debugg\" is no log level"));
+        assert!(
+            parse("debugg")
+                .unwrap_err()
+                .starts_with("\"debugg\" is not a log level")
+        );
     }
 }

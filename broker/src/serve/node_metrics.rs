@@ -232,7 +232,7 @@ impl Collector for NodeCollector {
                 "fdatasync and fsync calls, plus write-ahead ring writes.",
                 &syncs,
             ),
-            ("weir_syncfs_total", "syncfs calls", &filesystem_syncs),
+            ("weir_syncfs_total", "syncfs calls.", &filesystem_syncs),
             ("weir_sync_failures_total", "Failed syncs.", &failures),
             (
                 "weir_scrubbed_bytes_total",

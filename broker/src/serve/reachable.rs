@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_name_that_only_this_machine_knows_is_doubted() {
-        assert!(doubt("0123456789ab", false, "0123456789ab").contains("random name of this container"));
+        assert!(doubt("0123456789ab", false, "0123456789ab").contains("this container's random host name"));
         assert!(doubt("broker-0", true, "broker-0").contains("broker-0.SERVICE:9092"));
         for (host_name, is_pod, host) in [
             ("broker-0", false, "broker-0"),
@@ -132,7 +132,7 @@ mod tests {
         let error = io::Error::other("Name or service not known");
         let said = unknown::<()>(Err(error)).unwrap();
         assert!(
-            said.contains("not found from here (Name or service not known): check --advertise"),
+            said.contains("cannot be resolved from here (Name or service not known): check --advertise"),
             "{said}"
         );
     }

@@ -28,8 +28,8 @@ fn a_command_counts_only_if_it_ends_well_in_time() {
     for (command, limit, told) in [
         ("echo key; exit 3", patient, "exit status: 3"),
         ("exec yes", patient, "more than 65536 bytes"),
-        ("exec sleep 60", Duration::from_millis(20), "not ended within 20ms"),
-        ("exec sleep 60 >&-", Duration::from_millis(20), "not ended within 20ms"),
+        ("exec sleep 60", Duration::from_millis(20), "timed out after 20ms"),
+        ("exec sleep 60 >&-", Duration::from_millis(20), "timed out after 20ms"),
     ] {
         let refused = run(command, limit).unwrap_err().to_string();
         assert!(refused.contains(told), "{command}: {refused}");

@@ -78,7 +78,9 @@ fn an_unknown_variable_is_one_warning_and_no_error() {
 #[test]
 fn a_wrong_value_of_a_known_property_stops_the_start() {
     let said = start(&[("KAFKA_LOG_RETENTION_HOURS", "7d"), ("KAFKA_NUM_PARTITIONS", "\"3\"")]).unwrap_err();
-    assert!(said.starts_with("2 settings stop the start:\n  KAFKA_LOG_RETENTION_HOURS: log.retention.hours cannot be"));
+    assert!(
+        said.starts_with("2 settings prevent startup:\n  KAFKA_LOG_RETENTION_HOURS: log.retention.hours cannot be")
+    );
     assert!(start(&[("KAFKA_AUTHORIZER_CLASS_NAME", "Acl")]).is_err());
 }
 

@@ -137,8 +137,8 @@ fn other_unknown_names_are_one_warning_that_shows_no_value() {
     assert_eq!(
         config.warnings(),
         [
-            "server.properties: each of confluent.license (line 1), heap.opts (line 3), retention.ms (line 4; a topic's; the \
-             broker's is log.retention.ms) has no effect: unknown to Weir and to Kafka 4"
+            "server.properties: each of confluent.license (line 1), heap.opts (line 3), retention.ms (line 4; a topic setting; \
+         the broker setting is log.retention.ms) has no effect: unknown to Weir and to Kafka 4"
         ]
     );
 }
@@ -170,7 +170,7 @@ fn all_problems_are_told_at_once_in_the_order_of_the_file() {
     ]));
     let said = problems.unwrap_err().to_string();
     let lines: Vec<&str> = said.lines().collect();
-    assert_eq!(lines[0], "7 settings stop the start:");
+    assert_eq!(lines[0], "7 settings prevent startup:");
     let of_lines = [1, 2, 3, 4, 5, 7, 8].map(|line| format!("  server.properties, line {line}: "));
     assert!(
         lines[1..].iter().zip(&of_lines).all(|(line, of)| line.starts_with(of)),
@@ -209,7 +209,7 @@ fn of_several_directories_only_those_are_cordoned_that_there_are() {
         [None, None, None]
     );
     assert!(several.refuse_cordon("/a,/d").is_some_and(|it| it.contains("has /d")));
-    assert!(refusal(&[("log.dirs", "/a,/b"), ("cordoned.log.dirs", "/d")]).contains("none of log.dirs"));
+    assert!(refusal(&[("log.dirs", "/a,/b"), ("cordoned.log.dirs", "/d")]).contains("not in log.dirs"));
     assert_eq!(broker(&[("log.dirs", "/a")]).refuse_cordon("yes"), None);
 }
 

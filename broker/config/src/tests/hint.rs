@@ -91,7 +91,7 @@ fn a_secret_among_the_arguments_is_warned_of() {
     };
     let warnings = start(vec![assignment]).unwrap().warnings().concat();
     assert!(
-        warnings.contains("list of processes") && !warnings.contains("Marmalade"),
+        warnings.contains("process list") && !warnings.contains("Marmalade"),
         "{warnings}"
     );
 }

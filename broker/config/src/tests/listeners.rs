@@ -68,18 +68,18 @@ fn an_advertised_name_without_a_listener_is_told() {
     // Nothing is missing: it is only told to nobody.
     let config = broker(&two("INSIDE://a:1,OUTSIDE://b:2,OTHER://c:3"));
     assert_eq!(listeners(&config)[1], "OUTSIDE 0.0.0.0:9094 b:2");
-    assert!(doubts(&config)[0].contains("line 5: advertised.listeners has OTHER, and listeners does not"));
+    assert!(doubts(&config)[0].contains("line 5: advertised.listeners has OTHER, which is not in listeners"));
     // A name that was mistyped.
     let said = refusal(&two("INSIDE://a:1,OUTSDE://b:2"));
     assert!(
-        said.contains("has OUTSDE, which is no listener, and none for OUTSIDE"),
+        said.contains("has OUTSDE, which is not a listener, and no entry for OUTSIDE"),
         "{said}"
     );
     let config = broker(&two("OUTSIDE://b:2"));
     assert_eq!(listeners(&config)[0], "INSIDE :9092 host.example:9092");
-    assert!(doubts(&config)[0].contains("has none for INSIDE"));
+    assert!(doubts(&config)[0].contains("has no entry for INSIDE"));
     let config = broker(&[&TWO[..3], &[("inter.broker.listener.name", "INSDE")]].concat());
-    let said = "inter.broker.listener.name is INSDE, which is no listener: give one of INSIDE, OUTSIDE";
+    let said = "inter.broker.listener.name is INSDE, which is not a listener: use one of INSIDE, OUTSIDE";
     assert!(doubts(&config)[0].contains(said), "{:?}", doubts(&config));
     // One listener on top of a file for several.
     let mut assignments = in_file(&two("INSIDE://a:1,OUTSIDE://b:2"));
@@ -122,8 +122,8 @@ fn a_flag_that_hides_a_promise_of_safety_is_told_with_it() {
         [
             "--listen hides listeners=SASL_SSL://:9093 of server.properties, line 1: connections are neither encrypted nor \
              authenticated",
-            "--set hides authorizer.class.name=Some of server.properties, line 2: there is no authorizer, every client may \
-             do everything",
+            "--set overrides authorizer.class.name=Some from server.properties, line 2: no authorizer is configured, so all \
+         clients have full access",
         ]
     );
     let mut harmless = in_file(&SHIPPED);
@@ -151,12 +151,12 @@ fn kafkas_file_of_one_node_of_several_says_who_the_others_are() {
     let cluster = broker(&with_listener).cluster.expect("there are two");
     assert_eq!((cluster.founders[0].id, cluster.peer_listen), (None, address(":9093")));
     assert!(refusal(&[(voters, "2@a:9093,3@b:9093")]).contains("weir.peer.listen"));
-    assert!(refusal(&[(voters, "1@a:9093,1@b:9093")]).contains("two nodes of the same id"));
+    assert!(refusal(&[(voters, "1@a:9093,1@b:9093")]).contains("duplicate node id"));
     assert_eq!(doubts(&broker(&[(voters, "1@a:9093")])), Vec::<String>::new());
     for name in ["broker.id", "node.id"] {
         let no_id = [(name, "-1"), ("broker.id.generation.enable", "true")];
         let doubts = doubts(&broker(&no_id));
-        let said = format!("{name} asks for a number to be made, and this node is 1: set node.id to have another");
+        let said = format!("{name} asks for a generated id, but this node uses id 1: set node.id to change it");
         assert!(doubts.iter().any(|it| it.ends_with(&said)), "{doubts:?}");
     }
     for hint in [
@@ -166,7 +166,7 @@ fn kafkas_file_of_one_node_of_several_says_who_the_others_are() {
         ("zookeeper.connect", "a:2181,b:2181,c:2181/kafka"),
     ] {
         let doubts = doubts(&broker(&[hint]));
-        let is_told = doubts.iter().any(|it| it.contains("it is a cluster of its own"));
+        let is_told = doubts.iter().any(|it| it.contains("this broker forms its own cluster"));
         assert!(is_told, "{doubts:?}");
     }
 }
@@ -176,7 +176,7 @@ fn an_address_for_others_on_a_loopback_listener_is_told() {
     let doubts_of = |advertised| doubts(&broker(&[("advertised.listeners", advertised)]));
     let said = doubts_of("PLAINTEXT://kafka1:9092");
     assert!(
-        said[0].ends_with("only this machine reaches: set listeners=PLAINTEXT://:9092"),
+        said[0].ends_with("other hosts cannot reach: set listeners=PLAINTEXT://:9092"),
         "{said:?}"
     );
     for own in [
@@ -200,7 +200,7 @@ fn who_brings_kafkas_file_without_listeners_is_told_that_only_this_machine_reach
     let said = |file: &[(&str, &str)]| doubts(&broker(file)).concat();
     let shipped_before_kafka_3 = said(&[("broker.id", "0"), ("zookeeper.connect", "localhost:2181")]);
     assert!(
-        shipped_before_kafka_3.contains("server.properties has no listeners")
+        shipped_before_kafka_3.contains("server.properties does not set listeners")
             && shipped_before_kafka_3.contains("set listeners=PLAINTEXT://:9092"),
         "{shipped_before_kafka_3}"
     );
@@ -248,7 +248,7 @@ fn a_listener_that_is_written_wrong_is_told_with_the_right_way() {
 fn more_replicas_than_brokers_are_told_at_the_start() {
     let doubts = doubts(&broker(&[("default.replication.factor", "3")]));
     assert!(
-        doubts[0].contains("default.replication.factor is 3, and there is one broker"),
+        doubts[0].contains("default.replication.factor is 3, but there is only one broker"),
         "{doubts:?}"
     );
 }
@@ -318,7 +318,7 @@ fn beside_another_broker_clients_are_not_sent_to_that_one() {
         warnings,
         [
             "server.properties, line 2: kafka:9092 of advertised.listeners has no effect: --listen listens on 127.0.0.1:9099 \
-             instead, and clients are told that. Set --advertise (or advertised.listeners) to tell them another address"
+         instead, and that address is advertised. Set --advertise (or advertised.listeners) to advertise another"
         ]
     );
     assert_eq!(told(&SHIPPED, "127.0.0.1:9099").0, "127.0.0.1:9099");
@@ -434,5 +434,5 @@ fn the_admin_listener_is_no_more_open_than_the_others() {
     assert_eq!(of("SASL_SSL://:1", "127.0.0.1:2", ""), "");
     assert_eq!(of("SASL_SSL://:1", "127.0.0.1:2", "sasl_ssl"), "SASL_SSL");
     assert_eq!(of("SASL_SSL://:1", "0.0.0.0:2", "none"), "");
-    assert!(refusal(&[("weir.admin.listener.name", "X")]).contains("give one of PLAINTEXT, or none"));
+    assert!(refusal(&[("weir.admin.listener.name", "X")]).contains("use one of PLAINTEXT, or none"));
 }

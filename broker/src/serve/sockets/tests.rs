@@ -47,7 +47,7 @@ async fn one_address_is_one_socket() {
     .await;
     let said = taken.unwrap_err().to_string();
     assert!(
-        said.contains("stop what uses it, or choose another with --listen"),
+        said.contains("stop the process that uses it, or choose another with --listen"),
         "{said}"
     );
     if has_ipv6() {
