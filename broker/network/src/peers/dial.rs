@@ -1,4 +1,4 @@
-//! The streams that this node sends on: one to each other node, made anew whenever it breaks.
+//! The streams that this node sends on: one to each other node, reconnected whenever it breaks.
 
 pub(super) mod parts;
 mod sender;
@@ -27,6 +27,8 @@ const PAUSE: Duration = Duration::from_millis(300);
 const HASTE: Duration = Duration::from_millis(10);
 /// So many of those.
 const MAX_HASTY: u32 = 20;
+/// How long a node may be unreachable before that is a warning: nodes start at different times, and restart.
+pub(super) const UNREACHABLE_GRACE: Duration = Duration::from_secs(30);
 /// A connection ends when the other side has acknowledged nothing for so long.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MS: u32 = 3_000;
@@ -46,6 +48,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
     // The relay of the next attempt.
     let mut relay = None;
     let mut relay_attempts = 0;
+    let mut down_since = Instant::now();
     while !cluster.is_ending() {
         let Some(address) = cluster.address_of(peer) else {
             cluster.pause(PAUSE);
@@ -75,7 +78,8 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                     }
                 };
                 node.disconnect_peer(peer, &outbox);
-                if !cluster.is_ending() {
+                down_since = Instant::now();
+                if !cluster.is_ending() && !cluster.has_announced_stop(peer, life) {
                     let reason = ended
                         .err()
                         .map_or_else(|| "closed by the peer".to_owned(), |error| error.to_string());
@@ -95,13 +99,16 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 cluster.pause(PAUSE);
                 continue;
             }
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                if let Some(life) = known.take() {
-                    tracing::warn!(target: LOG_TARGET, peer, "another node stopped unexpectedly: its partitions elect new leaders; \
-                        check its log and restart it");
-                    cluster.note_death(node, peer, life);
-                    node.peer_died(peer);
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && known.is_some() => {
+                let life = known.take().expect("checked by the guard");
+                match cluster.has_announced_stop(peer, life) {
+                    true => tracing::info!(target: LOG_TARGET, peer, "another node shut down"),
+                    false => {
+                        tracing::warn!(target: LOG_TARGET, peer, "another node is gone: its partitions elect new leaders; check its log and restart it")
+                    }
                 }
+                cluster.note_death(node, peer, life);
+                node.peer_died(peer);
             }
             // A process that is just ending still takes connections, and drops them.
             Err(error) if !is_timeout(&error) && known.is_some() && hasty < MAX_HASTY => {
@@ -110,7 +117,9 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 continue;
             }
             Err(error) => {
-                if let Some(repeated) = node.may_say(&format!("connecting to node {peer}"), &error) {
+                if let Some(error) = warning(&error, down_since.elapsed())
+                    && let Some(repeated) = node.may_say(&format!("connecting to node {peer}"), &error)
+                {
                     tracing::warn!(target: LOG_TARGET, peer, %address, %error, repeated, "cannot connect to another node");
                 }
             }
@@ -125,6 +134,24 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             cluster.pause(PAUSE);
         }
     }
+}
+
+/// What to warn about after a failed attempt. A misconfiguration is reported at once. Other failures also happen while a node starts
+/// or restarts (it closes replication streams until its logs are open), so they are reported only if they last.
+fn warning(error: &io::Error, down_for: Duration) -> Option<String> {
+    use io::ErrorKind::{ConnectionReset, InvalidData, Other, PermissionDenied, UnexpectedEof};
+    let cause = match error.kind() {
+        PermissionDenied | InvalidData | Other => return Some(error.to_string()),
+        // A TLS mismatch, which carries its own advice.
+        UnexpectedEof | ConnectionReset if error.get_ref().is_some() => return Some(error.to_string()),
+        _ if down_for < UNREACHABLE_GRACE => return None,
+        UnexpectedEof | ConnectionReset => "the connection was closed during the handshake".to_owned(),
+        _ if is_timeout(error) => "timed out".to_owned(),
+        _ => error.to_string(),
+    };
+    Some(format!(
+        "{cause}: check that the node has started and that --cluster has its peer address"
+    ))
 }
 
 fn is_timeout(error: &io::Error) -> bool {
@@ -185,4 +212,28 @@ fn send(cluster: &Cluster, stream: Wire, outbox: &Outbox) -> io::Result<()> {
         line.send(outbox)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use io::ErrorKind::{ConnectionRefused, InvalidData, PermissionDenied, TimedOut, UnexpectedEof};
+
+    #[test]
+    fn an_unreachable_node_is_a_warning_only_if_it_stays_so() {
+        let closed = io::Read::read_exact(&mut io::empty(), &mut [0]).unwrap_err();
+        for error in [closed, ConnectionRefused.into(), TimedOut.into()] {
+            assert_eq!(warning(&error, Duration::from_secs(5)), None);
+            let text = warning(&error, UNREACHABLE_GRACE).unwrap();
+            assert!(text.contains("--cluster") && !text.contains("whole buffer"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_misconfiguration_is_a_warning_at_once() {
+        for kind in [PermissionDenied, InvalidData, UnexpectedEof] {
+            let error = io::Error::new(kind, "advice");
+            assert_eq!(warning(&error, Duration::ZERO).as_deref(), Some("advice"));
+        }
+    }
 }

@@ -19,6 +19,7 @@ use weir_config::HostPort;
 use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND};
 use crate::peers::bootstrap::{Decision, decide};
 use crate::peers::call::{Endpoint, PeerRequest, PeerResponse};
+use crate::peers::dial::UNREACHABLE_GRACE;
 
 const LOG_TARGET: &str = "broker::peers::cluster::join";
 
@@ -63,6 +64,7 @@ impl Cluster {
             return Ok(Joined(()));
         }
         let (mut said, mut refusals) = (String::new(), BTreeSet::new());
+        let mut warn_at = Some(Instant::now() + UNREACHABLE_GRACE);
         loop {
             let (answers, is_listed) = self.ask_all();
             let reason = match decide(&self.told(), is_listed, &answers) {
@@ -106,6 +108,9 @@ impl Cluster {
                 && refusals.insert(error.clone())
             {
                 tracing::warn!(target: LOG_TARGET, error, "cannot connect to another node");
+            }
+            if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+                tracing::warn!(target: LOG_TARGET, reason, "cannot join the cluster yet: check that all nodes have started and that --cluster has their peer addresses");
             }
             if said != reason {
                 tracing::info!(target: LOG_TARGET, reason, "waiting for the other nodes");

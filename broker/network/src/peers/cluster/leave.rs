@@ -41,11 +41,16 @@ impl Cluster {
             && !self.departures.lock().crashed_leaders.contains(&node_id)
     }
 
+    /// Whether the process `life` of another node has announced an orderly shutdown.
+    pub(in crate::peers) fn has_announced_stop(&self, peer: i32, life: Uuid) -> bool {
+        self.departures.lock().announced.get(&peer) == Some(&life)
+    }
+
     /// The process `life` of another node has just ended.
     pub(in crate::peers) fn note_death(&self, node: &Node, peer: i32, life: Uuid) {
-        let leads = leads_replicated(node, peer);
+        let crashed_as_leader = leads_replicated(node, peer) && !self.has_announced_stop(peer, life);
         let mut departures = self.departures.lock();
-        match leads && departures.announced.get(&peer) != Some(&life) {
+        match crashed_as_leader {
             true => departures.crashed_leaders.insert(peer),
             false => departures.crashed_leaders.remove(&peer),
         };
