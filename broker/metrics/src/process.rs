@@ -12,11 +12,8 @@ const TICKS_PER_SECOND: f64 = 100.0;
 // Outside Linux these files are absent: then their families are absent too.
 pub(super) fn collect(out: &mut TextWriter) {
     let version = env!("CARGO_PKG_VERSION");
-    out.family(
-        "weir_build_info",
-        Kind::Gauge,
-        "Always 1; the label holds the Weir version.",
-    );
+    let help = "Always 1; the label holds the Weir version.";
+    out.family("weir_build_info", Kind::Gauge, help);
     out.sample(&[("version", version)], 1);
     if let Ok(status) = fs::read_to_string("/proc/self/status") {
         collect_memory(out, &status);
@@ -30,7 +27,7 @@ pub(super) fn collect(out: &mut TextWriter) {
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
         // Without the one that reads the directory.
         let open = open.count().saturating_sub(1) as u64;
-        out.single("process_open_fds", Kind::Gauge, "Open file descriptors.", open);
+        out.gauge("process_open_fds", "Open file descriptors.", open);
     }
     if let Ok(limits) = fs::read_to_string("/proc/self/limits") {
         let max = |name: &str| soft_limit(&limits, name);
@@ -47,7 +44,7 @@ pub(super) fn collect(out: &mut TextWriter) {
             ),
         ];
         for (limit, name, help) in families {
-            out.single(name, Kind::Gauge, help, max(limit));
+            out.gauge(name, help, max(limit));
         }
     }
 }
@@ -65,20 +62,16 @@ fn collect_memory(out: &mut TextWriter, status: &str) {
     ];
     for (field, name, help) in families {
         if let Some(bytes) = field_bytes(status, field) {
-            out.single(name, Kind::Gauge, help, bytes);
+            out.gauge(name, help, bytes);
         }
     }
 }
 
 fn collect_stat(out: &mut TextWriter, stat: &Stat) {
     let cpu = stat.cpu_ticks as f64 / TICKS_PER_SECOND;
-    out.single(
-        "process_cpu_seconds_total",
-        Kind::Counter,
-        "Total user and system CPU time.",
-        cpu,
-    );
-    out.single("process_threads", Kind::Gauge, "Threads in the process.", stat.threads);
+    let help = "Total user and system CPU time.";
+    out.counter("process_cpu_seconds_total", help, cpu);
+    out.gauge("process_threads", "Threads in the process.", stat.threads);
     // Once, so that it does not move when the clock is set.
     static STARTED: OnceLock<Option<f64>> = OnceLock::new();
     let started = STARTED.get_or_init(|| {
@@ -87,7 +80,7 @@ fn collect_stat(out: &mut TextWriter, stat: &Stat) {
     });
     if let Some(started) = started {
         let help = "Process start time in seconds since the Unix epoch.";
-        out.single("process_start_time_seconds", Kind::Gauge, help, *started);
+        out.gauge("process_start_time_seconds", help, *started);
     }
 }
 

@@ -60,11 +60,8 @@ impl RequestMetrics {
         for (name, latency) in named() {
             out.sample(&[("api", name)], latency.count());
         }
-        out.family(
-            "weir_request_duration_seconds",
-            Kind::Histogram,
-            "Request latency, from the last byte of the request to its response.",
-        );
+        let help = "Request latency, from the last byte of the request to its response.";
+        out.family("weir_request_duration_seconds", Kind::Histogram, help);
         // An API that nobody has called yet would add eighteen lines of zeroes.
         for (name, latency) in named().filter(|(_, latency)| latency.count() > 0) {
             out.histogram(&[("api", name)], latency);

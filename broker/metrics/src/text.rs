@@ -50,6 +50,16 @@ impl TextWriter {
         self.sample(&[], value);
     }
 
+    /// A counter without labels.
+    pub fn counter(&mut self, name: &'static str, help: &str, value: impl Display) {
+        self.single(name, Kind::Counter, help, value);
+    }
+
+    /// A gauge without labels.
+    pub fn gauge(&mut self, name: &'static str, help: &str, value: impl Display) {
+        self.single(name, Kind::Gauge, help, value);
+    }
+
     /// Whole families, written already.
     pub(super) fn families(&mut self, text: &str) {
         self.text.push_str(text);

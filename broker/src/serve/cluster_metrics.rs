@@ -20,17 +20,9 @@ impl Collector for ClusterCollector {
         self.collect_peers(out, &led);
         let leaders = self.0.peers().leaders();
         let help = "Partition leader elections in the cluster, as seen by this node.";
-        out.single(
-            "weir_leader_elections_total",
-            Kind::Counter,
-            help,
-            leaders.elections() as f64,
-        );
-        out.family(
-            "weir_in_sync_replicas",
-            Kind::Gauge,
-            "In-sync replicas of a partition led by this node.",
-        );
+        out.counter("weir_leader_elections_total", help, leaders.elections() as f64);
+        let help = "In-sync replicas of a partition led by this node.";
+        out.family("weir_in_sync_replicas", Kind::Gauge, help);
         for partition in led.iter().take(MAX_SERIES) {
             let in_sync = leaders.of(partition.id).map_or(1, |known| known.in_sync.len());
             let index = partition.id.partition.to_string();
@@ -43,36 +35,33 @@ impl ClusterCollector {
     fn collect_counts(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {
         let (own, lacking) = (self.0.meta().node_id, self.0.standing().lacking);
         let is_short = |it: &&PartitionStanding| it.leader == Some(own) && it.in_sync.len() < it.replicas.len();
-        for (name, help, count) in [
-            (
-                "weir_controller_active",
-                "1 on the active controller.",
-                usize::from(self.0.is_controller()),
-            ),
-            (
-                "weir_metadata_confirmed",
-                "1 while the controller confirms this node's metadata; otherwise retention, compaction and kv.ttl.ms pause.",
-                usize::from(self.0.is_metadata_confirmed()),
-            ),
-            ("weir_partitions_led", "Partitions led by this node.", led.len()),
-            (
-                "weir_partitions_under_replicated",
-                "Under-replicated partitions led by this node.",
-                lacking.iter().filter(is_short).count(),
-            ),
-            (
-                "weir_partitions_under_min_isr",
-                "Partitions led by this node with fewer in-sync replicas than min.insync.replicas.",
-                led.iter().filter(|it| it.lacks_replicas()).count(),
-            ),
-            (
-                "weir_partitions_without_leader",
-                "Partitions in the cluster with no leader known to this node.",
-                lacking.iter().filter(|it| it.leader.is_none()).count(),
-            ),
-        ] {
-            out.single(name, Kind::Gauge, help, count as f64);
-        }
+        let help = "1 on the active controller.";
+        out.gauge("weir_controller_active", help, usize::from(self.0.is_controller()));
+        let help = "1 while the controller confirms this node's metadata; otherwise retention, compaction and kv.ttl.ms pause.";
+        out.gauge(
+            "weir_metadata_confirmed",
+            help,
+            usize::from(self.0.is_metadata_confirmed()),
+        );
+        out.gauge("weir_partitions_led", "Partitions led by this node.", led.len());
+        let help = "Under-replicated partitions led by this node.";
+        out.gauge(
+            "weir_partitions_under_replicated",
+            help,
+            lacking.iter().filter(is_short).count(),
+        );
+        let help = "Partitions led by this node with fewer in-sync replicas than min.insync.replicas.";
+        out.gauge(
+            "weir_partitions_under_min_isr",
+            help,
+            led.iter().filter(|it| it.lacks_replicas()).count(),
+        );
+        let help = "Partitions in the cluster with no leader known to this node.";
+        out.gauge(
+            "weir_partitions_without_leader",
+            help,
+            lacking.iter().filter(|it| it.leader.is_none()).count(),
+        );
     }
 
     fn collect_peers(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {
@@ -87,11 +76,8 @@ impl ClusterCollector {
             out.sample(&[("node", &node.to_string())], *lag as f64);
         }
         let connected = self.0.peers().connected();
-        out.family(
-            "weir_peer_connected",
-            Kind::Gauge,
-            "1 while this node is connected to the peer.",
-        );
+        let help = "1 while this node is connected to the peer.";
+        out.family("weir_peer_connected", Kind::Gauge, help);
         for node in lags.keys() {
             out.sample(&[("node", &node.to_string())], f64::from(connected.contains(node)));
         }

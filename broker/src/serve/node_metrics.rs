@@ -1,7 +1,7 @@
 //! Node and table metrics, read at scrape time.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use node::{Node, Partition};
@@ -15,27 +15,12 @@ pub(super) struct TablesCollector(pub(super) Arc<Tables>);
 impl Collector for TablesCollector {
     fn collect(&self, out: &mut TextWriter) {
         let help = "Partitions whose table cannot be loaded.";
-        out.single(
-            "weir_tables_closed_partitions",
-            Kind::Gauge,
-            help,
-            self.0.closed().len() as f64,
-        );
+        out.gauge("weir_tables_closed_partitions", help, self.0.closed().len() as f64);
         let memory = self.0.memory();
-        for (name, help, bytes) in [
-            (
-                "weir_tables_memory_bytes",
-                "Upper bound on the memory used by table keys and indexes.",
-                memory.used(),
-            ),
-            (
-                "weir_tables_memory_max_bytes",
-                "Memory limit above which rows with new keys are rejected (weir.tables.memory.bytes).",
-                memory.bound(),
-            ),
-        ] {
-            out.single(name, Kind::Gauge, help, bytes as f64);
-        }
+        let help = "Upper bound on the memory used by table keys and indexes.";
+        out.gauge("weir_tables_memory_bytes", help, memory.used());
+        let help = "Memory limit above which rows with new keys are rejected (weir.tables.memory.bytes).";
+        out.gauge("weir_tables_memory_max_bytes", help, memory.bound());
         let help = "Keys hidden from reads of an open table because their latest record is not a valid row.";
         out.family("weir_tables_skipped_keys", Kind::Gauge, help);
         for ((topic, reason), keys) in self.0.skipped().into_iter().take(MAX_SERIES) {
@@ -57,86 +42,41 @@ impl NodeCollector {
     pub(super) fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Self {
         NodeCollector { node, coordinators }
     }
-}
 
-impl NodeCollector {
     fn collect_cleaner(&self, out: &mut TextWriter) {
         let cleaner = self.node.cleaner().counters();
-        for (name, help, counter) in [
-            (
-                "weir_cleaner_read_bytes_total",
-                "Bytes of batches read by the log cleaner.",
-                &cleaner.bytes_read,
-            ),
-            (
-                "weir_cleaner_written_bytes_total",
-                "Bytes of batches written by the log cleaner.",
-                &cleaner.bytes_written,
-            ),
-            (
-                "weir_cleaner_replaced_bytes_total",
-                "Bytes of segments replaced by compacted ones.",
-                &cleaner.bytes_replaced,
-            ),
-            (
-                "weir_cleaner_rounds_total",
-                "Log cleaner runs, each over one log.",
-                &cleaner.rounds,
-            ),
-            (
-                "weir_cleaner_failures_total",
-                "Log cleaner runs that failed.",
-                &cleaner.failures,
-            ),
-            (
-                "weir_cleaner_without_room_total",
-                "Log cleaner runs skipped or aborted for lack of disk space.",
-                &cleaner.without_room,
-            ),
-            (
-                "weir_cleaner_damages_total",
-                "Corruptions found by the log cleaner.",
-                &cleaner.damages,
-            ),
-        ] {
-            out.single(name, Kind::Counter, help, counter.load(Ordering::Relaxed) as f64);
-        }
-        let parts = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed) as f64 / 1e6;
-        let looked = cleaner.last_look_ms.load(Ordering::Relaxed);
+        let help = "Bytes of batches read by the log cleaner.";
+        out.counter("weir_cleaner_read_bytes_total", help, load(&cleaner.bytes_read));
+        let help = "Bytes of batches written by the log cleaner.";
+        out.counter("weir_cleaner_written_bytes_total", help, load(&cleaner.bytes_written));
+        let help = "Bytes of segments replaced by compacted ones.";
+        out.counter("weir_cleaner_replaced_bytes_total", help, load(&cleaner.bytes_replaced));
+        let help = "Log cleaner runs, each over one log.";
+        out.counter("weir_cleaner_rounds_total", help, load(&cleaner.rounds));
+        out.counter(
+            "weir_cleaner_failures_total",
+            "Log cleaner runs that failed.",
+            load(&cleaner.failures),
+        );
+        let help = "Log cleaner runs skipped or aborted for lack of disk space.";
+        out.counter("weir_cleaner_without_room_total", help, load(&cleaner.without_room));
+        let help = "Corruptions found by the log cleaner.";
+        out.counter("weir_cleaner_damages_total", help, load(&cleaner.damages));
+        let parts = |counter| load(counter) as f64 / 1e6;
+        let looked = load(&cleaner.last_look_ms);
         let since = self.node.clock().monotonic_ms().saturating_sub(looked);
-        for (name, help, value) in [
-            (
-                "weir_cleaner_max_dirty_ratio",
-                "Highest dirty ratio of any compacted log.",
-                parts(&cleaner.max_dirty),
-            ),
-            (
-                "weir_cleaner_map_utilization",
-                "Utilization of the log cleaner's key map in its last run.",
-                parts(&cleaner.map_utilization),
-            ),
-            (
-                "weir_cleaner_seconds_since_last_look",
-                "Time since the log cleaner last looked for a log to compact.",
-                since as f64 / 1e3,
-            ),
-            (
-                "weir_cleaner_uncleanable_partitions",
-                "Partitions that could not be compacted.",
-                cleaner.left_out.load(Ordering::Relaxed) as f64,
-            ),
-            (
-                "weir_cleaner_uncleanable_bytes",
-                "Bytes in partitions that could not be compacted.",
-                cleaner.left_out_bytes.load(Ordering::Relaxed) as f64,
-            ),
-        ] {
-            out.single(name, Kind::Gauge, help, value);
-        }
+        let help = "Highest dirty ratio of any compacted log.";
+        out.gauge("weir_cleaner_max_dirty_ratio", help, parts(&cleaner.max_dirty));
+        let help = "Utilization of the log cleaner's key map in its last run.";
+        out.gauge("weir_cleaner_map_utilization", help, parts(&cleaner.map_utilization));
+        let help = "Time since the log cleaner last looked for a log to compact.";
+        out.gauge("weir_cleaner_seconds_since_last_look", help, since as f64 / 1e3);
+        let help = "Partitions that could not be compacted.";
+        out.gauge("weir_cleaner_uncleanable_partitions", help, load(&cleaner.left_out));
+        let help = "Bytes in partitions that could not be compacted.";
+        out.gauge("weir_cleaner_uncleanable_bytes", help, load(&cleaner.left_out_bytes));
     }
-}
 
-impl NodeCollector {
     /// Of the filesystem that has the data directory.
     fn collect_space(&self, out: &mut TextWriter) {
         if self.node.log_dirs().len() > 1 {
@@ -157,7 +97,7 @@ impl NodeCollector {
         ] {
             // One that does not answer has no value.
             if let Ok(bytes) = bytes {
-                out.single(name, Kind::Gauge, help, bytes);
+                out.gauge(name, help, bytes);
             }
         }
     }
@@ -168,12 +108,8 @@ impl Collector for NodeCollector {
         self.collect_space(out);
         let topics = self.node.topics().load_full();
         let partitions: Vec<&Arc<Partition>> = topics.partitions().take(MAX_SERIES).collect();
-        out.single(
-            "weir_partitions",
-            Kind::Gauge,
-            "Partitions on this node.",
-            topics.partitions().count() as f64,
-        );
+        let help = "Partitions on this node.";
+        out.gauge("weir_partitions", help, topics.partitions().count() as f64);
         let mut family = |name: &'static str, help: &str, value: &dyn Fn(&Partition) -> f64| {
             out.family(name, Kind::Gauge, help);
             for partition in &partitions {
@@ -209,44 +145,50 @@ impl Collector for NodeCollector {
             + closed(CONSUMER_OFFSETS_TOPIC, self.coordinators.groups.not_serving())
             + closed(TRANSACTION_STATE_TOPIC, self.coordinators.transactions.not_serving())
             + closed(SHARE_GROUP_STATE_TOPIC, self.coordinators.shares.not_serving());
-        out.family(
-            "weir_partitions_out_of_service",
-            Kind::Gauge,
-            "Partitions that are fully or partly out of service.",
-        );
+        let help = "Partitions that are fully or partly out of service.";
+        out.family("weir_partitions_out_of_service", Kind::Gauge, help);
         out.sample(&[], out_of_service as f64);
         self.collect_cleaner(out);
         super::ring_metrics::collect(&self.node, out);
         let (flusher, scrub) = (self.node.flusher(), self.node.scrubber().counters());
-        let counts = [
+        out.counter(
+            "weir_flush_passes_total",
+            "Flush passes.",
             flusher.count(|it| &it.passes),
+        );
+        out.counter(
+            "weir_fsyncs_total",
+            "fdatasync and fsync calls, plus write-ahead ring writes.",
             flusher.count(|it| &it.syncs),
+        );
+        out.counter(
+            "weir_syncfs_total",
+            "syncfs calls.",
             flusher.count(|it| &it.filesystem_syncs),
+        );
+        out.counter(
+            "weir_sync_failures_total",
+            "Failed syncs.",
             flusher.count(|it| &it.failures),
-        ];
-        let [passes, syncs, filesystem_syncs, failures] = counts.map(std::sync::atomic::AtomicU64::new);
-        for (name, help, counter) in [
-            ("weir_flush_passes_total", "Flush passes.", &passes),
-            (
-                "weir_fsyncs_total",
-                "fdatasync and fsync calls, plus write-ahead ring writes.",
-                &syncs,
-            ),
-            ("weir_syncfs_total", "syncfs calls.", &filesystem_syncs),
-            ("weir_sync_failures_total", "Failed syncs.", &failures),
-            (
-                "weir_scrubbed_bytes_total",
-                "Bytes verified by the scrub.",
-                &scrub.bytes,
-            ),
-            ("weir_scrub_rounds_total", "Scrub passes over all logs.", &scrub.rounds),
-            (
-                "weir_scrub_damages_total",
-                "Corruptions found by the scrub.",
-                &scrub.damages,
-            ),
-        ] {
-            out.single(name, Kind::Counter, help, counter.load(Ordering::Relaxed) as f64);
-        }
+        );
+        out.counter(
+            "weir_scrubbed_bytes_total",
+            "Bytes verified by the scrub.",
+            load(&scrub.bytes),
+        );
+        out.counter(
+            "weir_scrub_rounds_total",
+            "Scrub passes over all logs.",
+            load(&scrub.rounds),
+        );
+        out.counter(
+            "weir_scrub_damages_total",
+            "Corruptions found by the scrub.",
+            load(&scrub.damages),
+        );
     }
+}
+
+fn load(counter: &AtomicU64) -> u64 {
+    counter.load(Ordering::Relaxed)
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use node::{Node, RingCounters};
-use weir_metrics::{Kind, TextWriter};
+use weir_metrics::TextWriter;
 
 pub(super) fn collect(node: &Node, out: &mut TextWriter) {
     let dirs = node.log_dirs();
@@ -12,7 +12,7 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
             .iter()
             .map(|dir| of(dir.ring_counters()).load(Ordering::Relaxed))
             .sum();
-        out.single(name, Kind::Counter, help, sum as f64);
+        out.counter(name, help, sum as f64);
     };
     counter(
         "weir_ring_writes_total",
@@ -36,16 +36,8 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
     );
     let usages = dirs.iter().filter_map(|dir| dir.ring_usage());
     let (used, size) = usages.fold((0, 0), |sum, usage| (sum.0 + usage.0, sum.1 + usage.1));
-    out.single(
-        "weir_ring_used_bytes",
-        Kind::Gauge,
-        "Bytes in use in the write-ahead rings.",
-        used as f64,
-    );
-    out.single(
-        "weir_ring_size_bytes",
-        Kind::Gauge,
-        "Total size of the write-ahead rings; 0 if there are none.",
-        size as f64,
-    );
+    let help = "Bytes in use in the write-ahead rings.";
+    out.gauge("weir_ring_used_bytes", help, used as f64);
+    let help = "Total size of the write-ahead rings; 0 if there are none.";
+    out.gauge("weir_ring_size_bytes", help, size as f64);
 }

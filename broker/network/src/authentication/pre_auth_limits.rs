@@ -188,14 +188,13 @@ impl PreAuthLimits {
 impl Collector for PreAuthLimits {
     fn collect(&self, out: &mut TextWriter) {
         let help = "Connections that have not authenticated yet.";
-        out.single(
+        out.gauge(
             "weir_handshakes",
-            Kind::Gauge,
             help,
             self.strangers[Port::Clients as usize].lock().count(),
         );
         let (name, help) = ("weir_tls_handshakes_failed_total", "Failed TLS handshakes.");
-        out.single(name, Kind::Counter, help, self.failed_handshakes.load(Relaxed));
+        out.counter(name, help, self.failed_handshakes.load(Relaxed));
         out.family("weir_logins_total", Kind::Counter, "Authentication attempts by result.");
         out.sample(&[("outcome", "accepted")], self.logins.load(Relaxed));
         out.sample(&[("outcome", "refused")], self.refused_logins.load(Relaxed));

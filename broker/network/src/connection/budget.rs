@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
-use weir_metrics::{Collector, Kind, Sharded, TextWriter};
+use weir_metrics::{Collector, Sharded, TextWriter};
 
 use super::limits::FRAME_STEP;
 
@@ -65,7 +65,7 @@ impl Budget {
 impl Collector for Budget {
     fn collect(&self, out: &mut TextWriter) {
         let help = "Bytes of requests in flight, as charged to queued.max.request.bytes.";
-        out.single("weir_requests_in_flight_bytes", Kind::Gauge, help, self.in_use());
+        out.gauge("weir_requests_in_flight_bytes", help, self.in_use());
     }
 }
 

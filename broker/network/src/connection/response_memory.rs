@@ -16,7 +16,7 @@ use std::time::Duration;
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use weir_metrics::{Collector, Kind, TextWriter};
+use weir_metrics::{Collector, TextWriter};
 
 use super::service::{Build, Outcome};
 
@@ -69,12 +69,7 @@ impl ResponseMemory {
 impl Collector for ResponseMemory {
     fn collect(&self, out: &mut TextWriter) {
         let help = "Bytes of responses waiting to be sent, as charged to weir.max.response.bytes.";
-        out.single(
-            "weir_responses_in_memory_bytes",
-            Kind::Gauge,
-            help,
-            self.bytes.load(Relaxed),
-        );
+        out.gauge("weir_responses_in_memory_bytes", help, self.bytes.load(Relaxed));
     }
 }
 

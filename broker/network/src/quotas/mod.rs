@@ -167,6 +167,6 @@ impl Collector for Quotas {
         out.family("weir_quota_throttled_seconds_total", Family::Counter, help);
         by_kind().for_each(|(labels, paused)| out.sample(&labels, paused.millis.load(Relaxed) as f64 / 1000.0));
         let help = "Accounts in which quota usage is tracked.";
-        out.single("weir_quota_accounts", Family::Gauge, help, self.ledger.accounts());
+        out.gauge("weir_quota_accounts", help, self.ledger.accounts());
     }
 }
