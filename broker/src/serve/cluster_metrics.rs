@@ -38,30 +38,18 @@ impl ClusterCollector {
         let help = "1 on the active controller.";
         out.gauge("weir_controller_active", help, usize::from(self.0.is_controller()));
         let help = "1 while the controller confirms this node's metadata; otherwise retention, compaction and kv.ttl.ms pause.";
-        out.gauge(
-            "weir_metadata_confirmed",
-            help,
-            usize::from(self.0.is_metadata_confirmed()),
-        );
+        let confirmed = usize::from(self.0.is_metadata_confirmed());
+        out.gauge("weir_metadata_confirmed", help, confirmed);
         out.gauge("weir_partitions_led", "Partitions led by this node.", led.len());
         let help = "Under-replicated partitions led by this node.";
-        out.gauge(
-            "weir_partitions_under_replicated",
-            help,
-            lacking.iter().filter(is_short).count(),
-        );
+        let count = lacking.iter().filter(is_short).count();
+        out.gauge("weir_partitions_under_replicated", help, count);
         let help = "Partitions led by this node with fewer in-sync replicas than min.insync.replicas.";
-        out.gauge(
-            "weir_partitions_under_min_isr",
-            help,
-            led.iter().filter(|it| it.lacks_replicas()).count(),
-        );
+        let count = led.iter().filter(|it| it.lacks_replicas()).count();
+        out.gauge("weir_partitions_under_min_isr", help, count);
         let help = "Partitions in the cluster with no leader known to this node.";
-        out.gauge(
-            "weir_partitions_without_leader",
-            help,
-            lacking.iter().filter(|it| it.leader.is_none()).count(),
-        );
+        let count = lacking.iter().filter(|it| it.leader.is_none()).count();
+        out.gauge("weir_partitions_without_leader", help, count);
     }
 
     fn collect_peers(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {

@@ -6,7 +6,10 @@ use node::Node;
 use node::dirs::LogDir;
 use weir_metrics::{Kind, TextWriter};
 
-/// The room has the names that it has with one directory, so the same alerts hold for each.
+pub(super) const FREE_SPACE_HELP: &str = "Free space on the log directory's filesystem.";
+pub(super) const DISK_SIZE_HELP: &str = "Size of the log directory's filesystem.";
+
+/// The disk space metrics have the same names as with one directory, so the same alerts apply.
 pub(super) fn collect(node: &Node, out: &mut TextWriter) {
     let mut dirs: Vec<_> = node.log_dirs().iter().map(|dir| (dir.whole_path(), dir)).collect();
     // One that is missed may have been where another one is now.
@@ -21,30 +24,22 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
         }
     };
     let (topics, moves) = (node.topics().load_full(), node.moves());
-    family(
-        "weir_disk_free_bytes",
-        "Free space on the log directory's filesystem.",
-        &|dir| Some(dir.free_and_total().ok()?.0),
-    );
-    family(
-        "weir_disk_size_bytes",
-        "Size of the log directory's filesystem.",
-        &|dir| Some(dir.free_and_total().ok()?.1),
-    );
+    family("weir_disk_free_bytes", FREE_SPACE_HELP, &|dir| {
+        Some(dir.free_and_total().ok()?.0)
+    });
+    family("weir_disk_size_bytes", DISK_SIZE_HELP, &|dir| {
+        Some(dir.free_and_total().ok()?.1)
+    });
     family("weir_log_dir_offline", "1 if the log directory is offline.", &|dir| {
         Some(dir.why_offline().is_some().into())
     });
-    family(
-        "weir_log_dir_cordoned",
-        "1 if the log directory is cordoned and gets no new partitions.",
-        &|dir| Some(node.is_cordoned(dir).into()),
-    );
+    let help = "1 if the log directory is cordoned and gets no new partitions.";
+    family("weir_log_dir_cordoned", help, &|dir| Some(node.is_cordoned(dir).into()));
     family("weir_log_dir_partitions", "Partitions in the log directory.", &|dir| {
         Some(topics.partitions().filter(|it| Arc::ptr_eq(it.dir(), dir)).count() as u64)
     });
-    family(
-        "weir_log_dir_arriving_partitions",
-        "Partitions being moved to the log directory.",
-        &|dir| Some(moves.values().filter(|it| Arc::ptr_eq(&it.to, dir)).count() as u64),
-    );
+    let help = "Partitions being moved to the log directory.";
+    family("weir_log_dir_arriving_partitions", help, &|dir| {
+        Some(moves.values().filter(|it| Arc::ptr_eq(&it.to, dir)).count() as u64)
+    });
 }

@@ -9,6 +9,8 @@ use tables::Tables;
 use weir_coordinator::coordinator::{Coordinators, Service};
 use weir_metrics::{Collector, Kind, TextWriter};
 
+use super::log_dir_metrics::{DISK_SIZE_HELP, FREE_SPACE_HELP};
+
 /// Reads the tables of a node.
 pub(super) struct TablesCollector(pub(super) Arc<Tables>);
 
@@ -53,11 +55,8 @@ impl NodeCollector {
         out.counter("weir_cleaner_replaced_bytes_total", help, load(&cleaner.bytes_replaced));
         let help = "Log cleaner runs, each over one log.";
         out.counter("weir_cleaner_rounds_total", help, load(&cleaner.rounds));
-        out.counter(
-            "weir_cleaner_failures_total",
-            "Log cleaner runs that failed.",
-            load(&cleaner.failures),
-        );
+        let help = "Log cleaner runs that failed.";
+        out.counter("weir_cleaner_failures_total", help, load(&cleaner.failures));
         let help = "Log cleaner runs skipped or aborted for lack of disk space.";
         out.counter("weir_cleaner_without_room_total", help, load(&cleaner.without_room));
         let help = "Corruptions found by the log cleaner.";
@@ -83,22 +82,12 @@ impl NodeCollector {
             return super::log_dir_metrics::collect(&self.node, out);
         }
         let (disk, dir) = (self.node.disk(), self.node.data_dir());
-        for (name, help, bytes) in [
-            (
-                "weir_disk_free_bytes",
-                "Free space on the log directory's filesystem.",
-                disk.free_bytes(dir),
-            ),
-            (
-                "weir_disk_size_bytes",
-                "Size of the log directory's filesystem.",
-                disk.total_bytes(dir),
-            ),
-        ] {
-            // One that does not answer has no value.
-            if let Ok(bytes) = bytes {
-                out.gauge(name, help, bytes);
-            }
+        // A filesystem that does not respond has no value.
+        if let Ok(bytes) = disk.free_bytes(dir) {
+            out.gauge("weir_disk_free_bytes", FREE_SPACE_HELP, bytes);
+        }
+        if let Ok(bytes) = disk.total_bytes(dir) {
+            out.gauge("weir_disk_size_bytes", DISK_SIZE_HELP, bytes);
         }
     }
 }
@@ -123,16 +112,12 @@ impl Collector for NodeCollector {
         family("weir_log_start_offset", "Log start offset of a partition.", &|p| {
             p.reader().start_offset() as f64
         });
-        family(
-            "weir_log_end_offset",
-            "Log end offset of a partition: the offset of its next record.",
-            &|p| p.reader().end_offset() as f64,
-        );
-        family(
-            "weir_log_high_watermark",
-            "High watermark of a partition: records below it are committed.",
-            &|p| p.reader().high_watermark().offset as f64,
-        );
+        let help = "Log end offset of a partition: the offset of its next record.";
+        family("weir_log_end_offset", help, &|p| p.reader().end_offset() as f64);
+        let help = "High watermark of a partition: records below it are committed.";
+        family("weir_log_high_watermark", help, &|p| {
+            p.reader().high_watermark().offset as f64
+        });
         // A partition whose log is in order is out of service all the same when its coordinator cannot load it.
         let damaged = self.node.troubled();
         let closed = |topic: &str, not_serving: Vec<(i32, Service)>| {
@@ -151,41 +136,20 @@ impl Collector for NodeCollector {
         self.collect_cleaner(out);
         super::ring_metrics::collect(&self.node, out);
         let (flusher, scrub) = (self.node.flusher(), self.node.scrubber().counters());
-        out.counter(
-            "weir_flush_passes_total",
-            "Flush passes.",
-            flusher.count(|it| &it.passes),
-        );
-        out.counter(
-            "weir_fsyncs_total",
-            "fdatasync and fsync calls, plus write-ahead ring writes.",
-            flusher.count(|it| &it.syncs),
-        );
-        out.counter(
-            "weir_syncfs_total",
-            "syncfs calls.",
-            flusher.count(|it| &it.filesystem_syncs),
-        );
-        out.counter(
-            "weir_sync_failures_total",
-            "Failed syncs.",
-            flusher.count(|it| &it.failures),
-        );
-        out.counter(
-            "weir_scrubbed_bytes_total",
-            "Bytes verified by the scrub.",
-            load(&scrub.bytes),
-        );
-        out.counter(
-            "weir_scrub_rounds_total",
-            "Scrub passes over all logs.",
-            load(&scrub.rounds),
-        );
-        out.counter(
-            "weir_scrub_damages_total",
-            "Corruptions found by the scrub.",
-            load(&scrub.damages),
-        );
+        let help = "Flush passes.";
+        out.counter("weir_flush_passes_total", help, flusher.count(|it| &it.passes));
+        let help = "fdatasync and fsync calls, plus write-ahead ring writes.";
+        out.counter("weir_fsyncs_total", help, flusher.count(|it| &it.syncs));
+        let help = "syncfs calls.";
+        out.counter("weir_syncfs_total", help, flusher.count(|it| &it.filesystem_syncs));
+        let help = "Failed syncs.";
+        out.counter("weir_sync_failures_total", help, flusher.count(|it| &it.failures));
+        let help = "Bytes verified by the scrub.";
+        out.counter("weir_scrubbed_bytes_total", help, load(&scrub.bytes));
+        let help = "Scrub passes over all logs.";
+        out.counter("weir_scrub_rounds_total", help, load(&scrub.rounds));
+        let help = "Corruptions found by the scrub.";
+        out.counter("weir_scrub_damages_total", help, load(&scrub.damages));
     }
 }
 

@@ -163,11 +163,8 @@ impl Collector for Audit {
             (Kind::ALL.map(|kind| (kind, queue.counts(kind))), queue.failures)
         };
         let counter = weir_metrics::Kind::Counter;
-        out.family(
-            "weir_audit_events_total",
-            counter,
-            "Audit events by kind, whether or not they were written.",
-        );
+        let help = "Audit events by kind, whether or not they were written.";
+        out.family("weir_audit_events_total", counter, help);
         for (kind, (all, _)) in counts {
             out.sample(&[("kind", kind.name())], all);
         }

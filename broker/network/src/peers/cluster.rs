@@ -306,15 +306,9 @@ impl Cluster {
     }
 
     pub(super) fn say_refused(&self, from: &str, error: &std::io::Error) {
-        match self.node() {
-            Some(node) => {
-                if let Some(repeated) = node.may_say(&format!("a node at {from}"), error) {
-                    tracing::warn!(target: LOG_TARGET, from, %error, repeated, "rejected a connection to the peer port");
-                }
-            }
-            None => {
-                tracing::warn!(target: LOG_TARGET, from, %error, "rejected a connection to the peer port")
-            }
+        let may_log = |node: Arc<Node>| node.may_say(&format!("a node at {from}"), error);
+        if let Some(repeated) = self.node().map_or(Some(None), may_log) {
+            tracing::warn!(target: LOG_TARGET, from, %error, repeated, "rejected a connection to the peer port");
         }
     }
 

@@ -149,9 +149,7 @@ fn warning(error: &io::Error, down_for: Duration) -> Option<String> {
         _ if is_timeout(error) => "timed out".to_owned(),
         _ => error.to_string(),
     };
-    Some(format!(
-        "{cause}: check that the node has started and that --cluster has its peer address"
-    ))
+    Some(cause + ": check that the node has started and that --cluster has its peer address")
 }
 
 fn is_timeout(error: &io::Error) -> bool {
