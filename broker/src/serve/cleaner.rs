@@ -11,7 +11,7 @@ use node::{CleanRound, CleanerSettings, Node};
 use parking_lot::{Condvar, Mutex};
 use uuid::Uuid;
 use weir_config::{BrokerConfig, CleanerConfig};
-use weir_network::rate_limit::{LOOK, Pace};
+use weir_network::rate_limit::{LOOK, RateLimiter};
 
 /// The shortest time between two looks for a log to be cleaned, whatever `log.cleaner.backoff.ms` says: a look is not for
 /// nothing.
@@ -33,7 +33,7 @@ struct Shared {
     secret: (u64, u64),
     is_ending: Mutex<bool>,
     ending: Condvar,
-    pace: Mutex<Pace>,
+    pace: Mutex<RateLimiter>,
 }
 
 impl CleanerThreads {
@@ -45,7 +45,7 @@ impl CleanerThreads {
             secret: Uuid::new_v4().as_u64_pair(),
             is_ending: Mutex::new(false),
             ending: Condvar::new(),
-            pace: Mutex::new(Pace::new(Instant::now())),
+            pace: Mutex::new(RateLimiter::new(Instant::now())),
         });
         let managing = shared.clone();
         let manager = std::thread::Builder::new()
@@ -87,14 +87,14 @@ impl Shared {
         let work = move || {
             // What fails is left to the next thread; the round's partition waits for a restart.
             if catch_unwind(AssertUnwindSafe(|| self.work(number))).is_err() {
-                tracing::error!(number, "a thread of the cleaner has failed");
+                tracing::error!(number, "a log cleaner thread failed");
             }
         };
         let thread = std::thread::Builder::new().name(format!("weir-cleaner-{number}"));
         match thread.spawn(work) {
             Ok(thread) => Some(thread),
             Err(error) => {
-                tracing::error!(number, %error, "a thread of the cleaner cannot be started");
+                tracing::error!(number, %error, "cannot start a log cleaner thread");
                 None
             }
         }
@@ -165,7 +165,7 @@ impl Shared {
                 return None;
             }
             if owed.is_none() {
-                return Some(Pace::step(rate));
+                return Some(RateLimiter::step(rate));
             }
         }
     }

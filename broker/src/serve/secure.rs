@@ -7,8 +7,8 @@ use security::{Protocol, tls};
 use weir_config::BrokerConfig;
 use weir_kafka::api::Context;
 use weir_metrics::Metrics;
-use weir_network::authentication::renew::Entrances;
-use weir_network::authentication::{Entrance, EntranceError, Hall};
+use weir_network::authentication::reload::Authenticators;
+use weir_network::authentication::{Authenticator, AuthenticatorError, PreAuthLimits};
 
 use super::listen::Bound;
 
@@ -16,8 +16,8 @@ use super::listen::Bound;
 pub(super) struct Keys(Vec<Option<tls::Server>>);
 
 impl Keys {
-    pub(super) fn read(config: &BrokerConfig) -> Result<Self, EntranceError> {
-        let each = config.listeners.clients.iter().map(Entrance::tls_of);
+    pub(super) fn read(config: &BrokerConfig) -> Result<Self, AuthenticatorError> {
+        let each = config.listeners.clients.iter().map(Authenticator::tls_of);
         each.collect::<Result<_, _>>().map(Keys)
     }
 
@@ -27,18 +27,20 @@ impl Keys {
         config: &BrokerConfig,
         context: &Context,
         metrics: &Metrics,
-    ) -> Result<Arc<Entrances>, EntranceError> {
-        let hall = Hall::new(config.handshakes.clone(), context.audit.clone(), context.limits.clone());
+    ) -> Result<Arc<Authenticators>, AuthenticatorError> {
+        let hall = PreAuthLimits::new(config.handshakes.clone(), context.audit.clone(), context.limits.clone());
         let credentials = weir_kafka::users::credentials(&context.node, config);
         let each = config.listeners.clients.iter().zip(self.0);
-        let each = each.map(|(listener, tls)| Entrance::new(listener, tls, &credentials, &hall));
+        let each = each.map(|(listener, tls)| Authenticator::new(listener, tls, &credentials, &hall));
         let all: Vec<_> = each.collect::<Result<_, _>>()?;
         for closed in all.iter().filter(|entrance| entrance.admits_nobody()) {
             let name = closed.name();
-            tracing::warn!("nobody can log in at the listener {name}, for there are no users: start with --admin-user");
+            tracing::warn!(
+                "no client can authenticate on listener {name} because there are no users: start with --admin-user"
+            );
         }
         let of_nodes = context.cluster.as_ref().and_then(|cluster| cluster.tls());
-        let entrances = Entrances::new(all, of_nodes, credentials);
+        let entrances = Authenticators::new(all, of_nodes, credentials);
         entrances.follow(config, context.config.clone()).await;
         let _ = context.entrances.set(entrances.clone());
         metrics.register(hall);
@@ -54,9 +56,9 @@ pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: So
     for (bound, listener) in listeners.iter().zip(&config.listeners.clients) {
         let asks_for_certificate = listener.security.get("ssl.client.auth") == Some("required");
         let lacks = match bound.protocol {
-            Protocol::Plaintext => "neither encrypts nor asks who comes",
-            Protocol::SaslPlaintext => "does not encrypt",
-            Protocol::Ssl if !asks_for_certificate => "does not ask who comes",
+            Protocol::Plaintext => "has no encryption or authentication",
+            Protocol::SaslPlaintext => "has no encryption",
+            Protocol::Ssl if !asks_for_certificate => "has no authentication",
             Protocol::Ssl | Protocol::SaslSsl => continue,
         };
         is_admin_open |= bound.protocol == Protocol::Ssl && config.admin_security.as_deref() == Some(&bound.name);
@@ -65,16 +67,16 @@ pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: So
         }
     }
     if is_reached(&admin) && is_admin_open {
-        open.push(format!("the admin listener at {admin} does not ask who comes"));
+        open.push(format!("the admin listener at {admin} has no authentication"));
     }
     let of_others = config
         .cluster
         .as_ref()
         .filter(|it| it.tls.is_none() && !it.peer_listen.is_loopback());
-    open.extend(of_others.map(|it| format!("the port for other nodes at {} does not encrypt", it.peer_listen)));
+    open.extend(of_others.map(|it| format!("the peer port at {} has no encryption", it.peer_listen)));
     if !open.is_empty() {
         tracing::warn!(
-            "OPEN TO THE NETWORK: {}. docs/security/overview.md says how to close that",
+            "OPEN TO THE NETWORK: {}. See docs/security/overview.md to secure it",
             open.join("; ")
         );
     }

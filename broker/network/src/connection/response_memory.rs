@@ -5,7 +5,7 @@
 //! one large answer of each address, and small ones; each address goes on by its own answers' leaving, and who does not
 //! read them is closed soon, so nobody waits long for another.
 //!
-//! Large answers are built one at a time ([`Room::build`]), since what one is built of takes far more than itself.
+//! Large answers are built one at a time ([`ResponseReservation::build`]), since what one is built of takes far more than itself.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,9 +16,12 @@ use std::time::Duration;
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use weir_metrics::{Collector, Kind, TextWriter};
+use weir_metrics::{Collector, TextWriter};
 
 use super::service::{Build, Outcome};
+
+// Released names.
+pub use self::ResponseReservation as Room;
 
 /// How often it is looked whether there is memory for a large answer again: nobody tells.
 pub(super) const POLL: Duration = Duration::from_millis(20);
@@ -65,20 +68,15 @@ impl ResponseMemory {
 
 impl Collector for ResponseMemory {
     fn collect(&self, out: &mut TextWriter) {
-        let help = "Bytes of answers in memory that wait to be sent, as charged to weir.max.response.bytes.";
-        out.single(
-            "weir_responses_in_memory_bytes",
-            Kind::Gauge,
-            help,
-            self.bytes.load(Relaxed),
-        );
+        let help = "Bytes of responses waiting to be sent, as charged to weir.max.response.bytes.";
+        out.gauge("weir_responses_in_memory_bytes", help, self.bytes.load(Relaxed));
     }
 }
 
 /// One connection's part; given back when it is dropped.
 #[derive(Debug)]
 pub struct ResponseShare {
-    room: Room,
+    room: ResponseReservation,
     bytes: u64,
 }
 
@@ -92,7 +90,7 @@ impl ResponseShare {
             })
         };
         let of_address = all.addresses.lock().entry(address).or_insert_with(new).clone();
-        Room(Arc::new(Handles {
+        ResponseReservation(Arc::new(Handles {
             all,
             address,
             of_address,
@@ -121,7 +119,7 @@ impl ResponseShare {
     }
 
     /// What its address has left for an answer that may be large.
-    pub fn room(&self) -> Room {
+    pub fn room(&self) -> ResponseReservation {
         self.room.clone()
     }
 }
@@ -142,9 +140,9 @@ impl Drop for Handles {
     }
 }
 
-/// What an address has left for an answer that may be large.
+/// The memory available to a client address for a response that may be large.
 #[derive(Debug, Clone)]
-pub struct Room(Arc<Handles>);
+pub struct ResponseReservation(Arc<Handles>);
 
 /// One for each connection, so that its requests change no shared reference count.
 #[derive(Debug)]
@@ -154,7 +152,7 @@ struct Handles {
     of_address: Arc<OfAddress>,
 }
 
-impl Room {
+impl ResponseReservation {
     /// A further share of the same connection.
     pub fn new_share(&self) -> ResponseShare {
         ResponseShare {
@@ -195,7 +193,7 @@ impl Room {
         });
         match built.await {
             Ok(outcome) => outcome,
-            Err(_) => Outcome::Close("the answer could not be built".into()),
+            Err(_) => Outcome::Close("cannot build the response".into()),
         }
     }
 }

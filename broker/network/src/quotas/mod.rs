@@ -1,10 +1,10 @@
 //! Clients' quotas on this broker: those that the metadata has, what is used of them, and who was told to pause.
 //!
 //! Invariant: while no quota is set nothing is measured, and a request costs one look at the metadata. Nodes have none. What decides is
-//! in [`security::quota`]; `api/throttle` applies it to Kafka's requests, [`Toll`] to those of the other protocols.
+//! in [`security::quota`]; `api/throttle` applies it to Kafka's requests, [`ByteThrottle`] to those of the other protocols.
 
 mod client;
-mod toll;
+mod throttle;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -22,7 +22,10 @@ use weir_config::quotas::QuotaConfig;
 use weir_metrics::{Collector, Kind as Family, TextWriter};
 
 pub use client::Client;
-pub use toll::Toll;
+pub use throttle::ByteThrottle;
+
+// Released names.
+pub use self::ByteThrottle as Toll;
 
 const LOG_TARGET: &str = "broker::quotas";
 
@@ -130,7 +133,7 @@ impl Quotas {
         paused.times.fetch_add(1, Relaxed);
         paused.millis.fetch_add(pause_ms, Relaxed);
         if let Some(repeated) = self.node.may_say("a quota", &kind.key()) {
-            tracing::info!(target: LOG_TARGET, quota = kind.key(), %who, pause_ms, repeated, "a client is above its quota");
+            tracing::info!(target: LOG_TARGET, quota = kind.key(), %who, pause_ms, repeated, "a client exceeded its quota");
         }
     }
 }
@@ -157,13 +160,13 @@ fn rules_of(quotas: &ClientQuotas) -> Rules {
 impl Collector for Quotas {
     fn collect(&self, out: &mut TextWriter) {
         let by_kind = || Kind::ALL.iter().map(|kind| [("quota", kind.key())]).zip(&self.paused);
-        let help = "Times that a client was found above a quota.";
+        let help = "Times a client exceeded a quota.";
         out.family("weir_quota_throttled_total", Family::Counter, help);
         by_kind().for_each(|(labels, paused)| out.sample(&labels, paused.times.load(Relaxed)));
-        let help = "How long clients were told to pause for a quota.";
+        let help = "Total throttle time imposed on clients by quotas.";
         out.family("weir_quota_throttled_seconds_total", Family::Counter, help);
         by_kind().for_each(|(labels, paused)| out.sample(&labels, paused.millis.load(Relaxed) as f64 / 1000.0));
-        let help = "Accounts in which the use of quotas is counted.";
-        out.single("weir_quota_accounts", Family::Gauge, help, self.ledger.accounts());
+        let help = "Accounts in which quota usage is tracked.";
+        out.gauge("weir_quota_accounts", help, self.ledger.accounts());
     }
 }

@@ -1,4 +1,4 @@
-//! The gauges and counters of a node among several, read when somebody scrapes.
+//! Cluster metrics, read at scrape time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use node::peers::PartitionStanding;
 use node::{Node, Partition};
 use weir_metrics::{Collector, Kind, TextWriter};
 
-use super::collect::MAX_SERIES;
+use super::node_metrics::MAX_SERIES;
 
 /// Reads how a node stands with the others.
 pub(super) struct ClusterCollector(pub(super) Arc<Node>);
@@ -19,18 +19,10 @@ impl Collector for ClusterCollector {
         self.collect_counts(out, &led);
         self.collect_peers(out, &led);
         let leaders = self.0.peers().leaders();
-        let help = "Times that a partition of the cluster has elected its next leader, as this node has heard";
-        out.single(
-            "weir_leader_elections_total",
-            Kind::Counter,
-            help,
-            leaders.elections() as f64,
-        );
-        out.family(
-            "weir_in_sync_replicas",
-            Kind::Gauge,
-            "Replicas in sync of a partition that this node leads",
-        );
+        let help = "Partition leader elections in the cluster, as seen by this node.";
+        out.counter("weir_leader_elections_total", help, leaders.elections() as f64);
+        let help = "In-sync replicas of a partition led by this node.";
+        out.family("weir_in_sync_replicas", Kind::Gauge, help);
         for partition in led.iter().take(MAX_SERIES) {
             let in_sync = leaders.of(partition.id).map_or(1, |known| known.in_sync.len());
             let index = partition.id.partition.to_string();
@@ -43,36 +35,21 @@ impl ClusterCollector {
     fn collect_counts(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {
         let (own, lacking) = (self.0.meta().node_id, self.0.standing().lacking);
         let is_short = |it: &&PartitionStanding| it.leader == Some(own) && it.in_sync.len() < it.replicas.len();
-        for (name, help, count) in [
-            (
-                "weir_controller_active",
-                "1 on the node that decides on the metadata",
-                usize::from(self.0.is_controller()),
-            ),
-            (
-                "weir_metadata_confirmed",
-                "1 while the controller confirms this node's metadata; retention, compaction and kv.ttl.ms pause without that",
-                usize::from(self.0.is_metadata_confirmed()),
-            ),
-            ("weir_partitions_led", "Partitions that this node leads", led.len()),
-            (
-                "weir_partitions_under_replicated",
-                "Partitions that this node leads with a replica that is not in sync",
-                lacking.iter().filter(is_short).count(),
-            ),
-            (
-                "weir_partitions_under_min_isr",
-                "Partitions that this node leads with fewer replicas in sync than min.insync.replicas",
-                led.iter().filter(|it| it.lacks_replicas()).count(),
-            ),
-            (
-                "weir_partitions_without_leader",
-                "Partitions of the cluster of which this node knows no leader",
-                lacking.iter().filter(|it| it.leader.is_none()).count(),
-            ),
-        ] {
-            out.single(name, Kind::Gauge, help, count as f64);
-        }
+        let help = "1 on the active controller.";
+        out.gauge("weir_controller_active", help, usize::from(self.0.is_controller()));
+        let help = "1 while the controller confirms this node's metadata; otherwise retention, compaction and kv.ttl.ms pause.";
+        let confirmed = usize::from(self.0.is_metadata_confirmed());
+        out.gauge("weir_metadata_confirmed", help, confirmed);
+        out.gauge("weir_partitions_led", "Partitions led by this node.", led.len());
+        let help = "Under-replicated partitions led by this node.";
+        let count = lacking.iter().filter(is_short).count();
+        out.gauge("weir_partitions_under_replicated", help, count);
+        let help = "Partitions led by this node with fewer in-sync replicas than min.insync.replicas.";
+        let count = led.iter().filter(|it| it.lacks_replicas()).count();
+        out.gauge("weir_partitions_under_min_isr", help, count);
+        let help = "Partitions in the cluster with no leader known to this node.";
+        let count = lacking.iter().filter(|it| it.leader.is_none()).count();
+        out.gauge("weir_partitions_without_leader", help, count);
     }
 
     fn collect_peers(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {
@@ -81,21 +58,18 @@ impl ClusterCollector {
         for (node, lag) in led.iter().flat_map(|partition| partition.lags()) {
             lags.entry(node).and_modify(|sum| *sum += lag);
         }
-        let help = "Committed batches that another node lacks of the partitions that this one leads";
+        let help = "Replication lag of another node in committed batches, over the partitions led by this node.";
         out.family("weir_replication_lag_batches", Kind::Gauge, help);
         for (node, lag) in &lags {
             out.sample(&[("node", &node.to_string())], *lag as f64);
         }
         let connected = self.0.peers().connected();
-        out.family(
-            "weir_peer_connected",
-            Kind::Gauge,
-            "1 while this node has a connection to that one",
-        );
+        let help = "1 while this node is connected to the peer.";
+        out.family("weir_peer_connected", Kind::Gauge, help);
         for node in lags.keys() {
             out.sample(&[("node", &node.to_string())], f64::from(connected.contains(node)));
         }
-        let help = "1 while this node reaches that one only through a third node";
+        let help = "1 while this node reaches the peer only through a third node.";
         out.family("weir_peer_relayed", Kind::Gauge, help);
         for node in lags.keys() {
             let is_relayed = self.0.peers().relay_to(*node).is_some();

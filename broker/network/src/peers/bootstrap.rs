@@ -1,10 +1,10 @@
-//! Whether a node without a cluster founds one, joins one, or waits. Pure: it is given what the others answered in one round.
+//! Decides whether a node without a cluster bootstraps one, joins one or waits. Pure: its input is one round of responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a node on the list answered.
+/// The state reported by a node in the bootstrap list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct NodeState {
     pub(super) node_id: i32,
     /// The cluster that it belongs to, if it does.
     pub(super) cluster_id: Option<String>,
@@ -25,7 +25,7 @@ pub(super) enum Decision {
 
 /// Decides by one round. `own`: what this node says of itself. `answers`: by the address that was asked, the own one left out;
 /// `None` where nobody answered.
-pub(super) fn decide(own: &Told, is_listed: bool, answers: &BTreeMap<String, Option<Told>>) -> Decision {
+pub(super) fn decide(own: &NodeState, is_listed: bool, answers: &BTreeMap<String, Option<NodeState>>) -> Decision {
     let told = || answers.values().flatten();
     let clusters: BTreeSet<_> = told().filter_map(|told| told.cluster_id.clone()).collect();
     let mut named = clusters.iter();
@@ -33,39 +33,36 @@ pub(super) fn decide(own: &Told, is_listed: bool, answers: &BTreeMap<String, Opt
         (Some(one), None) => return Decision::Join(one.clone()),
         (Some(one), Some(other)) => {
             return Decision::Wait(format!(
-                "nodes of the list belong to different clusters, {one} and {other}: empty the data directories of one of them, or \
-                 mend the list"
+                "the nodes in --cluster belong to different clusters, {one} and {other}: correct the list, or empty the data \
+                 directories of one cluster"
             ));
         }
         (None, _) => {}
     }
     if !is_listed {
         return Decision::Wait(
-            "there is no cluster yet, and this node is not on the list of those that found it".to_owned(),
+            "the cluster does not exist yet, and this node is not in its bootstrap list (--cluster)".to_owned(),
         );
     }
     let missing: Vec<_> = answers.iter().filter(|(_, told)| told.is_none()).collect();
     if !missing.is_empty() {
         let addresses: Vec<_> = missing.into_iter().map(|(address, _)| address.as_str()).collect();
-        return Decision::Wait(format!(
-            "not all nodes of the list answer yet: {}",
-            addresses.join(", ")
-        ));
+        return Decision::Wait(format!("no response yet from {}", addresses.join(", ")));
     }
     if let Some(other) = told().find(|told| told.list != own.list) {
         return Decision::Wait(format!(
-            "node {} has another list of nodes: give all the same --cluster ({} here, {} there)",
+            "node {} has a different node list: use the same --cluster on all nodes ({} here, {} there)",
             other.node_id, own.list, other.list
         ));
     }
     if let Some(same) = told().find(|told| told.node_id == own.node_id) {
         return Decision::Wait(format!(
-            "two nodes have the id {}: give each its own --node-id",
+            "two nodes have the id {}: give each a unique --node-id",
             same.node_id
         ));
     }
     match told().map(|told| told.node_id).min() {
-        Some(lowest) if lowest < own.node_id => Decision::Wait(format!("node {lowest} founds the cluster")),
+        Some(lowest) if lowest < own.node_id => Decision::Wait(format!("node {lowest} bootstraps the cluster")),
         _ => Decision::Found,
     }
 }
@@ -74,15 +71,15 @@ pub(super) fn decide(own: &Told, is_listed: bool, answers: &BTreeMap<String, Opt
 mod tests {
     use super::*;
 
-    fn told(node_id: i32, cluster_id: Option<&str>) -> Told {
-        Told {
+    fn told(node_id: i32, cluster_id: Option<&str>) -> NodeState {
+        NodeState {
             node_id,
             cluster_id: cluster_id.map(str::to_owned),
             list: "abc".to_owned(),
         }
     }
 
-    fn answers(all: &[Option<Told>]) -> BTreeMap<String, Option<Told>> {
+    fn answers(all: &[Option<NodeState>]) -> BTreeMap<String, Option<NodeState>> {
         let named = all.iter().enumerate();
         named.map(|(place, told)| (place.to_string(), told.clone())).collect()
     }
@@ -101,7 +98,7 @@ mod tests {
             Decision::Wait(_)
         ));
         assert!(matches!(decide(&own, false, &all), Decision::Wait(_)));
-        let stranger = Told {
+        let stranger = NodeState {
             list: "abd".to_owned(),
             ..other.clone()
         };
