@@ -39,6 +39,7 @@ use crate::past::Past;
 use crate::spread::Post;
 use crate::spread::planted::Mistake;
 use crate::unique::Uniques;
+use crate::unique::wide::Kin;
 use crate::value_check::ValueCheck;
 use crate::window::Window;
 
@@ -87,6 +88,7 @@ pub struct Table {
     pub(crate) indexes: Indexes,
     pub(crate) ends: Ends,
     pub(crate) uniques: Uniques,
+    pub(crate) siblings: OnceLock<Kin>,
     pub(crate) window: Mutex<Window>,
     pub(crate) holds: Holds,
     pub(crate) ledgers: Ledgers,
@@ -155,6 +157,7 @@ impl Table {
             indexes: Indexes::default(),
             ends: Ends::new(node.clone()),
             uniques: Uniques::opening(&setup.indexes),
+            siblings: OnceLock::new(),
             window: Mutex::default(),
             holds: Holds::default(),
             ledgers: Ledgers::default(),

@@ -31,7 +31,7 @@ use crate::by_schema::BySchema;
 use crate::define::{Definer, Definition, Made, checks_producers, indexes_of, no_table, own_topic};
 use crate::index::Over;
 use crate::layout::says_schema;
-use crate::spread::{DECISIONS, Post, Spread, on_own_thread};
+use crate::spread::{DECISIONS, Post, Spread, know_committed, on_own_thread};
 use crate::unique::Shut;
 use crate::worker::Worker;
 use crate::{Layout, Memory, SECRET_LEN, Setup, Table, ValueCheck, secret};
@@ -185,15 +185,8 @@ impl Tables {
         if let Some(readable) = metadata.readable() {
             readable.await.map_err(|_| unconfirmed())?;
         }
-        self.know_committed(&metadata).await;
+        know_committed(&self.node, &metadata).await;
         Ok(())
-    }
-
-    /// Waits until this node has applied all that this replica of the metadata knows to be committed.
-    pub(crate) async fn know_committed(&self, metadata: &Partition) {
-        let end = metadata.reader().high_watermark().offset;
-        // Its sender lives as long as the node.
-        let _ = self.node.applied().wait_for(|applied| *applied >= end).await;
     }
 
     /// The table of a topic, one for each partition; `None` where there is no such topic.
@@ -326,13 +319,6 @@ impl Tables {
     pub(crate) fn layout_of(&self, topic: &str) -> Result<Option<(Uuid, Layout)>> {
         let image = self.node.image();
         Ok(table_in(&image, topic)?.map(|known| (known.id, Layout::of(&image, topic))))
-    }
-
-    /// The table of one partition.
-    pub(crate) async fn table_of(&self, partition: &Arc<Partition>) -> Result<Arc<Table>> {
-        self.check_sure()?;
-        let opening = self.open(partition, &self.node.image().clone())?;
-        when_open(opening, partition).await
     }
 
     /// The partitions of a table that have a replica here; `None` if there is no such topic.

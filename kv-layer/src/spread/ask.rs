@@ -11,7 +11,7 @@ use storage::journal::GroupId;
 use tokio::sync::oneshot;
 
 use super::message::{Answer, Done, Question, Transaction, unexpected};
-use super::{DECISIONS, Lost, PATIENCE_MS, Spread};
+use super::{DECISIONS, Lost, PATIENCE_MS, Spread, leader_of};
 
 /// Between two tries, in milliseconds.
 const AGAIN_MS: u64 = 20;
@@ -50,9 +50,10 @@ impl Spread {
         if self.node.is_deleted(id.topic_id) {
             return Err(Error::Unavailable("a table was deleted just now".to_owned()));
         }
-        let tables = self.tables()?;
-        let leader = tables.leader(id).ok_or_else(|| self.leaderless(id))?;
-        match self.ask(leader, question, || tables.leader(id) == Some(leader)).await {
+        let _running = self.tables()?;
+        let current = || leader_of(&self.node, self.node.image().topic_by_id(id.topic_id)?, id.partition);
+        let leader = current().ok_or_else(|| self.leaderless(id))?;
+        match self.ask(leader, question, || current() == Some(leader)).await {
             Ok(answer) => answer,
             Err(Lost::NotAnswered) if !question.is_repeatable() => Err(in_doubt()),
             Err(_) => Err(self.leaderless(id)),

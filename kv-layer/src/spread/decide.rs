@@ -24,7 +24,7 @@ use super::first::BEGUN;
 use super::message::{Answer, Done, Id, Mark, Question, unexpected};
 use super::planted::Mistake;
 use super::vote::count_found;
-use super::{Blob, DECISIONS, Share, Spread, Transaction};
+use super::{Blob, DECISIONS, Share, Spread, Transaction, know_committed};
 use crate::across::decision::{Decision, Part};
 use crate::across::number;
 use crate::{OnlyIf, Outcome, Table, Write};
@@ -163,7 +163,8 @@ impl Spread {
             if let Some(readable) = metadata.readable() {
                 readable.await.map_err(|_| self.leaderless(metadata.id))?;
             }
-            self.tables()?.know_committed(&metadata).await;
+            let _running = self.tables()?;
+            know_committed(&self.node, &metadata).await;
             if transaction
                 .missing
                 .iter()

@@ -8,13 +8,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use model::{Error, Result, Values};
-use node::metadata::topic_name::TABLE_COMMITS_TOPIC;
+use model::{Error, Result};
 
 use super::Spread;
 use super::ask::try_again;
 use super::message::{Answer, Question};
-use crate::{Definition, Made, OnlyIf, Table, Write};
+use crate::{OnlyIf, Table, Write};
 
 /// The key of the note that every node fences.
 pub(super) const BEGUN: &[u8] = b"begun";
@@ -25,8 +24,7 @@ impl Spread {
         self.insist(|| async move {
             if !self.is_in_use() {
                 self.ask_all(&Question::MayBegin).await?;
-                let made = Definition::Define(Made::of(Values::Bytes));
-                self.tables()?.change(TABLE_COMMITS_TOPIC, &made).await?;
+                self.tables()?.create_decision_log().await?;
             }
             Ok(())
         })

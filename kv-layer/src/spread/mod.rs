@@ -37,11 +37,13 @@ use std::thread::Builder;
 
 use bytes::Bytes;
 use model::{Error, Result};
+use node::metadata::image::Topic;
 use node::{Node, Partition};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
+use crate::tables::{Opening, when_open};
 use crate::{Table, Tables, block_on};
 use decide::Desk;
 use message::{Answer, Question};
@@ -93,10 +95,22 @@ pub(crate) fn on_own_thread(work: Task) -> std::io::Result<()> {
     thread.spawn(move || block_on(work)).map(drop)
 }
 
+/// What the handlers of cluster requests need from [`Tables`](crate::Tables), which owns them. Local reads and writes do not use it.
+pub(crate) trait Catalog: Send + Sync {
+    /// Starts to open the table of a partition, unless it is open.
+    fn begin_open(&self, partition: &Arc<Partition>) -> Result<Opening>;
+
+    /// Creates the cluster's `__table_commits`.
+    fn create_decision_log(self: Arc<Self>) -> Task<Result<bool>>;
+
+    /// Fails while transactions from the node's time as a single broker are unfinished.
+    fn end_commits_alone(&self) -> Result<()>;
+}
+
 /// A node's part in such transactions.
 pub(crate) struct Spread {
     node: Arc<Node>,
-    tables: Weak<Tables>,
+    tables: Weak<dyn Catalog>,
     pub(crate) network: Arc<dyn Network>,
     /// By partition and address: a replica that is opened anew gets another one.
     posts: Mutex<BTreeMap<(GroupId, usize), Arc<Post>>>,
@@ -110,7 +124,7 @@ impl Tables {
     pub fn join(self: &Arc<Self>, network: Arc<dyn Network>) {
         let spread = Arc::new(Spread {
             node: self.node.clone(),
-            tables: Arc::downgrade(self),
+            tables: Arc::<Tables>::downgrade(self),
             network,
             posts: Mutex::default(),
             desk: Mutex::default(),
@@ -203,10 +217,11 @@ impl Spread {
     }
 
     async fn table(&self, partition: &Arc<Partition>) -> Result<Arc<Table>> {
-        self.tables()?.table_of(partition).await
+        let tables = self.tables()?;
+        when_open(tables.begin_open(partition)?, partition).await
     }
 
-    fn tables(&self) -> Result<Arc<Tables>> {
+    fn tables(&self) -> Result<Arc<dyn Catalog>> {
         self.tables.upgrade().ok_or_else(not_running)
     }
 
@@ -227,4 +242,26 @@ impl Spread {
 
 fn not_running() -> Error {
     Error::Elsewhere("the node is starting or stopping".to_owned())
+}
+
+/// Waits until this node has applied all metadata that its replica knows to be committed.
+pub(crate) async fn know_committed(node: &Node, metadata: &Partition) {
+    let end = metadata.reader().high_watermark().offset;
+    // Its sender lives as long as the node.
+    let _ = node.applied().wait_for(|applied| *applied >= end).await;
+}
+
+/// The node that leads a partition, as far as this node knows.
+pub(crate) fn leader_of(node: &Node, topic: &Topic, partition: i32) -> Option<i32> {
+    if let Some(here) = node.topics().partition_by_id(topic.id, partition) {
+        let alone = (!here.has_company()).then(|| node.meta().node_id);
+        let known = || here.known_leader().map(|(leader, _)| leader);
+        let told = || here.led_elsewhere().map(|known| known.node_id);
+        return alone.or_else(known).or_else(told);
+    }
+    let topic_id = topic.id;
+    let told = node.peers().leaders().of(GroupId { topic_id, partition });
+    // Until a leader is announced, the preferred one.
+    let preferred = || topic.partition(partition)?.replicas.first().copied();
+    told.map(|known| known.node_id).or_else(preferred)
 }

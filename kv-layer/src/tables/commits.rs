@@ -11,13 +11,13 @@ use node::{Gate, Partition};
 use storage::journal::GroupId;
 use storage::record_batch::ProducedBatch;
 
-use super::{Tables, when_open};
+use super::{Opening, Tables, when_open};
 use crate::Table;
 use crate::across::{Commits, FindTable};
 use crate::block_on::block_on;
 use crate::define::{Definition, Made};
 use crate::link::Link;
-use crate::spread::DECISIONS;
+use crate::spread::{Catalog, DECISIONS, Task};
 
 impl Tables {
     /// Writes what a commit over several partitions has decided, and a kill has kept from being written. To be called before anybody
@@ -107,20 +107,6 @@ impl Tables {
                 .is_some_and(|id| id != DECISIONS.topic_id)
     }
 
-    /// An error as long as something is left of what this node has decided while it was alone.
-    pub(crate) fn end_commits_alone(&self) -> Result<()> {
-        self.check_sure()?;
-        match self.commits.try_lock() {
-            Ok(mut commits) if self.open_commits.lock().is_empty() => {
-                *commits = None;
-                Ok(())
-            }
-            _ => Err(Error::Elsewhere(
-                "a node is finishing the transactions of the time when it was alone".to_owned(),
-            )),
-        }
-    }
-
     /// The commits over several partitions.
     pub(crate) async fn commits(&self) -> Result<Arc<Commits>> {
         let mut commits = self.commits.lock().await;
@@ -167,6 +153,31 @@ impl Tables {
         open.pin_reopened(partition);
         if open.owes(partition.id) {
             partition.set_gate(Some(Arc::new(Closed)));
+        }
+    }
+}
+
+impl Catalog for Tables {
+    fn begin_open(&self, partition: &Arc<Partition>) -> Result<Opening> {
+        self.check_sure()?;
+        self.open(partition, &self.node.image().clone())
+    }
+
+    fn create_decision_log(self: Arc<Self>) -> Task<Result<bool>> {
+        let made = Definition::Define(Made::of(Values::Bytes));
+        Box::pin(async move { self.change(TABLE_COMMITS_TOPIC, &made).await })
+    }
+
+    fn end_commits_alone(&self) -> Result<()> {
+        self.check_sure()?;
+        match self.commits.try_lock() {
+            Ok(mut commits) if self.open_commits.lock().is_empty() => {
+                *commits = None;
+                Ok(())
+            }
+            _ => Err(Error::Elsewhere(
+                "a node is finishing the transactions of the time when it was alone".to_owned(),
+            )),
         }
     }
 }

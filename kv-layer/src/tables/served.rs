@@ -13,6 +13,7 @@ use storage::journal::GroupId;
 use super::Tables;
 use super::local::{names, outage, partitions_of};
 use crate::Layout;
+use crate::spread::leader_of;
 
 /// Who is to be asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,7 +101,7 @@ impl Tables {
         let partitions = touched(&image, known, keys);
         // Earlier releases accept a forwarded Redis read only at the leader of its first key.
         let first = keys.and_then(|keys| partition_of(&image, known, keys.first()?).ok());
-        let leader = self.leader_of(known, first.unwrap_or(0));
+        let leader = leader_of(&self.node, known, first.unwrap_or(0));
         choose(
             known,
             &partitions,
@@ -174,11 +175,6 @@ impl Tables {
         self.written_together_at(rows) == Ok(None)
     }
 
-    /// The node that leads a partition, as far as is known here.
-    pub(crate) fn leader(&self, id: GroupId) -> Option<i32> {
-        self.leader_of(self.node.image().topic_by_id(id.topic_id)?, id.partition)
-    }
-
     /// Who leads the first partition: he also knows how far its unique indexes are.
     pub fn led_at_first(&self, topic: &str) -> ServedAt {
         match self.node.image().topic(topic) {
@@ -188,28 +184,11 @@ impl Tables {
     }
 
     fn led_at(&self, topic: &Topic, partition: i32) -> ServedAt {
-        match self.leader_of(topic, partition) {
+        match leader_of(&self.node, topic, partition) {
             Some(leader) if leader == self.node.meta().node_id => ServedAt::Here,
             Some(leader) => ServedAt::Node(leader),
             None => ServedAt::Nowhere,
         }
-    }
-
-    /// The node that leads a partition, if one does.
-    fn leader_of(&self, topic: &Topic, partition: i32) -> Option<i32> {
-        if let Some(here) = self.node.topics().partition_by_id(topic.id, partition) {
-            let alone = (!here.has_company()).then(|| self.node.meta().node_id);
-            let known = || here.known_leader().map(|(leader, _)| leader);
-            let told = || here.led_elsewhere().map(|known| known.node_id);
-            return alone.or_else(known).or_else(told);
-        }
-        let group = GroupId {
-            topic_id: topic.id,
-            partition,
-        };
-        let told = self.node.peers().leaders().of(group).map(|known| known.node_id);
-        // Before anybody has told it: the one that is to lead.
-        told.or_else(|| topic.partition(partition)?.replicas.first().copied())
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) mod values;
 pub(crate) mod wide;
 
 use std::borrow::Cow;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -30,7 +30,7 @@ use crate::keydir::KeyHash;
 use crate::{Table, Write};
 use claims::Claims;
 use establish::Tending;
-use wide::{Cleared, Kin, Survey};
+use wide::{Cleared, Survey};
 
 pub(crate) use check::Taken;
 pub(crate) use shut::Shut;
@@ -159,8 +159,8 @@ impl Rule {
 
 type Rules = Arc<Vec<Arc<Rule>>>;
 
-/// The rules of a table, which change only under its gate, and its way to the other partitions.
-pub(crate) struct Uniques(ArcSwap<Vec<Arc<Rule>>>, OnceLock<Kin>);
+/// The rules of a table, which change only under its gate.
+pub(crate) struct Uniques(ArcSwap<Vec<Arc<Rule>>>);
 
 /// What rows that are to be written keep from others, by these rules.
 #[derive(Clone)]
@@ -183,7 +183,7 @@ impl Uniques {
     pub(crate) fn opening(indexes: &[Index]) -> Self {
         let unique = indexes.iter().filter(|index| index.is_unique());
         let rules = unique.map(|index| Rule::new(index, UniqueState::building(true)));
-        Uniques(ArcSwap::from_pointee(rules.collect()), OnceLock::new())
+        Uniques(ArcSwap::from_pointee(rules.collect()))
     }
 
     /// What rows with these values keep from others. It needs no lock, but may be asked again under the gate.

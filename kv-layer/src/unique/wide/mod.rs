@@ -57,7 +57,7 @@ pub(crate) enum Seen {
 }
 
 /// What a table has of its node, to reach the other partitions.
-pub(super) struct Kin {
+pub(crate) struct Kin {
     own: Weak<Table>,
     opened: Weak<RwLock<HashMap<GroupId, Opened>>>,
     worker: Arc<Worker>,
@@ -67,7 +67,7 @@ pub(super) struct Kin {
 impl Table {
     /// Tells it where the other tables of its node are.
     pub(crate) fn meet(self: &Arc<Self>, opened: Weak<RwLock<HashMap<GroupId, Opened>>>, worker: Arc<Worker>) {
-        self.uniques.1.get_or_init(|| Kin {
+        self.siblings.get_or_init(|| Kin {
             own: Arc::downgrade(self),
             opened,
             worker,
@@ -104,7 +104,7 @@ impl Table {
     }
 
     fn opening(&self, id: GroupId) -> Option<(Opening, Arc<node::Partition>)> {
-        let opened = self.uniques.1.get()?.opened.upgrade()?;
+        let opened = self.siblings.get()?.opened.upgrade()?;
         let opened = opened.read();
         let known = opened.get(&id)?;
         Some((known.table.clone(), known.partition.clone()))

@@ -44,7 +44,7 @@ fn name_of(batch: &ProducedBatch) -> (u32, usize) {
 impl Table {
     /// What the other partitions have said of a batch, if they were asked. An error while they are.
     pub(crate) fn fetch_cleared(&self, batch: &ProducedBatch) -> Result<Option<Arc<Cleared>>, AppendError> {
-        let Some(kin) = self.uniques.1.get().filter(|_| self.is_wide()) else {
+        let Some(kin) = self.siblings.get().filter(|_| self.is_wide()) else {
             return Ok(None);
         };
         if kin.batches.0.lock().is_empty() {
@@ -66,7 +66,7 @@ impl Table {
 
     /// Has them asked, and answers what the batch is told meanwhile.
     pub(in crate::unique) fn begin_clearing(&self, batch: &ProducedBatch, records: &[Record]) -> AppendError {
-        let Some((kin, table)) = self.uniques.1.get().and_then(|kin| Some((kin, kin.own.upgrade()?))) else {
+        let Some((kin, table)) = self.siblings.get().and_then(|kin| Some((kin, kin.own.upgrade()?))) else {
             return self.still_asking();
         };
         let (name, mut batches) = (name_of(batch), kin.batches.0.lock());
@@ -80,7 +80,7 @@ impl Table {
         let ask = Box::pin(async move {
             let answer = Some(table.clear(&writes).await);
             let since_ms = table.node.clock().monotonic_ms();
-            if let Some(kin) = table.uniques.1.get() {
+            if let Some(kin) = table.siblings.get() {
                 kin.batches.0.lock().insert(name, Asking { since_ms, answer });
             }
             table.holds.released.notify_waiters();
@@ -99,7 +99,7 @@ impl Table {
 
     /// Ends the intents of batches that have not come again. To be called now and then.
     pub(crate) fn forget_unfetched(&self) {
-        if let Some(kin) = self.uniques.1.get() {
+        if let Some(kin) = self.siblings.get() {
             let now_ms = self.node.clock().monotonic_ms();
             let mut batches = kin.batches.0.lock();
             batches.retain(|_, asking| asking.answer.is_none() || now_ms < asking.since_ms + KEPT_MS);

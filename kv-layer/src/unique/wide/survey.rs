@@ -87,7 +87,7 @@ impl Table {
     /// Waits until it is known what comes of one, if it is done here.
     pub(in crate::unique) async fn survey_settled(&self, rule: &Rule) {
         if self.surveys() && rule.is_checked() {
-            if let Some(own) = self.uniques.1.get().and_then(|kin| kin.own.upgrade()) {
+            if let Some(own) = self.siblings.get().and_then(|kin| kin.own.upgrade()) {
                 own.survey_if_due();
             }
             if rule.survey.turn.lock().is_busy {
