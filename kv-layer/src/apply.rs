@@ -10,9 +10,9 @@ use bytes::Bytes;
 use model::Result;
 use storage::compression::Codec;
 use storage::disk::{DiskFile, read_exact_at};
-use storage::log::Segment;
+use storage::log::{LogPosition, LogReader, Segment};
 use storage::planted::{Bug, is_planted};
-use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, LoneRecord, RecordHeader, Records};
+use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, LoneRecord, Record, RecordHeader, Records};
 use storage::txn_index::AbortedSet;
 
 use crate::Table;
@@ -133,10 +133,9 @@ impl Table {
         // writing: it comes to an end.
         while from < self.stable().offset && !is_planted(Bug::SearchLooksOnce) {
             let limit = self.stable();
-            let Some(slice) = self.reader.read(from, limit, READ_BYTES).map_err(unavailable)? else {
+            let Some(bytes) = read_log(&self.reader, from, limit)? else {
                 break;
             };
-            let bytes = Bytes::from(slice.read().map_err(unavailable)?);
             for_each_batch(&bytes, |_, header, batch| {
                 from = header.next_offset();
                 each_key(header, batch, None, self.max_decompressed, |key, _, _| {
@@ -278,6 +277,12 @@ pub fn says_end(headers: &[RecordHeader]) -> bool {
     expires.is_none_or(|header| header.value.as_deref().is_some_and(is_number))
 }
 
+/// The expiry time in a record's `expires` header.
+pub(crate) fn expiry_of(record: &Record) -> Option<i64> {
+    let expires = record.headers.iter().rfind(|header| header.key == EXPIRES);
+    end_of(expires?.value.as_deref())
+}
+
 /// The end that a header `expires` gives.
 pub(crate) fn end_of(header: Option<&[u8]>) -> Option<i64> {
     model::expiry_of_header(header?)
@@ -298,15 +303,14 @@ pub(crate) fn each_key(
     if header.attributes.codec().map_err(unavailable)? != Codec::None {
         for record in Records::new(batch, max_decompressed).map_err(unavailable)? {
             let record = record.map_err(unavailable)?;
-            if let Some(key) = record.key {
+            if let Some(key) = &record.key {
                 let place = Place {
                     offset: record.offset,
                     bytes: None,
                 };
-                let expires = record.headers.iter().rfind(|header| header.key == EXPIRES);
-                let ends_ms = end_of(expires.and_then(|header| header.value.as_deref()));
+                let ends_ms = expiry_of(&record);
                 let value = record.value.as_deref().map(|bytes| Value { bytes, ends_ms });
-                tell(&key, place, value);
+                tell(key, place, value);
             }
         }
         return Ok(());
@@ -336,4 +340,11 @@ pub(crate) fn each_key(
         tell(key, place, value);
     }
     Ok(())
+}
+
+/// Reads whole batches from offset `from` on: [`READ_BYTES`] of them, or one larger batch. `None` if there is none below `limit`.
+pub(crate) fn read_log(reader: &LogReader, from: i64, limit: LogPosition) -> Result<Option<Bytes>> {
+    let slice = reader.read(from, limit, READ_BYTES).map_err(unavailable)?;
+    let bytes = slice.map(|slice| slice.read()).transpose().map_err(unavailable)?;
+    Ok(bytes.map(Bytes::from))
 }

@@ -115,6 +115,16 @@ pub struct Decided {
 }
 
 impl Write {
+    /// A write without an expiry time.
+    pub(crate) fn new(key: Bytes, value: Option<Bytes>, only_if: OnlyIf) -> Self {
+        Write {
+            key,
+            value,
+            only_if,
+            ends_ms: None,
+        }
+    }
+
     /// The values of some.
     pub(crate) fn values(writes: &[Write]) -> impl Iterator<Item = Option<&Bytes>> {
         writes.iter().map(|write| write.value.as_ref())
@@ -217,12 +227,7 @@ impl Table {
         writes: Vec<Write>,
     ) -> Result<Vec<Decided>> {
         writes.iter().try_for_each(|write| self.check_size(write))?;
-        if writes.iter().map(Write::size).sum::<usize>() > MAX_BYTES_TOGETHER {
-            return Err(Error::TooLarge {
-                what: "the transaction".to_owned(),
-                limit: MAX_BYTES_TOGETHER as u64,
-            });
-        }
+        check_total_size(writes.iter().map(Write::size))?;
         self.decide_in_turn(rests_on.into(), writes, Batching::Immediate).await
     }
 
@@ -369,4 +374,15 @@ impl Drop for Writer {
             self.0.was_committed();
         }
     }
+}
+
+/// Rejects a transaction whose records have these sizes if they do not fit into one batch.
+pub(crate) fn check_total_size(sizes: impl Iterator<Item = usize>) -> Result<()> {
+    if sizes.sum::<usize>() > MAX_BYTES_TOGETHER {
+        return Err(Error::TooLarge {
+            what: "the transaction".to_owned(),
+            limit: MAX_BYTES_TOGETHER as u64,
+        });
+    }
+    Ok(())
 }

@@ -47,13 +47,7 @@ impl Table {
             let key = key.as_ref();
             let found = place.and_then(|place| {
                 let bytes = place.bytes?;
-                let row = stored::read(&**file_of(bytes.file)?, bytes, |found| found == key)?;
-                Some(Row {
-                    key: row.key,
-                    value: row.value,
-                    offset: place.offset,
-                    ends_ms: row.ends_ms,
-                })
+                stored::read(&**file_of(bytes.file)?, bytes, place.offset, |found| found == key)
             });
             rows.push(found);
         }

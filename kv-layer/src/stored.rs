@@ -6,6 +6,7 @@ use bytes::Bytes;
 use storage::disk::{DiskFile, read_exact_at};
 use storage::record_batch::LoneRecord;
 
+use crate::Row;
 use crate::apply::end_of;
 use crate::ends::EXPIRES;
 use crate::keydir::PlaceInFile;
@@ -14,37 +15,36 @@ use crate::keydir::PlaceInFile;
 /// fields share.
 const SHORT: usize = 4 << 10;
 
-/// A row's record.
-pub(crate) struct Stored {
-    pub(crate) key: Bytes,
-    pub(crate) value: Bytes,
-    pub(crate) ends_ms: Option<i64>,
-}
-
 /// The row at a place, if it is that of the key that is meant; `None` where there is no such record.
-pub(crate) fn read(file: &dyn DiskFile, place: PlaceInFile, is_meant: impl Fn(&[u8]) -> bool) -> Option<Stored> {
+pub(crate) fn read(
+    file: &dyn DiskFile,
+    place: PlaceInFile,
+    offset: i64,
+    is_meant: impl Fn(&[u8]) -> bool,
+) -> Option<Row> {
     thread_local! {
         static LAST: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     }
     if place.len <= SHORT {
         return LAST.with_borrow_mut(|bytes| {
             copy(file, place, bytes)?;
-            row(bytes, is_meant, Bytes::copy_from_slice)
+            row(bytes, offset, is_meant, Bytes::copy_from_slice)
         });
     }
     let mut bytes = Vec::new();
     copy(file, place, &mut bytes)?;
     let bytes = Bytes::from(bytes);
-    row(&bytes, is_meant, |field| bytes.slice_ref(field))
+    row(&bytes, offset, is_meant, |field| bytes.slice_ref(field))
 }
 
 #[inline]
-fn row(record: &[u8], is_meant: impl Fn(&[u8]) -> bool, keep: impl Fn(&[u8]) -> Bytes) -> Option<Stored> {
+fn row(record: &[u8], offset: i64, is_meant: impl Fn(&[u8]) -> bool, keep: impl Fn(&[u8]) -> Bytes) -> Option<Row> {
     let record = LoneRecord::read(record, EXPIRES).ok()?;
     let key = record.key.filter(|key| is_meant(key))?;
-    Some(Stored {
+    Some(Row {
         key: keep(key),
         value: keep(record.value?),
+        offset,
         ends_ms: end_of(record.header),
     })
 }

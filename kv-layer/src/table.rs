@@ -18,11 +18,10 @@ use model::{Error, Index, Result};
 use node::{Committed, Errand, Node, Partition};
 use parking_lot::Mutex;
 use storage::log::{LogReader, Segment};
-use storage::record_batch::Record;
 
-use crate::apply::{Cleaned, end_of};
+use crate::apply::Cleaned;
 use crate::commit::Queue;
-use crate::ends::{EXPIRES, Ends};
+use crate::ends::Ends;
 use crate::files::Files;
 use crate::holds::Holds;
 use crate::index::Indexes;
@@ -283,12 +282,6 @@ impl Table {
     /// The time by which rows end.
     pub(crate) fn now_ms(&self) -> i64 {
         self.ends.now_ms(&**self.node.clock())
-    }
-
-    /// When the row of a record ends.
-    pub(crate) fn ends_of(&self, record: &Record) -> Option<i64> {
-        let expires = record.headers.iter().rfind(|header| header.key == EXPIRES);
-        end_of(expires.and_then(|header| header.value.as_deref()))
     }
 
     /// Whether a row with this end is none any more.

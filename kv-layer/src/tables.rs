@@ -113,9 +113,7 @@ impl Opened {
             None => self.table.has_changed().is_ok(),
         }
     }
-}
 
-impl Opened {
     /// Whether it stays. One that does not may still be in somebody's hands, and writes nothing any more.
     fn stays(&self, stays: bool) -> bool {
         if !stays && let Some(Ok(table)) = &*self.table.borrow() {

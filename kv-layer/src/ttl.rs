@@ -15,6 +15,7 @@ use node::Partition;
 use node::metadata::image::ResourceType;
 use storage::record_batch::{BatchHeader, Record, Records};
 
+use crate::apply::expiry_of;
 use crate::apply::{READ_BYTES, for_each_batch};
 use crate::keydir::{KeyHash, Says};
 use crate::table::unavailable;
@@ -93,7 +94,7 @@ impl Table {
                         .keydir
                         .find(hash)
                         .is_some_and(|place| place.offset == record.offset);
-                    if is_row && self.ends_of(record).is_none() {
+                    if is_row && expiry_of(record).is_none() {
                         self.ends.note_written(hash, record.offset, written_ms);
                     }
                 })
@@ -143,7 +144,7 @@ impl Table {
     /// Whether the row of a record is none any more, by its own end or by the setting.
     pub(crate) fn is_record_over(&self, record: &Record) -> bool {
         let by_ttl = || Some(self.written_ms(record)?.saturating_add(self.ends.ttl_ms()?));
-        self.has_ended(self.ends_of(record).or_else(by_ttl))
+        self.has_ended(expiry_of(record).or_else(by_ttl))
     }
 
     /// The same of a row that the keydir has, or had just now.

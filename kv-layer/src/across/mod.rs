@@ -22,12 +22,12 @@ use storage::compression::Codec;
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::BatchBuilder;
 
-use crate::commit::Put;
+use crate::commit::{Put, check_total_size};
 use crate::holds::Hold;
 use crate::sought::Searches;
 use crate::unique::Encoded;
 use crate::unique::wide::Spans;
-use crate::{MAX_BYTES_TOGETHER, Once, OnlyIf, Outcome, Table, Write};
+use crate::{Once, OnlyIf, Outcome, Table, Write};
 use decision::Decision;
 pub(crate) use open::{Commits, Open};
 pub(crate) use recover::{FindTable, marks};
@@ -85,23 +85,13 @@ impl Commits {
     ///
     /// It has to be polled to its end, on a thread of the engine: what is decided holds its rows until they are written.
     pub(crate) async fn commit(self: &Arc<Self>, mut parts: Vec<Part>) -> Result<Vec<Vec<Outcome>>> {
-        if parts
-            .iter()
-            .flat_map(|part| &part.writes)
-            .map(Write::size)
-            .sum::<usize>()
-            > MAX_BYTES_TOGETHER
-        {
-            return Err(Error::TooLarge {
-                what: "the transaction".to_owned(),
-                limit: MAX_BYTES_TOGETHER as u64,
-            });
-        }
+        check_total_size(parts.iter().flat_map(|part| &part.writes).map(Write::size))?;
         for Part { table, writes, .. } in &parts {
             writes.iter().try_for_each(|write| table.check_size(write))?;
             table.can_check(writes).await?;
         }
         let count = parts.len();
+        let outcomes = |all: Vec<Grounds>| all.into_iter().take(count).map(|it| it.outcomes).collect::<Vec<_>>();
         let spans = Spans::widen(&mut parts).await?;
         let (mut grounds, hold) = loop {
             for part in &parts {
@@ -111,11 +101,7 @@ impl Commits {
                 Checked::Put(place, put) => parts[place].table.wait_out(put).await?,
                 Checked::Refused(grounds) => {
                     settle(&parts, &grounds).await?;
-                    return Ok(grounds
-                        .into_iter()
-                        .take(count)
-                        .map(|grounds| grounds.outcomes)
-                        .collect());
+                    return Ok(outcomes(grounds));
                 }
                 Checked::Agreed(grounds, hold) => break (grounds, hold),
             }
@@ -133,11 +119,7 @@ impl Commits {
                 return Err(error);
             }
         }
-        Ok(grounds
-            .into_iter()
-            .take(count)
-            .map(|grounds| grounds.outcomes)
-            .collect())
+        Ok(outcomes(grounds))
     }
 
     async fn carry_out(&self, parts: &[Part], grounds: &mut [Grounds], hold: &Arc<Hold>) -> Result<(), Failure> {

@@ -178,12 +178,7 @@ impl Commits {
             open.add(id, parts.collect());
             id
         };
-        let write = Write {
-            key: key(id),
-            value: Some(decision.encode()),
-            only_if: OnlyIf::Always,
-            ends_ms: None,
-        };
+        let write = Write::new(key(id), Some(decision.encode()), OnlyIf::Always);
         let decided = self.log.decide(write).await.map_err(|error| match self.serve() {
             true => {
                 // Nothing of it is in the log.
@@ -229,12 +224,7 @@ impl Commits {
             .iter()
             .filter(|(_, parts)| parts.iter().all(OpenPart::is_synced));
         let done: Vec<_> = done.map(|(id, _)| *id).collect();
-        let delete = |id: &u64| Write {
-            key: key(*id),
-            value: None,
-            only_if: OnlyIf::Always,
-            ends_ms: None,
-        };
+        let delete = |id: &u64| Write::new(key(*id), None, OnlyIf::Always);
         for done in done.chunks(DELETED_AT_ONCE) {
             // What cannot be done now is for the next time.
             if !self.log.decide_now(done.iter().map(delete).collect()) {

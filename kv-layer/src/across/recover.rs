@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use model::{Error, Result};
 use node::Partition;
 use parking_lot::Mutex;
@@ -15,11 +14,9 @@ use storage::record_batch::Records;
 use super::COMMIT;
 use super::decision::{Decision, Part};
 use super::open::{Commits, Open, OpenPart, key};
+use crate::apply::read_log;
 use crate::table::unavailable;
 use crate::{OnlyIf, Table, Write};
-
-/// Bytes of the log that are read at once.
-const READ_BYTES: u64 = 1 << 20;
 
 /// Gives the table of a partition.
 pub(crate) trait FindTable {
@@ -116,12 +113,7 @@ impl Commits {
                 .filter(|part| part.partition == partition && part.from > end);
             let is_cut = cut.map(|part| part.from = end).count() > 0;
             if is_cut {
-                let write = Write {
-                    key: key(*id),
-                    value: Some(decision.encode()),
-                    only_if: OnlyIf::Always,
-                    ends_ms: None,
-                };
+                let write = Write::new(key(*id), Some(decision.encode()), OnlyIf::Always);
                 self.log.write(write).await?;
             }
         }
@@ -164,10 +156,9 @@ impl Commits {
 pub(crate) fn marks(table: &Table, mut from: i64, end: i64) -> Result<HashMap<u64, i64>> {
     let (mut marks, limit) = (HashMap::new(), table.reader.high_watermark());
     while from < end {
-        let Some(slice) = table.reader.read(from, limit, READ_BYTES).map_err(unavailable)? else {
+        let Some(bytes) = read_log(&table.reader, from, limit)? else {
             break;
         };
-        let bytes = Bytes::from(slice.read().map_err(unavailable)?);
         crate::apply::for_each_batch(&bytes, |_, header, batch| {
             from = header.next_offset();
             for record in Records::new(batch, table.max_decompressed).map_err(unavailable)? {

@@ -91,10 +91,5 @@ impl Table {
 }
 
 fn deletion(key: Bytes, offset: i64) -> Write {
-    Write {
-        key,
-        value: None,
-        only_if: OnlyIf::Ended(offset),
-        ends_ms: None,
-    }
+    Write::new(key, None, OnlyIf::Ended(offset))
 }

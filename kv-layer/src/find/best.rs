@@ -4,13 +4,11 @@ use std::collections::BinaryHeap;
 
 use model::{Error, Find, Matcher, Page, Rank, Ranking, Relevance, Result, Shape};
 
+use super::ROWS_AT_ONCE;
 use super::sorted::Sorted;
 use super::words::{ByWords, UNKNOWN};
 use crate::Topic;
 use crate::breathe::breathe;
-
-/// So many rows are read before other tasks get their turn.
-const ROWS_AT_ONCE: usize = 256;
 
 impl Topic {
     /// The page of a search that [is ranked](Find::is_ranked).

@@ -4,11 +4,9 @@ use std::ops::Deref;
 
 use model::{Error, Find, KvRow, Matcher, Result, Shape};
 
+use super::ROWS_AT_ONCE;
 use crate::breathe::breathe;
 use crate::topic::Rows;
-
-/// So many rows are read before other tasks get their turn.
-const ROWS_AT_ONCE: usize = 256;
 
 /// The rows that meet a condition.
 pub struct Matches<M> {

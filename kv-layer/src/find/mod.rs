@@ -24,6 +24,9 @@ use sorted::Sorted;
 
 pub use matching::Matches;
 
+/// Rows read between two yields to other tasks.
+const ROWS_AT_ONCE: usize = 256;
+
 impl Topic {
     /// The rows. Without an order, and a place to begin behind, they come in no particular one, but for all: these come by their
     /// keys.

@@ -2,14 +2,12 @@
 
 use model::{Error, Find, Matcher, Rank, Ranking, Result, Shape, encode};
 
+use super::ROWS_AT_ONCE;
 use super::plan::InOrder;
 use super::sorted::Sorted;
 use crate::Topic;
 use crate::breathe::breathe;
 use crate::index::values;
-
-/// So many rows are read before other tasks get their turn.
-const ROWS_AT_ONCE: usize = 256;
 
 impl Topic {
     /// Collects the rows that a search is for, and ends with each partition as soon as all others come behind those.

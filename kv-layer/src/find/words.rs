@@ -8,7 +8,7 @@ use model::{Census, Condition, FieldPath, Find, Index, Result, Sought, Weights};
 
 use crate::index::text::{IS_THERE, Looked};
 use crate::keydir::KeyHash;
-use crate::topic::Rows;
+use crate::topic::{OfPartition, Rows};
 use crate::{Row, Table, Topic};
 
 /// The score of a row that has to be read to know it.
@@ -188,18 +188,13 @@ impl ByWords {
     /// The same of all partitions, read as they come.
     pub(super) async fn rows(&self, topic: &Topic) -> Result<Rows> {
         let (partitions, weights) = self.look(topic).await?;
-        let mut all: Vec<(i32, Box<_>)> = Vec::new();
+        let mut all: Vec<(i32, OfPartition)> = Vec::new();
         for (number, mut of) in (0..).zip(partitions) {
             let hits = self.hits(&mut of, number, &weights).await?.into_iter();
-            all.push((
-                number as i32,
-                Box::new(hits.filter_map(move |hit| of.read(&hit).transpose())),
-            ));
+            let rows = hits.filter_map(move |hit| of.read(&hit).transpose());
+            all.push((number as i32, Box::new(rows)));
         }
-        Ok(Rows::new(
-            all.into_iter().map(|(number, rows)| (number, rows as _)),
-            false,
-        ))
+        Ok(Rows::new(all, false))
     }
 }
 

@@ -7,15 +7,14 @@
 
 use std::collections::HashMap;
 
-use bytes::Bytes;
 use consensus::AppendError;
 use model::Result;
 use storage::record_batch::BatchHeader;
 
 use crate::Table;
-use crate::apply::{READ_BYTES, each_key, for_each_batch};
+use crate::apply::read_log;
+use crate::apply::{each_key, for_each_batch};
 use crate::keydir::KeyHash;
-use crate::table::unavailable;
 
 /// So many keys are told apart. Beyond, all are held.
 const MAX_KEYS: usize = if cfg!(test) { 8 } else { 1 << 18 };
@@ -120,10 +119,10 @@ impl Table {
                 ..Unstable::default()
             };
         }
-        let Some(slice) = self.reader.read(unstable.end, limit, READ_BYTES).map_err(unavailable)? else {
+        let Some(bytes) = read_log(&self.reader, unstable.end, limit)? else {
             return Ok(false);
         };
-        for_each_batch(&Bytes::from(slice.read().map_err(unavailable)?), |_, header, batch| {
+        for_each_batch(&bytes, |_, header, batch| {
             each_key(header, batch, None, self.max_decompressed, |key, place, _| {
                 unstable.note(self.keydir.hash(key), place.offset, header, stable);
             })?;

@@ -9,7 +9,8 @@ use storage::record_batch::{Record, Records};
 
 use super::ledger::{KEPT_MS, Ledger};
 use super::{Earlier, ONCE, Once};
-use crate::apply::{READ_BYTES, for_each_batch};
+use crate::apply::for_each_batch;
+use crate::apply::read_log;
 use crate::breathe::breathe;
 use crate::commit::Put;
 use crate::table::unavailable;
@@ -105,11 +106,10 @@ impl Table {
             return Ok(());
         };
         let next = next.max(self.reader.start_offset());
-        let Some(slice) = self.reader.read(next, limit, READ_BYTES).map_err(unavailable)? else {
+        let Some(bytes) = read_log(&self.reader, next, limit)? else {
             kept.next = Some(kept.end);
             return Ok(());
         };
-        let bytes = Bytes::from(slice.read().map_err(unavailable)?);
         let (cleaned, now_ms) = (self.cleaned_until(), self.now_ms());
         for_each_batch(&bytes, |_, header, batch| {
             if header.base_offset < cleaned {

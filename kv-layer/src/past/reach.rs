@@ -4,7 +4,6 @@
 //! replaced does not tell how far it has looked, for it may be under way, or have been broken off. So the lags count that the topic has
 //! had: they stand in the metadata's log, which is kept whole.
 
-use bytes::Bytes;
 use model::{AsOf, Result};
 use node::metadata::image::ResourceType;
 use node::metadata::record::Record;
@@ -12,7 +11,8 @@ use storage::record_batch::Records;
 
 use super::Then;
 use crate::Table;
-use crate::apply::{READ_BYTES, for_each_batch};
+use crate::apply::for_each_batch;
+use crate::apply::read_log;
 use crate::spread::planted::Mistake;
 use crate::table::unavailable;
 
@@ -87,9 +87,8 @@ impl Table {
         let (reader, mut lags) = (metadata.reader(), self.past.lags.lock());
         let end = reader.high_watermark();
         while lags.next < end.offset
-            && let Some(slice) = reader.read(lags.next, end, READ_BYTES).map_err(unavailable)?
+            && let Some(bytes) = read_log(reader, lags.next, end)?
         {
-            let bytes = Bytes::from(slice.read().map_err(unavailable)?);
             for_each_batch(&bytes, |_, header, batch| {
                 if !header.attributes.is_control() {
                     for stored in Records::new(batch, self.max_decompressed).map_err(unavailable)? {

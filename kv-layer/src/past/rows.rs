@@ -36,7 +36,7 @@ impl Then {
 
     pub(super) fn read(&self, history: &History, version: Version) -> Result<Row> {
         let bytes = history.bytes_of(version);
-        let (key, value) = match bytes.and_then(|(file, place)| stored::read(&*file, place, |_| true)) {
+        let (key, value) = match bytes.and_then(|(file, place)| stored::read(&*file, place, version.offset, |_| true)) {
             Some(stored) => (stored.key, stored.value),
             None => {
                 let record = self.table.record_at(version.offset)?;

@@ -215,12 +215,7 @@ impl Spread {
         let is_gone = self.node.is_deleted(id.topic_id);
         if is_gone || matches!(answer, Ok(Answer::At(_))) {
             // What cannot be done now is done by the next sweep.
-            log.decide_now(vec![Write {
-                key: key(owed.mark, id),
-                value: None,
-                only_if: OnlyIf::Always,
-                ends_ms: None,
-            }]);
+            log.decide_now(vec![Write::new(key(owed.mark, id), None, OnlyIf::Always)]);
         }
         match answer {
             Ok(Answer::At(first)) => Ok(first),

@@ -37,12 +37,7 @@ impl Spread {
             return Ok(());
         }
         self.ask_all(&Question::HasBegun).await?;
-        let note = Write {
-            key: Bytes::from_static(BEGUN),
-            value: Some(Bytes::new()),
-            only_if: OnlyIf::Absent,
-            ends_ms: None,
-        };
+        let note = Write::new(Bytes::from_static(BEGUN), Some(Bytes::new()), OnlyIf::Absent);
         log.write(note).await.map(drop).map_err(try_again)
     }
 

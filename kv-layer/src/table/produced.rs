@@ -9,6 +9,7 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::{Admitted, BatchError, ProducedBatch, Record, Records};
 
 use crate::Table;
+use crate::apply::expiry_of;
 use crate::commit::Put;
 use crate::window::Pending;
 
@@ -90,7 +91,7 @@ impl Table {
                     offset,
                     key: key.clone(),
                     value: record.value.clone().filter(|_| are_rows[place]),
-                    ends_ms: self.ends_of(record),
+                    ends_ms: expiry_of(record),
                 };
                 let hash = self.keydir.hash(key);
                 entered.push(self.window.lock().enter(hash, pending));

@@ -8,6 +8,7 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchHeader, Record, Records, verify_crc};
 
 use super::unavailable;
+use crate::apply::expiry_of;
 use crate::keydir::KeyHash;
 use crate::{Row, Table, stored};
 
@@ -160,15 +161,10 @@ impl Table {
             };
             if let Some(bytes) = place.bytes
                 && let Some(Some(file)) = files.get(usize::from(bytes.file))
-                && let Some(row) = stored::read(&**file, bytes, is_meant)
+                && let Some(row) = stored::read(&**file, bytes, place.offset, is_meant)
                 && self.files.is_same(&files)
             {
-                return Ok(Some(Row {
-                    key: row.key,
-                    value: row.value,
-                    offset: place.offset,
-                    ends_ms: row.ends_ms,
-                }));
+                return Ok(Some(row));
             }
             if let Some(record) = self.record_at(place.offset)?
                 && let (Some(key), Some(value)) = (&record.key, &record.value)
@@ -178,7 +174,7 @@ impl Table {
                     key: Bytes::copy_from_slice(key),
                     value: Bytes::copy_from_slice(value),
                     offset: place.offset,
-                    ends_ms: self.ends_of(&record),
+                    ends_ms: expiry_of(&record),
                 }));
             }
             self.go_after(hash, place.offset)?;

@@ -184,12 +184,8 @@ impl Catalog for Tables {
 
 impl FindTable for Tables {
     fn find_partition(&self, id: GroupId) -> Option<Arc<Partition>> {
-        let topic = self
-            .node
-            .image()
-            .topic_by_id(id.topic_id)
-            .map(|topic| topic.name.clone());
-        self.node.topics().partition(&topic?, id.partition)
+        let topic = self.node.image().topic_by_id(id.topic_id)?.name.clone();
+        self.node.topics().partition(&topic, id.partition)
     }
 
     async fn find_table(&self, id: GroupId) -> Result<Option<Arc<Table>>> {

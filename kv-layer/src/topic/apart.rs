@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use super::Topic;
 use super::commit::{Asked, OfParts, asked_of, expected};
-use crate::commit::{FRAME_BYTES, MAX_TOGETHER};
+use crate::commit::{FRAME_BYTES, MAX_TOGETHER, check_total_size};
 use crate::spread::{Blob, Share, Transaction, Written};
-use crate::{Layout, MAX_BYTES_TOGETHER, OnlyIf, Row, Tables};
+use crate::{Layout, OnlyIf, Row, Tables};
 
 /// Rows as they were at one moment, by their keys as they are stored.
 #[derive(Debug, Default)]
@@ -144,12 +144,7 @@ pub(super) async fn commit(
 ) -> Result<(Vec<Asked>, OfParts)> {
     let writes = commits.iter().flat_map(|(_, commit)| &commit.writes);
     let sizes = writes.map(|write| write.key.len() + write.value.as_ref().map_or(0, Bytes::len) + FRAME_BYTES);
-    if sizes.sum::<usize>() > MAX_BYTES_TOGETHER {
-        return Err(Error::TooLarge {
-            what: "the transaction".to_owned(),
-            limit: MAX_BYTES_TOGETHER as u64,
-        });
-    }
+    check_total_size(sizes)?;
     let (mut asked, mut places, mut transaction) = (Vec::new(), Vec::new(), Transaction::default());
     for (place, (topic, commit)) in commits.into_iter().enumerate() {
         if commit.writes.iter().any(|write| write.value.is_some()) {
@@ -169,13 +164,8 @@ pub(super) async fn commit(
         return Ok((asked, Vec::new()));
     }
     let done = tables.spread()?.commit(transaction).await?;
-    Ok((
-        asked,
-        places
-            .into_iter()
-            .zip(done.into_iter().map(|done| done.outcomes))
-            .collect(),
-    ))
+    let outcomes = done.into_iter().map(|done| done.outcomes);
+    Ok((asked, places.into_iter().zip(outcomes).collect()))
 }
 
 fn share_of(shares: &mut BTreeMap<GroupId, Share>, id: GroupId) -> &mut Share {

@@ -23,16 +23,17 @@ use model::{
 };
 use parking_lot::Mutex;
 
-use crate::apply::end_of;
+use crate::apply::expiry_of;
 use crate::breathe::{breathe, breathe_at_times};
 use crate::define::Made;
-use crate::ends::EXPIRES;
+
 use crate::tables::{Local, Needed, partitions_of};
 use crate::{Once, Table, Tables, UniqueState, Watch};
 
 pub use apart::Moment;
 pub use commit::{check_together, commit_all};
 pub use given::GivenTo;
+pub(crate) use rows::OfPartition;
 pub use rows::Rows;
 pub use stats::Stats;
 pub use turn::{LedNow, Mark as TurnMark, Pause as TurnPause, Settling, Turn};
@@ -254,14 +255,7 @@ impl Topic {
                 offset: record.offset,
             },
             written: time(record.timestamp),
-            expires: record
-                .headers
-                .iter()
-                .rfind(|header| header.key == EXPIRES)
-                .and_then(|header| {
-                    let ends_ms = end_of(header.value.as_deref())?;
-                    Some(time(ends_ms))
-                }),
+            expires: expiry_of(&record).map(time),
         }))
     }
 
@@ -285,14 +279,11 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.past_walk(as_of, b"", None)).await;
         }
-        let mut partitions: Vec<(i32, Box<_>)> = Vec::new();
+        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
         for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
             partitions.push((number, Box::new(table.all_shown(table.scan()?))));
         }
-        Ok(Rows::new(
-            partitions.into_iter().map(|(number, rows)| (number, rows as _)),
-            false,
-        ))
+        Ok(Rows::new(partitions, false))
     }
 
     /// The rows whose keys begin with `prefix`, in the order of their keys, from the one behind `behind` on.
@@ -300,12 +291,12 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.past_walk(as_of, prefix, behind)).await;
         }
-        let (mut partitions, mut keys): (Vec<(i32, Box<_>)>, _) = (Vec::new(), KeyFormat::default());
+        let (mut partitions, mut keys): (Vec<(i32, OfPartition)>, _) = (Vec::new(), KeyFormat::default());
         for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
             keys.clone_from(&table.layout.keys);
             partitions.push((number, Box::new(table.all_shown(table.walk(prefix, behind).await?))));
         }
-        Ok(Rows::new(partitions.into_iter().map(|(number, rows)| (number, rows as _)), true).sorted_as(keys))
+        Ok(Rows::new(partitions, true).sorted_as(keys))
     }
 
     /// Watches the rows whose keys begin with `prefix`. A topic that does not exist is made.
@@ -338,21 +329,18 @@ impl Topic {
         self.readable(table, &key).await?;
         let row = table.get(&key)?.map(|row| Ok(table.shown(row)));
         Ok(Rows::new(
-            std::iter::once((partition, Box::new(row.into_iter()) as _)),
+            [(partition, Box::new(row.into_iter()) as OfPartition)],
             false,
         ))
     }
 
     /// The rows that an index names.
     pub(crate) async fn search(&self, index: &Index, lookup: &Lookup) -> Result<Rows> {
-        let mut partitions: Vec<(i32, Box<_>)> = Vec::new();
+        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
         for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
             partitions.push((number, Box::new(table.all_shown(table.search(index, lookup).await?))));
         }
-        Ok(Rows::new(
-            partitions.into_iter().map(|(number, rows)| (number, rows as _)),
-            false,
-        ))
+        Ok(Rows::new(partitions, false))
     }
 
     /// For each partition the place of the first record that may come from now on.

@@ -22,7 +22,7 @@ impl Row {
 }
 
 /// The rows of one partition.
-type OfPartition = Box<dyn Iterator<Item = Result<Row>> + Send>;
+pub(crate) type OfPartition = Box<dyn Iterator<Item = Result<Row>> + Send>;
 
 /// Rows of a topic, read while others write.
 pub struct Rows {
@@ -33,8 +33,9 @@ pub struct Rows {
 }
 
 impl Rows {
-    pub(crate) fn new(partitions: impl Iterator<Item = (i32, OfPartition)>, in_order: bool) -> Self {
+    pub(crate) fn new(partitions: impl IntoIterator<Item = (i32, OfPartition)>, in_order: bool) -> Self {
         // The last one is read first, and goes when it is done.
+        let partitions = partitions.into_iter();
         let mut partitions: Vec<_> = partitions.map(|(number, rows)| (number, rows.peekable())).collect();
         partitions.reverse();
         Rows {

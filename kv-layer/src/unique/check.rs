@@ -130,12 +130,7 @@ impl Table {
             // Where the disk refuses it the row stays for now, and its value with it.
             None => self.stored(holder.hash).ok()??.key,
         };
-        Some(Write {
-            key,
-            value: None,
-            only_if: OnlyIf::Ended(holder.offset),
-            ends_ms: None,
-        })
+        Some(Write::new(key, None, OnlyIf::Ended(holder.offset)))
     }
 
     /// Looks at a producer's batch before it is appended. Only under the gate.

@@ -6,8 +6,7 @@ use node::metadata::image::Overrides;
 use storage::record_batch::Record;
 use twox_hash::XxHash3_128;
 
-use crate::apply::end_of;
-use crate::ends::EXPIRES;
+use crate::apply::expiry_of;
 
 /// The unique indexes of a table.
 pub struct UniqueValues {
@@ -28,9 +27,7 @@ impl UniqueValues {
 
     /// Digests of the values that a record's row holds at this time, each once. A tombstone and an expired row hold none.
     pub fn of_record(&self, record: &Record, now_ms: i64) -> Vec<u128> {
-        let expires = record.headers.iter().rfind(|header| header.key == EXPIRES);
-        let ends_ms = end_of(expires.and_then(|header| header.value.as_deref()));
-        let ends_ms = ends_ms.or(self.ttl_ms.map(|ttl_ms| record.timestamp.saturating_add(ttl_ms)));
+        let ends_ms = expiry_of(record).or(self.ttl_ms.map(|ttl_ms| record.timestamp.saturating_add(ttl_ms)));
         let Some(row) = (record.value.as_deref()).filter(|_| ends_ms.is_none_or(|ends_ms| ends_ms > now_ms)) else {
             return Vec::new();
         };

@@ -16,6 +16,7 @@ use storage::txn_index::AbortedSet;
 use tokio::sync::Notify;
 
 use crate::Table;
+use crate::apply::expiry_of;
 use crate::ends::EXPIRED;
 use crate::table::unavailable;
 pub(crate) use place::{is_in, place_at};
@@ -344,7 +345,7 @@ impl Watched {
             let expired = record.headers.iter().any(|it| it.key == EXPIRED && it.value.is_none());
             return Some(Change::Delete { key, revision, expired });
         };
-        let ends_ms = self.table.ends_of(&record);
+        let ends_ms = expiry_of(&record);
         if self.table.is_record_over(&record) {
             return None;
         }

@@ -8,11 +8,9 @@ use storage::record_batch::Records;
 
 use super::super::is_latest;
 use crate::apply::for_each_batch;
+use crate::apply::read_log;
 use crate::table::unavailable;
 use crate::{Row, Table};
-
-/// Bytes of the log that are read at once, unless one batch has more.
-const READ_BYTES: u64 = 1 << 20;
 
 /// Reads the log up to its committed end, wherever that is by then. Gives the records that are rows of the table; one whose record
 /// is not in the table yet may be left out.
@@ -39,13 +37,13 @@ impl Since {
         if from >= limit.offset || is_planted(Bug::RowsSinceSavedLost) {
             return Ok(false);
         }
-        let Some(slice) = table.reader.read(from, limit, READ_BYTES).map_err(unavailable)? else {
+        let Some(bytes) = read_log(&table.reader, from, limit)? else {
             // The cleaner has left nothing up to there, unless damage begins there.
             table.reader.check_damage(limit.offset - 1).map_err(unavailable)?;
             return Ok(false);
         };
         let (mut next, mut rows) = (from, Vec::new());
-        for_each_batch(&slice.read().map_err(unavailable)?.into(), |_, header, batch| {
+        for_each_batch(&bytes, |_, header, batch| {
             next = header.next_offset();
             if header.attributes.is_control() {
                 return Ok(());

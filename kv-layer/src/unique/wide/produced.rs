@@ -115,12 +115,7 @@ impl Table {
 }
 
 fn as_write(record: &Record) -> Option<Write> {
-    Some(Write {
-        key: record.key.clone()?,
-        value: record.value.clone(),
-        only_if: OnlyIf::Always,
-        ends_ms: None,
-    })
+    Some(Write::new(record.key.clone()?, record.value.clone(), OnlyIf::Always))
 }
 
 #[cfg(test)]
