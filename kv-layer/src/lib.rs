@@ -1,87 +1,68 @@
-//! Tables over compacted topics: the latest record of each key is a row, a record without a value deletes it.
+//! Tables over compacted topics: the latest record of each key is a row, and a tombstone deletes it.
 //!
-//! The log is the only truth, and every writer's records count, whoever wrote them. A table keeps in memory where each key's
-//! latest record lies ([`Table`]), and checks each write against the newest form of its row ([`Write`]). It waits on the
-//! node's threads alone: any executor can poll its futures.
+//! The log is the source of truth, whoever wrote its records. A [`Table`] keeps the location of each key's latest record in memory,
+//! and validates each [`Write`] against the newest version of its row. It waits only on the node's threads, so any executor can poll
+//! its futures.
+//!
+//! # Layers
+//!
+//! A module imports only from those listed before it. Higher layers add `impl` blocks to the types of lower ones.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `planted`, `runtime` | bugs that tests plant; threads and yielding |
+//! | `store` | data structures and formats that do not know `Table`: keydir, pending records, locks, unique constraints, settings |
+//! | `table` | [`Table`], the state of one partition: applying the log, reads, indexes, expiry, leadership |
+//! | `rpc` | requests to the tables of other nodes |
+//! | `write` | validating and appending writes to one partition, including those of Kafka producers |
+//! | `transaction` | atomic commit over several partitions, on one node or by two-phase commit |
+//! | `catalog` | [`Tables`], all tables of a node: creating, opening, routing, maintenance |
+//! | `topic` | [`Topic`], all partitions of one table: the API for reads, writes and watches |
+//! | `query` | planning and running queries on a [`Topic`] |
+//!
+//! Three method calls go up, all into `transaction::two_phase` and only in a cluster: a new leader starts its fence, `rpc` hands a
+//! request for this node to its handler, and the scan for duplicate unique values uses the read barrier. Those handlers open tables
+//! through the trait `Catalog`.
 
 #![forbid(unsafe_code)]
 
-mod across;
-mod apply;
-mod at_hand;
-mod beside_log;
-mod block_on;
-mod breathe;
-mod by_schema;
-mod commit;
-mod define;
-mod ends;
-mod files;
-mod find;
-mod holds;
-mod index;
-mod kafka;
-mod keydir;
-mod layout;
-mod link;
-mod lists;
-mod many;
-mod memory;
-mod office;
-mod once;
-mod own;
-mod past;
-mod scan;
-mod search;
-mod secret;
-mod slots;
-mod sought;
-mod spread;
-mod stored;
+mod catalog;
+mod planted;
+mod query;
+mod rpc;
+mod runtime;
+mod store;
 mod table;
-mod tables;
 #[cfg(test)]
 mod tests;
 mod topic;
-mod ttl;
-mod unique;
-mod value_check;
-mod walk;
-mod watch;
-mod window;
-mod worker;
+mod transaction;
+mod write;
 
-pub use across::COMMIT as COMMIT_HEADER;
-pub use across::decision::{Decision, Part as DecisionPart};
-pub use apply::says_end;
-pub use block_on::block_on;
-pub use breathe::breathe;
-pub use by_schema::{Schemas, Unread};
-pub use commit::{Decided, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, OnlyIf, Outcome, RestsOn, Write, skip_reused_offsets};
-pub use define::{Definition, Made, check_partitions, check_settings, register_alone};
-pub use find::Matches;
-pub use keydir::SECRET_LEN;
-pub use layout::{Layout, check_change};
-pub use memory::Memory;
+pub use catalog::{ClosedTable, Controller, Definition, Route, Setup, TableSpec, Tables, register_alone};
 pub use model::{
     AsStored, Change, Commit, End, Entry, Find, From, KvRow, Matcher, Page, Precondition, RowWrite, Searched, Seen,
     Shape, Values, WatchPlace, sum,
 };
-pub use once::{Earlier, Once};
-pub use scan::Scan;
-pub use search::Search;
-pub use slots::Keys;
-pub use spread::{Lost, Network, Task};
-pub use table::{Row, Setup, Table};
-pub use tables::{ClosedTable, Controller, ServedAt, Tables};
-pub use topic::{
-    GivenTo, LedNow, Moment, Rows, Settling, Stats, Topic, Turn, TurnMark, TurnPause, check_together, commit_all,
+pub use query::{Keys, Matches};
+pub use runtime::{Task, block_on, yield_now};
+pub use store::{
+    Decided, EarlierAttempt, Layout, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, Memory, OnlyIf, Outcome, ReadSet, Row,
+    SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,
+    check_partitions, check_settings, says_end,
 };
-pub use unique::UniqueState;
-pub use unique::values::UniqueValues;
-pub use value_check::ValueCheck;
-pub use walk::Walk;
-pub use watch::Watch;
+pub use table::{Network, RpcError, Scan, Search, Table, Walk};
+pub use topic::{
+    BatchMark, BatchPause, CommandBatch, DeclaredIndexes, LedPartitions, Rows, Settling, Snapshot, Stats, Topic, Watch,
+    check_together, commit_all,
+};
+pub use transaction::{COMMIT_HEADER, Decision, DecisionPart};
+pub use write::skip_reused_offsets;
 
-// Released name.
-pub use MAX_BYTES_TOGETHER as MOST_BYTES_TOGETHER;
+// Released names.
+pub use {
+    BatchMark as TurnMark, BatchPause as TurnPause, CommandBatch as Turn, DeclaredIndexes as GivenTo,
+    EarlierAttempt as Earlier, LedPartitions as LedNow, MAX_BYTES_TOGETHER as MOST_BYTES_TOGETHER, ReadSet as RestsOn,
+    Route as ServedAt, RpcError as Lost, SchemaError as Unread, Snapshot as Moment, TableSpec as Made, WriteId as Once,
+    yield_now as breathe,
+};

@@ -7,10 +7,8 @@ use model::{Error, Result};
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchHeader, Record, Records, verify_crc};
 
-use super::unavailable;
-use crate::apply::expiry_of;
-use crate::keydir::KeyHash;
-use crate::{Row, Table, stored};
+use super::Table;
+use crate::store::{KeyHash, Row, expiry_of, read_row, unavailable};
 
 /// How often a row is looked up again whose record went elsewhere meanwhile.
 const TRIES: usize = 16;
@@ -104,9 +102,9 @@ impl Table {
         // Under the gate nothing is in the window that may not be written after all.
         let gate = self.gate.lock();
         if self.has_company() {
-            self.take_office_to_check().map_err(|_| self.led_elsewhere())?;
+            self.lead_for_checks().map_err(|_| self.led_elsewhere())?;
         }
-        let pending = self.window.lock().newest(hash).cloned();
+        let pending = self.pending.lock().newest(hash).cloned();
         drop(gate);
         let Some(pending) = pending else {
             return self.latest_of(hash, Some(key));
@@ -128,10 +126,10 @@ impl Table {
             return Ok(());
         }
         let is_there = || {
-            let window = self.window.lock();
-            hashes.iter().any(|hash| window.newest(*hash).is_some())
+            let pending = self.pending.lock();
+            hashes.iter().any(|hash| pending.newest(*hash).is_some())
         };
-        if !self.knows_window() || !self.has_all_unwatched() || is_there() {
+        if !self.knows_pending() || !self.has_all_unwatched() || is_there() {
             self.apply_to(end)?;
         }
         Ok(())
@@ -161,7 +159,7 @@ impl Table {
             };
             if let Some(bytes) = place.bytes
                 && let Some(Some(file)) = files.get(usize::from(bytes.file))
-                && let Some(row) = stored::read(&**file, bytes, place.offset, is_meant)
+                && let Some(row) = read_row(&**file, bytes, place.offset, is_meant)
                 && self.files.is_same(&files)
             {
                 return Ok(Some(row));

@@ -30,8 +30,8 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
 use super::diary::{Diary, KEYS, LAST_KEY};
 use super::history::{Logs, Operation, Place, Seen, check, check_whole};
 use super::life::{CACHED, Ground, TestClock, clean, wait};
-use crate::across::{Commits, FindTable, Open, Part};
-use crate::index::Over;
+use crate::store::IndexKind;
+use crate::transaction::{FindTable, InFlight, LocalCoordinator, TxnPart};
 use crate::{Memory, OnlyIf, Outcome, Table, Write};
 
 const STEPS: usize = 500;
@@ -70,8 +70,8 @@ impl FindTable for TablesOf {
 struct Life {
     ground: Ground,
     tables: TablesOf,
-    commits: Arc<Commits>,
-    open: Arc<Mutex<Open>>,
+    commits: Arc<LocalCoordinator>,
+    open: Arc<Mutex<InFlight>>,
 }
 
 impl Life {
@@ -86,14 +86,14 @@ impl Life {
             all: vec![open("a"), indexed.unwrap(), open(last)],
             shut: world.random.random_range(0..3 * TABLES).into(),
         };
-        let (log, open) = (open(TABLE_COMMITS_TOPIC), Arc::new(Mutex::<Open>::default()));
-        let commits = wait(&ground.node, Commits::start(log, open.clone(), &tables)).unwrap();
+        let (log, open) = (open(TABLE_COMMITS_TOPIC), Arc::new(Mutex::<InFlight>::default()));
+        let commits = wait(&ground.node, LocalCoordinator::start(log, open.clone(), &tables)).unwrap();
         for table in tables.all.iter().filter(|table| open.lock().owes(table.partition.id)) {
             table.shut();
         }
         let table = &tables.all[UNIQUE];
-        table.build_index_here(&Over::fields(&unique), || ()).unwrap();
-        wait(&ground.node, table.tend_unique());
+        table.build_index_here(&IndexKind::fields(&unique), || ()).unwrap();
+        wait(&ground.node, table.maintain_unique());
         Rc::new(Life {
             ground,
             tables,
@@ -491,10 +491,10 @@ async fn transact(life: Rc<Life>, diary: Rc<Diary>, plan: Plan) {
     diary.operations.borrow_mut()[operation].begun = begun;
     diary.reads(operation, seen);
 
-    let mut parts: BTreeMap<usize, Part> = BTreeMap::new();
+    let mut parts: BTreeMap<usize, TxnPart> = BTreeMap::new();
     for (place, value) in &writes {
         let table = life.table(*place).await;
-        let part = parts.entry(place.0).or_insert_with(|| Part::of(table.clone()));
+        let part = parts.entry(place.0).or_insert_with(|| TxnPart::of(table.clone()));
         part.writes.push(Write {
             key: Bytes::copy_from_slice(&[place.1]),
             value: Some(bytes(*value)),
@@ -504,12 +504,12 @@ async fn transact(life: Rc<Life>, diary: Rc<Diary>, plan: Plan) {
     }
     for (place, only_if) in conditions {
         let table = life.table(place).await;
-        let part = parts.entry(place.0).or_insert_with(|| Part::of(table.clone()));
+        let part = parts.entry(place.0).or_insert_with(|| TxnPart::of(table.clone()));
         part.reads.push((Bytes::copy_from_slice(&[place.1]), only_if));
     }
     if let Some((place, searched)) = searched {
         let table = life.table((place, 0)).await;
-        let part = parts.entry(place).or_insert_with(|| Part::of(table.clone()));
+        let part = parts.entry(place).or_insert_with(|| TxnPart::of(table.clone()));
         let added = part.searches.add(&searched, Values::Json, table, 0);
         added.unwrap();
     }
@@ -561,9 +561,9 @@ fn nothing_is_decided_on_rows_that_a_table_held_which_is_gone() {
         only_if: OnlyIf::Always,
         ends_ms: None,
     };
-    let part = |place: usize| Part {
+    let part = |place: usize| TxnPart {
         writes: vec![row(0)],
-        ..Part::of(tables[place].clone())
+        ..TxnPart::of(tables[place].clone())
     };
     // The commit is checked, and waits for this write.
     let mut earlier = Box::pin(tables[0].write(row(1)));
@@ -580,14 +580,14 @@ fn nothing_is_decided_on_rows_that_a_table_held_which_is_gone() {
 fn a_reopened_partition_stays_pinned_until_the_decision_is_deleted() {
     let life = Life::start(&mut World::new(0, false));
     let (node, tables) = (&life.ground.node, &life.tables.all);
-    let part = |place: usize| Part {
+    let part = |place: usize| TxnPart {
         writes: vec![Write {
             key: Bytes::from_static(&[0]),
             value: Some(bytes(1)),
             only_if: OnlyIf::Always,
             ends_ms: None,
         }],
-        ..Part::of(tables[place].clone())
+        ..TxnPart::of(tables[place].clone())
     };
     assert!(wait(node, life.commits.commit(vec![part(0), part(2)])).is_ok());
     // All rows are written, but a start would look for them. A partition that was just opened has no pin.

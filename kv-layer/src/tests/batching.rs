@@ -50,10 +50,10 @@ fn begin(life: &Life, key: &'static str, value: usize, only_if: OnlyIf) -> Writi
 fn batches(life: &Life) -> Vec<Vec<(i64, Bytes, usize)>> {
     let (reader, mut batches, mut from) = (&life.table.reader, Vec::new(), 0);
     while let Some(slice) = reader.read(from, reader.high_watermark(), 1 << 20).unwrap() {
-        let read = crate::apply::for_each_batch(&slice.read().unwrap().into(), |_, header, batch| {
+        let read = crate::store::for_each_batch(&slice.read().unwrap().into(), |_, header, batch| {
             from = header.next_offset();
             let mut records = Vec::new();
-            crate::apply::each_key(header, batch, None, 1 << 20, |key, place, value| {
+            crate::store::each_key(header, batch, None, 1 << 20, |key, place, value| {
                 let value = str::from_utf8(value.unwrap().bytes).unwrap().parse().unwrap();
                 records.push((place.offset, Bytes::copy_from_slice(key), value));
             })?;

@@ -16,9 +16,10 @@ use storage::disk::SimulatedDisk;
 
 use super::life::{Ground, Life, TestClock, wait};
 use super::run_some;
-use crate::define::{Definer, Definition};
-use crate::index::{Over, wild};
-use crate::{Made, Memory, OnlyIf, Schemas, Unread, ValueCheck, Values, Write};
+use crate::catalog::definition::TableAdmin;
+use crate::store::IndexKind;
+use crate::table::catch_all_range;
+use crate::{Definition, Memory, OnlyIf, SchemaError, Schemas, TableSpec, ValueCheck, Values, Write};
 
 const TOPIC: &str = "typed";
 const STEPS: usize = 80;
@@ -39,11 +40,11 @@ impl Schemas for Registry {
         (id <= self.known.load(Relaxed)).then(|| format!("{{\"city\":{city}}}").into())
     }
 
-    fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, Unread> {
+    fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, SchemaError> {
         if self.clone().row_at_once(value).is_none() {
             self.clone().know_all();
         }
-        self.row_at_once(value).ok_or(Unread::Away("away".to_owned()))
+        self.row_at_once(value).ok_or(SchemaError::Away("away".to_owned()))
     }
 
     fn know_all(self: Arc<Self>) {
@@ -76,8 +77,8 @@ fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>, registry: &Arc<Registry>)
     let ground = Ground::start(disk, clock);
     if ground.node.image().topic(TOPIC).is_none() {
         let set = |name: &str, value: &str| Definition::Alter(vec![(name.to_owned(), value.to_owned())]);
-        let made = Definition::Define(Made::of(Values::Json));
-        let definer = Definer::new(1, Settings::default());
+        let made = Definition::Define(TableSpec::of(Values::Json));
+        let definer = TableAdmin::new(1, Settings::default());
         for change in [
             made,
             set("kv.enable", "false"),
@@ -110,7 +111,7 @@ fn run(seed: u64, _: bool) -> u64 {
     let (disk, clock, registry) = (SimulatedDisk::new(seed), Arc::default(), Arc::<Registry>::default());
     let (mut random, mut rows, mut late) = (StdRng::seed_from_u64(seed), BTreeMap::new(), 0);
     let index = Index::over([FieldPath::named("city")]);
-    let over = Over::fields(&index);
+    let over = IndexKind::fields(&index);
     let mut life = start(&disk, &clock, &registry);
     assert!(write(&life, 0, Some(br#"{"city":1}"#.to_vec())).is_err());
     for _ in 0..STEPS {
@@ -137,7 +138,12 @@ fn run(seed: u64, _: bool) -> u64 {
             }
             _ => {
                 life.table.build_index_here(&over, || ()).unwrap();
-                let unplaced = || life.table.look_up(&over, &mut Some(wild()), false).unwrap().len() as u64;
+                let unplaced = || {
+                    life.table
+                        .look_up(&over, &mut Some(catch_all_range()), false)
+                        .unwrap()
+                        .len() as u64
+                };
                 let before = unplaced();
                 let lookup = index
                     .lookup(&format!("city = {city}").parse::<Condition>().unwrap())

@@ -18,10 +18,8 @@ use storage::disk::simulated::CrashOptions;
 use storage::record_batch::{Admission, Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 
 use super::life::{CACHED, Life, STRICT, TOPIC, TestClock, clean, wait};
-use crate::holds::Hold;
-use crate::index::Over;
-use crate::watch::Watch;
-use crate::{OnlyIf, Outcome, Write};
+use crate::store::{IndexKind, Lock};
+use crate::{OnlyIf, Outcome, Watch, Write};
 
 const STEPS: usize = 250;
 const KEYS: u8 = 8;
@@ -285,7 +283,9 @@ impl World {
         let as_rows = |row: model::Result<crate::Row>| row.map(|row| (row.key[0], (row.offset, row.value))).unwrap();
         assert_eq!(life.table.scan().unwrap().map(as_rows).collect::<Rows>(), expected);
         let over = Index::over([FieldPath::named("kind")]);
-        life.table.build_index_here(&Over::Fields(over.clone()), || ()).unwrap();
+        life.table
+            .build_index_here(&IndexKind::Fields(over.clone()), || ())
+            .unwrap();
         let condition: Condition = "kind = 1".parse().unwrap();
         let found = wait(&life.node, life.table.search(&over, &over.lookup(&condition).unwrap())).unwrap();
         let is_meant = |(_, (_, value)): &(u8, (i64, Bytes))| condition.holds(value).unwrap();
@@ -394,16 +394,16 @@ fn who_only_reads_does_not_wait() {
 #[test]
 fn no_transaction_begins_before_the_rows_of_a_commit_that_holds_some() {
     let (life, _) = start(TOPIC, &[]);
-    let (hold, writes) = (Hold::new(), [put(2, None, OnlyIf::Always)]);
+    let (hold, writes) = (Lock::new(), [put(2, None, OnlyIf::Always)]);
     life.table
         .hold(&writes, &life.table.uniques.encode(Write::values(&writes)), &hold);
     assert!(matches!(produce(&life, Some(1), &row(1)), Err(AppendError::Held)));
     life.table.release(&hold);
     produce(&life, Some(1), &row(1)).unwrap();
-    let mut part = crate::across::Part::of(life.table.clone());
+    let mut part = crate::transaction::TxnPart::of(life.table.clone());
     part.writes.extend(writes);
     let checked = part.check(&life.table.uniques.encode(Write::values(&part.writes)));
-    assert!(matches!(checked, Err(crate::commit::Put::InTransaction)));
+    assert!(matches!(checked, Err(crate::store::Blocked::InTransaction)));
 }
 
 #[test]
@@ -424,9 +424,9 @@ fn a_unique_index_waits_for_open_transactions_and_refuses_new_ones() {
     produce(&life, None, &same(1)).unwrap();
     produce(&life, Some(1), &same(2)).unwrap();
     let unique: Index = "u:unique".parse().unwrap();
-    life.table.build_index_here(&Over::fields(&unique), || ()).unwrap();
+    life.table.build_index_here(&IndexKind::fields(&unique), || ()).unwrap();
     life.table.set_unique(&[unique]);
-    let mut tended = pin!(life.table.tend_unique());
+    let mut tended = pin!(life.table.maintain_unique());
     for _ in 0..20 {
         assert!(poll(tended.as_mut()).is_pending());
         life.node.go_on();

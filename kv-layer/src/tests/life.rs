@@ -12,8 +12,8 @@ use node::metadata::image::Overrides;
 use node::{CleanerSettings, Clock, Node, OpenNode, PartitionSettings, TopicSettings};
 use storage::disk::SimulatedDisk;
 
-use crate::define::{Definer, Definition};
-use crate::{Layout, Made, Memory, SECRET_LEN, Setup, Table, Values, register_alone};
+use crate::catalog::definition::TableAdmin;
+use crate::{Definition, Layout, Memory, SECRET_LEN, Setup, Table, TableSpec, Values, register_alone};
 
 /// The table's topic.
 pub(crate) const TOPIC: &str = "t";
@@ -106,7 +106,7 @@ impl Life {
 /// A node that runs.
 pub(crate) struct Ground {
     pub(crate) node: Arc<Node>,
-    definer: Definer,
+    definer: TableAdmin,
 }
 
 impl Ground {
@@ -115,7 +115,7 @@ impl Ground {
         let node = open_node(disk, clock, 1, &config);
         register_alone(&node).unwrap();
         while node.go_on() {}
-        let definer = Definer::new(1, config.settings().clone());
+        let definer = TableAdmin::new(1, config.settings().clone());
         Ground { node, definer }
     }
 
@@ -137,7 +137,8 @@ impl Ground {
         let values = if takes_any { Values::Json } else { Values::Bytes };
         wait(
             node,
-            self.definer.change(node, topic, &Definition::Define(Made::of(values))),
+            self.definer
+                .change(node, topic, &Definition::Define(TableSpec::of(values))),
         )
         .unwrap();
         if takes_any {

@@ -19,8 +19,8 @@ const ROOM: usize = 8;
 const KEYS: u8 = 12;
 
 fn with_room(rows: usize) -> Arc<Memory> {
-    let one = crate::keydir::Keydir::new([0; crate::SECRET_LEN]);
-    let place = crate::keydir::Place { offset: 0, bytes: None };
+    let one = crate::store::Keydir::new([0; crate::SECRET_LEN]);
+    let place = crate::store::Location { offset: 0, bytes: None };
     one.put(one.hash(b"k"), place);
     Arc::new(Memory::new(Some(rows * one.size())))
 }

@@ -26,6 +26,7 @@ mod world;
 use std::panic::catch_unwind;
 
 use storage::planted::{Bug, plant};
+
 use world::World;
 
 /// Runs of the test, small for CI.

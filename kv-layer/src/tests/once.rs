@@ -13,15 +13,15 @@ use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 
 use super::life::{Life, TestClock, clean, wait};
-use crate::{Earlier, Once, OnlyIf, Outcome, Table, Write};
+use crate::{EarlierAttempt, OnlyIf, Outcome, Table, Write, WriteId};
 
 const REQUESTS: u64 = 25;
 const KEY: Bytes = Bytes::from_static(b"n");
 
 /// One try of adding 1, as a door makes it. Answers the sum.
-async fn add(table: &Arc<Table>, once: Once) -> Result<i64> {
+async fn add(table: &Arc<Table>, once: WriteId) -> Result<i64> {
     let earlier = async || match table.earlier(&[(KEY, once)]).await?[0] {
-        Some(Earlier::Written(_, sum)) => Ok::<_, Error>(sum),
+        Some(EarlierAttempt::Written(_, sum)) => Ok::<_, Error>(sum),
         _ => Ok(None),
     };
     if once.is_repeat()
@@ -37,7 +37,7 @@ async fn add(table: &Arc<Table>, once: Once) -> Result<i64> {
         only_if: row.map_or(OnlyIf::Absent, |row| OnlyIf::At(row.offset)),
         ends_ms: None,
     };
-    match table.decide_once(write, &[once]).await {
+    match table.decide_with_id(write, &[once]).await {
         Ok(decided) => assert!(matches!(table.settled(decided).await?, Outcome::Written(_))),
         Err(error) => return earlier().await?.ok_or(error),
     }
@@ -51,8 +51,8 @@ fn run(seed: u64, speaks: bool) -> u64 {
     let mut lost = Vec::new();
     for number in 1..=REQUESTS {
         let once = |age_ms| match seed % 2 {
-            0 => Once::new(b"client", number, Some(age_ms)),
-            _ => Once::new(&number.to_be_bytes(), 0, None),
+            0 => WriteId::new(b"client", number, Some(age_ms)),
+            _ => WriteId::new(&number.to_be_bytes(), 0, None),
         };
         let mut age_ms = 0;
         while random.random_bool(0.5) {
@@ -107,7 +107,7 @@ fn an_addition_counts_once_however_often_it_is_tried() {
 fn a_repeat_is_not_done_where_the_cleaner_may_have_taken_its_id() {
     let (disk, clock) = (SimulatedDisk::new(0), Arc::new(TestClock::default()));
     let mut life = Life::start(&disk, &clock);
-    let named = |name: u8, age_ms| Once::new(&[name], 0, Some(age_ms));
+    let named = |name: u8, age_ms| WriteId::new(&[name], 0, Some(age_ms));
     for name in 0..30 {
         wait(&life.node, add(&life.table, named(name, 0))).unwrap();
     }
@@ -126,7 +126,7 @@ fn a_repeat_is_not_done_where_the_cleaner_may_have_taken_its_id() {
 fn an_id_without_an_age_outlasts_the_cleaner_and_a_restart() {
     let (disk, clock) = (SimulatedDisk::new(0), Arc::new(TestClock::default()));
     let mut life = Life::start(&disk, &clock);
-    let named = |name: u8| Once::new(&[name], 0, None);
+    let named = |name: u8| WriteId::new(&[name], 0, None);
     for name in 0..30 {
         wait(&life.node, add(&life.table, named(name))).unwrap();
     }

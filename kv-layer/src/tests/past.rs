@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
 use super::life::{Life, TOPIC, TestClock, wait};
-use crate::spread::planted::{Mistake, PLANTED};
+use crate::planted::{PLANTED, PlantedBug};
 use crate::{OnlyIf, Outcome, Tables, Write};
 
 const STEPS: usize = 400;
@@ -200,7 +200,7 @@ fn a_round_that_was_broken_off_has_looked_further_than_it_has_replaced() {
     set_lag(&life, 20_000);
     let first_row = || wait(&life.node, async { life.table.then(moment).await?.get(&key(0)).await });
     assert!(first_row().unwrap_err().to_string().contains("was shorter"));
-    PLANTED.set(Some(Mistake::EarlierLagsForgotten));
+    PLANTED.set(Some(PlantedBug::EarlierLagsForgotten));
     let planted = first_row();
     PLANTED.set(None);
     assert_eq!(planted, Ok(None), "the row is lost, and only the earlier lag tells");
@@ -219,6 +219,6 @@ fn the_past_takes_memory_only_while_somebody_asks() {
     assert_eq!((offset(0), used()), (0, before), "a row that is still there needs none");
     assert!(offset(1) == 1 && used() > before);
     clock.pass(301_000);
-    life.table.forget_past();
+    life.table.evict_history();
     assert_eq!(used(), before);
 }

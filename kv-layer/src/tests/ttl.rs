@@ -13,8 +13,8 @@ use storage::disk::simulated::CrashOptions;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::life::{Ground, TOPIC, TestClock, clean, wait};
-use crate::slots::page;
-use crate::ttl::TTL;
+use crate::query::key_scan::page;
+use crate::store::TTL;
 use crate::{Memory, OnlyIf, Outcome, Table, Write};
 
 const STEPS: usize = 120;

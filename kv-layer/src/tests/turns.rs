@@ -16,8 +16,8 @@ use storage::planted::{Bug, plant};
 
 use super::life::{Life, TestClock, wait};
 use super::{SEEDS, SEEDS_TO_CATCH, number};
-use crate::slots::page;
-use crate::{Settling, Tables, Topic, Turn, Values};
+use crate::query::key_scan::page;
+use crate::{CommandBatch, Settling, Tables, Topic, Values};
 
 const STEPS: usize = 150;
 const ACCOUNTS: u8 = 5;
@@ -30,7 +30,7 @@ struct Bank {
     clock: Arc<TestClock>,
     random: StdRng,
     /// Turns that have read and written, and are not decided on.
-    open: Vec<Turn>,
+    open: Vec<CommandBatch>,
     /// Decided ones, each with the number of the transfer.
     settling: Vec<(i64, Settling)>,
     /// The latest transfer whose client was told of it.
@@ -52,8 +52,8 @@ fn topic(life: &Life) -> Topic {
     )
 }
 
-fn begin(life: &Life, sees_all: bool) -> Turn {
-    topic(life).turn_over(Some(crate::tables::Local::of(&life.table)), sees_all, true)
+fn begin(life: &Life, sees_all: bool) -> CommandBatch {
+    topic(life).turn_over(Some(crate::catalog::LocalPartitions::of(&life.table)), sees_all, true)
 }
 
 fn amount(row: Option<crate::Row>) -> i64 {
@@ -109,7 +109,7 @@ impl Bank {
     }
 
     /// Moves some money, counts that, and leaves again what it has written at last.
-    fn transfer(&mut self, life: &Life) -> Turn {
+    fn transfer(&mut self, life: &Life) -> CommandBatch {
         let mut turn = begin(life, false);
         let [from, to] = [(); 2].map(|()| account(self.random.random_range(0..ACCOUNTS)));
         let has = amount(turn.get_to_write(&from).unwrap());

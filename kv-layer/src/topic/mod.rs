@@ -1,16 +1,17 @@
 //! The rows of a topic, in whichever partition they lie: what embedded programs and the doors of a broker ask for.
 
-mod apart;
-mod by_schema;
-mod commit;
-mod each;
-mod given;
-mod once;
-mod place;
-mod reading;
+mod bulk_write;
+mod command_batch;
+mod declared_indexes;
+mod distributed;
+mod idempotency;
+mod read_mode;
 mod rows;
+mod schema;
 mod stats;
-mod turn;
+mod transaction;
+mod watch;
+mod watch_cursor;
 mod write;
 
 use std::collections::BTreeMap;
@@ -23,23 +24,22 @@ use model::{
 };
 use parking_lot::Mutex;
 
-use crate::apply::expiry_of;
-use crate::breathe::{breathe, breathe_at_times};
-use crate::define::Made;
+use crate::catalog::{LocalPartitions, Needed, TableSpec, Tables, partitions_of};
+use crate::runtime::{yield_now, yield_sometimes};
+use crate::store::{UniqueState, WriteId, expiry_of};
+use crate::table::Table;
 
-use crate::tables::{Local, Needed, partitions_of};
-use crate::{Once, Table, Tables, UniqueState, Watch};
-
-pub use apart::Moment;
-pub use commit::{check_together, commit_all};
-pub use given::GivenTo;
+pub use command_batch::{BatchMark, BatchPause, CommandBatch, LedPartitions, Settling};
+pub use declared_indexes::DeclaredIndexes;
+pub use distributed::Snapshot;
 pub(crate) use rows::OfPartition;
 pub use rows::Rows;
 pub use stats::Stats;
-pub use turn::{LedNow, Mark as TurnMark, Pause as TurnPause, Settling, Turn};
+pub use transaction::{check_together, commit_all};
+pub use watch::Watch;
 
 /// The tables of all partitions of a topic.
-type Partitions = Arc<[Arc<Table>]>;
+pub(crate) type Partitions = Arc<[Arc<Table>]>;
 
 /// A topic that is a table. Cheap to make and to clone; the topic itself is made at the first write.
 #[derive(Clone, Debug)]
@@ -47,25 +47,25 @@ pub struct Topic {
     tables: Arc<Tables>,
     name: Arc<str>,
     /// What it is where it is made here. It gets the indexes if it lacks them.
-    wanted: Arc<Made>,
-    given: Arc<GivenTo>,
+    wanted: Arc<TableSpec>,
+    given: Arc<DeclaredIndexes>,
     /// Whoever writes here has rows of JSON alone.
     only_json: bool,
     /// See [`Topic::as_of_now`].
     is_fresh: bool,
     /// See [`Topic::apart`].
-    is_apart: bool,
+    is_distributed: bool,
     /// See [`Topic::reading`].
     reading: model::Reading,
     /// See [`Topic::for_keys`].
     scope: Option<Arc<[Bytes]>>,
     /// The partitions that [`Topic::as_of_now`] has covered, if it had a scope.
     fresh_partitions: Option<Arc<[i32]>>,
-    found: Arc<Mutex<Option<Arc<Local>>>>,
+    found: Arc<Mutex<Option<Arc<LocalPartitions>>>>,
     /// The tables in which turns have seen uncommitted rows since the last [`Topic::settle_all`].
-    unsettled: Arc<Mutex<Vec<Arc<Local>>>>,
+    unsettled: Arc<Mutex<Vec<Arc<LocalPartitions>>>>,
     /// See [`Topic::with_ids`]; and how many of them are behind it.
-    ids: (Arc<[Once]>, usize),
+    ids: (Arc<[WriteId]>, usize),
 }
 
 impl Topic {
@@ -74,14 +74,14 @@ impl Topic {
         Topic {
             tables,
             name: name.into(),
-            wanted: Arc::new(Made {
+            wanted: Arc::new(TableSpec {
                 indexes,
-                ..Made::of(values)
+                ..TableSpec::of(values)
             }),
             given: Arc::default(),
             only_json: false,
             is_fresh: false,
-            is_apart: false,
+            is_distributed: false,
             reading: model::Reading::Newest,
             scope: None,
             fresh_partitions: None,
@@ -98,7 +98,7 @@ impl Topic {
     }
 
     /// The same for who shares with others whether the topic has had its indexes.
-    pub fn with_given(mut self, given: Arc<GivenTo>) -> Self {
+    pub fn with_given(mut self, given: Arc<DeclaredIndexes>) -> Self {
         self.given = given;
         self
     }
@@ -123,7 +123,7 @@ impl Topic {
 
     /// Whether the topic exists.
     pub async fn exists(&self) -> Result<bool> {
-        if self.is_apart {
+        if self.is_distributed {
             return Ok(self.placed().await?.is_some());
         }
         Ok(self.local(self.needed()).await?.is_some())
@@ -136,7 +136,7 @@ impl Topic {
 
     /// What its values are.
     pub fn values(&self) -> Values {
-        if self.is_apart
+        if self.is_distributed
             && let Ok(Some((_, layout))) = self.tables.layout_of(&self.name)
         {
             return layout.values;
@@ -150,7 +150,7 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.past_get(as_of, key)).await;
         }
-        breathe_at_times().await;
+        yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
@@ -162,8 +162,8 @@ impl Topic {
 
     /// The row of a key as it will be when all is committed that is under way: for who changes it at that revision.
     pub async fn newest(&self, key: &[u8]) -> Result<Option<KvRow>> {
-        if self.is_apart {
-            return Box::pin(self.get_apart(key)).await;
+        if self.is_distributed {
+            return Box::pin(self.get_distributed(key)).await;
         }
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
@@ -172,7 +172,7 @@ impl Topic {
         let (partition, table) = tables.of_key(&key)?;
         // What another leader has answered before is in it.
         self.fresh(table, &key).await?;
-        table.in_office().await?;
+        table.await_leadership().await?;
         Ok(table.newest(&key)?.map(|row| table.shown(row).of(partition)))
     }
 
@@ -181,7 +181,7 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Ok(Box::pin(self.past_get(as_of, key)).await?.is_some());
         }
-        breathe_at_times().await;
+        yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(false);
         };
@@ -193,7 +193,7 @@ impl Topic {
 
     /// The rows of several keys, in their order.
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<KvRow>>> {
-        breathe().await;
+        yield_now().await;
         let keys: Vec<K> = keys.into_iter().collect();
         if let Some(as_of) = self.past() {
             let keys = keys.iter().map(|key| key.as_ref().to_vec()).collect();
@@ -240,7 +240,7 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.past_entry(as_of, key)).await;
         }
-        breathe_at_times().await;
+        yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
@@ -389,7 +389,7 @@ impl Topic {
     pub fn unique_states(&self) -> Vec<(Arc<str>, UniqueState)> {
         if self.indexes().iter().any(Index::is_unique) {
             // What has kept one from its force may be gone.
-            self.tables.tend_unique();
+            self.tables.maintain_unique();
         }
         let tables = self.known();
         let tables = tables.iter().flat_map(|tables| tables.iter());
@@ -413,7 +413,7 @@ impl Topic {
     }
 
     /// The partitions on this node, after the needed ones have opened or failed; `None` if the topic does not exist.
-    async fn local(&self, needed: Needed<'_>) -> Result<Option<Arc<Local>>> {
+    async fn local(&self, needed: Needed<'_>) -> Result<Option<Arc<LocalPartitions>>> {
         if let Some(found) = self.cached(needed) {
             return Ok(Some(found));
         }
@@ -493,7 +493,7 @@ impl Topic {
     pub(crate) async fn all_fresh(&self, tables: &[Arc<Table>]) -> Result<()> {
         let shared = tables
             .iter()
-            .filter(|table| !self.is_fresh && (table.has_company() || table.post.is_some()));
+            .filter(|table| !self.is_fresh && (table.has_company() || table.participant.is_some()));
         try_join_all(shared.map(|table| table.current(None))).await.map(drop)
     }
 
@@ -507,13 +507,13 @@ impl Topic {
     }
 
     /// As [`Topic::local`], but creates the topic if it does not exist.
-    async fn local_to_write(&self, needed: Needed<'_>) -> Result<Arc<Local>> {
+    async fn local_to_write(&self, needed: Needed<'_>) -> Result<Arc<LocalPartitions>> {
         if let Some(found) = self.cached(needed) {
             return Ok(found);
         }
-        let made = Made {
+        let made = TableSpec {
             is_given: self.is_given(),
-            ..Made::clone(&self.wanted)
+            ..TableSpec::clone(&self.wanted)
         };
         self.given.note(self.tables.define(&self.name, &made).await?);
         let tables = Box::pin(self.tables.find_local(&self.name, needed)).await?;
@@ -527,19 +527,14 @@ impl Topic {
         self.cached(Needed::All)?.all().ok()
     }
 
-    fn cached(&self, needed: Needed<'_>) -> Option<Arc<Local>> {
+    fn cached(&self, needed: Needed<'_>) -> Option<Arc<LocalPartitions>> {
         let found = self.found.lock().clone();
         found.filter(|local| local.serves(needed))
     }
 
-    fn remember(&self, local: Local) -> Arc<Local> {
+    fn remember(&self, local: LocalPartitions) -> Arc<LocalPartitions> {
         let local = Arc::new(local);
         *self.found.lock() = Some(local.clone());
         local
     }
-}
-
-/// A key as messages show it.
-pub(crate) fn text(key: &[u8]) -> String {
-    String::from_utf8_lossy(key).into_owned()
 }

@@ -2,24 +2,9 @@
 
 use std::iter::Peekable;
 
-use model::{KeyFormat, KvRow, Result, Revision, encode};
+use model::{KeyFormat, KvRow, Result, encode};
 
-use crate::Row;
-
-impl Row {
-    /// The row as it is known outside of its partition, which has this number.
-    pub(crate) fn of(self, partition: i32) -> KvRow {
-        KvRow {
-            key: self.key,
-            value: self.value,
-            revision: Revision {
-                partition,
-                offset: self.offset,
-            },
-            expires: self.ends_ms.map(model::time),
-        }
-    }
-}
+use crate::store::Row;
 
 /// The rows of one partition.
 pub(crate) type OfPartition = Box<dyn Iterator<Item = Result<Row>> + Send>;

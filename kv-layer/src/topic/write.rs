@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use model::{End, Error, KvRow, Picker, Precondition, Result, Revision, RowWrite, Values};
 
-use super::{Topic, text};
-use crate::breathe::breathe;
-use crate::tables::Needed;
-use crate::{OnlyIf, Outcome, Row, Write};
+use super::Topic;
+use crate::catalog::Needed;
+use crate::runtime::yield_now;
+use crate::store::{OnlyIf, Outcome, Row, Write, key_text};
 
 /// What has to hold of a row, as the table of this partition asks it; `None` where a revision is of another one, and so of no row
 /// here.
@@ -23,7 +23,7 @@ pub(super) fn asked(only_if: Precondition, partition: i32) -> Option<OnlyIf> {
 /// Another row has the same in a unique index.
 pub(super) fn taken(key: &[u8], index: &str) -> Error {
     Error::Exists {
-        key: text(key),
+        key: key_text(key),
         index: Some(index.to_owned()),
     }
 }
@@ -74,14 +74,14 @@ impl Topic {
         };
         table.encode(&mut write).await?;
         let revision = |offset| Revision { partition, offset };
-        let decided = table.decide_once(write, self.ids()).await?;
+        let decided = table.decide_with_id(write, self.ids()).await?;
         match table.settled(decided).await? {
             Outcome::Written(offset) => Ok(Some(revision(offset))),
             Outcome::Unneeded => Ok(None),
             Outcome::Taken(index) => Err(taken(key, &index)),
             Outcome::Refused(newest) => {
                 // Who tries again at once lets others have their turn.
-                breathe().await;
+                yield_now().await;
                 Err(only_if.refusal(key, newest.map(revision)))
             }
         }
@@ -103,7 +103,7 @@ impl Topic {
         picked.map(drop).map_err(|error| match error {
             Error::Invalid { field, reason } => Error::Invalid {
                 field,
-                reason: format!("row '{}': {reason}", text(key)),
+                reason: format!("row '{}': {reason}", key_text(key)),
             },
             other => other,
         })
@@ -133,8 +133,8 @@ impl Topic {
         let at = Bytes::copy_from_slice(&tables.stored(key)?);
         let (partition, table) = tables.of_key(&at)?;
         loop {
-            table.in_office().await?;
-            let office = table.office();
+            table.await_leadership().await?;
+            let write_epoch = table.write_epoch();
             table.released(&at).await?;
             if !table.ends_by_clock() && table.is_overdue(Some(&at))? {
                 table.end_row(&at);
@@ -145,7 +145,7 @@ impl Topic {
                 Ok(Some((value, end))) => self.check(key, Some(&value)).map(|()| (value, end.ms(table.now_ms()))),
                 Ok(None) => {
                     table.settle_all().await?;
-                    table.still_in(office).await?;
+                    table.confirm_leadership(write_epoch).await?;
                     return Ok(None);
                 }
                 Err(error) => Err(error),
@@ -155,7 +155,7 @@ impl Topic {
                 Err(error) => {
                     // It may rest on what can still be lost.
                     table.settle_all().await?;
-                    table.still_in(office).await?;
+                    table.confirm_leadership(write_epoch).await?;
                     return Err(error);
                 }
             };
@@ -170,7 +170,7 @@ impl Topic {
             table
                 .encode_change(&mut write, newest.as_ref().map(|row| &*row.value))
                 .await?;
-            let decided = table.decide_once(write, self.ids()).await?;
+            let decided = table.decide_with_id(write, self.ids()).await?;
             if matches!(decided.outcome, Outcome::Refused(_)) {
                 continue;
             }
@@ -194,7 +194,7 @@ impl Topic {
     /// Changes a row that there is: [`Error::NotFound`] where there is none.
     pub async fn update(&self, key: &[u8], mut change: impl FnMut(&KvRow) -> Result<Bytes>) -> Result<KvRow> {
         let changed = self.change(key, |row| row.map(&mut change).transpose()).await?;
-        changed.ok_or_else(|| Error::NotFound { key: text(key) })
+        changed.ok_or_else(|| Error::NotFound { key: key_text(key) })
     }
 
     /// Writes a row that is still at this revision. It ends when it did before.

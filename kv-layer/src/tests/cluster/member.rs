@@ -16,10 +16,10 @@ use storage::disk::{Disk, SimulatedDisk};
 use tokio::sync::oneshot;
 
 use crate::tests::life::{CLEANER, TestClock, open_node};
-use crate::{Lost, Network, Tables, Task};
+use crate::{Network, RpcError, Tables, Task};
 
 /// Who waits for an answer. Dropped, he learns that the connection has broken.
-pub(super) type Tell = oneshot::Sender<Result<Bytes, Lost>>;
+pub(super) type Tell = oneshot::Sender<Result<Bytes, RpcError>>;
 
 /// A machine.
 pub(super) struct Member {
@@ -58,10 +58,10 @@ pub(super) struct Wires {
 }
 
 impl Network for Wires {
-    fn ask(&self, node: i32, question: Bytes) -> Task<Result<Bytes, Lost>> {
+    fn ask(&self, node: i32, question: Bytes) -> Task<Result<Bytes, RpcError>> {
         let (tell, told) = oneshot::channel();
         self.questions.lock().push((node, question, tell));
-        Box::pin(async move { told.await.unwrap_or(Err(Lost::NotAnswered)) })
+        Box::pin(async move { told.await.unwrap_or(Err(RpcError::NotAnswered)) })
     }
 
     fn pause(&self, ms: u64) -> Task {

@@ -11,7 +11,7 @@ mod world;
 use std::panic::catch_unwind;
 
 use super::{SEEDS_TO_CATCH, run_some};
-use crate::spread::planted::{Mistake, PLANTED};
+use crate::planted::{PLANTED, PlantedBug};
 use world::World;
 
 /// Runs of the test, small for CI.
@@ -39,12 +39,12 @@ fn a_seed_replays() {
 #[test]
 fn mistakes_in_transactions_over_several_nodes_are_found() {
     for mistake in [
-        Mistake::NoFence,
-        Mistake::OwedRowsLeftOut,
-        Mistake::ReadsNotHeld,
-        Mistake::SearchesNotHeld,
-        Mistake::FollowerReadsHeldRow,
-        Mistake::EndedByOwnClock,
+        PlantedBug::NoFence,
+        PlantedBug::OwedRowsLeftOut,
+        PlantedBug::ReadsNotHeld,
+        PlantedBug::SearchesNotHeld,
+        PlantedBug::FollowerReadsHeldRow,
+        PlantedBug::EndedByOwnClock,
     ] {
         PLANTED.set(Some(mistake));
         let failure = |seed| Some((seed, catch_unwind(|| World::new(seed, false).run()).err()?));
@@ -72,9 +72,9 @@ fn no_two_rows_of_several_partitions_share_a_value() {
 #[test]
 fn mistakes_in_unique_values_of_several_partitions_are_found() {
     for mistake in [
-        Mistake::IntentUnseen,
-        Mistake::FreedTooEarly,
-        Mistake::ValueHeldInOnePlace,
+        PlantedBug::IntentUnseen,
+        PlantedBug::FreedTooEarly,
+        PlantedBug::ValueHeldInOnePlace,
     ] {
         PLANTED.set(Some(mistake));
         let failure = |seed| Some((seed, catch_unwind(|| World::new(seed, false).run_unique()).err()?));

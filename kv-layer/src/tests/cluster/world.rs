@@ -26,9 +26,9 @@ use uuid::Uuid;
 
 use super::clients::{Client, Known, LEASES, TABLES, number};
 use super::member::{Member, Process, Tell};
-use crate::Lost;
-use crate::apply::for_each_batch;
-use crate::spread::DECISIONS;
+use crate::RpcError;
+use crate::store::for_each_batch;
+use crate::table::DECISIONS;
 use crate::tests::history::{Logs, check};
 
 const NODES: i32 = 3;
@@ -74,7 +74,7 @@ fn group(table: usize) -> GroupId {
 
 impl World {
     pub(super) fn new(seed: u64, speaks: bool) -> Self {
-        crate::breathe::CALLS.set(0);
+        crate::runtime::yielding::CALLS.set(0);
         let mut world = World {
             random: StdRng::seed_from_u64(seed),
             speaks,
@@ -258,7 +258,7 @@ impl World {
                 process.node.housekeep();
             }
             if let Some(tables) = process.tables().filter(|_| self.step.is_multiple_of(50)) {
-                tables.tend_unique();
+                tables.maintain_unique();
             }
             process.poll();
             if self.random.random_bool(0.8) {
@@ -315,9 +315,9 @@ impl World {
                 }
             }
             (Parcel::Frames(_), _) => {}
-            (Parcel::Question(_, tell), None) => _ = tell.send(Err(Lost::NotAsked)),
+            (Parcel::Question(_, tell), None) => _ = tell.send(Err(RpcError::NotAsked)),
             (Parcel::Question(_, tell) | Parcel::Answer(_, tell), _) if is_lost || !is_reached => {
-                _ = tell.send(Err(Lost::NotAnswered));
+                _ = tell.send(Err(RpcError::NotAnswered));
             }
             (Parcel::Answer(bytes, tell), _) => _ = tell.send(Ok(bytes)),
             (Parcel::Question(bytes, tell), Some(process)) => {

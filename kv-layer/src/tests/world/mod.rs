@@ -104,7 +104,7 @@ impl World {
     pub(crate) fn run(mut self) -> u64 {
         let mut life = self.start();
         if self.random.random_bool(0.5) {
-            self.tend_unique(&life);
+            self.maintain_unique(&life);
         }
         for _ in 0..STEPS {
             match self.random.random_range(0..100) {
@@ -125,7 +125,7 @@ impl World {
                     life.node.housekeep();
                     self.end_rows(&life);
                 }
-                97 if self.random.random_bool(0.5) => self.tend_unique(&life),
+                97 if self.random.random_bool(0.5) => self.maintain_unique(&life),
                 how if self.random.random_bool(0.6) => life = self.end(life, how),
                 _ => {}
             }

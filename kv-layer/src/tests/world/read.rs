@@ -7,17 +7,17 @@ use model::{Condition, FieldPath, Index, Result};
 use node::Clock;
 use rand::RngExt;
 
-use super::super::life::{Life, wait};
 use super::{KEYS, KINDS, Rows, World};
 use crate::Row;
-use crate::index::Over;
+use crate::store::IndexKind;
+use crate::tests::life::{Life, wait};
 
 impl World {
     /// An index gives each row that meets a condition, and each once, whatever is written meanwhile.
     pub(super) fn look_up(&mut self, life: &Life) {
         let over = Index::over([FieldPath::named("kind")]);
         life.table
-            .build_index_here(&Over::Fields(over.clone()), || self.write_now_and_then(life))
+            .build_index_here(&IndexKind::Fields(over.clone()), || self.write_now_and_then(life))
             .unwrap();
         let kind = self.random.random_range(0..KINDS);
         for condition in [format!("kind <= {kind}"), format!("kind has {kind}")] {
@@ -37,7 +37,7 @@ impl World {
     /// The rows come in the order of their keys, and none is left out that stays.
     pub(super) fn walk(&mut self, life: &Life) {
         life.table
-            .build_index_here(&Over::Keys, || self.write_now_and_then(life))
+            .build_index_here(&IndexKind::Keys, || self.write_now_and_then(life))
             .unwrap();
         let behind = self.random.random_range(0..KEYS);
         let behind = self.random.random_bool(0.5).then_some([behind]);

@@ -11,10 +11,10 @@ use rand::RngExt;
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
-use super::super::life::{Life, wait_while};
 use super::write::produced;
 use super::{KEYS, World};
-use crate::index::Over;
+use crate::store::IndexKind;
+use crate::tests::life::{Life, wait_while};
 use crate::{OnlyIf, UniqueState, Write};
 
 /// The index over the values that a row keeps from others.
@@ -118,7 +118,7 @@ impl World {
     }
 
     /// Gives the table the index, or tries again what has failed, while others write.
-    pub(super) fn tend_unique(&mut self, life: &Life) {
+    pub(super) fn maintain_unique(&mut self, life: &Life) {
         if Self::is_ready(life) {
             // It is taken away, and may come back.
             self.has_unique = false;
@@ -130,10 +130,10 @@ impl World {
         self.has_unique = true;
         life.table.set_unique(&[unique()]);
         life.table
-            .build_index_here(&Over::fields(&unique()), || self.write_now_and_then(life))
+            .build_index_here(&IndexKind::fields(&unique()), || self.write_now_and_then(life))
             .unwrap();
         let table = life.table.clone();
-        wait_while(&life.node, table.tend_unique(), || self.write_now_and_then(life));
+        wait_while(&life.node, table.maintain_unique(), || self.write_now_and_then(life));
         self.say(|| format!("unique: {:?}", life.table.unique_states()));
         self.check_unique(life);
     }
@@ -166,9 +166,11 @@ impl World {
         batch.push(7, Some(&key), Some(b"{}"), &[]);
         let refused = life.node.append(&life.table.partition, &produced(&batch));
         assert!(matches!(refused, Err(AppendError::NotChecked(_))), "{refused:?}");
-        life.table.build_index_here(&Over::fields(&unique()), || ()).unwrap();
+        life.table
+            .build_index_here(&IndexKind::fields(&unique()), || ())
+            .unwrap();
         let table = life.table.clone();
-        wait_while(&life.node, table.tend_unique(), || ());
+        wait_while(&life.node, table.maintain_unique(), || ());
         assert!(
             !was_ready || Self::is_ready(life),
             "it was ready, and is {:?}",

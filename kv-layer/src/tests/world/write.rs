@@ -7,8 +7,8 @@ use rand::RngExt;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use super::super::life::{Life, wait};
 use super::{KEYS, Producer, Waiting, World};
+use crate::tests::life::{Life, wait};
 use crate::{OnlyIf, Outcome, Write};
 
 /// A batch as it comes from a producer.

@@ -20,9 +20,9 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
 use uuid::Uuid;
 
 use super::{NODES, Parcel, STEP_MS, World};
-use crate::apply::for_each_batch;
+use crate::store::for_each_batch;
 use crate::tests::cluster::clients::Client;
-use crate::{COMMIT_HEADER, Layout, ServedAt, Topic, UniqueState, commit_all};
+use crate::{COMMIT_HEADER, Layout, Route, Topic, UniqueState, commit_all};
 
 const USERS: &str = "users";
 const USERS_ID: Uuid = Uuid::from_u128(2_000);
@@ -261,7 +261,7 @@ impl Client {
                 self.together(vec![write(key, Some(one)), write(other, Some(two))])
                     .await
             }
-            _ if self.tables.written_at(USERS, &key)? != ServedAt::Here => Ok(()),
+            _ if self.tables.written_at(USERS, &key)? != Route::Here => Ok(()),
             6..16 => users.put(&key, one, Precondition::None).await.map(drop),
             16..20 => users.put_until(&key, one, Precondition::None, soon).await.map(drop),
             20..24 => users.update(&key, |row| Ok(row.value.clone())).await.map(drop),
@@ -286,7 +286,7 @@ impl Client {
         let bytes = batch.build();
         let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
         while matches!(node.append(&partition, &batch), Err(AppendError::Held)) && !self.random.random_bool(0.001) {
-            let pause = self.tables.spread()?.network.pause(STEP_MS);
+            let pause = self.tables.cluster()?.network.pause(STEP_MS);
             pause.await;
         }
         Ok(())
@@ -307,8 +307,8 @@ impl Client {
         let users = self.users();
         users.len().await?;
         let is_ready = || matches!(users.unique_states()[..], [(_, UniqueState::Ready)]);
-        while self.tables.led_at_first(USERS) != ServedAt::Here || !is_ready() {
-            let pause = self.tables.spread()?.network.pause(100);
+        while self.tables.led_at_first(USERS) != Route::Here || !is_ready() {
+            let pause = self.tables.cluster()?.network.pause(100);
             pause.await;
         }
         Ok(())

@@ -1,0 +1,64 @@
+//! Partitions whose table cannot be loaded, for health checks. Their logs are in service, so nothing else reports them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use model::Result;
+use node::Partition;
+use node::metadata::decide::is_table;
+use parking_lot::Mutex;
+use storage::journal::GroupId;
+
+use super::Tables;
+use super::partitions::outage;
+use crate::table::{Table, explained};
+
+/// A partition whose table failed to load the last time that it was tried. A later request for it tries again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClosedTable {
+    /// The table's topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The error that its requests get.
+    pub reason: String,
+}
+
+/// The last failure of each partition. It stays during a retry, until one succeeds.
+#[derive(Default)]
+pub(super) struct LoadFailures(Mutex<BTreeMap<GroupId, (Weak<Partition>, String)>>);
+
+impl LoadFailures {
+    pub(super) fn note(&self, partition: &Arc<Partition>, opened: &Result<Arc<Table>>) {
+        let mut failures = self.0.lock();
+        failures.retain(|id, (replica, _)| *id != partition.id && replica.strong_count() > 0);
+        if let Err(error) = opened {
+            let reason = explained(error.clone(), partition).to_string();
+            failures.insert(partition.id, (Arc::downgrade(partition), reason));
+        }
+    }
+
+    /// Forgets the topics that are no longer tables.
+    pub(super) fn retain(&self, is_table: impl Fn(&str) -> bool) {
+        let mut failures = self.0.lock();
+        failures.retain(|_, (replica, _)| replica.upgrade().is_some_and(|it| is_table(&it.topic)));
+    }
+}
+
+impl Tables {
+    /// The partitions on this node whose log is in service and whose table cannot be loaded.
+    pub fn closed(&self) -> Vec<ClosedTable> {
+        let (failures, image) = (self.failures.0.lock().clone(), self.node.image().clone());
+        let closed = failures.into_iter().filter_map(|(id, (replica, reason))| {
+            let now = self.node.topics().partition_by_id(id.topic_id, id.partition)?;
+            let is_current = std::ptr::eq(replica.as_ptr(), Arc::as_ptr(&now)) && is_table(&image, &now.topic);
+            (is_current && outage(&now).is_none()).then(|| ClosedTable {
+                topic: now.topic.to_string(),
+                partition: id.partition,
+                reason,
+            })
+        });
+        closed.collect()
+    }
+}

@@ -1,0 +1,276 @@
+//! The partitions of a table that this node can serve.
+//!
+//! Invariant: a request waits for, and fails because of, only the partitions that it needs. A request for the whole table gets all of
+//! them or an error.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::{Error, Result};
+use node::Partition;
+use node::metadata::image::Image;
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use super::{Tables, table_in};
+use crate::store::Layout;
+use crate::table::{Opening, Table, when_open};
+
+/// How long a query over a whole table waits for leader elections, in milliseconds.
+const ELECTION_WAIT_MS: u64 = 5_000;
+const ELECTION_POLL_MS: u64 = 50;
+
+/// The partitions that a request needs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Needed<'k> {
+    All,
+    /// Those that have a replica here and a leader: the request does not say which keys it uses.
+    Available,
+    Key(&'k [u8]),
+    Keys(&'k [Bytes]),
+}
+
+/// A snapshot of a table's partitions on this node: for each one its open table, or the reason why there is none.
+#[derive(Debug)]
+pub(crate) struct LocalPartitions {
+    pub(crate) name: Arc<str>,
+    pub(crate) layout: Layout,
+    topic_id: Uuid,
+    tables: Vec<Result<Arc<Table>>>,
+}
+
+impl LocalPartitions {
+    /// A table of one partition.
+    #[cfg(test)]
+    pub(crate) fn of(table: &Arc<Table>) -> Arc<Self> {
+        Arc::new(LocalPartitions {
+            name: (*table.partition.topic).into(),
+            layout: table.layout.clone(),
+            topic_id: table.partition.id.topic_id,
+            tables: vec![Ok(table.clone())],
+        })
+    }
+
+    pub(crate) fn id(&self, partition: i32) -> GroupId {
+        let topic_id = self.topic_id;
+        GroupId { topic_id, partition }
+    }
+
+    /// The table of a partition.
+    pub(crate) fn get(&self, partition: i32) -> Result<&Arc<Table>> {
+        self.tables[partition as usize].as_ref().map_err(Error::clone)
+    }
+
+    /// The tables of all partitions, in their order.
+    pub(crate) fn all(&self) -> Result<Arc<[Arc<Table>]>> {
+        self.tables.iter().cloned().collect()
+    }
+
+    /// The tables that are open, each with its partition.
+    pub(crate) fn open(&self) -> impl Iterator<Item = (i32, &Arc<Table>)> {
+        let tables = (0..).zip(&self.tables);
+        tables.filter_map(|(partition, table)| Some((partition, table.as_ref().ok()?)))
+    }
+
+    /// The stored form of a key. Fails for an invalid key.
+    pub(crate) fn stored<'k>(&self, key: &'k [u8]) -> Result<Cow<'k, [u8]>> {
+        self.layout.keys.stored(key)
+    }
+
+    /// The partition of a stored key, and its table.
+    pub(crate) fn of_key(&self, stored: &[u8]) -> Result<(i32, &Arc<Table>)> {
+        let partition = self.layout.partition(stored);
+        Ok((partition, self.get(partition)?))
+    }
+
+    /// Whether this snapshot still serves a request. Tables are retired if their topic is deleted or changes its layout, so the answer
+    /// must rest on at least one of them.
+    pub(crate) fn serves(&self, needed: Needed<'_>) -> bool {
+        let serves = |table: &Result<Arc<Table>>| table.as_ref().is_ok_and(|table| table.serves());
+        let partitions = match needed {
+            _ if self.tables.iter().all(serves) => return true,
+            Needed::All | Needed::Available => return false,
+            Needed::Key(key) => partitions_of(&self.layout, [key]),
+            Needed::Keys(keys) => partitions_of(&self.layout, keys),
+        };
+        !partitions.is_empty() && partitions.iter().all(|it| serves(&self.tables[*it as usize]))
+    }
+}
+
+/// The partitions of some keys, sorted. An invalid key has none: it is rejected where it is used.
+pub(crate) fn partitions_of(layout: &Layout, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<i32> {
+    let partition = |key: &[u8]| Some(layout.partition(&layout.keys.stored(key).ok()?));
+    let mut partitions: Vec<_> = keys.into_iter().filter_map(|key| partition(key.as_ref())).collect();
+    partitions.sort_unstable();
+    partitions.dedup();
+    partitions
+}
+
+/// Whether a request to this replica does not have to wait for an election.
+pub(crate) fn has_leader(partition: &Partition) -> bool {
+    !partition.has_company() || partition.leader_epoch().is_some() || partition.known_leader().is_some()
+}
+
+/// Why a replica cannot serve, if it cannot.
+pub(super) fn outage(partition: &Partition) -> Option<String> {
+    // Reads must not wait for the replica's lock, which is held during writes. A replica that fails forgets its leader.
+    if partition.has_company() && partition.known_leader().is_some() {
+        return None;
+    }
+    match partition.dir().why_offline() {
+        Some(reason) => Some(format!("its log directory is offline: {reason}")),
+        None => partition.out_of_service(),
+    }
+}
+
+/// Partitions for a message, such as `users-1, users-4`.
+pub(super) fn names(topic: &str, partitions: &[i32]) -> String {
+    const MAX_NAMED: usize = 12;
+    let named: Vec<_> = partitions
+        .iter()
+        .take(MAX_NAMED)
+        .map(|it| format!("{topic}-{it}"))
+        .collect();
+    match partitions.len().saturating_sub(MAX_NAMED) {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+impl Tables {
+    /// Starts to open all partitions of a table that have a replica here, and waits for the needed ones. `None` if there is no such topic.
+    pub(crate) async fn find_local(&self, topic: &str, needed: Needed<'_>) -> Result<Option<LocalPartitions>> {
+        if self.id_of(topic).is_none() && self.is_clustered() {
+            // Another node may have created it, and answered a client.
+            self.know_newest().await?;
+        }
+        let image = self.node.image().clone();
+        let Some(topic_id) = table_in(&image, topic)?.map(|known| known.id) else {
+            return Ok(None);
+        };
+        self.check_sure()?;
+        let layout = Layout::of(&image, topic);
+        if let Some(tables) = self.all_serving(topic_id, layout.partitions) {
+            return Ok(Some(LocalPartitions {
+                name: topic.into(),
+                layout,
+                topic_id,
+                tables,
+            }));
+        }
+        let of_keys = match needed {
+            Needed::All | Needed::Available => Vec::new(),
+            Needed::Key(key) => partitions_of(&layout, [key]),
+            Needed::Keys(keys) => partitions_of(&layout, keys),
+        };
+        let start = |index: i32| {
+            let partition = self.node.topics().partition_by_id(topic_id, index);
+            let partition =
+                partition.ok_or_else(|| self.not_ready(topic, index, "has no open replica on this node"))?;
+            let is_needed = match needed {
+                Needed::All => true,
+                Needed::Available => has_leader(&partition),
+                Needed::Key(_) | Needed::Keys(_) => of_keys.binary_search(&index).is_ok(),
+            };
+            Ok((self.start_opening(&partition, &image, is_needed)?, partition, is_needed))
+        };
+        let started: Vec<Result<_>> = (0..layout.partitions).map(start).collect();
+        drop(image);
+        if let (Needed::All, Some(Err(error))) = (needed, started.iter().find(|it| it.is_err())) {
+            return Err(error.clone());
+        }
+        let mut tables = Vec::with_capacity(started.len());
+        for started in started {
+            tables.push(match started {
+                Ok((opening, partition, is_needed)) => self.finish_opening(opening, &partition, is_needed).await,
+                Err(error) => Err(error),
+            });
+        }
+        Ok(Some(LocalPartitions {
+            name: topic.into(),
+            layout,
+            topic_id,
+            tables,
+        }))
+    }
+
+    /// Waits briefly until each replica of a table on this node has a leader. Otherwise names the partitions that have none.
+    pub(crate) async fn wait_for_leaders(&self, topic: &str) -> Result<()> {
+        let Some(cluster) = self.cluster.get() else {
+            return Ok(());
+        };
+        let mut waited_ms = 0;
+        loop {
+            let partitions = self.partitions(topic)?.unwrap_or_default().into_iter();
+            let leaderless = partitions.filter(|it| !has_leader(it) && outage(it).is_none());
+            let leaderless: Vec<_> = leaderless.map(|it| it.id.partition).collect();
+            if leaderless.is_empty() {
+                return Ok(());
+            }
+            if waited_ms >= ELECTION_WAIT_MS {
+                return Err(Error::Unavailable(format!(
+                    "the request needs all partitions, and there is no leader for {}: a majority of the replicas has to run",
+                    names(topic, &leaderless)
+                )));
+            }
+            cluster.network.pause(ELECTION_POLL_MS).await;
+            waited_ms += ELECTION_POLL_MS;
+        }
+    }
+
+    /// The tables of all partitions of a topic, if each is open and serves. Every HTTP request comes here, so the broker-wide lock is
+    /// taken once, for reading, and not once for each partition.
+    fn all_serving(&self, topic_id: Uuid, partitions: i32) -> Option<Vec<Result<Arc<Table>>>> {
+        let (held, opened) = (self.node.topics(), self.opened.read());
+        let serving = |index| {
+            let partition = held.partition_by_id(topic_id, index)?;
+            let known = opened
+                .get(&partition.id)
+                .filter(|known| Arc::ptr_eq(&known.partition, &partition))?;
+            let table = known.table.borrow().clone()?.ok()?;
+            (table.serves() && table.is_open()).then_some(Ok(table))
+        };
+        (0..partitions).map(serving).collect()
+    }
+
+    /// A partition that has failed to open is tried again only for a request that needs it.
+    fn start_opening(&self, partition: &Arc<Partition>, image: &Image, is_needed: bool) -> Result<Opening> {
+        if let Some(known) = self.opened.read().get(&partition.id)
+            && Arc::ptr_eq(&known.partition, partition)
+            && (!is_needed || known.serves())
+        {
+            return Ok(known.table.clone());
+        }
+        match outage(partition) {
+            Some(reason) => Err(Error::Unavailable(format!("{partition}: {reason}"))),
+            None => self.open(partition, image),
+        }
+    }
+
+    async fn finish_opening(&self, opening: Opening, partition: &Partition, is_needed: bool) -> Result<Arc<Table>> {
+        let is_ready = matches!(&*opening.borrow(), Some(Ok(table)) if table.serves() && table.is_open());
+        if !is_needed && !is_ready {
+            return Err(self.not_ready(&partition.topic, partition.id.partition, "is not loaded on this node"));
+        }
+        let table = when_open(opening, partition).await?;
+        if !table.is_open() {
+            // Nobody may have looked since it was opened.
+            self.open_settled();
+        }
+        if !table.is_open() {
+            let reason = format!("rows of a transaction are to be written to {partition} first: try again");
+            return Err(Error::Unavailable(reason));
+        }
+        Ok(table)
+    }
+
+    /// In a cluster the request is routed again.
+    fn not_ready(&self, topic: &str, partition: i32, why: &str) -> Error {
+        let reason = format!("{topic}-{partition} {why}: try again");
+        match self.is_clustered() {
+            true => Error::Elsewhere(reason),
+            false => Error::Unavailable(reason),
+        }
+    }
+}

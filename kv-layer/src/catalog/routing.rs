@@ -1,0 +1,300 @@
+//! Routes a request to a node of the cluster.
+//!
+//! A read goes to a node with working replicas of the partitions that it touches; a query touches all. A write goes to the leader of
+//! its partition.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use model::Result;
+use node::metadata::image::{Image, Topic};
+use storage::journal::GroupId;
+
+use super::partitions::{names, outage};
+use super::{Tables, partitions_of};
+use crate::store::Layout;
+use crate::table::leader_of;
+
+/// The node that should serve a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Route {
+    /// This node.
+    Here,
+    /// Another one.
+    Node(i32),
+    /// Nobody for now: a leader is about to be elected, or too few nodes run.
+    Nowhere,
+}
+
+impl Tables {
+    /// Whether there are other nodes.
+    pub fn is_clustered(&self) -> bool {
+        self.node.meta().place.is_some()
+    }
+
+    /// Who can be asked for any rows of a topic. One that does not exist is nowhere else.
+    pub fn read_at(&self, topic: &str) -> Route {
+        self.reader_of(topic, None)
+    }
+
+    /// The node that can read all of these keys.
+    pub fn keys_read_at(&self, topic: &str, keys: &[Bytes]) -> Route {
+        self.reader_of(topic, Some(keys))
+    }
+
+    /// The node for a table's statistics: one with all partitions, and if possible [the leader of the first](Tables::led_at_first).
+    pub fn stats_at(&self, topic: &str) -> Route {
+        let (at, image) = (self.led_at_first(topic), self.node.image());
+        let Some(known) = image
+            .topic(topic)
+            .filter(|_| self.is_clustered() && at != Route::Nowhere)
+        else {
+            return at;
+        };
+        let (leader, can_read) = (at.node().unwrap_or(self.node.meta().node_id), self.can_read(known));
+        match touched(&image, known, None)
+            .into_iter()
+            .all(|partition| can_read(leader, partition))
+        {
+            true => at,
+            false => self.read_at(topic),
+        }
+    }
+
+    /// Why no node can read these keys, or the whole table if there are none: names the partitions that are missing.
+    pub fn why_unreadable(&self, topic: &str, keys: Option<&[Bytes]>) -> String {
+        let image = self.node.image();
+        let Some(known) = image.topic(topic) else {
+            return format!("{topic} was deleted just now");
+        };
+        let (own, can_read) = (self.node.meta().node_id, self.can_read(known));
+        let mut lacking = touched(&image, known, keys);
+        lacking.retain(|partition| !can_read(own, *partition));
+        let mut lost = lacking.clone();
+        lost.retain(|partition| {
+            !replicas(known, *partition)
+                .iter()
+                .any(|node| can_read(*node, *partition))
+        });
+        match (&lost[..], &lacking[..]) {
+            ([], []) => format!("a partition of {topic} has no leader, or no node has answered: try again"),
+            ([], _) => format!(
+                "the request needs one node with in-sync replicas of all partitions that it reads, and none is available (node {own} \
+                 lacks {}): restore the failed node or disk (`weir cluster health`), or read by key",
+                names(topic, &lacking)
+            ),
+            _ => format!(
+                "no in-sync replica of {} is available: restore the failed node or disk (`weir cluster health`)",
+                names(topic, &lost)
+            ),
+        }
+    }
+
+    fn reader_of(&self, topic: &str, keys: Option<&[Bytes]>) -> Route {
+        if !self.is_clustered() {
+            return Route::Here;
+        }
+        let image = self.node.image();
+        let Some(known) = image.topic(topic) else {
+            return Route::Here;
+        };
+        let partitions = touched(&image, known, keys);
+        // Earlier releases accept a forwarded Redis read only at the leader of its first key.
+        let first = keys.and_then(|keys| partition_of(&image, known, keys.first()?).ok());
+        let leader = leader_of(&self.node, known, first.unwrap_or(0));
+        choose(
+            known,
+            &partitions,
+            self.node.meta().node_id,
+            leader,
+            self.can_read(known),
+        )
+    }
+
+    /// Tells whether a node has a working replica of a partition, as far as this node knows.
+    fn can_read(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
+        let (own, connected) = (self.node.meta().node_id, self.node.peers().connected());
+        move |node, partition| {
+            if !is_assigned(topic, node, partition) {
+                return false;
+            }
+            if node == own {
+                let replica = self.node.topics().partition_by_id(topic.id, partition);
+                return replica.is_some_and(|replica| outage(&replica).is_none());
+            }
+            let topic_id = topic.id;
+            let led = self.node.peers().leaders().of(GroupId { topic_id, partition });
+            let is_in_sync = led.is_none_or(|led| led.in_sync.contains(&node));
+            is_in_sync && connected.contains(&node) && self.node.is_known_to_run(node)
+        }
+    }
+
+    /// Who can write the row of this key.
+    pub fn written_at(&self, topic: &str, key: &[u8]) -> Result<Route> {
+        if !self.is_clustered() {
+            return Ok(Route::Here);
+        }
+        let image = self.node.image();
+        let Some(known) = image.topic(topic) else {
+            return Ok(Route::Here);
+        };
+        Ok(self.led_at(known, partition_of(&image, known, key)?))
+    }
+
+    /// Who can read and write these rows together. A search of a topic has no key. `None`: they [lie apart](Tables::lie_apart).
+    pub fn written_together_at<'r>(
+        &self,
+        rows: impl Iterator<Item = (&'r str, Option<&'r [u8]>)>,
+    ) -> Result<Option<Route>> {
+        if !self.is_clustered() {
+            return Ok(Some(Route::Here));
+        }
+        let image = self.node.image();
+        let mut places = BTreeSet::new();
+        for (name, key) in rows {
+            let known = image.topic(name);
+            match (known, key) {
+                (Some(known), Some(key)) => _ = places.insert((name, partition_of(&image, known, key)?)),
+                (Some(known), None) => places.extend((0..known.partitions.len() as i32).map(|it| (name, it))),
+                (None, _) => _ = places.insert((name, 0)),
+            }
+        }
+        Ok(match places.first() {
+            _ if places.len() > 1 => None,
+            Some((name, partition)) => Some(
+                image
+                    .topic(name)
+                    .map_or(Route::Here, |known| self.led_at(known, *partition)),
+            ),
+            None => Some(Route::Here),
+        })
+    }
+
+    /// Whether these rows lie in several partitions of a cluster. Any node can have their leaders read and write them together.
+    pub fn lie_apart<'r>(&self, rows: impl Iterator<Item = (&'r str, Option<&'r [u8]>)>) -> bool {
+        self.written_together_at(rows) == Ok(None)
+    }
+
+    /// Who leads the first partition: he also knows how far its unique indexes are.
+    pub fn led_at_first(&self, topic: &str) -> Route {
+        match self.node.image().topic(topic) {
+            Some(known) if self.is_clustered() => self.led_at(known, 0),
+            _ => Route::Here,
+        }
+    }
+
+    fn led_at(&self, topic: &Topic, partition: i32) -> Route {
+        match leader_of(&self.node, topic, partition) {
+            Some(leader) if leader == self.node.meta().node_id => Route::Here,
+            Some(leader) => Route::Node(leader),
+            None => Route::Nowhere,
+        }
+    }
+}
+
+impl Route {
+    /// The other node, if it is one.
+    pub fn node(self) -> Option<i32> {
+        match self {
+            Route::Node(node) => Some(node),
+            Route::Here | Route::Nowhere => None,
+        }
+    }
+}
+
+/// The partition that has the row of a key.
+fn partition_of(image: &Image, topic: &Topic, key: &[u8]) -> Result<i32> {
+    if topic.partitions.len() == 1 {
+        return Ok(0);
+    }
+    let layout = Layout::of(image, &topic.name);
+    Ok(layout.partition(&layout.keys.stored(key)?))
+}
+
+/// The partitions of some keys; without keys, all.
+fn touched(image: &Image, topic: &Topic, keys: Option<&[Bytes]>) -> Vec<i32> {
+    match keys {
+        Some(keys) if topic.partitions.len() > 1 => partitions_of(&Layout::of(image, &topic.name), keys),
+        _ => (0..topic.partitions.len() as i32).collect(),
+    }
+}
+
+fn replicas(topic: &Topic, partition: i32) -> &[i32] {
+    topic.partition(partition).map_or(&[], |it| &it.replicas)
+}
+
+/// A replica that is still being added does not count: it may lack nearly everything.
+fn is_assigned(topic: &Topic, node: i32, partition: i32) -> bool {
+    let known = topic.partition(partition);
+    known.is_some_and(|it| it.replicas.contains(&node) && !it.adding_replicas.contains(&node))
+}
+
+/// A node that can read these partitions: this one, or else the leader or another replica.
+fn choose(
+    topic: &Topic,
+    partitions: &[i32],
+    own: i32,
+    leader: Option<i32>,
+    can_read: impl Fn(i32, i32) -> bool,
+) -> Route {
+    let reads = |node: &i32| partitions.iter().all(|partition| can_read(*node, *partition));
+    if reads(&own) {
+        return Route::Here;
+    }
+    let mut candidates = leader
+        .iter()
+        .chain(replicas(topic, partitions[0]))
+        .filter(|node| reads(node));
+    // Earlier releases read only at a node that has the whole table.
+    let has_all = |node: &&i32| (0..topic.partitions.len() as i32).all(|it| is_assigned(topic, **node, it));
+    match candidates.clone().find(has_all).or_else(|| candidates.next()) {
+        Some(node) => Route::Node(*node),
+        // The replicas here are about to open, or can say why they have failed.
+        None if partitions.iter().all(|it| is_assigned(topic, own, *it)) => Route::Here,
+        None => Route::Nowhere,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use node::metadata::image::Partition;
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn topic(replicas: &[&[i32]]) -> Topic {
+        let partitions = replicas.iter().map(|nodes| Partition::created(nodes, nodes));
+        Topic {
+            name: "users".into(),
+            id: Uuid::from_u128(7),
+            partitions: partitions.collect(),
+        }
+    }
+
+    /// The choice of node `own` if these replicas, by node and partition, have failed.
+    fn chosen(topic: &Topic, partitions: &[i32], own: i32, failed: &[(i32, i32)]) -> Route {
+        let can_read = |node, partition| is_assigned(topic, node, partition) && !failed.contains(&(node, partition));
+        choose(topic, partitions, own, Some(1), can_read)
+    }
+
+    #[test]
+    fn a_query_goes_to_a_node_with_all_partitions() {
+        let cluster = topic(&[&[1, 2], &[2, 3]]);
+        assert_eq!(chosen(&cluster, &[0, 1], 2, &[]), Route::Here);
+        assert_eq!(chosen(&cluster, &[0, 1], 3, &[]), Route::Node(2));
+        assert_eq!(chosen(&cluster, &[0, 1], 1, &[(2, 1)]), Route::Nowhere);
+        assert_eq!(chosen(&topic(&[&[1], &[2]]), &[0, 1], 3, &[]), Route::Nowhere);
+        let together = topic(&[&[1, 2], &[1, 2]]);
+        assert_eq!(chosen(&together, &[0, 1], 1, &[(1, 1)]), Route::Node(2));
+    }
+
+    #[test]
+    fn a_read_by_key_needs_only_its_partition() {
+        let cluster = topic(&[&[1, 2], &[2, 3]]);
+        assert_eq!(chosen(&cluster, &[0], 1, &[]), Route::Here);
+        assert_eq!(chosen(&cluster, &[0], 2, &[(2, 1)]), Route::Here);
+        assert_eq!(chosen(&cluster, &[0], 3, &[]), Route::Node(2));
+        assert_eq!(chosen(&cluster, &[0], 3, &[(2, 0)]), Route::Node(1));
+        assert_eq!(chosen(&cluster, &[0], 3, &[(1, 0), (2, 0)]), Route::Nowhere);
+    }
+}

@@ -1,0 +1,48 @@
+//! Aggregates and random samples, computed next to the rows in bounded memory.
+
+use std::hash::{BuildHasher, RandomState};
+
+use model::{AsStored, Find, Groups, KvRow, Matcher, Result, Sample, Summary};
+
+use crate::topic::Topic;
+
+/// Of the first rows of an order so many bytes are held at a time.
+const PAGE_BYTES: usize = 8 << 20;
+
+impl Topic {
+    /// The groups of the rows that a search finds, as [`Groups::into_json`] writes them.
+    pub async fn summary(&self, find: &Find, shape: AsStored, summary: &Summary) -> Result<String> {
+        let mut groups = Groups::new(summary);
+        self.each_found(find, shape, |row| groups.add(row)).await?;
+        groups.into_json()
+    }
+
+    /// So many of the rows that a search finds, by chance.
+    pub async fn sample(&self, find: &Find, shape: AsStored, wanted: usize) -> Result<Vec<KvRow>> {
+        let mut sample = Sample::new(wanted, RandomState::new().hash_one(()))?;
+        self.each_found(find, shape, |row| sample.add(row)).await?;
+        Ok(sample.into_rows())
+    }
+
+    async fn each_found(&self, find: &Find, shape: AsStored, mut take: impl FnMut(&KvRow) -> Result<()>) -> Result<()> {
+        let mut find = find.as_set();
+        if find.has_order() && (find.limit.is_some() || find.after.is_some()) {
+            find.most_bytes = PAGE_BYTES;
+            while find.limit != Some(0) {
+                let page = self.page(&find, shape.clone()).await?;
+                page.rows.iter().try_for_each(&mut take)?;
+                let Some(next) = page.next else { break };
+                find.limit = find.limit.map(|limit| limit - page.rows.len());
+                find.after = Some(next);
+            }
+            return Ok(());
+        }
+        let matcher = Matcher::new(&find.condition, shape);
+        let mut matches = self.matches(&find, &matcher).await?;
+        for _ in 0..find.limit.unwrap_or(usize::MAX) {
+            let Some(row) = matches.next().await? else { break };
+            take(&row)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,256 @@
+//! Explains why a search cannot match: in a sample of the table a field is missing, or never has the type that its test needs.
+//!
+//! That is a warning and no error. Rows have no schema, so a correct query can meet the same data: an optional field that no row has
+//! yet, or an enum that is a string in some rows and an object in others.
+
+use model::{AsStored, Condition, FieldPath, Find, Found, Matcher, Picker, Result, Test, Value, Values};
+
+use super::plan::MAX_ROWS;
+use crate::topic::Topic;
+
+/// Rows that are examined at most. The first one is enough if its fields fit.
+const SAMPLE_ROWS: usize = 256;
+/// Tests and sort fields that are examined at most.
+const MAX_PROBES: usize = 32;
+
+impl Topic {
+    /// Why a part of a search can match no row, if that seems so. `is_empty`: it has found nothing. Otherwise it is examined only if it
+    /// names `key`, which users take for the row's key.
+    pub async fn diagnose(&self, find: &Find, is_empty: bool) -> Result<Option<String>> {
+        let mut probes = probes(find);
+        probes.retain(|probe| is_empty || probe.field.names() == ["key"]);
+        let is_lookup = find.key.is_some() || find.after.is_some();
+        if probes.is_empty() || is_lookup || self.past().is_some() || self.values() != Values::Json {
+            return Ok(None);
+        }
+        // Starting a scan costs more the larger the table is, and a miss in an index has to stay cheap.
+        if !find.scan && self.len().await? > MAX_ROWS {
+            return Ok(None);
+        }
+        let mut all = Find::all(Condition::All);
+        all.skip_invalid = true;
+        let matcher = Matcher::new(&Condition::All, AsStored::new(Values::Json, find.in_key.clone()));
+        let (mut rows, mut examined) = (self.matches(&all, &matcher).await?, 0);
+        while examined < SAMPLE_ROWS
+            && !probes.is_empty()
+            && let Some(row) = rows.next().await?
+        {
+            examined += 1;
+            probes.retain_mut(|probe| !probe.fits(&row.value));
+        }
+        Ok(probes.first().filter(|_| examined > 0).map(|it| it.warning(examined)))
+    }
+}
+
+/// One test of a condition, or one field of an order.
+struct Probe<'f> {
+    field: &'f FieldPath,
+    /// `None` for an order.
+    test: Option<&'f Test>,
+    /// The fields that it lies in, outermost first, and then itself.
+    paths: Vec<FieldPath>,
+    picker: Picker,
+    /// What a row has instead of a value that fits, and at which of the paths.
+    misfit: Option<(usize, Found<'static>)>,
+}
+
+fn probes(find: &Find) -> Vec<Probe<'_>> {
+    let mut asked = Vec::new();
+    collect(&find.condition, &mut asked);
+    asked.extend(find.order.iter().map(|order| (&order.field, None)));
+    asked.into_iter().take(MAX_PROBES).map(Probe::new).collect()
+}
+
+fn collect<'f>(condition: &'f Condition, asked: &mut Vec<(&'f FieldPath, Option<&'f Test>)>) {
+    match condition {
+        Condition::All => {}
+        Condition::Test { field, test } => asked.push((field, Some(test))),
+        Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| collect(part, asked)),
+        // `!= null` is true of the very rows that `= null` would be explained with.
+        Condition::Not(inner)
+            if matches!(
+                **inner,
+                Condition::Test {
+                    test: Test::Eq(Value::Null),
+                    ..
+                }
+            ) => {}
+        Condition::Not(inner) => collect(inner, asked),
+    }
+}
+
+impl<'f> Probe<'f> {
+    fn new((field, test): (&'f FieldPath, Option<&'f Test>)) -> Self {
+        let mut paths: Vec<FieldPath> = Vec::new();
+        for name in field.names() {
+            let inner = paths.last().map(|outer| outer.clone().child(name));
+            paths.push(inner.unwrap_or_else(|| FieldPath::named(name)));
+        }
+        Probe {
+            field,
+            test,
+            picker: Picker::new(&paths),
+            paths,
+            misfit: None,
+        }
+    }
+
+    /// Whether a row has a value of a type that can pass. If not, notes what it has.
+    fn fits(&mut self, row: &[u8]) -> bool {
+        let Ok(found) = self.picker.pick(row) else {
+            return false;
+        };
+        let last = found.len() - 1;
+        if can_pass(self.test, &found[last]) {
+            return true;
+        }
+        let is_obstacle = |(depth, found): &(usize, Found<'_>)| match found {
+            Found::Null => false,
+            Found::Other => *depth == last,
+            _ => true,
+        };
+        if self.misfit.is_none() {
+            self.misfit = found.into_iter().enumerate().find(is_obstacle).map(|(depth, found)| {
+                let found = match found {
+                    Found::List(elements) => {
+                        Found::List(elements.into_iter().take(1).map(Found::into_sorted).collect())
+                    }
+                    single => single.into_sorted(),
+                };
+                (depth, found)
+            });
+        }
+        false
+    }
+
+    fn warning(&self, examined: usize) -> String {
+        let field = self.field;
+        let rows = format!("rows examined: {examined}");
+        let Some((depth, found)) = &self.misfit else {
+            let advice = match field.names() {
+                [name] if name == "key" => {
+                    "it does not mean the row's key. Get the row by its key, search by a prefix, or name the key over HTTP: \
+                     key=id&where=id = 'a'"
+                }
+                [name, ..] if name == "value" => "name the fields of a value directly, as in city, not value.city",
+                _ => "check its spelling and case",
+            };
+            return format!("no row has the field `{field}` ({rows}): {advice}");
+        };
+        let advice = match (found, self.test) {
+            _ if depth + 1 < self.paths.len() => format!("a path such as `{field}` leads through objects only"),
+            (
+                _,
+                Some(Test::Lt(Value::Null) | Test::Lte(Value::Null) | Test::Gt(Value::Null) | Test::Gte(Value::Null)),
+            ) => "nothing is less or greater than null: use `is null` or `is not null`".to_owned(),
+            (_, Some(Test::Eq(Value::Null))) => {
+                "`= null` means `is null`, and finds only rows in which the field is null or missing".to_owned()
+            }
+            (Found::Other, _) => format!("name a field inside it, as in {field}.name"),
+            (Found::List(elements), _) if elements == &[Found::Other] => {
+                "conditions and indexes do not look into these elements: store the values in a list of their own"
+                    .to_owned()
+            }
+            (Found::List(_), _) => format!("use `{field} has VALUE`, with a value of the elements' type"),
+            (_, Some(Test::Has(_))) => "`has` is for lists: use `=`, or `contains` for a part of a text".to_owned(),
+            _ => "compare it with a value of that type; only text stands in quotes".to_owned(),
+        };
+        format!("`{}` is {} ({rows}): {advice}", self.paths[*depth], describe(found))
+    }
+}
+
+/// Whether a value of this type can pass a test, or be sorted and indexed.
+fn can_pass(test: Option<&Test>, found: &Found<'_>) -> bool {
+    let is_like =
+        |found: &Found<'_>, value: &Value| std::mem::discriminant(found) == std::mem::discriminant(&Found::from(value));
+    let is_text = |found: &Found<'_>| matches!(found, Found::Text(_));
+    let has = |fits: &dyn Fn(&Found<'_>) -> bool| matches!(found, Found::List(elements) if elements.is_empty() || elements.iter().any(fits));
+    let is_single = |found: &Found<'_>| matches!(found, Found::Bool(_) | Found::Number(_) | Found::Text(_));
+    match test {
+        None => is_single(found) || has(&is_single),
+        Some(Test::IsNull) => true,
+        Some(Test::Eq(Value::Null)) => *found == Found::Null,
+        Some(Test::Eq(value) | Test::Lt(value) | Test::Lte(value) | Test::Gt(value) | Test::Gte(value)) => {
+            is_single(found) && is_like(found, value)
+        }
+        Some(Test::OneOf(values)) => {
+            values.is_empty() || values.iter().any(|it| *it == Value::Null || is_like(found, it))
+        }
+        Some(Test::StartsWith(_)) => is_text(found),
+        Some(Test::Contains(_) | Test::Matches(_)) => is_text(found) || has(&is_text),
+        Some(Test::Has(value)) => has(&|element| is_like(element, value)),
+    }
+}
+
+fn describe(found: &Found<'_>) -> &'static str {
+    match found {
+        Found::Null => "null",
+        Found::Bool(_) => "a boolean",
+        Found::Number(_) => "a number",
+        Found::Text(_) => "text",
+        Found::Other => "an object",
+        Found::List(elements) => match elements.first() {
+            Some(Found::Number(_)) => "a list of numbers",
+            Some(Found::Text(_)) => "a list of texts",
+            Some(Found::Other) => "a list of objects or lists",
+            _ => "a list",
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROW: &[u8] = br#"{"name":"Ana","age":31,"on":true,"tags":["vip"],"ids":[7],"none":[],"home":{"zip":"0150"},
+        "items":[{"sku":"a"}]}"#;
+
+    fn warning(condition: &str) -> Option<String> {
+        let find = Find::all(condition.parse().unwrap());
+        let mut probes = probes(&find);
+        probes.retain_mut(|probe| !probe.fits(ROW));
+        probes.first().map(|probe| probe.warning(1))
+    }
+
+    #[test]
+    fn a_test_that_cannot_match_is_explained() {
+        for (condition, fact, advice) in [
+            ("key = 'a'", "no row has the field `key`", "key=id"),
+            ("value.name = 'Ana'", "no row has the field `value.name`", "directly"),
+            ("age = 1 or not Name = 'x'", "no row has the field `Name`", "spelling"),
+            ("home.city = 'x'", "no row has the field `home.city`", "spelling"),
+            ("tags = 'vip'", "`tags` is a list of texts", "tags has VALUE"),
+            ("tags in ('vip')", "`tags` is a list of texts", "tags has VALUE"),
+            ("tags starts with 'v'", "`tags` is a list of texts", "tags has VALUE"),
+            ("ids > 3", "`ids` is a list of numbers", "ids has VALUE"),
+            ("ids contains '7'", "`ids` is a list of numbers", "elements' type"),
+            ("items has 'a'", "`items` is a list of objects", "list of their own"),
+            ("items.sku = 'a'", "`items` is a list of objects", "objects only"),
+            ("home = 'x'", "`home` is an object", "home.name"),
+            ("name has 'Ana'", "`name` is text", "`has` is for lists"),
+            ("age = '31'", "`age` is a number", "quotes"),
+            ("home.zip = 150", "`home.zip` is text", "quotes"),
+            ("on = 'true'", "`on` is a boolean", "quotes"),
+            ("age > null", "`age` is a number", "is not null"),
+            ("age = null", "`age` is a number", "null or missing"),
+        ] {
+            let warning = warning(condition).expect(condition);
+            assert!(
+                warning.starts_with(fact) && warning.contains(advice),
+                "{condition}: {warning}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_test_that_could_match_another_value_is_not() {
+        for condition in [
+            "name = 'Bo' and age > 99 and on = false and home.zip starts with '9'",
+            "tags has 'x' and tags contains 'x' and tags matches 'x' and ids has 8 and none has 1",
+            "age is null and age != null and gone != null",
+            "gone is null and gone = null and gone in (1, null) and gone in () and age in ('x', 1)",
+        ] {
+            assert_eq!(warning(condition), None, "{condition}");
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Ranked full-text search. It reads only the requested number of rows, plus ties with the last one.
+
+use std::collections::BinaryHeap;
+
+use model::{Error, Find, Matcher, Page, Rank, Ranking, Relevance, Result, Shape};
+
+use super::ROWS_AT_ONCE;
+use super::full_text::{TextPlan, UNKNOWN};
+use super::top_n::TopN;
+use crate::runtime::yield_now;
+use crate::topic::Topic;
+
+impl Topic {
+    /// The page of a search that [is ranked](Find::is_ranked).
+    pub(super) async fn best_first<S: Shape>(
+        &self,
+        find: &Find,
+        way: &TextPlan,
+        matcher: &Matcher<S>,
+    ) -> Result<Page<S::Row>> {
+        let keys = self.key_format().await?;
+        let (mut partitions, weights) = way.look(self).await?;
+        let ranking = match &find.after {
+            Some(_) => Ranking::of(find, Vec::new(), keys)?,
+            None => Ranking::best_first(Relevance::new(way.sought.clone(), weights.clone()), keys),
+        };
+        let weights = ranking.relevance().map_or(&weights[..], Relevance::weights);
+        let after = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
+        let mut hits = Vec::new();
+        for (number, partition) in (0..).zip(&mut partitions) {
+            hits.append(&mut way.hits(partition, number, weights).await?);
+        }
+        // The others were on earlier pages.
+        let best = after.as_ref().map_or(UNKNOWN, Rank::score);
+        hits.retain(|hit| hit.score <= best || hit.score == UNKNOWN);
+        let mut hits = BinaryHeap::from(hits);
+        let mut sorted = TopN::new(&ranking, find.limit.unwrap_or(usize::MAX), find.most_bytes);
+        while let Some(hit) = hits.pop() {
+            if hits.len().is_multiple_of(ROWS_AT_ONCE) {
+                yield_now().await;
+            }
+            let row = partitions[hit.partition as usize].read(&hit)?;
+            let Some(row) = row.filter(|row| row.key.starts_with(&find.prefix)) else {
+                continue;
+            };
+            let scored = (way.knows_scores() && row.offset == hit.offset).then(|| ranking.scored(&row.key, hit.score));
+            match &scored {
+                Some(rank) if sorted.has_all_before(rank) => break,
+                Some(rank) if sorted.leaves_out(rank) => continue,
+                _ => {}
+            }
+            let row = match matcher.complete(row.of(hit.partition as i32)) {
+                Ok(Some(row)) => row,
+                Ok(None) => continue,
+                Err(Error::Decode { .. }) if find.skip_invalid => continue,
+                Err(error) => return Err(error),
+            };
+            let rank = scored.map_or_else(|| ranking.rank(&row.key, &row.value), Ok)?;
+            let size = row.key.len() + row.value.len();
+            if after.as_ref().is_none_or(|after| ranking.compare(&rank, after).is_gt())
+                && let Some(row) = find.read(matcher.shape(), row)?
+            {
+                sorted.push(rank, size, row);
+            }
+        }
+        Ok(sorted.into_page())
+    }
+}

@@ -1,0 +1,139 @@
+//! Reading record batches from a log, and iterating over their keys.
+
+use bytes::Bytes;
+use model::Result;
+use storage::compression::Codec;
+use storage::disk::{DiskFile, read_exact_at};
+use storage::log::{LogPosition, LogReader};
+use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, LoneRecord, Record, RecordHeader, Records};
+
+use super::expiry::EXPIRES;
+use super::{FileLocation, Location, unavailable};
+
+/// Bytes of the log that are read at once, unless one batch has more.
+pub(crate) const READ_BYTES: u64 = 1 << 20;
+
+/// Whole batches of a file from `position` on, one at least.
+pub(crate) fn read_batches(file: &dyn DiskFile, position: u64, end: u64) -> std::io::Result<Bytes> {
+    let mut len = (end - position).min(READ_BYTES) as usize;
+    loop {
+        let mut bytes = vec![0; len];
+        read_exact_at(file, &mut bytes, position)?;
+        let mut whole = 0;
+        while let Ok(header) = BatchHeader::parse(&bytes[whole..])
+            && whole + header.size() <= len
+        {
+            whole += header.size();
+        }
+        if whole > 0 {
+            bytes.truncate(whole);
+            return Ok(bytes.into());
+        }
+        let first = BatchHeader::parse(&bytes).map_err(|error| std::io::Error::other(error.to_string()))?;
+        if first.size() as u64 > end - position {
+            return Err(std::io::ErrorKind::UnexpectedEof.into());
+        }
+        len = first.size();
+    }
+}
+
+/// Does something with each of the batches that follow each other in `bytes`.
+pub(crate) fn for_each_batch(
+    bytes: &Bytes,
+    mut act: impl FnMut(usize, &BatchHeader, &Bytes) -> Result<()>,
+) -> Result<()> {
+    let mut at = 0;
+    while at < bytes.len() {
+        let header = BatchHeader::parse(&bytes[at..]).map_err(unavailable)?;
+        let end = (at + header.size()).min(bytes.len());
+        act(at, &header, &bytes.slice(at..end))?;
+        at = end;
+    }
+    Ok(())
+}
+
+/// The value of a record, and when its row ends.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Value<'r> {
+    pub(crate) bytes: &'r [u8],
+    pub(crate) ends_ms: Option<i64>,
+}
+
+/// Whether a record's header `expires`, if it has one, is a whole number. One below [`model::MIN_EXPIRY_MS`] is accepted and ignored.
+pub fn says_end(headers: &[RecordHeader]) -> bool {
+    let expires = headers.iter().rfind(|header| header.key == EXPIRES);
+    let is_number = |value: &[u8]| str::from_utf8(value).is_ok_and(|text| text.trim().parse::<i64>().is_ok());
+    expires.is_none_or(|header| header.value.as_deref().is_some_and(is_number))
+}
+
+/// The expiry time in a record's `expires` header.
+pub(crate) fn expiry_of(record: &Record) -> Option<i64> {
+    let expires = record.headers.iter().rfind(|header| header.key == EXPIRES);
+    end_of(expires?.value.as_deref())
+}
+
+/// The end that a header `expires` gives.
+pub(crate) fn end_of(header: Option<&[u8]>) -> Option<i64> {
+    model::expiry_of_header(header?)
+}
+
+/// Tells of each record that has a key where it lies, and its value, if it has one. `at` is the number of the batch's file and the
+/// byte at which it begins.
+pub(crate) fn each_key(
+    header: &BatchHeader,
+    batch: &Bytes,
+    at: Option<(u16, u64)>,
+    max_decompressed: usize,
+    mut tell: impl FnMut(&[u8], Location, Option<Value<'_>>),
+) -> Result<()> {
+    if header.attributes.is_control() {
+        return Ok(());
+    }
+    if header.attributes.codec().map_err(unavailable)? != Codec::None {
+        for record in Records::new(batch, max_decompressed).map_err(unavailable)? {
+            let record = record.map_err(unavailable)?;
+            if let Some(key) = &record.key {
+                let place = Location {
+                    offset: record.offset,
+                    bytes: None,
+                };
+                let ends_ms = expiry_of(&record);
+                let value = record.value.as_deref().map(|bytes| Value { bytes, ends_ms });
+                tell(key, place, value);
+            }
+        }
+        return Ok(());
+    }
+    let records = batch.get(HEADER_LEN..).unwrap_or_default();
+    for record in KeyedRecords::new(header, records) {
+        let record = record.map_err(unavailable)?;
+        let Some(key) = record.key else { continue };
+        let in_file = |(file, position): (u16, u64)| {
+            Some(FileLocation {
+                file,
+                position: u32::try_from(position + (HEADER_LEN + record.start) as u64).ok()?,
+                len: record.end - record.start,
+            })
+        };
+        let place = Location {
+            offset: header.base_offset + i64::from(record.offset_delta),
+            bytes: at.and_then(in_file),
+        };
+        let value = record.has_value.then(|| {
+            let whole = LoneRecord::read(&records[record.start..], EXPIRES).ok();
+            Value {
+                bytes: whole.and_then(|whole| whole.value).unwrap_or_default(),
+                ends_ms: end_of(whole.and_then(|whole| whole.header)),
+            }
+        });
+        tell(key, place, value);
+    }
+    Ok(())
+}
+
+/// Reads whole batches from offset `from` on: [`READ_BYTES`] of them, or one larger batch. `None` if there is none below `limit`.
+pub(crate) fn read_log(reader: &LogReader, from: i64, limit: LogPosition) -> Result<Option<Bytes>> {
+    let slice = reader.read(from, limit, READ_BYTES).map_err(unavailable)?;
+    let bytes = slice.map(|slice| slice.read()).transpose().map_err(unavailable)?;
+    Ok(bytes.map(Bytes::from))
+}

@@ -1,0 +1,165 @@
+//! How the rows of a table lie in its topic, and which records are rows: what stays as it is while the topic is a table.
+
+use std::fmt;
+
+use model::{KeyFormat, KeyPartitioner, Partitioner, Picker, SkipReason, Values};
+use node::metadata::decide::{Refusal, RefusalKind, says_table};
+use node::metadata::image::{Image, Overrides, ResourceType};
+
+use super::is_framed;
+
+/// The setting that says what the keys are.
+pub(crate) const KEYS: &str = "kv.key";
+/// The setting that says what the values are.
+pub(crate) const VALUES: &str = "kv.value";
+/// The setting that says how keys are spread over the partitions.
+const PARTITIONER: &str = "kv.partitioner";
+
+/// What is known of a table's rows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Layout {
+    /// What the keys are.
+    pub keys: KeyFormat,
+    /// What the values are.
+    pub values: Values,
+    /// Whether the log has them as serializers write them: they are JSON for who asks the table.
+    pub by_schema: bool,
+    /// How the partition of a key is found.
+    partitioner: KeyPartitioner,
+    pub(crate) partitions: i32,
+}
+
+impl Layout {
+    /// That of a topic.
+    pub fn of(image: &Image, topic: &str) -> Self {
+        let partitions = image.topic(topic).map_or(1, |topic| topic.partitions.len());
+        Layout {
+            partitions: partitions as i32,
+            ..Layout::said(image.overrides(ResourceType::Topic, topic))
+        }
+    }
+
+    /// What settings say of it. What does not read was refused when it was set.
+    pub(crate) fn said(overrides: &Overrides) -> Self {
+        let keys = overrides.get(KEYS).and_then(|keys| keys.parse().ok());
+        let values = overrides.get(VALUES).and_then(|values| values.parse().ok());
+        let partitioner = overrides.get(PARTITIONER).and_then(|name| name.parse().ok());
+        Layout {
+            keys: keys.unwrap_or_default(),
+            values: values.unwrap_or_default(),
+            by_schema: says_schema(overrides),
+            partitioner: partitioner.unwrap_or_default(),
+            partitions: 1,
+        }
+    }
+
+    /// Use [`Layout::key_partitioner`]: this returns the default for a partitioner that [`Partitioner`] cannot express.
+    pub fn partitioner(&self) -> Partitioner {
+        match self.partitioner {
+            KeyPartitioner::Crc32 => Partitioner::Crc32,
+            _ => Partitioner::Murmur2,
+        }
+    }
+
+    /// How the partition of a key is found.
+    pub fn key_partitioner(&self) -> KeyPartitioner {
+        self.partitioner
+    }
+
+    /// The partition that has the row of a key.
+    pub fn partition(&self, key: &[u8]) -> i32 {
+        match self.partitions {
+            1 => 0,
+            partitions => self.partitioner.partition(key, partitions),
+        }
+    }
+
+    /// Whether a record with this key says anything of a row, in this partition.
+    pub(crate) fn has_key(&self, partition: i32, key: &[u8]) -> bool {
+        self.partition(key) == partition && self.keys.fits(key)
+    }
+
+    /// Whether a record with this key and value is a row in this partition. If not, its key has none there.
+    pub(crate) fn is_row(&self, partition: i32, key: &[u8], value: &[u8]) -> bool {
+        let is_value = || match self.by_schema {
+            true => is_framed(value),
+            false => self.values == Values::Bytes || Picker::new([]).pick(value).is_ok(),
+        };
+        self.has_key(partition, key) && is_value()
+    }
+
+    /// Why a record with this key, which is known not to be a row, is skipped.
+    pub(crate) fn skip_reason(&self, partition: i32, key: &[u8]) -> SkipReason {
+        if self.partition(key) != partition {
+            SkipReason::WrongPartition
+        } else if !self.keys.fits(key) {
+            SkipReason::InvalidKey
+        } else {
+            SkipReason::InvalidValue
+        }
+    }
+}
+
+/// Whether the values of a topic with these settings have schemas.
+pub(crate) fn says_schema(overrides: &Overrides) -> bool {
+    overrides.get(VALUES).is_some_and(|values| values.trim() == "schema")
+}
+
+/// What is kept beside a log holds for one layout, which it names so.
+impl fmt::Display for Layout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Layout {
+            keys,
+            values,
+            by_schema,
+            partitioner,
+            partitions,
+        } = self;
+        let values: &dyn fmt::Display = if *by_schema { &"schema" } else { values };
+        write!(f, "{keys} {values} {partitioner} {partitions}")
+    }
+}
+
+/// Refuses a change of settings that would leave the rows of a table where nobody looks for them, or make others of them.
+pub fn check_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal> {
+    let (was, is) = (Layout::said(current), Layout::said(new));
+    if !says_table(current) || !says_table(new) || was == is {
+        return Ok(());
+    }
+    let message = format!(
+        "{KEYS}, {VALUES} and {PARTITIONER} stay as they are while the topic is a table: set kv.enable=false first, then them \
+         and kv.enable=true. Rows with other keys or values, or that lie elsewhere then, are none any more"
+    );
+    Err(Refusal::new(RefusalKind::Config, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn overrides(settings: &[(&str, &str)]) -> Overrides {
+        let settings = settings
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()));
+        settings.collect()
+    }
+
+    #[test]
+    fn what_says_how_rows_are_stays_as_it_is_while_there_are_any() {
+        let table = overrides(&[("kv.enable", "true")]);
+        let other = overrides(&[("kv.enable", "true"), (PARTITIONER, "crc32")]);
+        let none = overrides(&[(PARTITIONER, "crc32")]);
+        let refused = check_change(&table, &other).unwrap_err();
+        assert!(refused.message.contains("kv.enable=false"), "{}", refused.message);
+        assert!(check_change(&other, &table).is_err());
+        for (name, value) in [(KEYS, "int"), (VALUES, "bytes"), (VALUES, "schema")] {
+            let typed = overrides(&[("kv.enable", "true"), (name, value)]);
+            assert!(check_change(&table, &typed).is_err() && check_change(&typed, &table).is_err());
+        }
+        for (current, new) in [(&none, &table), (&none, &other), (&other, &none), (&other, &other)] {
+            assert!(check_change(current, new).is_ok());
+        }
+        let named = overrides(&[("kv.enable", "true"), (PARTITIONER, "murmur2"), (VALUES, "json")]);
+        assert!(check_change(&table, &named).is_ok());
+    }
+}

@@ -1,0 +1,66 @@
+//! The data structures and formats that a table is made of. Nothing here knows the type `Table`.
+
+mod append_cache;
+mod batches;
+mod blob;
+mod expiry;
+mod hash_secret;
+mod idempotency;
+mod index_kind;
+mod keydir;
+mod layout;
+mod locks;
+mod memory;
+mod mutation;
+mod pending;
+mod predicate_reads;
+mod row;
+mod schema;
+mod segment_files;
+mod settings;
+mod sidecar;
+mod unique;
+mod write_queue;
+
+use model::Error;
+
+pub(crate) use append_cache::AppendCache;
+pub use batches::says_end;
+pub(crate) use batches::{READ_BYTES, Value, each_key, expiry_of, for_each_batch, read_batches, read_log};
+pub(crate) use blob::Blob;
+pub(crate) use expiry::{EXPIRED, Expiries};
+pub(crate) use hash_secret::load_secret;
+pub(crate) use idempotency::ledger::{KEPT_MS, Ledger};
+pub use idempotency::{EarlierAttempt, WriteId};
+pub(crate) use idempotency::{EpochLedger, Ledgers, ONCE};
+pub(crate) use index_kind::IndexKind;
+pub use keydir::SECRET_LEN;
+pub(crate) use keydir::key_list::{KeyListEntry, LISTED_LEN};
+pub(crate) use keydir::{FileLocation, HASH_LEN, KeyHash, Keydir, Location, RecordKind, SHARDS};
+pub(crate) use layout::{KEYS, VALUES, says_schema};
+pub use layout::{Layout, check_change};
+pub(crate) use locks::{Lock, RowLocks};
+pub use memory::Memory;
+pub(crate) use memory::Reservation;
+pub(crate) use mutation::{Blocked, FRAME_BYTES, MAX_BATCH_BYTES, MAX_TOGETHER, check_total_size};
+pub use mutation::{Decided, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, OnlyIf, Outcome, ReadSet, Write};
+pub(crate) use pending::{PendingRecord, PendingRecords, Replaced};
+pub(crate) use predicate_reads::{Predicate, PredicateReads};
+pub use row::Row;
+pub(crate) use row::{key_text, read_row};
+pub(crate) use schema::{SchemaCodec, is_framed};
+pub use schema::{SchemaError, Schemas, ValueCheck};
+pub(crate) use segment_files::SegmentFiles;
+pub(crate) use settings::{INDEXES, TTL, checks_producers, indexes_of, says_checked};
+pub use settings::{check_partitions, check_settings};
+pub(crate) use sidecar::{LastBatch, checksum};
+pub use unique::UniqueState;
+pub use unique::digests::UniqueValues;
+pub(crate) use unique::intent::{Clearance, Intent, Priority, ValuePosition, ValueQuery, ValueStatus};
+pub(crate) use unique::{Constraint, Constraints, UniqueKeys, Violation};
+pub(crate) use write_queue::{Batching, CancelGuard, QueuedWrites, WriteQueue, fitting};
+
+/// What the disk or the log answers, as the caller of a table sees it.
+pub(crate) fn unavailable(error: impl std::fmt::Display) -> Error {
+    Error::Unavailable(error.to_string())
+}

@@ -1,0 +1,70 @@
+//! The segment files of a table's log, by the numbers that the keydir uses for them.
+//!
+//! Invariant: a reader loads the list before it looks up a key, and checks after the read that the list is unchanged. That proves that
+//! the number meant the same file throughout.
+
+use std::sync::Arc;
+
+use arc_swap::{ArcSwap, Guard};
+use storage::disk::DiskFile;
+
+pub(crate) type List = Vec<Option<Arc<dyn DiskFile>>>;
+
+/// The segment files of one log.
+pub(crate) struct SegmentFiles {
+    list: ArcSwap<List>,
+}
+
+impl SegmentFiles {
+    pub(crate) fn new() -> Self {
+        SegmentFiles {
+            list: ArcSwap::from_pointee(Vec::new()),
+        }
+    }
+
+    /// The files as of now.
+    pub(crate) fn load(&self) -> Guard<Arc<List>> {
+        self.list.load()
+    }
+
+    /// Whether nothing has changed since this list was loaded.
+    pub(crate) fn is_same(&self, list: &Arc<List>) -> bool {
+        Arc::ptr_eq(&self.list.load(), list)
+    }
+
+    /// The number of a file, which gets one if it has none; `None` where all are taken. Only who applies may call it.
+    pub(crate) fn number_of(&self, file: &Arc<dyn DiskFile>) -> Option<u16> {
+        let list = self.list.load();
+        if let Some(number) = position(&list, file) {
+            return Some(number);
+        }
+        let free = list.iter().position(Option::is_none).unwrap_or(list.len());
+        let number = u16::try_from(free).ok()?;
+        let mut list = List::clone(&list);
+        list.resize(list.len().max(free + 1), None);
+        list[free] = Some(file.clone());
+        self.list.store(Arc::new(list));
+        Some(number)
+    }
+
+    /// The numbers that these files have.
+    pub(crate) fn numbers_of<'a>(&self, files: impl Iterator<Item = &'a Arc<dyn DiskFile>>) -> Vec<u16> {
+        let list = self.list.load();
+        files.filter_map(|file| position(&list, file)).collect()
+    }
+
+    /// Nothing names these numbers any more: others may get them. Only who applies may call it.
+    pub(crate) fn remove(&self, numbers: &[u16]) {
+        let mut list = List::clone(&self.list.load());
+        for number in numbers {
+            list[usize::from(*number)] = None;
+        }
+        self.list.store(Arc::new(list));
+    }
+}
+
+/// Most often it is the newest.
+fn position(list: &List, file: &Arc<dyn DiskFile>) -> Option<u16> {
+    let is_it = |listed: &Option<Arc<dyn DiskFile>>| listed.as_ref().is_some_and(|listed| Arc::ptr_eq(listed, file));
+    list.iter().rposition(is_it).map(|number| number as u16)
+}

@@ -1,0 +1,93 @@
+//! The `kv.*` topic settings: how they are read and validated.
+
+use model::{Index, KeyFormat, Result, Values};
+use node::metadata::decide::{Refusal, RefusalKind, says_table};
+use node::metadata::image::{Image, Overrides, ResourceType};
+
+use super::VALUES;
+use super::{KEYS, Layout};
+
+/// The setting that lists the indexes.
+pub(crate) const INDEXES: &str = "kv.indexes";
+/// The setting that says what becomes of a record that is no row.
+const INVALID: &str = "kv.invalid";
+/// The setting that says whether Kafka's transactions hold their rows.
+const ISOLATION: &str = "kv.isolation";
+
+/// The setting.
+pub(crate) const TTL: &str = "kv.ttl.ms";
+
+/// The indexes that a topic is said to have.
+pub(crate) fn indexes_of(image: &Image, topic: &str) -> Vec<Index> {
+    said_indexes(image.overrides(ResourceType::Topic, topic))
+}
+
+fn said_indexes(overrides: &Overrides) -> Vec<Index> {
+    // What does not read was refused when it was set.
+    let indexes = overrides.get(INDEXES).and_then(|text| Index::list(text).ok());
+    indexes.unwrap_or_default()
+}
+
+/// Whether a topic is a table whose producers are checked: for values that only one row may have, or for rows that a Kafka
+/// transaction holds.
+pub(crate) fn checks_producers(image: &Image, topic: &str) -> bool {
+    says_checked(image.overrides(ResourceType::Topic, topic))
+}
+
+/// Whether a topic with these settings is one.
+pub(crate) fn says_checked(overrides: &Overrides) -> bool {
+    let is_strict = overrides.get(ISOLATION).is_some_and(|value| value.trim() == "strict");
+    (is_strict || said_indexes(overrides).iter().any(Index::is_unique)) && says_table(overrides)
+}
+
+/// Checks what the settings `kv.…` of a topic say, beyond their types.
+pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
+    if overrides.get(TTL).is_some_and(|ms| ms.trim().parse() == Ok(0_i64)) {
+        let message = format!("Invalid value for {TTL}: 0 would delete every row: with -1 they do not end");
+        return Err(Refusal::new(RefusalKind::Config, message));
+    }
+    if let Some(Err(error)) = overrides.get(KEYS).map(|keys| keys.parse::<KeyFormat>()) {
+        let message = format!("Invalid value for {KEYS}: {error}");
+        return Err(Refusal::new(RefusalKind::Config, message));
+    }
+    let Some(text) = overrides.get(INDEXES) else {
+        return Ok(());
+    };
+    let indexes = Index::list(text);
+    let refused = |reason: String| Refusal::new(RefusalKind::Config, format!("Invalid value for {INDEXES}: {reason}"));
+    match indexes {
+        Err(error) => Err(refused(error.to_string())),
+        Ok(indexes) if !indexes.is_empty() && Layout::said(overrides).values == Values::Bytes => Err(refused(format!(
+            "the values are bytes ({VALUES}), which have no fields"
+        ))),
+        Ok(indexes) if Layout::said(overrides).by_schema && !indexes.iter().all(is_simple) => Err(refused(format!(
+            "a table with {VALUES}=schema has no unique indexes, nor any of another kind: name the fields alone"
+        ))),
+        Ok(indexes) => match indexes.iter().find(|index| index.is_unique()) {
+            Some(index) if overrides.get(INVALID).is_some_and(|invalid| invalid != "reject") => Err(refused(format!(
+                "{index} needs {INVALID}=reject: else a record could come in that has no values to compare"
+            ))),
+            _ => Ok(()),
+        },
+    }
+}
+
+/// Whether an index is nothing but its fields: only such a one can do without a schema for a while.
+fn is_simple(index: &Index) -> bool {
+    *index == Index::over(index.fields().iter().cloned())
+}
+
+/// Refuses what earlier releases would misread of them, with so many partitions.
+pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {
+    let unique = said_indexes(overrides).into_iter().find(Index::is_unique);
+    match unique.filter(|_| partitions > 1 && says_table(overrides)) {
+        None => Ok(()),
+        Some(index) => Err(Refusal::new(
+            RefusalKind::Config,
+            format!(
+                "Invalid value for {INDEXES}: {index} needs a table of one partition while a node of an earlier release may be in \
+                 the cluster, and this one has {partitions}: upgrade all nodes, then run `weir cluster upgrade`"
+            ),
+        )),
+    }
+}

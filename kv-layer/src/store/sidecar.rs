@@ -1,0 +1,79 @@
+//! Shared by the files that a table keeps next to its log (key lists, saved indexes): the log's fingerprint, and the checksum.
+
+use storage::disk::read_exact_at;
+use storage::log::LogReader;
+use storage::record_batch::{BatchHeader, HEADER_LEN};
+use twox_hash::XxHash3_128;
+
+/// The last batch of a part of a log; all zeroes where there is none. A leader's epoch and an offset name one batch, and with it
+/// all before: a log that still has the batch has all that was written up to it, but for what the cleaner has removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct LastBatch {
+    pub(crate) position: u64,
+    pub(crate) offset: i64,
+    pub(crate) epoch: i32,
+    pub(crate) crc: u32,
+}
+
+impl LastBatch {
+    pub(crate) const LEN: usize = 24;
+
+    pub(crate) fn new(position: u64, header: &BatchHeader) -> Self {
+        LastBatch {
+            position,
+            offset: header.base_offset,
+            epoch: header.leader_epoch,
+            crc: header.crc,
+        }
+    }
+
+    /// The last committed batch of a log; `None` where that cannot be read, or the cleaner has removed it, or the log begins
+    /// within it.
+    pub(crate) fn of(reader: &LogReader) -> Option<Self> {
+        let last = Self::from_on(reader, reader.high_watermark().offset.checked_sub(1)?);
+        last.filter(|last| last.is_in(reader))
+    }
+
+    /// Whether the log has it among what is committed. It may lie elsewhere by now.
+    pub(crate) fn is_in(&self, reader: &LogReader) -> bool {
+        Self::from_on(reader, self.offset).is_some_and(|there| {
+            let position = self.position;
+            Self { position, ..there } == *self
+        })
+    }
+
+    /// The first committed batch that ends behind an offset.
+    fn from_on(reader: &LogReader, offset: i64) -> Option<Self> {
+        let limit = reader.high_watermark();
+        if !(reader.start_offset()..limit.offset).contains(&offset) {
+            return None;
+        }
+        let slice = reader.read(offset, limit, 1).ok()??;
+        let mut header = [0; HEADER_LEN];
+        read_exact_at(&*slice.file, &mut header, slice.position).ok()?;
+        Some(Self::new(slice.position, &BatchHeader::parse(&header).ok()?))
+    }
+
+    pub(crate) fn encode(&self) -> [u8; Self::LEN] {
+        let mut bytes = [0; Self::LEN];
+        bytes[..8].copy_from_slice(&self.position.to_le_bytes());
+        bytes[8..16].copy_from_slice(&self.offset.to_le_bytes());
+        bytes[16..20].copy_from_slice(&self.epoch.to_le_bytes());
+        bytes[20..].copy_from_slice(&self.crc.to_le_bytes());
+        bytes
+    }
+
+    pub(crate) fn decode(bytes: &[u8; Self::LEN]) -> Self {
+        let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+        LastBatch {
+            position: number(0),
+            offset: number(8) as i64,
+            epoch: number(16) as i32,
+            crc: (number(16) >> 32) as u32,
+        }
+    }
+}
+
+pub(crate) fn checksum(bytes: &[u8]) -> u64 {
+    XxHash3_128::oneshot(bytes) as u64
+}

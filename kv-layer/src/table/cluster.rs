@@ -1,0 +1,157 @@
+//! A node's state for working with the tables of other nodes. `rpc` sends the requests, and `transaction::two_phase` handles them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use model::{Error, Result};
+use node::metadata::image::Topic;
+use node::{Node, Partition};
+use parking_lot::Mutex;
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use super::{Opening, Participant, Table, TxnId, when_open};
+use crate::runtime::{Task, on_own_thread};
+
+/// Where decisions stand. A node that was alone has given its `__table_commits` a random id: so this one says that the cluster has such
+/// transactions.
+pub(crate) const DECISIONS: GroupId = GroupId {
+    topic_id: Uuid::from_bytes(*b"weir.tbl.commits"),
+    partition: 0,
+};
+
+/// Why a request to another node got no response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RpcError {
+    /// The question has surely not arrived.
+    NotAsked,
+    /// It may have.
+    NotAnswered,
+}
+
+/// What tables need to work with those of other nodes.
+pub trait Network: Send + Sync {
+    /// Has another node's [`Tables::answer`] answer, at most once. It need never end.
+    fn ask(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>>;
+
+    /// Ends after so many milliseconds, on any executor.
+    fn pause(&self, ms: u64) -> Task;
+
+    /// Brings work to its end beside other work. Nothing of it is done within this call.
+    fn spawn(&self, work: Task);
+
+    /// The same for work that reads a whole log.
+    fn spawn_long(&self, work: Task) -> std::io::Result<()> {
+        on_own_thread(work)
+    }
+}
+
+/// What the handlers of cluster requests need from [`Tables`](crate::Tables), which owns them. Local reads and writes do not use it.
+pub(crate) trait Catalog: Send + Sync {
+    /// Starts to open the table of a partition, unless it is open.
+    fn begin_open(&self, partition: &Arc<Partition>) -> Result<Opening>;
+
+    /// Creates the cluster's `__table_commits`.
+    fn create_decision_log(self: Arc<Self>) -> Task<Result<bool>>;
+
+    /// Fails while transactions from the node's time as a single broker are unfinished.
+    fn end_commits_alone(&self) -> Result<()>;
+}
+
+/// A node's state as coordinator and participant of distributed transactions.
+pub(crate) struct Cluster {
+    pub(crate) node: Arc<Node>,
+    pub(crate) tables: Weak<dyn Catalog>,
+    pub(crate) network: Arc<dyn Network>,
+    /// By partition and address: a replica that is opened anew gets another one.
+    pub(crate) participants: Mutex<BTreeMap<(GroupId, usize), Arc<Participant>>>,
+    pub(crate) active: Mutex<ActiveTxns>,
+    pub(crate) is_in_use: AtomicBool,
+}
+
+impl Cluster {
+    /// Whether leaders fence, and readers ask for holds. Once it is so it stays so.
+    pub(crate) fn is_in_use(&self) -> bool {
+        if self.is_in_use.load(Ordering::Acquire) {
+            return true;
+        }
+        let is_in_use = self.node.image().topic_by_id(DECISIONS.topic_id).is_some();
+        if is_in_use {
+            // The cleaner is kept off before anybody hears of it.
+            let participants = self.participants.lock();
+            participants
+                .values()
+                .for_each(|participant| participant.partition.keep_uncleaned(Some(0)));
+            self.is_in_use.store(true, Ordering::Release);
+        }
+        is_in_use
+    }
+
+    pub(crate) fn partition(&self, id: GroupId) -> Result<Arc<Partition>> {
+        let partition = self.node.topics().partition_by_id(id.topic_id, id.partition);
+        partition.ok_or_else(|| self.leaderless(id))
+    }
+
+    pub(crate) async fn table(&self, partition: &Arc<Partition>) -> Result<Arc<Table>> {
+        let tables = self.tables()?;
+        when_open(tables.begin_open(partition)?, partition).await
+    }
+
+    pub(crate) fn tables(&self) -> Result<Arc<dyn Catalog>> {
+        self.tables.upgrade().ok_or_else(not_running)
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.node.clock().monotonic_ms()
+    }
+
+    pub(crate) fn leaderless(&self, id: GroupId) -> Error {
+        let image = self.node.image();
+        let name = image.topic_by_id(id.topic_id).map(|topic| topic.name.to_string());
+        Error::Elsewhere(format!(
+            "no node leads {}-{} for now: a majority of its replicas has to run",
+            name.unwrap_or_else(|| id.topic_id.to_string()),
+            id.partition
+        ))
+    }
+}
+
+pub(crate) fn not_running() -> Error {
+    Error::Elsewhere("the node is starting or stopping".to_owned())
+}
+
+/// Waits until this node has applied all metadata that its replica knows to be committed.
+pub(crate) async fn know_committed(node: &Node, metadata: &Partition) {
+    let end = metadata.reader().high_watermark().offset;
+    // Its sender lives as long as the node.
+    let _ = node.applied().wait_for(|applied| *applied >= end).await;
+}
+
+/// The node that leads a partition, as far as this node knows.
+pub(crate) fn leader_of(node: &Node, topic: &Topic, partition: i32) -> Option<i32> {
+    if let Some(here) = node.topics().partition_by_id(topic.id, partition) {
+        let alone = (!here.has_company()).then(|| node.meta().node_id);
+        let known = || here.known_leader().map(|(leader, _)| leader);
+        let told = || here.led_elsewhere().map(|known| known.node_id);
+        return alone.or_else(known).or_else(told);
+    }
+    let topic_id = topic.id;
+    let told = node.peers().leaders().of(GroupId { topic_id, partition });
+    // Until a leader is announced, the preferred one.
+    let preferred = || topic.partition(partition)?.replicas.first().copied();
+    told.map(|known| known.node_id).or_else(preferred)
+}
+
+/// The transactions that this node is coordinating.
+#[derive(Default)]
+pub(crate) struct ActiveTxns(pub(crate) HashMap<TxnId, ActiveTxn>);
+
+#[derive(Default)]
+pub(crate) struct ActiveTxn {
+    /// The partitions that were asked for their votes.
+    pub(crate) asked: Vec<GroupId>,
+    /// One of them that has lost its holds since.
+    pub(crate) fenced: Option<GroupId>,
+}

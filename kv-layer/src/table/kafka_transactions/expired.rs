@@ -1,0 +1,50 @@
+//! Expired rows of a replicated table while a Kafka transaction is open in its partition.
+//!
+//! A replicated row ends when the leader has written its deletion, which it cannot do behind an open transaction: that may have written
+//! the same key. Instead the leader tells a reader's replica a time, by its own clock, up to which rows are hidden.
+//!
+//! Invariant: that time is [`MAX_CLOCK_SKEW_MS`] in the past. So every other replica whose clock is within that bound finds these rows
+//! overdue too, and asks its leader before it shows one.
+
+use std::sync::atomic::Ordering;
+
+use crate::table::Table;
+
+/// A reader waits this long for a row that has just expired.
+pub(crate) const MAX_CLOCK_SKEW_MS: i64 = 1_000;
+
+impl Table {
+    /// At the leader: the time up to which rows are to be hidden, if an open transaction keeps it from deleting them.
+    pub(crate) fn undeletable_until_ms(&self) -> Option<i64> {
+        let is_blocked = self.reader.is_in_transaction() || self.reader.has_unstable();
+        is_blocked.then(|| self.now_ms() - MAX_CLOCK_SKEW_MS)
+    }
+
+    /// Hides the rows that expired by this time. A leader whose clock is far ahead hides none that are live by this node's.
+    pub(crate) fn hide_expired(&self, until_ms: i64) {
+        let until_ms = until_ms.min(self.now_ms());
+        self.transactions.hidden_until_ms.fetch_max(until_ms, Ordering::AcqRel);
+    }
+
+    /// Rows that expire by this time are absent for readers, though they are not deleted yet. `None`: only deleted rows are.
+    pub(crate) fn hidden_until_ms(&self) -> Option<i64> {
+        if self.ends_by_clock() {
+            return Some(self.now_ms());
+        }
+        let until_ms = Some(self.transactions.hidden_until_ms.load(Ordering::Acquire));
+        // The clock may have been set back since.
+        until_ms.filter(|ms| *ms > 0).map(|ms| ms.min(self.now_ms()))
+    }
+
+    /// Whether the row of a key, or any row, has expired by this node's clock and is neither deleted nor hidden.
+    pub(crate) fn shows_expired(&self, key: Option<&[u8]>) -> bool {
+        let (now_ms, hidden_ms) = (self.now_ms(), self.hidden_until_ms().unwrap_or(i64::MIN));
+        let Some(hash) = key.map(|key| self.keydir.hash(key)) else {
+            let hidden = self.ends.ended(hidden_ms, usize::MAX).len();
+            return self.ends.ended(now_ms, hidden + 1).len() > hidden;
+        };
+        let place = self.keydir.find(hash);
+        let ends_ms = place.and_then(|place| self.ends.of(hash, place.offset));
+        ends_ms.is_some_and(|ends_ms| hidden_ms < ends_ms && ends_ms <= now_ms)
+    }
+}

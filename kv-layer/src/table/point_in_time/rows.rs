@@ -1,0 +1,82 @@
+//! The rows that a table had, in the order of their keys.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::{Result, encode};
+
+use super::TableAsOf;
+use super::history::{History, Version};
+use crate::store::{Row, read_row};
+
+/// The rows at one point in time, with their keys in display form.
+pub(crate) struct RowsAsOf {
+    then: TableAsOf,
+    history: Arc<History>,
+    /// What is still to be looked at; `None` behind the last key.
+    rest: Option<Range<Vec<u8>>>,
+    found: std::vec::IntoIter<Version>,
+    prefix: Vec<u8>,
+}
+
+impl TableAsOf {
+    /// The rows whose keys, as they are shown, begin with `prefix`, from the one behind the key `behind` on.
+    pub(crate) async fn walk(self, prefix: &[u8], behind: Option<&[u8]>) -> Result<RowsAsOf> {
+        let keys = &self.table.layout.keys;
+        let behind = behind.map(|behind| keys.place(behind));
+        Ok(RowsAsOf {
+            rest: Some(encode::keys(&keys.place_of_prefix(prefix), behind.as_deref())),
+            history: self.history().await?,
+            found: Vec::new().into_iter(),
+            prefix: prefix.to_vec(),
+            then: self,
+        })
+    }
+
+    pub(super) fn read(&self, history: &History, version: Version) -> Result<Row> {
+        let bytes = history.bytes_of(version);
+        let (key, value) = match bytes.and_then(|(file, place)| read_row(&*file, place, version.offset, |_| true)) {
+            Some(stored) => (stored.key, stored.value),
+            None => {
+                let record = self.table.record_at(version.offset)?;
+                let fields = record.and_then(|record| record.key.zip(record.value));
+                let (key, value) = fields.ok_or_else(|| self.cleaned_meanwhile())?;
+                // Copied, so that a small value does not hold its whole batch.
+                (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value))
+            }
+        };
+        Ok(Row {
+            key,
+            value,
+            offset: version.offset,
+            ends_ms: version.ends_ms(),
+        })
+    }
+}
+
+impl Iterator for RowsAsOf {
+    type Item = Result<Row>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let then = &self.then;
+        loop {
+            let Some(version) = self.found.next() else {
+                let (found, rest) = self.history.first(self.rest.take()?, then.until, then.at_ms);
+                (self.found, self.rest) = (found.into_iter(), rest);
+                continue;
+            };
+            match then.read(&self.history, version).map(|row| then.table.shown(row)) {
+                Ok(row) if !row.key.starts_with(&self.prefix) => {}
+                Ok(row) => {
+                    return Some(
+                        then.table
+                            .json_of(&row.key, &row.value)
+                            .map(|value| Row { value, ..row }),
+                    );
+                }
+                failed => return Some(failed),
+            }
+        }
+    }
+}

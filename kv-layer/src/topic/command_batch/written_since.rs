@@ -1,0 +1,133 @@
+//! Whether a key was written after a point in the log. The table keeps nothing of a deleted key, so only the log can tell.
+//!
+//! Invariant: the answer is "no" only if every offset since that point was read.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::Result;
+
+use crate::catalog::Needed;
+use crate::store::{READ_BYTES, each_key, for_each_batch, unavailable};
+use crate::table::Table;
+use crate::topic::Topic;
+
+/// The most bytes of one partition's log that are read for an answer.
+const MAX_BYTES: usize = 256 << 20;
+
+impl Topic {
+    /// The offset in a key's partition below which all records are visible to reads; 0 if the topic does not exist.
+    pub async fn visible_end(&self, key: &[u8]) -> Result<i64> {
+        Ok(self.locate(key).await?.map_or(0, |(_, table)| table.stable().offset))
+    }
+
+    /// Whether any of these keys may have been given a value at or after its offset, even if it was deleted again. That is also assumed
+    /// if the log has lost records since, or has grown by more than 256 MiB. It is for the leader, and may wait for the disk.
+    pub async fn may_be_written_since(&self, keys: &[(Bytes, i64)]) -> Result<bool> {
+        let mut partitions = BTreeMap::new();
+        for (key, since) in keys {
+            let Some((key, table)) = self.locate(key).await? else {
+                return Ok(keys.iter().any(|(_, since)| *since > 0));
+            };
+            let partition = partitions.entry(table.partition.id.partition);
+            partition.or_insert((table, HashMap::new())).1.insert(key, *since);
+        }
+        for (table, keys) in partitions.values() {
+            // The caller's turn sees uncommitted records, too.
+            table.await_leadership().await?;
+            table.settle_all().await?;
+            if table.may_be_written_since(keys)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// A key as it is stored, and the table of its partition.
+    async fn locate(&self, key: &[u8]) -> Result<Option<(Vec<u8>, Arc<Table>)>> {
+        let Some(tables) = self.local(Needed::Key(key)).await? else {
+            return Ok(None);
+        };
+        let key = tables.stored(key)?;
+        let (_, table) = tables.of_key(&key)?;
+        Ok(Some((key.into_owned(), table.clone())))
+    }
+}
+
+impl Table {
+    /// The same for stored keys of this partition, among its committed records.
+    pub(crate) fn may_be_written_since(&self, keys: &HashMap<Vec<u8>, i64>) -> Result<bool> {
+        let limit = self.reader.high_watermark();
+        let mut next = keys.values().copied().min().unwrap_or(limit.offset);
+        if !(self.reader.start_offset()..=self.reader.end_offset()).contains(&next) {
+            return Ok(true);
+        }
+        let (mut is_written, mut read) = (false, 0);
+        while next < limit.offset && !is_written {
+            let slice = self.reader.read(next, limit, READ_BYTES).map_err(unavailable)?;
+            let Some(slice) = slice.filter(|_| read < MAX_BYTES) else {
+                return Ok(true);
+            };
+            let bytes = Bytes::from(slice.read().map_err(unavailable)?);
+            read += bytes.len();
+            for_each_batch(&bytes, |_, header, batch| {
+                // Compaction leaves gaps between batches and within them.
+                let has_gaps = header.record_count <= header.last_offset_delta && !header.is_skipping();
+                is_written |= header.base_offset > next || has_gaps;
+                next = header.next_offset();
+                each_key(header, batch, None, self.max_decompressed, |key, place, value| {
+                    is_written |= value.is_some() && keys.get(key).is_some_and(|since| place.offset >= *since);
+                })
+            })?;
+        }
+        Ok(is_written)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+    use storage::disk::SimulatedDisk;
+
+    use super::*;
+    use crate::tests::life::{KEPT_MS, Life, TestClock, clean, wait};
+    use crate::{OnlyIf, Write};
+
+    #[test]
+    fn no_write_is_missed_and_none_is_invented_before_compaction() {
+        for seed in 0..20 {
+            let (disk, clock) = (SimulatedDisk::new(seed), Arc::<TestClock>::default());
+            let (life, mut random) = (Life::start(&disk, &clock), StdRng::seed_from_u64(seed));
+            let (mut puts, mut compacted_below) = (Vec::new(), 0);
+            for _ in 0..150 {
+                let key = vec![random.random_range(0..8)];
+                let write = Write {
+                    key: key.clone().into(),
+                    value: random.random_bool(0.4).then(|| Bytes::from_static(b"{}")),
+                    only_if: OnlyIf::Always,
+                    ends_ms: None,
+                };
+                puts.extend(write.value.is_some().then(|| (key, life.table.reader.end_offset())));
+                wait(&life.node, life.table.write(write)).unwrap();
+                let end = life.table.reader.end_offset();
+                if random.random_bool(0.05) {
+                    clock.pass(2 * KEPT_MS);
+                    clean(&life.node);
+                    compacted_below = end;
+                }
+                let (key, since) = (
+                    vec![random.random_range(0..8)],
+                    random.random_range((end - 20).max(0)..=end),
+                );
+                let is_written = puts.iter().any(|(put, offset)| *put == key && *offset >= since);
+                let answer = life.table.may_be_written_since(&[(key, since)].into()).unwrap();
+                assert!(
+                    answer == is_written || answer && since < compacted_below,
+                    "seed {seed}, {since}..{end}"
+                );
+            }
+        }
+    }
+}

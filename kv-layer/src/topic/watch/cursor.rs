@@ -1,0 +1,92 @@
+//! Where a watcher has come to in a table.
+//!
+//! Offsets alone do not identify a position: a log that lost its end assigns them again. So the 16 bits that name the table
+//! ([`WatchPlace::topic`]) also depend on the leader epoch of the last record that was read in each partition, and a position in lost
+//! records no longer matches.
+//!
+//! Earlier releases compare these bits with the topic id alone. To work with them, and with their cursors, a cluster counts only the
+//! epochs of restored and recovered logs. A single broker counts all, which also covers a power cut with `write.caching`.
+
+use std::sync::Arc;
+
+use model::{Error, Result, Revision, WatchPlace};
+use node::Partition;
+use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
+use twox_hash::XxHash3_128;
+
+use super::now_ms;
+use crate::table::Table;
+
+/// The place in these tables, of which each was read up to an offset.
+pub(super) fn reached<'t>(read: impl Iterator<Item = (&'t Arc<Table>, i64)> + Clone, at_ms: i64) -> WatchPlace {
+    let is_clustered = read.clone().take(1).any(|(table, _)| table.node.meta().place.is_some());
+    let min_epoch = if is_clustered { FIRST_RECOVERY_EPOCH } else { 0 };
+    WatchPlace {
+        topic: tag(read.clone().map(|(table, next)| (&*table.partition, next)), min_epoch),
+        offsets: read.map(|(_, next)| next).collect(),
+        at_ms,
+    }
+}
+
+/// The next offset of each partition, if the watcher can resume there.
+pub(super) fn offsets(place: &WatchPlace, tables: &[Arc<Table>]) -> Option<Vec<i64>> {
+    // The time 0 stands for a restart that was not delivered yet.
+    let resumes = place.at_ms > 0 && is_in(place, tables.iter().map(|table| &*table.partition));
+    resumes.then(|| place.offsets.clone())
+}
+
+/// Whether the place was reached by reading the records that these partitions have.
+pub(crate) fn is_in<'p>(place: &WatchPlace, partitions: impl ExactSizeIterator<Item = &'p Partition> + Clone) -> bool {
+    let matches = |min_epoch| tag(partitions.clone().zip(place.offsets.iter().copied()), min_epoch) == place.topic;
+    partitions.len() == place.offsets.len() && (matches(0) || matches(FIRST_RECOVERY_EPOCH))
+}
+
+/// The last bits of the topic id, changed by the epochs from `min_epoch` on.
+fn tag<'p>(read: impl Iterator<Item = (&'p Partition, i64)>, min_epoch: i32) -> u16 {
+    let (mut topic, mut digest) = (0, None);
+    for (partition, next) in read {
+        topic = partition.id.topic_id.as_u128() as u16;
+        if let Some(epoch) = partition
+            .reader()
+            .epoch_of(next - 1)
+            .filter(|epoch| *epoch >= min_epoch)
+        {
+            let bytes = (i64::from(partition.id.partition) << 32 | i64::from(epoch)).to_be_bytes();
+            digest = Some(XxHash3_128::oneshot_with_seed(digest.unwrap_or(0), &bytes) as u64);
+        }
+    }
+    // Never 0, which would give the tag of a place without such epochs.
+    topic ^ digest.map_or(0, |digest| (digest % u64::from(u16::MAX)) as u16 + 1)
+}
+
+/// The place behind a state of a row, and the time at which that was written, if it is still known.
+pub(super) fn behind(revision: Revision, tables: &[Arc<Table>]) -> Result<(Vec<i64>, Option<i64>)> {
+    let ([table], 0) = (tables, revision.partition) else {
+        return Err(Error::invalid(format!(
+            "{revision} is a place in one partition, and the table has {}: go on from a watcher's cursor",
+            tables.len()
+        )));
+    };
+    let reader = &table.reader;
+    let is_there = (reader.start_offset()..reader.high_watermark().offset).contains(&revision.offset);
+    let record = match is_there {
+        true => table.record_at(revision.offset)?,
+        false => None,
+    };
+    Ok((vec![revision.offset + 1], record.map(|record| record.timestamp)))
+}
+
+/// The place at offsets that come without a time. A deletion behind it stays in the log for its time from its writing on, so the oldest of
+/// the next records says how old the place is; one that is gone makes it as old as any.
+pub(crate) fn place_at(tables: &[Arc<Table>], offset_of: impl Fn(i32) -> Option<i64>) -> Result<WatchPlace> {
+    let (mut read, mut at_ms) = (Vec::new(), now_ms(tables));
+    for (number, table) in (0..).zip(tables) {
+        let start = table.reader.start_offset();
+        let offset = offset_of(number).unwrap_or(start);
+        if (start..table.stable().offset).contains(&offset) {
+            at_ms = at_ms.min(table.record_at(offset)?.map_or(0, |record| record.timestamp.max(0)));
+        }
+        read.push((table, offset));
+    }
+    Ok(reached(read.into_iter(), at_ms))
+}

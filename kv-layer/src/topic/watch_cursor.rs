@@ -1,0 +1,53 @@
+//! Builds watch cursors from offsets, and validates cursors before they are stored as offsets.
+
+use model::{Error, Result, WatchPlace};
+use node::Partition;
+use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
+
+use super::Topic;
+use super::watch::cursor::{is_in, place_at};
+
+impl Topic {
+    /// The place of who has read each partition up to an offset, at no known time; one that has none from its beginning.
+    pub async fn place_at(&self, offset_of: impl Fn(i32) -> Option<i64>) -> Result<WatchPlace> {
+        place_at(&self.caught_up().await?, offset_of)
+    }
+
+    /// How many partitions it has, as far as this node knows.
+    pub fn partitions(&self) -> Result<i32> {
+        let known = self.tables.layout_of(&self.name)?;
+        Ok(known.map_or(0, |(_, layout)| layout.partitions))
+    }
+
+    /// Refuses a place that is none of this table.
+    pub fn check_place(&self, place: &WatchPlace) -> Result<()> {
+        let is_own = self.tables.layout_of(&self.name)?.is_some_and(|(id, layout)| {
+            place.offsets.len() == layout.partitions as usize
+                && (id.as_bytes().ends_with(&place.topic.to_be_bytes()) || self.may_have(place))
+        });
+        match is_own {
+            true => Ok(()),
+            false => Err(Error::invalid(format!(
+                "{place} is a place in another table than {}, or in one that was deleted: confirm one that its watcher was told",
+                self.name
+            ))),
+        }
+    }
+
+    /// Whether the local logs have this place, or cannot tell. A wrong one that is let through only makes its watcher restart.
+    fn may_have(&self, place: &WatchPlace) -> bool {
+        let topics = self.tables.node.topics();
+        let local = (0..place.offsets.len() as i32).map(|index| topics.partition(&self.name, index));
+        let Some(local) = local.collect::<Option<Vec<_>>>() else {
+            return true;
+        };
+        let cannot_tell = |partition: &Partition, next: i64| {
+            let reader = partition.reader();
+            let is_recovered = reader.latest_epoch() >= Some(FIRST_RECOVERY_EPOCH);
+            let may_lag = partition.has_company() && is_recovered && next > reader.high_watermark().offset;
+            may_lag || (1..=reader.start_offset()).contains(&next)
+        };
+        let partitions = local.iter().map(|partition| &**partition);
+        is_in(place, partitions.clone()) || partitions.zip(&place.offsets).any(|(it, next)| cannot_tell(it, *next))
+    }
+}

@@ -1,0 +1,156 @@
+//! Writes the missing rows of committed transactions, after a crash or after a partition was offline.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::{Error, Result};
+use node::Partition;
+use parking_lot::Mutex;
+use storage::journal::GroupId;
+use storage::planted::{Bug, is_planted};
+
+use super::in_flight::{InFlightPart, key};
+use crate::store::{OnlyIf, Write};
+use crate::table::Table;
+use crate::transaction::part::find_txn_ids;
+use crate::transaction::{Decision, DecisionPart, InFlight, LocalCoordinator};
+
+const LOG_TARGET: &str = "tables::across::recover";
+
+/// Gives the table of a partition.
+pub(crate) trait FindTable {
+    /// The partition, if it is open.
+    fn find_partition(&self, partition: GroupId) -> Option<Arc<Partition>>;
+
+    /// `None` where its topic is gone.
+    fn find_table(&self, partition: GroupId) -> impl Future<Output = Result<Option<Arc<Table>>>> + Send;
+}
+
+impl LocalCoordinator {
+    /// Carries out what was decided by the last life, or before `log` was out of service, and not written. At a start it is to be
+    /// called before anybody else writes.
+    pub(crate) async fn start(
+        log: Arc<Table>,
+        open: Arc<Mutex<InFlight>>,
+        tables: &impl FindTable,
+    ) -> Result<Arc<Self>> {
+        let commits = LocalCoordinator { log, open };
+        let mut decisions = BTreeMap::new();
+        for row in commits.log.scan()? {
+            let row = row?;
+            let id = <[u8; 8]>::try_from(&*row.key).map(u64::from_be_bytes).ok();
+            let (id, decision) = id.zip(Decision::decode(row.value)).ok_or_else(|| {
+                let reason = "a newer version has begun transactions here that are not finished: start it once";
+                Error::Unavailable(reason.to_owned())
+            })?;
+            decisions.insert(id, decision);
+        }
+        {
+            let mut open = commits.open.lock();
+            for (id, decision) in &decisions {
+                if !open.commits.contains_key(id) {
+                    let found = |part: &DecisionPart| InFlightPart::found(part, tables.find_partition(part.partition));
+                    open.add(*id, decision.parts.iter().map(found).collect());
+                }
+            }
+            // Those that nobody could say of whether they had happened.
+            let is_gone = |(id, parts): &(&u64, &Vec<InFlightPart>)| {
+                !decisions.contains_key(id) && parts.iter().all(InFlightPart::is_left)
+            };
+            let gone: Vec<_> = open.commits.iter().filter(is_gone).map(|(id, _)| *id).collect();
+            gone.into_iter().for_each(|id| open.forget(id));
+        }
+        commits.finish(tables).await;
+        Ok(Arc::new(commits))
+    }
+
+    /// Writes the rows that nobody is writing: at a start, and once a partition serves again that was out of service.
+    pub(crate) async fn finish(&self, tables: &impl FindTable) {
+        let (mut ids, mut partitions) = (BTreeSet::new(), BTreeSet::new());
+        for (id, parts) in &self.open.lock().commits {
+            for part in parts.iter().filter(|part| part.is_left()) {
+                partitions.insert(part.id);
+                ids.insert(*id);
+            }
+        }
+        let mut decisions = BTreeMap::new();
+        for id in ids {
+            match self.log.get(&key(id)) {
+                Ok(row) => decisions.extend(row.and_then(|row| Some((id, Decision::decode(row.value)?)))),
+                // Its partitions must stay closed: they lack its rows.
+                Err(error) => {
+                    tracing::debug!(target: LOG_TARGET, %error, "a transaction's decision cannot be read for now");
+                    let open = self.open.lock();
+                    for part in open.commits.get(&id).into_iter().flatten() {
+                        partitions.remove(&part.id);
+                    }
+                }
+            }
+        }
+        for partition in partitions {
+            let written = match tables.find_table(partition).await {
+                Ok(Some(table)) => self.write_missing(&table, &mut decisions).await,
+                Ok(None) => {
+                    self.note(&decisions, partition, None, i64::MIN);
+                    Ok(())
+                }
+                Err(error) => Err(error),
+            };
+            if let Err(error) = written {
+                tracing::debug!(target: LOG_TARGET, %error, "rows of transactions cannot be written to a partition for now");
+            }
+        }
+    }
+
+    /// Writes the rows of these decisions that a table lacks.
+    async fn write_missing(&self, table: &Arc<Table>, decisions: &mut BTreeMap<u64, Decision>) -> Result<()> {
+        let partition = table.partition.id;
+        table.settle_all().await?;
+        let end = table.reader.end_offset();
+        // With `write.caching` a power cut may have taken the log's end: then the rows will begin there, and the next start has to
+        // look for them from there on.
+        for (id, decision) in decisions.iter_mut() {
+            let cut = decision
+                .parts
+                .iter_mut()
+                .filter(|part| part.partition == partition && part.from > end);
+            let is_cut = cut.map(|part| part.from = end).count() > 0;
+            if is_cut {
+                let write = Write::new(key(*id), Some(decision.encode()), OnlyIf::Always);
+                self.log.write(write).await?;
+            }
+        }
+        let parts: Vec<(u64, &DecisionPart)> = decisions
+            .values()
+            .flat_map(|decision| decision.parts.iter().map(|part| (decision.mark, part)))
+            .filter(|(_, part)| part.partition == partition)
+            .collect();
+        let from = parts.iter().map(|(_, part)| part.from).min().unwrap_or(end);
+        table
+            .partition
+            .keep_uncleaned(Some(from.min(table.partition.uncleaned_from())));
+        let written = find_txn_ids(table, from, end)?;
+        for (mark, part) in parts {
+            if !written.contains_key(&mark) || is_planted(Bug::DecisionCarriedOutTwice) {
+                let appended = table.append_held(&part.rows).await?;
+                table.settled(appended).await?;
+            }
+        }
+        self.note(decisions, partition, Some(table), table.reader.end_offset());
+        table.open_up();
+        Ok(())
+    }
+
+    /// All rows that these decisions have in a partition are written, below `end`.
+    fn note(&self, decisions: &BTreeMap<u64, Decision>, id: GroupId, table: Option<&Arc<Table>>, end: i64) {
+        let mut open = self.open.lock();
+        let commits = open.commits.iter_mut().filter(|(id, _)| decisions.contains_key(id));
+        for part in commits.flat_map(|(_, parts)| parts).filter(|part| part.id == id) {
+            part.end = Some(end);
+            part.partition = table.map(|table| table.partition.clone());
+            if let Some((table, hold)) = part.hold.take() {
+                table.release(&hold);
+            }
+        }
+    }
+}

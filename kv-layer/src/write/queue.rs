@@ -1,0 +1,67 @@
+//! Writes that wait for a table's gate. The first writer to take the gate appends them all as one batch.
+//!
+//! Writers on different threads meet here because the gate is contended. Tasks of one thread meet because each yields once after it has
+//! queued its writes, so an event loop makes one batch, one file write and one Raft entry of all requests that are ready together.
+//!
+//! Invariants: writes are decided in the order in which they were queued, and none stays queued after its writer was cancelled.
+
+use std::sync::atomic::Ordering;
+
+use model::Error;
+
+use crate::runtime::yield_now;
+use crate::store::{Batching, Blocked, CancelGuard, Decided, QueuedWrites, ReadSet, Write};
+use crate::table::Table;
+
+impl Table {
+    /// Decides on writes and appends them, together with all that are queued.
+    pub(super) fn submit(&self, writes: Vec<Write>, together: Option<ReadSet>) -> Result<Vec<Decided>, Blocked> {
+        let ids = together.as_ref().map(|rests_on| rests_on.ids.clone());
+        let queued = QueuedWrites::new(self, writes, together).with(ids.unwrap_or_default(), None);
+        self.decide_queued(&self.queue.push(queued))
+    }
+
+    /// As [`Table::submit`], for a writer that can yield.
+    pub(super) async fn submit_batched(
+        &self,
+        queued: QueuedWrites,
+        batching: Batching,
+    ) -> Result<Vec<Decided>, Blocked> {
+        // While other writers wait for a flush, the yield delays nothing: this write needs the next flush anyway.
+        let yields = batching == Batching::Shared && self.writers.load(Ordering::Relaxed) > 0 && queued.may_wait();
+        let queued = self.queue.push(queued);
+        if yields {
+            let mut guard = CancelGuard(Some((&self.queue, &queued)));
+            yield_now().await;
+            guard.0 = None;
+            if let Some(decided) = queued.take_decided() {
+                return decided;
+            }
+        }
+        self.decide_queued(&queued)
+    }
+
+    fn decide_queued(&self, queued: &QueuedWrites) -> Result<Vec<Decided>, Blocked> {
+        let unavailable = |reason| Err(Blocked::Failed(Error::Unavailable(reason)));
+        let _gate = self.gate.lock();
+        loop {
+            // An earlier holder of the gate may have appended it.
+            if let Some(decided) = queued.take_decided() {
+                return decided;
+            }
+            if self.is_retired() {
+                // The other writers get the same error here, and nobody must wait for their unique values.
+                self.queue.0.lock().clear();
+                let partition = &self.partition;
+                return unavailable(format!(
+                    "{partition} has become another table just now, or none: try again"
+                ));
+            }
+            let batch = self.queue.next_batch();
+            if batch.is_empty() {
+                return unavailable("a write that was under way with this one has failed".to_owned());
+            }
+            self.decide_all(&batch);
+        }
+    }
+}
