@@ -1,7 +1,4 @@
-//! `#[derive(Collection)]` for the crate `weir`, which passes it on: programs name `weir::Collection`.
-//!
-//! [`attributes`] reads what is written above a struct and its fields, [`serde`] what serde was told about their names,
-//! [`field`] puts both together, and [`expand`] writes the code.
+//! The `#[derive(Collection)]` macro of the `weir` crate. Depend on `weir`, which re-exports it as `weir::Collection`.
 
 #![forbid(unsafe_code)]
 
@@ -16,9 +13,9 @@ mod tests;
 
 use proc_macro::TokenStream;
 
-/// Makes a struct the type of a collection's rows, or of a part of them.
+/// Derives the traits that make a struct the row type of a collection, or a nested part of a row.
 ///
-/// A row's type also derives serde's `Serialize` and `Deserialize`, and marks with `#[key]` what names a row:
+/// A row type also derives serde's `Serialize` and `Deserialize`, and marks its primary key with `#[key]`:
 ///
 /// ```text
 /// #[derive(Collection, Serialize, Deserialize)]
@@ -31,22 +28,24 @@ use proc_macro::TokenStream;
 /// }
 /// ```
 ///
-/// | attribute | |
+/// # Attributes
+///
+/// | attribute | effect |
 /// |---|---|
-/// | `#[collection("users")]` | the topic that holds the rows; without it the type's name in snake case |
-/// | `#[key]` | on one field, or on several: then the key is a tuple of them, in their order |
-/// | `#[collection(before_write = User::check)]` | a `fn(&mut User) -> Result<(), E>` that tidies each row that is written, or refuses it |
-/// | `#[collection(version = 2, from = UserV1)]` | rows of the version before are read as that type, and converted by `From` or `TryFrom` |
+/// | `#[collection("users")]` | The topic that holds the rows. The default is the type's name in snake case. |
+/// | `#[key]` | The primary key. On several fields, the key is a tuple of them in declaration order. |
+/// | `#[index]` | A secondary index on the field. It is built when a query first needs it. |
+/// | `#[index(unique)]` | A unique index: a second row with the same value is rejected. |
+/// | `#[index(text)]` | A full-text index, for `matches`. |
+/// | `#[collection(index(city, address.zip))]` | An index on several or nested fields. Likewise `unique(tenant, email)` and `text(address.note)`. |
+/// | `#[collection(before_write = User::check)]` | A `fn(&mut User) -> Result<(), E>` that normalizes or rejects each row before it is written. |
+/// | `#[collection(version = 2, from = UserV1)]` | Rows of the previous version are read as `UserV1`, then converted with `From` or `TryFrom`. |
 ///
-/// A struct without a `#[key]` is a part of others: once `Address` derives `Collection`, conditions can say
-/// `u.address.city`.
+/// # Fields in queries
 ///
-/// Fields are called in conditions as in Rust, and stored as serde names them. Those that serde skips or flattens have
-/// no place of their own in a stored row, and so cannot be searched by.
+/// Queries use a field's Rust name; the row is stored under its serde name. Fields that serde skips or flattens cannot be queried.
 ///
-/// `#[index]` on a field, or `index(city, address.zip)` in `#[collection(…)]`, gives an index: a search reads the rows that it
-/// names, not all. It is built when a search first needs it. A unique one, `#[index(unique)]` or `unique(tenant, email)`, refuses a
-/// second row with the same values as well. `#[index(text)]`, or `text(address.note)`, is one of the words in a field, for `matches`.
+/// A struct without `#[key]` can be nested in a row: if `Address` derives `Collection`, a condition can use `u.address.city`.
 #[proc_macro_derive(Collection, attributes(collection, key, index))]
 pub fn collection(input: TokenStream) -> TokenStream {
     let input = syn::parse_macro_input!(input as syn::DeriveInput);

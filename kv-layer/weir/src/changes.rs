@@ -7,7 +7,7 @@ use model::{Change as KvChange, Error, Find, From, Result, Revision, WatchPlace}
 
 use crate::side::{Table, Watch};
 
-/// Where a watcher goes on. It is written as text, and read from it.
+/// A position in a table's changes, from which a watch can resume. Store it as text with `Display` and `FromStr`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchCursor(WatchPlace);
 
@@ -25,7 +25,7 @@ impl FromStr for WatchCursor {
     }
 }
 
-/// What a watcher can go on from.
+/// A position from which a watch can resume: a [`WatchCursor`] or a [`Revision`].
 pub trait Resume {
     #[doc(hidden)]
     fn place(self) -> From;
@@ -43,7 +43,7 @@ impl Resume for Revision {
     }
 }
 
-/// The changes of a table as bytes, in the order of its log.
+/// A watch on a [`Kv`] table: yields its changes in log order. Created by [`Kv::watch`].
 pub struct KvChanges {
     table: Table,
     pub(crate) from: From,
@@ -74,40 +74,40 @@ impl KvChanges {
         }
     }
 
-    /// Goes on behind a cursor, or behind a revision of a row. Where deletions since then may have left the log, the first change is
-    /// `Restart`, and all rows follow.
+    /// Resumes after a cursor or a revision. If compaction may have removed deletions since then, the first change is
+    /// [`KvChange::Restart`], followed by all current rows.
     pub fn from(mut self, place: impl Resume) -> Self {
         self.from = place.place();
         self
     }
 
-    /// First gives the rows that there are.
+    /// Yields all existing rows first, then the changes.
     pub fn with_current(mut self) -> Self {
         self.from = From::Current;
         self
     }
 
-    /// Goes on behind what was last [confirmed](Self::confirm) under this name, by whichever process. Where nothing was, it begins as it
-    /// would without a name. A place that is given by [`from`](Self::from) comes first.
+    /// Resumes after the position last [confirmed](Self::confirm) under this group name, by any process. A group without a position starts
+    /// as if there were no group. [`from`](Self::from) takes precedence.
     pub fn group(mut self, name: impl Into<String>) -> Self {
         self.group = Some(name.into());
         self
     }
 
-    /// Only the row of this key.
+    /// Watches only this key.
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
         self.prefix = Bytes::copy_from_slice(key.as_ref());
         self.key = Some(self.prefix.clone());
         self
     }
 
-    /// Only rows whose keys begin so.
+    /// Watches only keys that start with `prefix`.
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.prefix = Bytes::copy_from_slice(prefix.as_ref());
         self
     }
 
-    /// Waits for the next change. Nothing comes behind an error.
+    /// Waits for the next change. After an error, returns `None`.
     pub async fn next(&mut self) -> Option<Result<KvChange>> {
         if self.has_failed {
             return None;
@@ -140,7 +140,7 @@ impl KvChanges {
         }
     }
 
-    /// Begins to watch: what is written from now on will be told. Without it the first [`next`](Self::next) does.
+    /// Starts the watch, so that it sees every later write. Otherwise the first call of [`next`](Self::next) starts it.
     pub async fn begin(&mut self) -> Result<()> {
         if self.watch.is_none() {
             self.watch = Some(self.open().await?);
@@ -164,7 +164,7 @@ impl KvChanges {
         Ok(watch)
     }
 
-    /// Says that all changes so far are dealt with: the [group](Self::group) goes on behind them. It waits for the disk.
+    /// Durably stores the current position for the [group](Self::group), which will resume after it. Fails if no group is set.
     pub async fn confirm(&mut self) -> Result<()> {
         let Some(group) = &self.group else {
             return Err(Error::invalid(
@@ -178,7 +178,7 @@ impl KvChanges {
         Ok(())
     }
 
-    /// The place behind the last change, to go on from later; nothing before the beginning.
+    /// Returns the position after the last change, or `None` if the watch has not started.
     pub fn cursor(&self) -> Option<WatchCursor> {
         self.watch.as_ref().map(|watch| WatchCursor(watch.place()))
     }

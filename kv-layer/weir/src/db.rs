@@ -14,7 +14,8 @@ use crate::remote::{self, Client};
 use crate::side::Table;
 use crate::{Collection, Kv, Row};
 
-/// A database. Clones are the same one; it stops in order when the last of them goes, with all that was made of it.
+/// A handle to a database, embedded or remote. Clones share it. An embedded database shuts down cleanly when the last clone, and every
+/// table or watch made from it, is dropped.
 #[derive(Clone, Debug)]
 pub struct Weir {
     side: Side,
@@ -29,18 +30,18 @@ enum Side {
 }
 
 impl Weir {
-    /// Finds the tables of a broker at `HOST:PORT`, as in `localhost:9092`; several addresses have commas between them. All methods
-    /// are those of a database in this process. With `https://` before the addresses it speaks TLS, and trusts the system's roots.
+    /// Connects to a broker at `HOST:PORT`, such as `localhost:9092`. Separate several addresses with commas. The prefix `https://` enables
+    /// TLS with the system's root certificates.
     ///
-    /// A read is sent again when a connection breaks. A write is, too, with an id by which it counts once. If no broker answers it in
-    /// time the answer is [`Error::Unavailable`](crate::Error::Unavailable) or [`Error::Timeout`](crate::Error::Timeout), and it may have
-    /// been done.
+    /// Reads are retried if a connection breaks. Writes are retried too, with an idempotency key, so they apply at most once. If no broker
+    /// responds in time, a write fails with [`Error::Unavailable`](crate::Error::Unavailable) or [`Error::Timeout`](crate::Error::Timeout),
+    /// and its outcome is unknown.
     #[cfg(feature = "client")]
     pub async fn connect(addresses: impl AsRef<str>) -> Result<Weir> {
         Self::connect_with(addresses, [("", ""); 0]).await
     }
 
-    /// As [`Weir::connect`], with the properties of a Kafka client: `security.protocol`, `ssl.*` and `sasl.*`.
+    /// Like [`Weir::connect`], with Kafka client properties: `security.protocol`, `ssl.*` and `sasl.*`.
     ///
     /// ```no_run
     /// # async fn run(password: &str) -> weir::Result<()> {
@@ -64,7 +65,8 @@ impl Weir {
         })
     }
 
-    /// Opens the database in a directory, which is made if it is missing. One process at a time can have it.
+    /// Opens an embedded database in `dir`, creating the directory if needed. Fails with [`Error::Locked`](crate::Error::Locked) if it is
+    /// already open.
     #[cfg(feature = "embedded")]
     pub fn open(dir: impl AsRef<Path>) -> Result<Weir> {
         Ok(Weir {
@@ -72,7 +74,7 @@ impl Weir {
         })
     }
 
-    /// A database in memory, for tests: it goes with the last clone.
+    /// Creates an embedded database in memory, for tests. Its data is lost when it is dropped.
     #[cfg(feature = "embedded")]
     pub fn memory() -> Result<Weir> {
         Ok(Weir {
@@ -80,17 +82,17 @@ impl Weir {
         })
     }
 
-    /// A table of bytes by their keys: the topic of this name, which is made at the first write.
+    /// Returns the table of byte strings in `topic`. The first write creates the topic.
     pub fn kv(&self, topic: &str) -> Kv {
         Kv::new(self.table(topic, Values::Bytes, KeyFormat::default(), Vec::new()))
     }
 
-    /// Gives a topic other settings, by the names that Kafka's tools take: `db.alter("users", &[("write.caching", "true")])`.
+    /// Changes topic settings, by their Kafka names: `db.alter("users", &[("write.caching", "true")])`.
     pub async fn alter(&self, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
         self.kv(topic).table().alter(settings).await
     }
 
-    /// The rows of the type `T`, which lie in the topic that the type names.
+    /// Returns the collection of `T`, in the topic that `T` declares.
     pub fn collection<T: Row>(&self) -> Collection<T> {
         Collection::new(Kv::new(self.table(
             T::TOPIC,

@@ -8,7 +8,8 @@ use model::{End, Entry, Error, KvRow, Precondition, Result, Revision};
 use crate::KvChanges;
 use crate::side::{Rows, Table};
 
-/// A table. Cheap to make and to clone; the topic is made at the first write.
+/// A table whose keys and values are byte strings. Created by [`Weir::kv`](crate::Weir::kv), and cheap to create and to clone. The first
+/// write creates the topic.
 #[derive(Clone, Debug)]
 pub struct Kv {
     table: Table,
@@ -23,43 +24,43 @@ impl Kv {
         &self.table
     }
 
-    /// The topic's name.
+    /// Returns the name of the topic.
     pub fn topic(&self) -> &str {
         self.table.name()
     }
 
-    /// The value of a key.
+    /// Returns the value of a key, if any.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
         Ok(self.row(key).await?.map(|row| row.value))
     }
 
-    /// Whether there is a row of this key.
+    /// Returns whether the key exists.
     pub async fn exists(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         self.table.has(key.as_ref()).await
     }
 
-    /// The values of several keys, in their order.
+    /// Returns the values of these keys, in the same order.
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<Bytes>>> {
         let rows = self.table.get_many(keys).await?;
         Ok(rows.into_iter().map(|row| row.map(|row| row.value)).collect())
     }
 
-    /// The row of a key, with its revision.
+    /// Returns the row with this key, including its revision.
     pub async fn row(&self, key: impl AsRef<[u8]>) -> Result<Option<KvRow>> {
         self.table.get(key.as_ref()).await
     }
 
-    /// The row of a key, with its revision and the time of its writing. It costs more than [`Kv::row`].
+    /// Like [`Kv::row`], but also returns the write time, which is slower.
     pub async fn entry(&self, key: impl AsRef<[u8]>) -> Result<Option<Entry>> {
         self.table.entry(key.as_ref()).await
     }
 
-    /// Writes a row, whether there is one of its key or not. It does not end.
+    /// Inserts or overwrites a row, without a per-row TTL, and returns its new revision.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<Revision> {
         self.write(key, value, Precondition::None).await
     }
 
-    /// Writes a row that ends after this time: nobody sees it from then on, and soon it is deleted.
+    /// Inserts or overwrites a row that expires after `ttl`. An expired row is invisible at once and deleted soon after.
     pub async fn put_with_ttl(
         &self,
         key: impl AsRef<[u8]>,
@@ -72,7 +73,7 @@ impl Kv {
             .await
     }
 
-    /// Writes a new row that ends after this time, such as a lease: [`Error::Exists`] where there is one of its key.
+    /// Inserts a row that expires after `ttl`, such as a lease. Fails with [`Error::Exists`] if the key exists.
     pub async fn insert_with_ttl(
         &self,
         key: impl AsRef<[u8]>,
@@ -85,23 +86,23 @@ impl Kv {
             .await
     }
 
-    /// Lets a row end after this time; whether there is one.
+    /// Makes a row expire after `ttl`. Returns whether the row exists.
     pub async fn expire(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<bool> {
         self.table.set_end(key.as_ref(), End::After(ttl)).await
     }
 
-    /// Lets a row stay that was to end; whether there is one.
+    /// Removes a row's TTL. Returns whether the row exists.
     pub async fn persist(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         self.table.set_end(key.as_ref(), End::Never).await
     }
 
-    /// Writes a new row: [`Error::Exists`] where there is one of its key.
+    /// Inserts a row. Fails with [`Error::Exists`] if the key exists.
     pub async fn insert(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<Revision> {
         self.write(key, value, Precondition::Absent).await
     }
 
-    /// Writes a row that is still at this revision: [`Error::Conflict`] where somebody else has written or deleted it. It ends when
-    /// it did before.
+    /// Compare-and-set: overwrites a row that is still at `revision`, and keeps its expiry time. Fails with [`Error::Conflict`] if the row
+    /// was written or deleted since.
     pub async fn replace(
         &self,
         key: impl AsRef<[u8]>,
@@ -117,8 +118,8 @@ impl Kv {
         self.table.put(key.as_ref(), value, only_if, End::Never).await
     }
 
-    /// Changes a row, and answers what it has become: [`Error::NotFound`] where there is none. `change` gets the value and
-    /// gives the new one; it runs again if somebody else has written the row meanwhile.
+    /// Atomically replaces a value with the result of `change`, and returns the new row. `change` runs again after a conflicting write.
+    /// Fails with [`Error::NotFound`] if there is no such row.
     pub async fn update(
         &self,
         key: impl AsRef<[u8]>,
@@ -128,17 +129,17 @@ impl Kv {
         self.table.update(key.as_ref(), change).await
     }
 
-    /// Adds to a counter, and answers what it has become. One that does not exist is 0; its value is a number as text.
+    /// Atomically adds `by` to a counter and returns the new value. A counter is stored as decimal text; a missing one counts as 0.
     pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64> {
         self.table.increment(key.as_ref(), by).await
     }
 
-    /// Deletes a row; whether there was one.
+    /// Deletes a row. Returns whether it existed.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         self.table.delete(key.as_ref(), Precondition::None).await
     }
 
-    /// Deletes a row that is still at this revision; whether it was.
+    /// Deletes a row if it is still at `revision`. Returns whether it was deleted.
     pub async fn delete_at(&self, key: impl AsRef<[u8]>, revision: Revision) -> Result<bool> {
         match self.table.delete(key.as_ref(), Precondition::At(revision)).await {
             Err(Error::Conflict { .. }) => Ok(false),
@@ -146,7 +147,7 @@ impl Kv {
         }
     }
 
-    /// Writes many rows, each for itself: they share their way to the disk. After an error some may have been written.
+    /// Writes many rows with shared disk syncs. This is not atomic: after an error some rows may have been written.
     pub async fn put_many<K: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         rows: impl IntoIterator<Item = (K, V)>,
@@ -160,34 +161,35 @@ impl Kv {
         self.table.put_many(rows.into_iter().map(copy)).await
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub async fn len(&self) -> Result<u64> {
         self.table.len().await
     }
 
-    /// Whether there are no rows.
+    /// Returns whether the table has no rows.
     pub async fn is_empty(&self) -> Result<bool> {
         Ok(self.len().await? == 0)
     }
 
-    /// All rows, one after the other while others write: a key that stays is seen exactly once, in no particular order.
+    /// Iterates over all rows, in no particular order. It is not a snapshot, but a key that exists throughout is returned exactly once.
     pub async fn scan(&self) -> Result<Scan> {
         Ok(Scan(self.table.scan().await?))
     }
 
-    /// The rows whose keys begin with `prefix`, in the order of their keys; with an empty one all. The first call waits until the
-    /// keys are sorted, which takes some 50 bytes of memory for each from then on.
+    /// Iterates in key order over the rows whose keys start with `prefix`, which may be empty. The first call waits while a sorted index of
+    /// the keys is built, which then takes about 50 bytes of memory per key.
     pub async fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Scan> {
         Ok(Scan(self.table.walk(prefix.as_ref()).await?))
     }
 
-    /// Watches the rows, from [`KvChanges::begin`] or the first `next` on. Who lags may miss overwritten values, never the latest.
+    /// Returns a watch, which starts at [`KvChanges::begin`] or the first `next`. A lagging watch may miss overwritten values, but never
+    /// the latest one.
     pub fn watch(&self) -> KvChanges {
         KvChanges::new(&self.table)
     }
 }
 
-/// Rows of a table.
+/// An iterator over rows, created by [`Kv::scan`] or [`Kv::scan_prefix`].
 pub struct Scan(Rows);
 
 impl Iterator for Scan {

@@ -1,4 +1,4 @@
-//! A database whose tables are compacted Kafka topics: in the program itself, or at a broker.
+//! A database whose tables are compacted Kafka topics. Embed it in your program, or connect to a Weir broker: the API is the same.
 //!
 //! ```
 //! # tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
@@ -9,8 +9,25 @@
 //! # Ok::<_, weir::Error>(()) }).unwrap();
 //! ```
 //!
-//! [`Weir::open`] takes a directory, which `weir serve` can serve to Kafka clients when the program has ended; [`Weir::connect`]
-//! the address of a broker. An answered write is on the disk. There are threads of its own: any executor can poll the futures.
+//! # Opening a database
+//!
+//! | constructor | database | Cargo feature |
+//! |---|---|---|
+//! | [`Weir::open`] | embedded, in a directory; after the program exits, `weir serve` can serve it to Kafka clients | `embedded` |
+//! | [`Weir::memory`] | embedded, in memory, for tests | `embedded` |
+//! | [`Weir::connect`] | the tables of a broker or cluster | `client` |
+//!
+//! Both features are on by default, as is `text`, which adds full-text indexes to an embedded database.
+//!
+//! # Where to start
+//!
+//! - [`Kv`] is a table of byte strings. A [`Collection`](struct@Collection) is a table of structs, declared with
+//!   [`#[derive(Collection)]`](macro@Collection).
+//! - [`Query`] filters, sorts, pages and aggregates rows, using secondary indexes.
+//! - [`Weir::transaction`] runs serializable transactions over any tables.
+//! - [`Changes`] streams the changes of a table, and [`Reader`] reads from a follower or at a point in time.
+//!
+//! By default, an acknowledged write is on disk. The crate runs its own threads, so its futures work on any executor.
 
 #![forbid(unsafe_code)]
 

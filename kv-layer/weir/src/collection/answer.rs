@@ -8,7 +8,7 @@ use model::{Page, Result};
 /// Work in a box: its type does not lie within the futures of programs, whose compiler would give up for their depth.
 pub(super) type Work<O> = Pin<Box<dyn Future<Output = Result<O>> + Send>>;
 
-/// What a query comes to, such as a sum. It runs when it is awaited.
+/// A query with a single result, such as a sum. Await it to run it.
 #[must_use = "a query runs when it is awaited"]
 pub struct Answer<O> {
     pub(super) run: Work<O>,
@@ -16,7 +16,7 @@ pub struct Answer<O> {
 }
 
 impl<O> Answer<O> {
-    /// Says what the search is, how it runs and what is computed where, without running it.
+    /// Describes the query, its plan and where the result is computed, without running it.
     pub async fn explain(self) -> Result<String> {
         self.explain.await
     }
@@ -37,7 +37,7 @@ impl<O> fmt::Debug for Answer<O> {
     }
 }
 
-/// Something for each row that a query finds. Awaited it gives a `Vec`.
+/// A query with one result for each row. Await it to get a `Vec`.
 #[must_use = "a query runs when it is awaited"]
 pub struct Answers<O> {
     /// It is told whether a page is wanted.
@@ -46,12 +46,12 @@ pub struct Answers<O> {
 }
 
 impl<O> Answers<O> {
-    /// The same with the place to go on from, as [`Query::page`](super::Query::page).
+    /// Runs the query and also returns a cursor for the next page, like [`Query::page`](super::Query::page).
     pub async fn page(self) -> Result<Page<O>> {
         (self.run)(true).await
     }
 
-    /// Says what the search is and how it runs, without running it.
+    /// Describes the query and its plan without running it.
     pub async fn explain(self) -> Result<String> {
         self.explain.await
     }

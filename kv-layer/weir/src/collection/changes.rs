@@ -6,30 +6,30 @@ use super::shape::Typed;
 use super::{Collection, Row, Where, key_fields, stored, version};
 use crate::changes::{KvChanges, Resume, WatchCursor};
 
-/// What has become of a row.
+/// A change to a row of a collection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change<T> {
-    /// It was written.
+    /// A row was inserted or updated.
     Put {
-        /// The row.
+        /// The new row.
         row: T,
-        /// Which state of it this is.
+        /// Its revision.
         revision: Revision,
     },
-    /// It was deleted.
+    /// A row was deleted.
     Delete {
-        /// The text of its key.
+        /// The row's key, as text.
         key: String,
-        /// The deletion's.
+        /// The revision of the deletion.
         revision: Revision,
-        /// Whether it had come to its end.
+        /// Whether the row was deleted because it expired.
         expired: bool,
     },
-    /// Drop what you have: all rows follow.
+    /// The watch starts over. Discard your copy of the table; all current rows follow.
     Restart,
 }
 
-/// The changes of a collection, in the order of its log: `users.watch().with_current()`.
+/// A watch on a collection: yields its changes in log order. Created by [`Collection::watch`].
 pub struct Changes<T> {
     changes: KvChanges,
     /// Which rows are meant, or why a value in it cannot be compared with.
@@ -40,7 +40,8 @@ pub struct Changes<T> {
 }
 
 impl<T: Row> Collection<T> {
-    /// Watches the rows, from [`Changes::begin`] or the first `next` on. Who lags may miss overwritten values, never the latest.
+    /// Returns a watch, which starts at [`Changes::begin`] or the first `next`. A lagging watch may miss overwritten values, but never the
+    /// latest one.
     pub fn watch(&self) -> Changes<T> {
         Changes {
             changes: self.kv.watch(),
@@ -60,41 +61,41 @@ impl<T: Row> Changes<T> {
         }
     }
 
-    /// Goes on behind a cursor, or behind a revision of a row. Where deletions since then may have left the log, the first change is
-    /// [`Change::Restart`], and all rows follow.
+    /// Resumes after a cursor or a revision. If compaction may have removed deletions since then, the first change is [`Change::Restart`],
+    /// followed by all current rows.
     pub fn from(self, place: impl Resume) -> Self {
         self.with(|changes| changes.from(place))
     }
 
-    /// First gives the rows that there are.
+    /// Yields all existing rows first, then the changes.
     pub fn with_current(self) -> Self {
         self.with(KvChanges::with_current)
     }
 
-    /// Goes on behind what was last [confirmed](Self::confirm) under this name, by whichever process. Where nothing was, it begins as it
-    /// would without a name. A place that is given by [`from`](Self::from) comes first.
+    /// Resumes after the position last [confirmed](Self::confirm) under this group name, by any process. A group without a position starts
+    /// as if there were no group. [`from`](Self::from) takes precedence.
     pub fn group(self, name: impl Into<String>) -> Self {
         self.with(|changes| changes.group(name))
     }
 
-    /// Says that all changes so far are dealt with: the [group](Self::group) goes on behind them. It waits for the disk.
+    /// Durably stores the current position for the [group](Self::group), which will resume after it. Fails if no group is set.
     pub async fn confirm(&mut self) -> Result<()> {
         self.changes.confirm().await
     }
 
-    /// Only the row of this key.
+    /// Watches only this key.
     pub fn key(self, key: T::Key<'_>) -> Result<Self> {
         let key = T::key_of(key).text()?;
         Ok(self.with(|changes| changes.key(key)))
     }
 
-    /// Only rows whose keys begin so, as text.
+    /// Watches only keys whose text starts with `prefix`.
     pub fn prefix(self, prefix: &str) -> Self {
         self.with(|changes| changes.prefix(prefix))
     }
 
-    /// Only rows that meet a condition. One that is written and does not meet it comes as [`Change::Delete`], so who applies all
-    /// changes has what a search would find. A deletion can come for a row that was never told.
+    /// Watches only rows that match a condition. A written row that does not match arrives as [`Change::Delete`], so applying all changes
+    /// gives the result of the same query. You may get a deletion for a row that you have never seen.
     pub fn find<W: Into<Where<T>>>(mut self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Self {
         let more = condition(&T::handles(&[])).into().into_condition();
         self.condition = self.condition.and_then(|condition| Ok(condition & more?));
@@ -102,8 +103,8 @@ impl<T: Row> Changes<T> {
         self
     }
 
-    /// Waits for the next change. A row that does not fit the type is [`Error::Decode`](crate::Error::Decode), and the next one
-    /// follows; nothing comes behind another error.
+    /// Waits for the next change. A row that cannot be decoded as `T` gives [`Error::Decode`](crate::Error::Decode), and the watch
+    /// continues. After any other error, returns `None`.
     pub async fn next(&mut self) -> Option<Result<Change<T>>> {
         if self.has_failed {
             return None;
@@ -138,7 +139,7 @@ impl<T: Row> Changes<T> {
         })
     }
 
-    /// Begins to watch: what is written from now on will be told. Without it the first [`next`](Self::next) does.
+    /// Starts the watch, so that it sees every later write. Otherwise the first call of [`next`](Self::next) starts it.
     pub async fn begin(&mut self) -> Result<()> {
         self.prepare()?;
         self.changes.begin().await
@@ -158,7 +159,7 @@ impl<T: Row> Changes<T> {
         Ok(())
     }
 
-    /// The place behind the last change, to go on from later; nothing before the beginning.
+    /// Returns the position after the last change, or `None` if the watch has not started.
     pub fn cursor(&self) -> Option<WatchCursor> {
         self.changes.cursor()
     }

@@ -7,8 +7,7 @@ use model::{Condition, Result};
 
 use super::Field;
 
-/// A condition on the rows `R`, made of fields: `u.age.gte(18) & u.city.eq("Oslo")`. Join conditions with `&` and `|`,
-/// turn one around with `!`.
+/// A condition on rows of type `R`, such as `u.age.gte(18) & u.city.eq("Oslo")`. Combine conditions with `&` (and), `|` (or) and `!` (not).
 pub struct Where<R: 'static> {
     /// The condition, or why a value cannot stand in one. That is told when the search runs.
     condition: Result<Condition>,
@@ -32,7 +31,7 @@ impl<R> Where<R> {
     }
 }
 
-/// Both.
+/// Matches rows that match both conditions.
 impl<R, W: Into<Where<R>>> BitAnd<W> for Where<R> {
     type Output = Self;
 
@@ -41,7 +40,7 @@ impl<R, W: Into<Where<R>>> BitAnd<W> for Where<R> {
     }
 }
 
-/// At least one of both.
+/// Matches rows that match either condition.
 impl<R, W: Into<Where<R>>> BitOr<W> for Where<R> {
     type Output = Self;
 
@@ -50,7 +49,7 @@ impl<R, W: Into<Where<R>>> BitOr<W> for Where<R> {
     }
 }
 
-/// The rows that do not meet it.
+/// Matches rows that do not match the condition.
 impl<R> Not for Where<R> {
     type Output = Self;
 
@@ -84,7 +83,7 @@ impl<R, W: Into<Where<R>>> BitOr<W> for Field<R, bool> {
     }
 }
 
-/// `!u.active`: it is false, missing or `null`.
+/// `!u.active` matches if the field is `false`, missing or `null`.
 impl<R> Not for Field<R, bool> {
     type Output = Where<R>;
 

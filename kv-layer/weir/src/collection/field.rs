@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::Where;
 
-/// A struct whose fields conditions can name. `#[derive(Collection)]` implements it.
+/// A struct whose fields can be used in queries. Implemented by `#[derive(Collection)]`.
 #[diagnostic::on_unimplemented(
     message = "the fields of `{Self}` cannot be named",
     note = "write `#[derive(weir::Collection)]` above `{Self}`"
@@ -26,9 +26,9 @@ pub trait Fields: Sized + 'static {
     fn handles<R: 'static>(within: &'static [&'static str]) -> Self::Handles<R>;
 }
 
-/// What a field can be compared with: text with a `&str`, all else with a value of its own type.
+/// The type of a field in comparisons. Text is compared with a `&str`, any other type with a value of that type.
 pub trait Operand: 'static {
-    /// What is handed over.
+    /// The argument type of a comparison.
     type Arg<'a>;
 
     /// What a row has where this is written into one.
@@ -92,10 +92,10 @@ impl Place {
     }
 }
 
-/// A field of the rows `R` that is compared with a `V`. If it is missing in a row, or `null`, it is equal to no value,
-/// and neither less nor greater.
+/// A field of type `V` in rows of type `R`, as the closures of queries receive it. A missing or `null` field is not equal to, less than or
+/// greater than any value.
 ///
-/// Where `V` is a struct that derives `Collection`, too, its own fields are there as well: `u.address.city`.
+/// If `V` also derives `Collection`, its fields are available too: `u.address.city`.
 pub struct Field<R: 'static, V: ?Sized + 'static> {
     place: Place,
     /// What a row has that lacks it, if that is not nothing.
@@ -150,7 +150,7 @@ impl<R, V: ?Sized> Field<R, V> {
         }
     }
 
-    /// It is missing or `null`.
+    /// Matches if the field is missing or `null`.
     pub fn is_none(self) -> Where<R> {
         self.place.test(Ok(Test::IsNull))
     }
@@ -161,42 +161,42 @@ impl<R, V: Operand + ?Sized> Field<R, V> {
         self.test(self.place.value::<V>(value).map(test))
     }
 
-    /// It is equal to `value`.
+    /// Matches if the field equals `value`.
     pub fn eq(self, value: V::Arg<'_>) -> Where<R> {
         self.compare(value, Test::Eq)
     }
 
-    /// It is not equal to `value`. That is also true where it is missing.
+    /// Matches if the field does not equal `value`, which includes a missing field.
     pub fn ne(self, value: V::Arg<'_>) -> Where<R> {
         !self.eq(value)
     }
 
-    /// It is less than `value`.
+    /// Matches if the field is less than `value`.
     pub fn lt(self, value: V::Arg<'_>) -> Where<R> {
         self.compare(value, Test::Lt)
     }
 
-    /// It is less than `value`, or equal.
+    /// Matches if the field is less than or equal to `value`.
     pub fn lte(self, value: V::Arg<'_>) -> Where<R> {
         self.compare(value, Test::Lte)
     }
 
-    /// It is greater than `value`.
+    /// Matches if the field is greater than `value`.
     pub fn gt(self, value: V::Arg<'_>) -> Where<R> {
         self.compare(value, Test::Gt)
     }
 
-    /// It is greater than `value`, or equal.
+    /// Matches if the field is greater than or equal to `value`.
     pub fn gte(self, value: V::Arg<'_>) -> Where<R> {
         self.compare(value, Test::Gte)
     }
 
-    /// It is `first`, `last` or between them.
+    /// Matches if the field is between `first` and `last`, inclusive.
     pub fn between(self, first: V::Arg<'_>, last: V::Arg<'_>) -> Where<R> {
         self.gte(first) & self.lte(last)
     }
 
-    /// It is equal to one of `values`.
+    /// Matches if the field equals one of `values`.
     pub fn one_of<'a>(self, values: impl IntoIterator<Item = V::Arg<'a>>) -> Where<R> {
         let values = values
             .into_iter()
@@ -207,25 +207,25 @@ impl<R, V: Operand + ?Sized> Field<R, V> {
 }
 
 impl<R> Field<R, str> {
-    /// Its text begins with `beginning`.
+    /// Matches if the text starts with `beginning`.
     pub fn starts_with(self, beginning: &str) -> Where<R> {
         self.test(Ok(Test::StartsWith(beginning.to_owned())))
     }
 
-    /// Its text has `part` somewhere.
+    /// Matches if the text contains the substring `part`.
     pub fn contains(self, part: &str) -> Where<R> {
         self.test(Ok(Test::Contains(part.to_owned())))
     }
 
-    /// Its text has all of `words`, in any order and case. Without `order_by` the best rows come first. Any text will do: only its
-    /// words count.
+    /// Full-text search: matches if the text has all words of `words`, in any order and case. There is no query syntax, so any input is
+    /// valid. Without `order_by`, rows are sorted by relevance.
     pub fn matches(self, words: &str) -> Where<R> {
         self.test(Ok(Test::Matches(Words::new(words))))
     }
 }
 
 impl<R> List<R, str> {
-    /// Its texts together have all of `words`, as [`Field::matches`] looks for them.
+    /// Like [`Field::matches`], on all elements of the list together.
     pub fn matches(self, words: &str) -> Where<R> {
         self.place.test(Ok(Test::Matches(Words::new(words))))
     }
@@ -266,7 +266,7 @@ impl<R, V: ?Sized> Indexed for List<R, V> {
     }
 }
 
-/// A field of the rows `R` that is a list, each element compared with a `V`.
+/// A list field with elements of type `V` in rows of type `R`.
 pub struct List<R: 'static, V: ?Sized + 'static> {
     place: Place,
     types: PhantomData<fn(&R, &V)>,
@@ -293,23 +293,23 @@ impl<R, V: ?Sized> List<R, V> {
         Field::<R, V>::new(self.place.within, self.place.name).column()
     }
 
-    /// It is missing or `null`. An empty list is neither.
+    /// Matches if the list is missing or `null`. An empty list does not match.
     pub fn is_none(self) -> Where<R> {
         self.place.test(Ok(Test::IsNull))
     }
 }
 
 impl<R, V: Operand + ?Sized> List<R, V> {
-    /// `value` is one of its elements.
+    /// Matches if the list has an element equal to `value`.
     pub fn contains(self, value: V::Arg<'_>) -> Where<R> {
         self.place.test(self.place.value::<V>(value).map(Test::Has))
     }
 }
 
-/// The fields of a struct inside a row, as in `u.address.city`.
+/// Gives access to the fields of a nested struct, as in `u.address.city`.
 ///
-/// A reference to them must outlive this call, and `Field` is `Copy`. So they are made once for each place that a
-/// program names, and kept: there are as many as in its source.
+/// `Field` is `Copy` and the reference must outlive the call, so the handles are allocated once for each path that the program uses, and
+/// never freed.
 impl<R, V: Fields> Deref for Field<R, V> {
     type Target = V::Handles<R>;
 

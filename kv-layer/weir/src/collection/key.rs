@@ -9,13 +9,13 @@ use super::Fields;
 use super::key_type::part;
 use super::version::Converted;
 
-/// The type of a collection's rows. `#[derive(Collection)]` implements it for a struct with a `#[key]`.
+/// The row type of a collection. Implemented by `#[derive(Collection)]` for a struct with a `#[key]`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is no type of rows",
     note = "write `#[derive(weir::Collection)]` above `{Self}`, and `#[key]` above the field that names a row"
 )]
 pub trait Row: Fields + Serialize + DeserializeOwned + Send + Sync {
-    /// What names a row: a `&str` for a `String`, else the field's own type. Of several fields a tuple.
+    /// The key as methods take it: `&str` for a `String` field, otherwise the field's type. A composite key is a tuple.
     type Key<'a>;
 
     /// The topic that holds the rows.

@@ -15,12 +15,11 @@ const WRITTEN_TOGETHER: usize = 256;
 const UPGRADED_TOGETHER: usize = 64;
 
 impl<T: Row> Collection<T> {
-    /// Changes all rows that meet the condition, one by one, and says how many. Each is looked at again when its turn
-    /// comes, so what somebody else has changed meanwhile counts. After an error some may have been changed; after
-    /// [`Error::Decode`] all have been that fit the type.
+    /// Updates every row that matches the condition, and returns how many were updated. The table may have any size.
     ///
-    /// `change` runs again if somebody else writes the row at the same time: it must do nothing but change it. The
-    /// table may have any size.
+    /// This is not atomic: each row is checked again and updated by itself, so concurrent writes are not lost. `change` runs again after a
+    /// conflict and must have no side effects. After an error some rows may have been updated; after [`Error::Decode`], all that could be
+    /// decoded.
     pub async fn update_where<W: Into<Where<T>>>(
         &self,
         condition: impl FnOnce(&T::Handles<T>) -> W,
@@ -30,11 +29,10 @@ impl<T: Row> Collection<T> {
         self.change_all(&condition, change).await
     }
 
-    /// Deletes all rows that meet the condition, one by one, and says how many. After an error some may have been
-    /// deleted; after [`Error::Decode`] all have been that could be looked at.
+    /// Deletes every row that matches the condition, and returns how many were deleted. The table may have any size.
     ///
-    /// Each is looked at again when its turn comes, and what somebody else writes meanwhile is not lost. The table may have
-    /// any size.
+    /// This is not atomic: each row is checked again and deleted by itself, so concurrent writes are not lost. After an error some rows may
+    /// have been deleted; after [`Error::Decode`], all that could be evaluated.
     pub async fn delete_where<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
         let matcher = &Matcher::new(&condition, Typed::<T>::converted(&condition));
@@ -52,9 +50,9 @@ impl<T: Row> Collection<T> {
         .await
     }
 
-    /// Writes all rows again, as the type writes them today, and says how many. So searches find old rows by fields
-    /// that are new or have other names now. After an error some may have been written; after [`Error::Decode`] all have been
-    /// that fit the type, and that its `before_write` takes.
+    /// Rewrites every row as `T` serializes it now, and returns how many were written. Use it so that queries on new or renamed fields find
+    /// old rows. After an error some rows may have been written; after [`Error::Decode`], all that could be decoded and that `before_write`
+    /// accepts.
     pub async fn rewrite(&self) -> Result<u64> {
         self.rewrite_where(&Condition::All, WRITTEN_TOGETHER).await
     }

@@ -48,6 +48,8 @@ pub(crate) fn key_text<T: Row>(key: T::Key<'_>) -> model::Result<Vec<u8>> {
     T::key_of(key).text()
 }
 
+/// # Examples
+///
 /// ```
 /// use serde::{Deserialize, Serialize};
 /// use weir::{Collection, Weir};
@@ -76,7 +78,7 @@ pub(crate) fn key_text<T: Row>(key: T::Key<'_>) -> model::Result<Vec<u8>> {
 /// }
 /// ```
 ///
-/// A struct without a `#[key]` is no type of rows:
+/// A struct without a `#[key]` is not a row type:
 ///
 /// ```compile_fail,E0277
 /// # use serde::{Deserialize, Serialize};

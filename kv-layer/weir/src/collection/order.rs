@@ -6,7 +6,7 @@ use model::Order;
 
 use super::Field;
 
-/// A field that rows `R` are sorted by: `u.age.desc()`. A field by itself begins with the least.
+/// A sort field and direction for rows of type `R`, such as `u.age.desc()`. A field alone sorts ascending.
 pub struct OrderBy<R: 'static> {
     order: Order,
     rows: PhantomData<fn(&R)>,
@@ -29,12 +29,12 @@ impl<R, V: ?Sized> Field<R, V> {
         }
     }
 
-    /// The least first: nothing, then `false` and `true`, numbers, texts.
+    /// Sorts ascending: missing or `null`, `false`, `true`, numbers, then text.
     pub fn asc(self) -> OrderBy<R> {
         self.order(false)
     }
 
-    /// The greatest first.
+    /// Sorts descending.
     pub fn desc(self) -> OrderBy<R> {
         self.order(true)
     }

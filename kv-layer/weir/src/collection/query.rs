@@ -12,12 +12,12 @@ use super::{OrderBy, Row, key_fields};
 use crate::KvIn;
 use crate::side::Table;
 
-/// A search that runs when it is awaited: it gives a `Vec` of rows. [`first`](Self::first), [`page`](Self::page),
-/// [`count`](Self::count) and [`explain`](Self::explain) end it in other ways, and so do [`select`](Self::select), [`sum`](Self::sum),
-/// [`group_by`](Self::group_by), [`with_many`](Self::with_many) and their kin.
+/// A query on a collection. Await it to get a `Vec` of rows, or finish it with a method such as [`first`](Self::first),
+/// [`page`](Self::page), [`count`](Self::count), [`select`](Self::select), [`sum`](Self::sum), [`group_by`](Self::group_by) or
+/// [`with_many`](Self::with_many).
 ///
-/// It reads the rows that an index names, or all, one after the other while others write: so they are not all of one moment.
-/// They come in no particular order unless [`order_by`](Self::order_by) gives one; all rows come by their keys.
+/// A query is not a snapshot: it reads rows one at a time, through an index or a full scan, while others write. Without
+/// [`order_by`](Self::order_by) the order is unspecified, except that a query for all rows returns them in key order.
 #[must_use = "a query runs when it is awaited"]
 #[derive(Debug)]
 pub struct Query<T> {
@@ -71,46 +71,44 @@ impl<T: Row> Query<T> {
         self
     }
 
-    /// Sorts the rows by a field: `order_by(|u| u.age.desc())`. Called again, the next field decides between equal
-    /// ones; at last the key does.
+    /// Sorts by a field: `order_by(|u| u.age.desc())`. Further calls break ties, and the key breaks the remaining ones.
     pub fn order_by<O: Into<OrderBy<T>>>(self, order: impl FnOnce(&T::Handles<T>) -> O) -> Self {
         let order = order(&T::handles(&[])).into().into_order();
         self.with(|find| find.order.push(order))
     }
 
-    /// Only rows whose keys begin so, as text: of a key of several fields the first ones with `/` behind each.
+    /// Keeps only rows whose key, as text, starts with `prefix`. For a composite key, give its first fields, each followed by `/`.
     pub fn prefix(self, prefix: &str) -> Self {
         self.with(|find| prefix.as_bytes().clone_into(&mut find.prefix))
     }
 
-    /// Gives at most so many rows.
+    /// Returns at most this many rows.
     pub fn limit(self, rows: usize) -> Self {
         self.with(|find| find.limit = Some(rows))
     }
 
-    /// Goes on behind a [`page`](Self::page), whose `next` this is. Condition and order have to be the same.
+    /// Continues after a [`page`](Self::page), given its `next` cursor. The condition and the order must be the same.
     pub fn after(self, cursor: Cursor) -> Self {
         self.with(|find| find.after = Some(cursor))
     }
 
-    /// Allows a search without an index on a table of more than 100,000 rows, which is
-    /// [`Error::NeedsIndex`](crate::Error::NeedsIndex) otherwise.
+    /// Allows a full scan of a table with more than 100,000 rows. Otherwise such a query fails with
+    /// [`Error::NeedsIndex`](crate::Error::NeedsIndex).
     pub fn scan(self) -> Self {
         self.with(|find| find.scan = true)
     }
 
-    /// Leaves out stored rows that do not fit the type, instead of ending with [`Error::Decode`](crate::Error::Decode).
+    /// Skips rows that cannot be decoded as `T`, instead of failing with [`Error::Decode`](crate::Error::Decode).
     pub fn skip_invalid(self) -> Self {
         self.with(|find| find.skip_invalid = true)
     }
 
-    /// The rows one after the other. Without an order they come by their keys, and only some are in memory at a time: for tables of any
-    /// size.
+    /// Returns the rows as a stream. Without `order_by` they come in key order and are fetched in chunks, so the table may have any size.
     pub fn stream(self) -> Stream<T> {
         Stream::new(self)
     }
 
-    /// The first row, if there is any.
+    /// Runs the query and returns its first row, if any.
     pub async fn first(self) -> Result<Option<T>> {
         let rows = self
             .with(|find| find.limit = Some(find.limit.map_or(1, |limit| limit.min(1))))
@@ -118,7 +116,7 @@ impl<T: Row> Query<T> {
         Ok(rows.into_iter().next())
     }
 
-    /// The rows, with the place to go on from. Without an order they are sorted by their keys.
+    /// Runs the query and returns the rows with a cursor for [`after`](Self::after). Without `order_by` they are in key order.
     pub async fn page(self) -> Result<Page<T>> {
         self.rows(true).await
     }
@@ -152,7 +150,7 @@ impl<T: Row> Query<T> {
         Box::pin(async move { Ok(format!("{}\n{then}", query.explain().await?)) })
     }
 
-    /// How many rows there are. They are counted as they are stored, whether they fit the type or not.
+    /// Counts the matching rows, including those that cannot be decoded as `T`.
     pub async fn count(self) -> Result<u64> {
         let find = self.find?;
         let shape = Typed::<T>::new(&find.condition, &[]);
@@ -162,7 +160,7 @@ impl<T: Row> Query<T> {
         }
     }
 
-    /// Says what the search is and how it runs, without running it.
+    /// Describes the query and its plan without running it.
     pub async fn explain(self) -> Result<String> {
         let table = match &self.of {
             Source::Table(table) => table,
@@ -171,7 +169,7 @@ impl<T: Row> Query<T> {
         table.explain(&self.find?).await
     }
 
-    /// The condition as text, as HTTP and the shell take it: `city = 'Oslo' and age >= 18`.
+    /// Returns the condition in the syntax of the HTTP API and the command line: `city = 'Oslo' and age >= 18`.
     pub fn condition(&self) -> Result<String> {
         self.find
             .as_ref()

@@ -15,14 +15,14 @@ use crate::CollectionIn;
 const KEYS_AT_ONCE: usize = 2_000;
 const BYTES_AT_ONCE: usize = 128 << 10;
 
-/// All rows.
+/// A query for all rows.
 impl<T: Row> From<&Collection<T>> for Query<T> {
     fn from(rows: &Collection<T>) -> Self {
         rows.all()
     }
 }
 
-/// All rows, as the transaction sees them.
+/// A query for all rows, as the transaction sees them.
 impl<T: Row> From<&CollectionIn<T>> for Query<T> {
     fn from(rows: &CollectionIn<T>) -> Self {
         rows.all()
@@ -30,8 +30,9 @@ impl<T: Row> From<&CollectionIn<T>> for Query<T> {
 }
 
 impl<T: Row> Query<T> {
-    /// Each row with the rows of `others` whose field holds its key: `users.all().with_many(&orders, |o| o.user)`. Give that field
-    /// an index. `others` can be a query, too: its condition, order and limit hold for those of each row.
+    /// One-to-many join: pairs each row with the rows of `others` whose `field` holds its key, as in
+    /// `users.all().with_many(&orders, |o| o.user)`. Index that field. If `others` is a query, its condition, order and limit apply per
+    /// row.
     pub fn with_many<C: Row, V: Plain + ?Sized>(
         self,
         others: impl Into<Query<C>>,
@@ -56,8 +57,9 @@ impl<T: Row> Query<T> {
         }
     }
 
-    /// Each row with the row of `others` whose key it holds, if there is one: `orders.all().with_one(&users, |o| o.user)`. For a key
-    /// of several fields name a tuple. `others` can be a query, too: a row that does not meet its condition is none.
+    /// Many-to-one join: pairs each row with the row of `others` whose key it holds, if any, as in
+    /// `orders.all().with_one(&users, |o| o.user)`. For a composite key, return a tuple of fields. If `others` is a query, a row that does
+    /// not match it gives `None`.
     pub fn with_one<C: Row, S: Selection<T>>(
         self,
         others: impl Into<Query<C>>,

@@ -13,8 +13,8 @@ use super::shape::as_stored;
 use super::{Answer, Answers, Query, Row, stored, version};
 
 impl<T: Row> Query<T> {
-    /// Only these fields of each row, which is all that a broker sends: `select(|u| (u.id, u.age))`. They are read as the type that
-    /// is asked for, such as `Vec<(String, u32)>`; one that can be missing as an `Option`.
+    /// Returns only these fields of each row: `select(|u| (u.id, u.age))`. A broker sends only these fields. They are decoded as the
+    /// requested type, such as `Vec<(String, u32)>`; use an `Option` for a field that can be missing.
     pub fn select<O, S>(self, fields: impl FnOnce(&T::Handles<T>) -> S) -> Answers<O>
     where
         O: DeserializeOwned + Send + 'static,
@@ -41,7 +41,7 @@ impl<T: Row> Query<T> {
         }
     }
 
-    /// So many of the rows by chance, each as likely as any other, 10,000 at most; all where there are no more.
+    /// Returns a uniform random sample of `rows` rows (at most 10,000), or all rows if there are no more than that.
     pub fn sample(self, rows: usize) -> Answer<Vec<T>> {
         Answer {
             explain: self.explain_set(Sample::explain(rows)),

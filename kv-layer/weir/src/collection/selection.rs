@@ -6,13 +6,13 @@ use serde::de::DeserializeOwned;
 
 use super::{Field, List};
 
-/// A field's type that is read from a stored row as it was written. That of a field with `#[serde(with = …)]` is not.
+/// A field type that can be decoded without the rest of its row. A field with `#[serde(with = …)]` cannot.
 #[diagnostic::on_unimplemented(
     message = "this field cannot be read without its row",
     note = "serde writes it by a function of its own: read whole rows"
 )]
 pub trait Plain: 'static {
-    /// What it is read as: a `String` for text.
+    /// The decoded type: `String` for text.
     type Owned: DeserializeOwned + Send + 'static;
 }
 
@@ -24,7 +24,7 @@ impl<V: Serialize + DeserializeOwned + Send + 'static> Plain for V {
     type Owned = V;
 }
 
-/// A field of the rows `R`, or a tuple of up to twelve.
+/// A field of rows of type `R`, or a tuple of up to twelve fields.
 pub trait Selection<R> {
     #[doc(hidden)]
     fn chosen(self) -> Chosen;

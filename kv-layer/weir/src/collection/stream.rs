@@ -11,7 +11,7 @@ const FIRST: usize = 1_000;
 /// Then it is twice as many each time, for an index is looked through anew, up to so many.
 const MAX: usize = 64_000;
 
-/// What a query finds, row by row: `while let Some(user) = users.next().await`. In an order all of them are fetched at once.
+/// The rows of a query, one at a time: `while let Some(user) = users.next().await`. A sorted query fetches all rows at once.
 #[derive(Debug)]
 pub struct Stream<T> {
     /// What is still to be asked for.
@@ -33,7 +33,7 @@ impl<T: Row> Stream<T> {
         }
     }
 
-    /// The next row, if there is one. After an error there is none.
+    /// Returns the next row. Returns `None` at the end, and after an error.
     pub async fn next(&mut self) -> Option<Result<T>> {
         loop {
             if let Some(row) = self.rows.next() {

@@ -9,8 +9,8 @@ use super::selection::{Chosen, Plain, Selection};
 use super::shape::as_stored;
 use super::{Answer, Field, Query, Row, version};
 
-/// The rows of a query in groups, of each of which something is to be computed. Groups come in their order, each with what its
-/// rows are equal in, as the type `K` that is asked for. There are 100,000 at most.
+/// A grouped query, created by [`Query::group_by`]. Each aggregate returns the groups sorted by their group key, which is decoded as `K`.
+/// There can be at most 100,000 groups.
 #[must_use = "say what is wanted of each group, such as `count()`"]
 #[derive(Debug)]
 pub struct Grouped<T> {
@@ -19,7 +19,7 @@ pub struct Grouped<T> {
 }
 
 impl<T: Row> Query<T> {
-    /// The sum of a field, as the type of number that is asked for: an error if that cannot hold it. Whole numbers are added exactly.
+    /// Sums a field. Integers are added exactly. Fails if the sum does not fit into `N`.
     pub fn sum<N, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<N>
     where
         N: DeserializeOwned + Send + 'static,
@@ -28,23 +28,22 @@ impl<T: Row> Query<T> {
         self.of_all(Measure::Sum, column(field))
     }
 
-    /// The mean of a field, over the rows that have it; nothing where none does.
+    /// Averages a field over the rows that have it. Gives `None` if no row has it.
     pub fn avg<V: Plain>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Option<f64>> {
         self.of_all(Measure::Avg, column(field))
     }
 
-    /// The least value of a field; nothing where no row has one.
+    /// Finds the minimum of a field. Gives `None` if no row has it.
     pub fn min<V: Plain + ?Sized>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Option<V::Owned>> {
         self.of_all(Measure::Min, column(field))
     }
 
-    /// The greatest value of a field; nothing where no row has one.
+    /// Finds the maximum of a field. Gives `None` if no row has it.
     pub fn max<V: Plain + ?Sized>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Option<V::Owned>> {
         self.of_all(Measure::Max, column(field))
     }
 
-    /// The values that a field has, or a tuple of fields, each once and in their order, as the type that is asked for. There are
-    /// 100,000 at most.
+    /// Returns the distinct values of a field or a tuple of fields, sorted and decoded as `K`. There can be at most 100,000.
     pub fn distinct<K, S>(self, fields: impl FnOnce(&T::Handles<T>) -> S) -> Answer<Vec<K>>
     where
         K: DeserializeOwned + Send + 'static,
@@ -57,7 +56,7 @@ impl<T: Row> Query<T> {
         }
     }
 
-    /// Puts rows together that are equal in a field, or in a tuple of fields: `group_by(|u| u.city).sum(|u| u.age)`.
+    /// Groups the rows by a field or a tuple of fields: `group_by(|u| u.city).sum(|u| u.age)`.
     pub fn group_by<S: Selection<T>>(self, fields: impl FnOnce(&T::Handles<T>) -> S) -> Grouped<T> {
         Grouped {
             query: self,
@@ -115,12 +114,12 @@ impl<T: Row> Query<T> {
 }
 
 impl<T: Row> Grouped<T> {
-    /// How many rows each group has.
+    /// Counts the rows of each group.
     pub fn count<K: DeserializeOwned + Send + 'static>(self) -> Answer<Vec<(K, u64)>> {
         self.of_each(None)
     }
 
-    /// As [`Query::sum`], of each group.
+    /// Computes [`Query::sum`] for each group.
     pub fn sum<K, N, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Vec<(K, N)>>
     where
         K: DeserializeOwned + Send + 'static,
@@ -130,7 +129,7 @@ impl<T: Row> Grouped<T> {
         self.of_each(Some((Measure::Sum, column(field))))
     }
 
-    /// As [`Query::avg`], of each group.
+    /// Computes [`Query::avg`] for each group.
     pub fn avg<K, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Vec<(K, Option<f64>)>>
     where
         K: DeserializeOwned + Send + 'static,
@@ -139,7 +138,7 @@ impl<T: Row> Grouped<T> {
         self.of_each(Some((Measure::Avg, column(field))))
     }
 
-    /// As [`Query::min`], of each group.
+    /// Computes [`Query::min`] for each group.
     pub fn min<K, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Extremes<K, V>>
     where
         K: DeserializeOwned + Send + 'static,
@@ -148,7 +147,7 @@ impl<T: Row> Grouped<T> {
         self.of_each(Some((Measure::Min, column(field))))
     }
 
-    /// As [`Query::max`], of each group.
+    /// Computes [`Query::max`] for each group.
     pub fn max<K, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Extremes<K, V>>
     where
         K: DeserializeOwned + Send + 'static,

@@ -8,24 +8,25 @@ use model::{Condition, Entry, Result, Revision};
 use super::{Query, Row, Where, stored};
 use crate::Kv;
 
-/// The rows of one topic as the Rust type `T`. Cheap to make and to clone; the topic is made at the first write.
+/// A table whose rows are values of `T`, stored as JSON. Created by [`Weir::collection`](crate::Weir::collection), and cheap to create and
+/// to clone. The first write creates the topic.
 #[derive(Debug)]
 pub struct Collection<T> {
     pub(super) kv: Kv,
     rows: PhantomData<fn() -> T>,
 }
 
-/// A row with what is known of it.
+/// A row with its metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stored<T> {
     /// The row.
     pub row: T,
-    /// Which state of the row it is.
+    /// The revision of this version of the row.
     pub revision: Revision,
-    /// When it was written.
+    /// When this version was written.
     pub written: SystemTime,
-    /// When it ends, if it does.
+    /// When the row expires, if it has a TTL.
     pub expires: Option<SystemTime>,
 }
 
@@ -64,52 +65,51 @@ impl<T> Collection<T> {
 }
 
 impl<T: Row> Collection<T> {
-    /// Writes a row, whether there is one of its key or not. It does not end.
+    /// Inserts or overwrites a row, without a per-row TTL, and returns its new revision.
     pub async fn put(&self, row: &T) -> Result<Revision> {
         let (key, value) = stored::written(row)?;
         self.kv.put(key, value).await
     }
 
-    /// Writes a row that ends after this time: nobody sees it from then on, and soon it is deleted.
+    /// Inserts or overwrites a row that expires after `ttl`. An expired row is invisible at once and deleted soon after.
     pub async fn put_with_ttl(&self, row: &T, ttl: Duration) -> Result<Revision> {
         let (key, value) = stored::written(row)?;
         self.kv.put_with_ttl(key, value, ttl).await
     }
 
-    /// Writes a new row that ends after this time, such as a lease: [`Error::Exists`](crate::Error::Exists) where there is one
-    /// of its key.
+    /// Inserts a row that expires after `ttl`, such as a lease. Fails with [`Error::Exists`](crate::Error::Exists) if the key exists.
     pub async fn insert_with_ttl(&self, row: &T, ttl: Duration) -> Result<Revision> {
         let (key, value) = stored::written(row)?;
         self.kv.insert_with_ttl(key, value, ttl).await
     }
 
-    /// Lets a row end after this time; whether there is one.
+    /// Makes a row expire after `ttl`. Returns whether the row exists.
     pub async fn expire(&self, key: T::Key<'_>, ttl: Duration) -> Result<bool> {
         self.kv.expire(T::key_of(key).text()?, ttl).await
     }
 
-    /// Lets a row stay that was to end; whether there is one.
+    /// Removes a row's TTL. Returns whether the row exists.
     pub async fn persist(&self, key: T::Key<'_>) -> Result<bool> {
         self.kv.persist(T::key_of(key).text()?).await
     }
 
-    /// Writes a new row: [`Error::Exists`](crate::Error::Exists) where there is one of its key.
+    /// Inserts a row. Fails with [`Error::Exists`](crate::Error::Exists) if the key exists.
     pub async fn insert(&self, row: &T) -> Result<Revision> {
         let (key, value) = stored::written(row)?;
         self.kv.insert(key, value).await
     }
 
-    /// Writes a row that is still at this revision: [`Error::Conflict`](crate::Error::Conflict) where somebody else has
-    /// written or deleted it. It ends when it did before.
+    /// Compare-and-set: overwrites a row that is still at `revision`, and keeps its expiry time. Fails with
+    /// [`Error::Conflict`](crate::Error::Conflict) if the row was written or deleted since.
     pub async fn replace(&self, row: &T, revision: Revision) -> Result<Revision> {
         let (key, value) = stored::written(row)?;
         self.kv.replace(key, value, revision).await
     }
 
-    /// Changes a row, and gives what it has become: [`Error::NotFound`](crate::Error::NotFound) where there is none.
+    /// Atomically modifies a row and returns the result. Fails with [`Error::NotFound`](crate::Error::NotFound) if there is no such row.
     ///
-    /// `change` runs again if somebody else writes the row at the same time: it must do nothing but change it. The row
-    /// keeps its key, and ends when it did before.
+    /// `change` runs again after a conflicting write, so it must have no side effects. It must not change the key. The row keeps its expiry
+    /// time.
     pub async fn update(&self, key: T::Key<'_>, mut change: impl FnMut(&mut T)) -> Result<T> {
         let change = |row: &mut T| {
             change(row);
@@ -118,7 +118,7 @@ impl<T: Row> Collection<T> {
         self.try_update(key, change).await
     }
 
-    /// The same with a change that can refuse: its error is the answer then, and the row stays as it is.
+    /// Like [`update`](Self::update), but `change` can fail. Its error is returned, and the row is unchanged.
     pub async fn try_update(&self, key: T::Key<'_>, mut change: impl FnMut(&mut T) -> Result<()>) -> Result<T> {
         let key = T::key_of(key).text()?;
         let entry = self
@@ -128,30 +128,30 @@ impl<T: Row> Collection<T> {
         stored::read(&key, &entry.value)
     }
 
-    /// Deletes a row that is still at this revision, and says whether it was.
+    /// Deletes a row if it is still at `revision`. Returns whether it was deleted.
     pub async fn delete_at(&self, key: T::Key<'_>, revision: Revision) -> Result<bool> {
         self.kv.delete_at(T::key_of(key).text()?, revision).await
     }
 
-    /// Deletes a row, and says whether there was one.
+    /// Deletes a row. Returns whether it existed.
     pub async fn delete(&self, key: T::Key<'_>) -> Result<bool> {
         self.kv.delete(T::key_of(key).text()?).await
     }
 
-    /// Writes many rows, each for itself: they share their way to the disk. After an error some may have been written.
+    /// Writes many rows with shared disk syncs. This is not atomic: after an error some rows may have been written.
     pub async fn put_many<'a>(&self, rows: impl IntoIterator<Item = &'a T>) -> Result<Vec<Revision>> {
         let rows = rows.into_iter().map(stored::written).collect::<Result<Vec<_>>>()?;
         self.kv.put_many(rows).await
     }
 
-    /// The row of a key.
+    /// Returns the row with this key, if any.
     pub async fn get(&self, key: T::Key<'_>) -> Result<Option<T>> {
         let key = T::key_of(key).text()?;
         let value = self.kv.get(&key).await?;
         value.map(|value| stored::read(&key, &value)).transpose()
     }
 
-    /// The rows of several keys, in their order.
+    /// Returns the rows with these keys, in the same order.
     pub async fn get_many<'a>(&self, keys: impl IntoIterator<Item = T::Key<'a>>) -> Result<Vec<Option<T>>> {
         let keys = keys
             .into_iter()
@@ -164,32 +164,32 @@ impl<T: Row> Collection<T> {
         keys.iter().zip(values).map(read).collect()
     }
 
-    /// Whether there is a row of this key.
+    /// Returns whether a row with this key exists.
     pub async fn exists(&self, key: T::Key<'_>) -> Result<bool> {
         self.kv.exists(T::key_of(key).text()?).await
     }
 
-    /// The row of a key, with its revision and the time of its writing.
+    /// Returns the row with this key, with its revision, write time and expiry time.
     pub async fn entry(&self, key: T::Key<'_>) -> Result<Option<Stored<T>>> {
         let key = T::key_of(key).text()?;
         let entry = self.kv.entry(&key).await?;
         entry.map(|entry| Stored::read(&key, entry)).transpose()
     }
 
-    /// The indexes that the topic has: `city+age`, `email:unique`.
+    /// Lists the table's indexes, such as `city+age` and `email:unique`.
     pub async fn indexes(&self) -> Result<Vec<String>> {
         let indexes = self.kv.table().indexes().await?;
         Ok(indexes.iter().map(ToString::to_string).collect())
     }
 
-    /// Takes an index away, as [`indexes`](Self::indexes) names it, and says whether there was one. A program whose type has its
-    /// attribute makes it anew at its next start.
+    /// Drops an index, named as in [`indexes`](Self::indexes), and returns whether it existed. A program whose row type still declares the
+    /// index recreates it at its next start.
     pub async fn drop_index(&self, index: &str) -> Result<bool> {
         self.kv.table().drop_index(&index.parse()?).await
     }
 
-    /// The rows that meet a condition: `find(|u| u.age.gte(18) & u.city.eq("Oslo"))`. The closure gets the fields and
-    /// runs once, here.
+    /// Starts a query for the rows that match a condition: `find(|u| u.age.gte(18) & u.city.eq("Oslo"))`. The closure runs once, to build
+    /// the condition, and not for each row.
     pub fn find<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Query<T> {
         Query::new(
             self.kv.table().clone().into(),
@@ -197,7 +197,7 @@ impl<T: Row> Collection<T> {
         )
     }
 
-    /// All rows.
+    /// Starts a query for all rows.
     pub fn all(&self) -> Query<T> {
         Query::new(self.kv.table().clone().into(), Ok(Condition::All))
     }

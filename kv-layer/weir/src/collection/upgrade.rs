@@ -9,7 +9,8 @@ use model::{Error, Result};
 use super::{Collection, Row};
 use crate::background::Background;
 
-/// Rows that are being upgraded. Awaited it says how many there were; dropped it stops, and a later one does the rest.
+/// A running [`Collection::upgrade`]. Await it to get the number of upgraded rows. Dropping it stops the work; a later upgrade does the
+/// rest.
 #[must_use = "it stops when it is dropped: keep it, or await it"]
 #[derive(Debug)]
 pub struct Upgrade {
@@ -30,10 +31,10 @@ struct Teller {
 }
 
 impl<T: Row> Collection<T> {
-    /// Begins at once to write the rows of older versions anew, a few at a time on a thread of its own, while others read and write.
-    /// Rows of this version are left alone. Call it when no program runs any more that knows only an older one.
+    /// Starts to rewrite the rows of older versions in the current one, on a background thread, while the table stays in use. Current rows
+    /// are not touched. Call it only after all programs that know only an older version have stopped.
     ///
-    /// After [`Error::Decode`] all have been written that can be converted.
+    /// If the result is [`Error::Decode`], all rows that can be converted have been written.
     pub fn upgrade(&self) -> Upgrade {
         let (rows, outcome) = (self.clone(), Arc::<Mutex<Outcome>>::default());
         let teller = Teller {

@@ -9,7 +9,7 @@ use model::{Condition, Filter, Result, Revision};
 use super::KvIn;
 use crate::collection::{Query, Row, Stored, Where, key_text, stored, version};
 
-/// A collection inside a transaction.
+/// A collection inside a [`Transaction`](super::Transaction). Reads see the transaction's own writes, which are buffered until it commits.
 pub struct CollectionIn<T> {
     rows: KvIn,
     types: PhantomData<fn() -> T>,
@@ -23,8 +23,8 @@ impl<T: Row> CollectionIn<T> {
         }
     }
 
-    /// The rows that meet a condition, as outside of transactions, with those that were written here. All that it finds are read: at
-    /// most 10,000 rows, so name a [`limit`](Query::limit) where there can be more.
+    /// Starts a query that also sees this transaction's writes. Every row that it returns joins the read set, which holds at most 10,000
+    /// rows, so set a [`limit`](Query::limit) if there can be more.
     pub fn find<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Query<T> {
         Query::new(
             self.rows.clone().into(),
@@ -32,12 +32,12 @@ impl<T: Row> CollectionIn<T> {
         )
     }
 
-    /// All rows, at most 10,000.
+    /// Starts a query for all rows (at most 10,000).
     pub fn all(&self) -> Query<T> {
         Query::new(self.rows.clone().into(), Ok(Condition::All))
     }
 
-    /// Changes all rows that meet the condition, at most 10,000, and says how many.
+    /// Updates the rows that match the condition (at most 10,000), and returns how many there were.
     pub async fn update_where<W: Into<Where<T>>>(
         &self,
         condition: impl FnOnce(&T::Handles<T>) -> W,
@@ -51,7 +51,7 @@ impl<T: Row> CollectionIn<T> {
         Ok(rows.len() as u64)
     }
 
-    /// Deletes all rows that meet the condition, at most 10,000, and says how many.
+    /// Deletes the rows that match the condition (at most 10,000), and returns how many there were.
     pub async fn delete_where<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
         let rows = self.meeting(condition).await?;
@@ -77,31 +77,31 @@ impl<T: Row> CollectionIn<T> {
         Ok(met)
     }
 
-    /// Lets a row end after this time; whether there is one.
+    /// Makes a row expire after `ttl`. Returns whether the row exists.
     pub async fn expire(&self, key: T::Key<'_>, ttl: Duration) -> Result<bool> {
         self.rows.expire(key_text::<T>(key)?, ttl).await
     }
 
-    /// Lets a row stay that was to end; whether there is one.
+    /// Removes a row's TTL. Returns whether the row exists.
     pub async fn persist(&self, key: T::Key<'_>) -> Result<bool> {
         self.rows.persist(key_text::<T>(key)?).await
     }
 
-    /// The row of a key.
+    /// Returns the row with this key, if any.
     pub async fn get(&self, key: T::Key<'_>) -> Result<Option<T>> {
         let key = key_text::<T>(key)?;
         let value = self.rows.get(&key).await?;
         value.map(|value| stored::read(&key, &value)).transpose()
     }
 
-    /// The row of a key, with the revision and the time of the record that it had before the transaction.
+    /// Returns the row with this key, with the revision and write time that it had before the transaction.
     pub async fn entry(&self, key: T::Key<'_>) -> Result<Option<Stored<T>>> {
         let key = key_text::<T>(key)?;
         let entry = self.rows.entry(&key).await?;
         entry.map(|entry| Stored::read(&key, entry)).transpose()
     }
 
-    /// The rows of several keys, in their order.
+    /// Returns the rows with these keys, in the same order.
     pub async fn get_many<'a>(&self, keys: impl IntoIterator<Item = T::Key<'a>>) -> Result<Vec<Option<T>>> {
         let keys = keys.into_iter().map(key_text::<T>).collect::<Result<Vec<_>>>()?;
         let values = self.rows.get_many(&keys).await?;
@@ -109,24 +109,24 @@ impl<T: Row> CollectionIn<T> {
         keys.iter().zip(values).map(read).collect()
     }
 
-    /// Whether there is a row of this key.
+    /// Returns whether a row with this key exists.
     pub async fn exists(&self, key: T::Key<'_>) -> Result<bool> {
         self.rows.exists(key_text::<T>(key)?).await
     }
 
-    /// Writes a row, whether there is one of its key or not.
+    /// Inserts or overwrites a row.
     pub async fn put(&self, row: &T) -> Result<()> {
         let (key, value) = stored::written(row)?;
         self.rows.put(key, value).await
     }
 
-    /// Writes a row that ends after this time, whether there is one of its key or not.
+    /// Inserts or overwrites a row that expires after `ttl`.
     pub async fn put_with_ttl(&self, row: &T, ttl: Duration) -> Result<()> {
         let (key, value) = stored::written(row)?;
         self.rows.put_with_ttl(key, value, ttl).await
     }
 
-    /// Writes many rows.
+    /// Inserts or overwrites many rows.
     pub async fn put_many<'a>(&self, rows: impl IntoIterator<Item = &'a T>) -> Result<()>
     where
         T: 'a,
@@ -137,26 +137,25 @@ impl<T: Row> CollectionIn<T> {
         Ok(())
     }
 
-    /// Writes a new row that ends after this time: [`Error::Exists`](crate::Error::Exists) where there is one of its key.
+    /// Inserts a row that expires after `ttl`. Fails with [`Error::Exists`](crate::Error::Exists) if the key exists.
     pub async fn insert_with_ttl(&self, row: &T, ttl: Duration) -> Result<()> {
         let (key, value) = stored::written(row)?;
         self.rows.insert_with_ttl(key, value, ttl).await
     }
 
-    /// Writes a new row: [`Error::Exists`] where there is one of its key.
+    /// Inserts a row. Fails with [`Error::Exists`](crate::Error::Exists) if the key exists.
     pub async fn insert(&self, row: &T) -> Result<()> {
         let (key, value) = stored::written(row)?;
         self.rows.insert(key, value).await
     }
 
-    /// Writes a row that was still at this revision when the transaction began: [`Error::Conflict`](crate::Error::Conflict) where
-    /// somebody else had written or deleted it.
+    /// Overwrites a row that was at `revision` before the transaction. Otherwise fails with [`Error::Conflict`](crate::Error::Conflict).
     pub async fn replace(&self, row: &T, revision: Revision) -> Result<()> {
         let (key, value) = stored::written(row)?;
         self.rows.replace(key, value, revision).await
     }
 
-    /// Writes all rows again, at most 10,000, as the type writes them today, and says how many.
+    /// Rewrites every row (at most 10,000) as `T` serializes it now, and returns how many there were.
     pub async fn rewrite(&self) -> Result<u64> {
         let rows = self.all().await?;
         for row in &rows {
@@ -165,12 +164,12 @@ impl<T: Row> CollectionIn<T> {
         Ok(rows.len() as u64)
     }
 
-    /// Changes a row, and gives what it has become: [`Error::NotFound`] where there is none.
+    /// Modifies a row and returns the result. Fails with [`Error::NotFound`](crate::Error::NotFound) if there is no such row.
     pub async fn update(&self, key: T::Key<'_>, change: impl FnOnce(&mut T)) -> Result<T> {
         self.change(&key_text::<T>(key)?, change).await
     }
 
-    /// The same with a change that can refuse: its error is the answer then, and the row stays as it is.
+    /// Like [`update`](Self::update), but `change` can fail. Its error is returned, and the row is unchanged.
     pub async fn try_update(&self, key: T::Key<'_>, change: impl FnOnce(&mut T) -> Result<()>) -> Result<T> {
         self.try_change(&key_text::<T>(key)?, change).await
     }
@@ -191,12 +190,12 @@ impl<T: Row> CollectionIn<T> {
         stored::read(key, &value)
     }
 
-    /// Deletes a row that was still at this revision when the transaction began, and says whether it was.
+    /// Deletes a row if it was at `revision` before the transaction. Returns whether it was deleted.
     pub async fn delete_at(&self, key: T::Key<'_>, revision: Revision) -> Result<bool> {
         self.rows.delete_at(key_text::<T>(key)?, revision).await
     }
 
-    /// Deletes a row; whether there was one.
+    /// Deletes a row. Returns whether it existed.
     pub async fn delete(&self, key: T::Key<'_>) -> Result<bool> {
         self.rows.delete(key_text::<T>(key)?).await
     }

@@ -11,7 +11,7 @@ use super::{Part, Planned, Seen, Transaction};
 use crate::Kv;
 use crate::side::Table;
 
-/// A table of bytes inside a transaction.
+/// A [`Kv`] table inside a [`Transaction`]. Reads see the transaction's own writes, which are buffered until it commits.
 #[derive(Clone, Debug)]
 pub struct KvIn {
     pub(super) transaction: Transaction,
@@ -66,12 +66,12 @@ impl KvIn {
         });
     }
 
-    /// The value of a key.
+    /// Returns the value of a key, if any.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
         Ok(self.planned(key.as_ref()).await?.map(|row| row.value))
     }
 
-    /// The values of several keys, in their order.
+    /// Returns the values of these keys, in the same order.
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<Bytes>>> {
         let keys: Vec<_> = keys
             .into_iter()
@@ -92,8 +92,8 @@ impl KvIn {
         Ok(values)
     }
 
-    /// The row of a key as the transaction sees it, with the revision that it had before. One that is new here has none yet:
-    /// [`Error::Invalid`].
+    /// Returns the row as the transaction sees it, with the revision that it had before. Fails with [`Error::Invalid`] for a row that the
+    /// transaction has created, because it has no revision yet.
     pub async fn row(&self, key: impl AsRef<[u8]>) -> Result<Option<KvRow>> {
         let key = key.as_ref();
         let Some(Planned { value, end }) = self.planned(key).await? else {
@@ -117,7 +117,7 @@ impl KvIn {
         }))
     }
 
-    /// The same with the time of the record that the row had before.
+    /// Like [`row`](Self::row), with the write time that the row had before the transaction.
     pub async fn entry(&self, key: impl AsRef<[u8]>) -> Result<Option<Entry>> {
         let key = key.as_ref();
         let Some(row) = self.row(key).await? else {
@@ -151,8 +151,7 @@ impl KvIn {
         }
     }
 
-    /// Writes a row that was still at this revision when the transaction began: [`Error::Conflict`] where somebody else had written
-    /// or deleted it. It ends when it did before.
+    /// Overwrites a row that was at `revision` before the transaction, and keeps its expiry time. Otherwise fails with [`Error::Conflict`].
     pub async fn replace(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, revision: Revision) -> Result<()> {
         self.check_at(key.as_ref(), revision).await?;
         let value = Bytes::copy_from_slice(value.as_ref());
@@ -161,7 +160,7 @@ impl KvIn {
         Ok(())
     }
 
-    /// Deletes a row that was still at this revision when the transaction began; whether it was.
+    /// Deletes a row if it was at `revision` before the transaction. Returns whether it was deleted.
     pub async fn delete_at(&self, key: impl AsRef<[u8]>, revision: Revision) -> Result<bool> {
         match self.check_at(key.as_ref(), revision).await {
             Ok(()) => self.delete(key).await,
@@ -170,12 +169,12 @@ impl KvIn {
         }
     }
 
-    /// Whether there is a row of this key.
+    /// Returns whether the key exists.
     pub async fn exists(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         Ok(self.planned(key.as_ref()).await?.is_some())
     }
 
-    /// Writes a row, whether there is one of its key or not.
+    /// Inserts or overwrites a row.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         let value = Bytes::copy_from_slice(value.as_ref());
         let end = End::Never;
@@ -183,7 +182,7 @@ impl KvIn {
         Ok(())
     }
 
-    /// Writes many rows.
+    /// Inserts or overwrites many rows.
     pub async fn put_many<K: AsRef<[u8]>, V: AsRef<[u8]>>(&self, rows: impl IntoIterator<Item = (K, V)>) -> Result<()> {
         for (key, value) in rows {
             self.put(key, value).await?;
@@ -191,13 +190,13 @@ impl KvIn {
         Ok(())
     }
 
-    /// Writes a new row: [`Error::Exists`] where there is one of its key.
+    /// Inserts a row. Fails with [`Error::Exists`] if the key exists.
     pub async fn insert(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         self.check_absent(key.as_ref()).await?;
         self.put(key, value).await
     }
 
-    /// Writes a new row that ends after this time: [`Error::Exists`] where there is one of its key.
+    /// Inserts a row that expires after `ttl`. Fails with [`Error::Exists`] if the key exists.
     pub async fn insert_with_ttl(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<()> {
         self.check_absent(key.as_ref()).await?;
         self.put_with_ttl(key, value, ttl).await
@@ -213,19 +212,19 @@ impl KvIn {
         }
     }
 
-    /// Writes a row that ends after this time, whether there is one of its key or not.
+    /// Inserts or overwrites a row that expires after `ttl`.
     pub async fn put_with_ttl(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<()> {
         let (value, end) = (Bytes::copy_from_slice(value.as_ref()), End::After(ttl));
         self.plan(key.as_ref(), Some(Planned { value, end }));
         Ok(())
     }
 
-    /// Lets a row end after this time; whether there is one.
+    /// Makes a row expire after `ttl`. Returns whether the row exists.
     pub async fn expire(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<bool> {
         self.set_end(key.as_ref(), End::After(ttl)).await
     }
 
-    /// Lets a row stay that was to end; whether there is one.
+    /// Removes a row's TTL. Returns whether the row exists.
     pub async fn persist(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         self.set_end(key.as_ref(), End::Never).await
     }
@@ -239,7 +238,7 @@ impl KvIn {
         Ok(is_there)
     }
 
-    /// Adds to a counter, and gives what it becomes. One that does not exist is 0; its value is a number as text.
+    /// Adds `by` to a counter and returns the new value. A counter is stored as decimal text; a missing one counts as 0.
     pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64> {
         let key = key.as_ref();
         let row = self.planned(key).await?;
@@ -252,7 +251,7 @@ impl KvIn {
         Ok(sum)
     }
 
-    /// Changes a row: [`Error::NotFound`] where there is none.
+    /// Replaces a value with the result of `change`, and returns it. Fails with [`Error::NotFound`] if there is no such row.
     pub async fn update(&self, key: impl AsRef<[u8]>, change: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<Bytes> {
         let key = key.as_ref();
         let row = self.planned(key).await?.ok_or_else(|| Error::NotFound {
@@ -267,7 +266,7 @@ impl KvIn {
         Ok(value)
     }
 
-    /// Deletes a row; whether there was one.
+    /// Deletes a row. Returns whether it existed.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         let was_there = self.exists(&key).await?;
         self.plan(key.as_ref(), None);

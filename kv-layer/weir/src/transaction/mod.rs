@@ -23,7 +23,7 @@ use savepoint::Undo;
 /// So long a transaction is tried again while others write what it has read.
 const TIME_ALLOWED: Duration = Duration::from_secs(10);
 
-/// What a closure reads and writes in.
+/// An optimistic, serializable transaction, created by [`Weir::transaction`] or [`Weir::begin`]. Clones share it.
 #[derive(Clone)]
 pub struct Transaction {
     db: Weir,
@@ -56,17 +56,17 @@ struct Planned {
 }
 
 impl Weir {
-    /// Runs `work`, and then writes all that it has written, or nothing. If somebody else writes a row meanwhile that it has read,
-    /// or one that a search of it would find, it runs again: so it must do nothing but use its transaction. An error that it gives
-    /// ends it, and nothing is written. When others write its rows for ten seconds on end, [`Error::Conflict`] or
-    /// [`Error::Exists`] does.
+    /// Runs `work` in a transaction and commits all its writes atomically. If `work` returns an error, nothing is written.
     ///
-    /// Its rows can lie in any tables. Where they lie in one table of one partition it costs as much as a write.
+    /// If a concurrent write changes a row that it has read, or matches one of its queries, `work` runs again, so it must have no side
+    /// effects outside the transaction. After ten seconds of conflicts this fails with [`Error::Conflict`] or [`Error::Exists`].
+    ///
+    /// A transaction can span any tables. Within one table of one partition it costs as much as a single write.
     pub async fn transaction<R, F: Future<Output = Result<R>>>(&self, work: impl FnMut(Transaction) -> F) -> Result<R> {
         self.try_transaction(work).await
     }
 
-    /// The same with errors of your own.
+    /// Like [`transaction`](Self::transaction), with your own error type.
     pub async fn try_transaction<R, E: From<Error>, F: Future<Output = Result<R, E>>>(
         &self,
         mut work: impl FnMut(Transaction) -> F,
@@ -84,7 +84,7 @@ impl Weir {
         }
     }
 
-    /// Begins a transaction that is ended by hand: with [`Transaction::commit`], or by forgetting it.
+    /// Starts a transaction without automatic retries. Finish it with [`Transaction::commit`]; dropping it rolls it back.
     pub fn begin(&self) -> Transaction {
         Transaction {
             db: self.clone(),
@@ -95,7 +95,7 @@ impl Weir {
 }
 
 impl Transaction {
-    /// The table of this name, as bytes.
+    /// Returns the table of byte strings in `topic`, inside this transaction.
     pub fn kv(&self, topic: &str) -> KvIn {
         KvIn {
             transaction: self.clone(),
@@ -103,7 +103,7 @@ impl Transaction {
         }
     }
 
-    /// The rows of the type `T`.
+    /// Returns the collection of `T`, inside this transaction.
     pub fn collection<T: Row>(&self) -> CollectionIn<T> {
         CollectionIn::new(KvIn {
             transaction: self.clone(),
@@ -111,13 +111,13 @@ impl Transaction {
         })
     }
 
-    /// Writes all that was written here, or nothing: [`Error::Conflict`] or [`Error::Exists`] where something does not hold any more
-    /// that was read here. Then begin anew.
+    /// Commits all writes atomically. If something that the transaction has read has changed, fails with [`Error::Conflict`] or
+    /// [`Error::Exists`] and writes nothing; retry with a new transaction.
     pub async fn commit(self) -> Result<()> {
         self.end(true).await
     }
 
-    /// Writes nothing.
+    /// Discards all writes.
     pub fn rollback(self) {
         self.state().clear();
     }

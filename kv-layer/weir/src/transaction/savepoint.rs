@@ -7,7 +7,7 @@ use model::{Error, Result};
 
 use super::{Planned, Transaction};
 
-/// A moment of a transaction that it can go back to.
+/// A point in a transaction to which it can roll back. Created by [`Transaction::savepoint`].
 #[derive(Debug, Clone)]
 pub struct Savepoint {
     of: Arc<()>,
@@ -51,7 +51,7 @@ impl Undo {
 }
 
 impl Transaction {
-    /// Marks this moment, for [`rollback_to`](Self::rollback_to).
+    /// Creates a savepoint for [`rollback_to`](Self::rollback_to).
     pub fn savepoint(&self) -> Savepoint {
         let undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
         Savepoint {
@@ -61,8 +61,8 @@ impl Transaction {
         }
     }
 
-    /// Takes back all that was written since a savepoint, which can be used again; those behind writes that are taken back cannot.
-    /// What was read since still has to hold at the end, for it may be why the transaction went back.
+    /// Undoes the writes since `savepoint`, which stays valid; savepoints created after an undone write do not. Reads since the savepoint
+    /// are still validated at commit, because they may be the reason for the rollback.
     pub fn rollback_to(&self, savepoint: &Savepoint) -> Result<()> {
         let mut parts = self.state();
         let mut undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);

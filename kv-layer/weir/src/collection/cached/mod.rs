@@ -15,10 +15,10 @@ use kept::{Kept, Looked};
 /// A watcher that has failed is begun anew after this time at the earliest.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A collection whose rows are read from memory once they have been read. Make it once: clones share the rows.
+/// A collection with an in-process LRU cache of rows. Create it once with [`Collection::cached`]; clones share the cache.
 ///
-/// What is written through it is read at once. What is written in any other way is read moments later, and after ten seconds at
-/// the latest.
+/// Writes through the cache are visible to its reads immediately. Other writes normally become visible within moments, and after ten
+/// seconds at the latest.
 #[derive(Debug)]
 pub struct Cached<T> {
     rows: Collection<T>,
@@ -37,7 +37,7 @@ impl<T> Clone for Cached<T> {
 }
 
 impl<T: Row> Collection<T> {
-    /// Keeps so many rows in memory, those that were read last. From the first read on a thread watches the table.
+    /// Returns a cache of the `rows` most recently read rows. The first read starts a thread that watches the table for changes.
     pub fn cached(&self, rows: usize) -> Cached<T> {
         Cached {
             rows: self.clone(),
@@ -48,19 +48,19 @@ impl<T: Row> Collection<T> {
 }
 
 impl<T: Row> Cached<T> {
-    /// The row of a key. That there is none is kept, too.
+    /// Returns the row with this key. The absence of a row is cached too.
     pub async fn get(&self, key: T::Key<'_>) -> Result<Option<T>> {
         let key = key_text::<T>(key)?;
         Ok(self.read(vec![key]).await?.pop().flatten())
     }
 
-    /// The rows of several keys, in their order. Those that are not here are fetched together.
+    /// Returns the rows with these keys, in the same order. Cache misses are fetched together.
     pub async fn get_many<'a>(&self, keys: impl IntoIterator<Item = T::Key<'a>>) -> Result<Vec<Option<T>>> {
         let keys = keys.into_iter().map(key_text::<T>).collect::<Result<_>>()?;
         self.read(keys).await
     }
 
-    /// As [`Collection::put`].
+    /// Like [`Collection::put`], and invalidates the cached row.
     pub async fn put(&self, row: &T) -> Result<Revision> {
         let key = row.key().text()?;
         let written = self.rows.put(row).await;
@@ -68,7 +68,7 @@ impl<T: Row> Cached<T> {
         written
     }
 
-    /// As [`Collection::update`]: it changes the row that is stored, never the copy.
+    /// Like [`Collection::update`], and invalidates the cached row. `change` gets the stored row, never the cached copy.
     pub async fn update(&self, key: T::Key<'_>, mut change: impl FnMut(&mut T)) -> Result<T> {
         let key = key_text::<T>(key)?;
         let mut change = |row: &mut T| {
@@ -84,7 +84,7 @@ impl<T: Row> Cached<T> {
         stored::read(&key, &changed?.value)
     }
 
-    /// As [`Collection::delete`].
+    /// Like [`Collection::delete`], and invalidates the cached row.
     pub async fn delete(&self, key: T::Key<'_>) -> Result<bool> {
         let key = key_text::<T>(key)?;
         let deleted = self.rows.kv.delete(&key).await;
@@ -92,13 +92,13 @@ impl<T: Row> Cached<T> {
         deleted
     }
 
-    /// Has the next read of a key fetch its row: for after a write that went another way, such as a transaction.
+    /// Invalidates a cached row. Call it after a write that bypassed the cache, such as a transaction.
     pub fn forget(&self, key: T::Key<'_>) -> Result<()> {
         lock(&self.kept).forget(&key_text::<T>(key)?);
         Ok(())
     }
 
-    /// How many rows have been read from memory.
+    /// Returns the number of cache hits.
     pub fn hits(&self) -> u64 {
         lock(&self.kept).hits
     }
