@@ -5,7 +5,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use model::{Change as KvChange, Error, Find, From, Result, Revision, WatchPlace};
 
-use crate::side::{Table, Watch};
+use crate::backend::{Table, Watch};
 
 /// A position in a table's changes, from which a watch can resume. Store it as text with `Display` and `FromStr`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 use model::{Index, KeyFormat, Result, Values};
 
+use crate::backend::Table;
 use crate::collection::{key_format, version};
 #[cfg(feature = "embedded")]
 use crate::embedded::{self, Database};
 #[cfg(feature = "client")]
 use crate::remote::{self, Client};
-use crate::side::Table;
 use crate::{Collection, Kv, Row};
 
 /// A handle to a database, embedded or remote. Clones share it. An embedded database shuts down cleanly when the last clone, and every
 /// table or watch made from it, is dropped.
 #[derive(Clone, Debug)]
 pub struct Weir {
-    side: Side,
+    backend: Backend,
 }
 
 #[derive(Clone, Debug)]
-enum Side {
+enum Backend {
     #[cfg(feature = "embedded")]
     Embedded(Arc<Database>),
     #[cfg(feature = "client")]
@@ -61,7 +61,7 @@ impl Weir {
         properties: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> Result<Weir> {
         Ok(Weir {
-            side: Side::Remote(Client::connect(addresses.as_ref(), properties.into_iter().collect()).await?),
+            backend: Backend::Remote(Client::connect(addresses.as_ref(), properties.into_iter().collect()).await?),
         })
     }
 
@@ -70,7 +70,7 @@ impl Weir {
     #[cfg(feature = "embedded")]
     pub fn open(dir: impl AsRef<Path>) -> Result<Weir> {
         Ok(Weir {
-            side: Side::Embedded(Database::open(dir.as_ref())?),
+            backend: Backend::Embedded(Database::open(dir.as_ref())?),
         })
     }
 
@@ -78,7 +78,7 @@ impl Weir {
     #[cfg(feature = "embedded")]
     pub fn memory() -> Result<Weir> {
         Ok(Weir {
-            side: Side::Embedded(Database::memory()?),
+            backend: Backend::Embedded(Database::memory()?),
         })
     }
 
@@ -103,11 +103,11 @@ impl Weir {
     }
 
     fn table(&self, topic: &str, values: Values, keys: KeyFormat, indexes: Vec<Index>) -> Table {
-        match &self.side {
+        match &self.backend {
             #[cfg(feature = "embedded")]
-            Side::Embedded(db) => Table::Embedded(embedded::Table::new(db, topic, values, keys, indexes)),
+            Backend::Embedded(db) => Table::Embedded(embedded::Table::new(db, topic, values, keys, indexes)),
             #[cfg(feature = "client")]
-            Side::Remote(client) => Table::Remote(remote::Table::new(client, topic, values, &keys, &indexes)),
+            Backend::Remote(client) => Table::Remote(remote::Table::new(client, topic, values, &keys, &indexes)),
         }
     }
 }

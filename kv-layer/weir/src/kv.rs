@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::{End, Entry, Error, KvRow, Precondition, Result, Revision};
 
 use crate::KvChanges;
-use crate::side::{Rows, Table};
+use crate::backend::{Rows, Table};
 
 /// A table whose keys and values are byte strings. Created by [`Weir::kv`](crate::Weir::kv), and cheap to create and to clone. The first
 /// write creates the topic.

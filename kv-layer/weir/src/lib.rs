@@ -56,19 +56,22 @@ struct Types;
 #[doc = include_str!("../../../docs/tables/full-text-search.md")]
 struct FullText;
 
+mod backend;
 mod background;
 mod changes;
 mod collection;
 mod db;
+mod declared_indexes;
 #[cfg(feature = "embedded")]
 mod embedded;
-mod given;
 mod kv;
 mod reader;
 #[cfg(feature = "client")]
 mod remote;
-mod side;
 mod transaction;
+
+#[cfg(feature = "client")]
+use declared_indexes as given;
 
 pub use changes::{KvChanges, Resume, WatchCursor};
 pub use collection::*;

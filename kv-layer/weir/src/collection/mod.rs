@@ -1,32 +1,33 @@
 //! Typed collections: the rows of a topic as a Rust struct.
 //!
 //! [`field`], [`condition`] and [`order`] are what closures in queries get and give; [`key`] and [`stored`] turn rows
-//! into records and back; [`table`], [`many`] and [`query`] are the methods; [`stream`] gives rows one by one;
-//! [`shape`] is how rows are searched. [`select`], [`summary`] and [`related`] end queries in an [`answer`]; [`version`] reads rows of older
+//! into records and back; [`table`], [`bulk`] and [`query`] are the methods; [`stream`] gives rows one by one;
+//! [`shape`] is how rows are searched. [`select`], [`aggregate`] and [`join`] end queries in an [`answer`]; [`version`] reads rows of older
 //! types and [`upgrade`] writes them anew; [`cached`] keeps rows in memory.
 
+mod aggregate;
 mod answer;
+mod bulk;
 mod cached;
 mod changes;
 mod condition;
 mod field;
+mod join;
+mod join_all;
 mod key;
 mod key_type;
-mod many;
 mod order;
 mod query;
-mod related;
 mod select;
 mod selection;
 mod shape;
 pub(crate) mod stored;
 mod stream;
-mod summary;
 mod table;
-mod together;
 mod upgrade;
 pub(crate) mod version;
 
+pub use aggregate::Grouped;
 pub use answer::{Answer, Answers};
 pub use cached::Cached;
 pub use changes::{Change, Changes};
@@ -39,7 +40,6 @@ pub use order::OrderBy;
 pub use query::Query;
 pub use selection::{Plain, Selection};
 pub use stream::Stream;
-pub use summary::Grouped;
 pub use table::{Collection, Stored};
 pub use upgrade::Upgrade;
 

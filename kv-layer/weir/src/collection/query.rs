@@ -10,7 +10,7 @@ use super::shape::Typed;
 use super::stream::Stream;
 use super::{OrderBy, Row, key_fields};
 use crate::KvIn;
-use crate::side::Table;
+use crate::backend::Table;
 
 /// A query on a collection. Await it to get a `Vec` of rows, or finish it with a method such as [`first`](Self::first),
 /// [`page`](Self::page), [`count`](Self::count), [`select`](Self::select), [`sum`](Self::sum), [`group_by`](Self::group_by) or

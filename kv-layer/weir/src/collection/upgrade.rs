@@ -24,8 +24,8 @@ struct Outcome {
     waits: Option<Waker>,
 }
 
-/// Tells how the work has ended when it is dropped: so also if a conversion panics.
-struct Teller {
+/// Publishes the result when it is dropped, even if a conversion panics.
+struct CompletionGuard {
     outcome: Arc<Mutex<Outcome>>,
     result: Option<Result<u64>>,
 }
@@ -37,7 +37,7 @@ impl<T: Row> Collection<T> {
     /// If the result is [`Error::Decode`], all rows that can be converted have been written.
     pub fn upgrade(&self) -> Upgrade {
         let (rows, outcome) = (self.clone(), Arc::<Mutex<Outcome>>::default());
-        let teller = Teller {
+        let teller = CompletionGuard {
             outcome: outcome.clone(),
             result: None,
         };
@@ -62,13 +62,13 @@ impl Future for Upgrade {
     }
 }
 
-impl Teller {
+impl CompletionGuard {
     fn tell(mut self, result: Result<u64>) {
         self.result = Some(result);
     }
 }
 
-impl Drop for Teller {
+impl Drop for CompletionGuard {
     fn drop(&mut self) {
         let panicked = || {
             Err(Error::invalid(

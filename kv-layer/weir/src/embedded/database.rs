@@ -13,12 +13,12 @@ use node::{
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use storage::disk::{DirLock, Disk, LockError, RealDisk, SimulatedDisk};
-use tables::{GivenTo, Tables};
+use tables::Tables;
 use uuid::Uuid;
 
-use super::left_alone::LeftAlone;
-use super::upkeep::Upkeep;
-use crate::given::Given;
+use super::maintenance::Maintenance;
+use super::topic_settings::EmbeddedSettings;
+use crate::declared_indexes::DeclaredIndexes;
 
 /// The id of a new node: a broker's default.
 const NODE_ID: i32 = 1;
@@ -33,8 +33,8 @@ const FEW_DESCRIPTORS: usize = 1024;
 pub(crate) struct Database {
     tables: Arc<Tables>,
     node: Arc<Node>,
-    given: Given<GivenTo>,
-    ending: Option<Ending>,
+    given: DeclaredIndexes<tables::DeclaredIndexes>,
+    ending: Option<Shutdown>,
 }
 
 impl Database {
@@ -70,7 +70,7 @@ impl Database {
             clock: Arc::new(SystemClock::default()) as Arc<dyn Clock>,
             node_id: meta.map_or(NODE_ID, |meta| meta.node_id),
             new_cluster_id: topic_id::encode(Uuid::new_v4()),
-            settings: Arc::new(LeftAlone::new(config.clone())),
+            settings: Arc::new(EmbeddedSettings::new(config.clone())),
             metadata_settings: metadata_partition(),
             reserve_bytes: if lock.is_some() { RESERVE_BYTES } else { 0 },
             retention_interval_ms: config.log.retention_check_interval_ms as i64,
@@ -81,24 +81,24 @@ impl Database {
         if lock.is_some() {
             node.use_rings(RingSettings::on_demand(RING_BYTES));
         }
-        let mut ending = Ending {
+        let mut ending = Shutdown {
             tables: None,
-            upkeep: None,
+            maintenance: None,
             threads: None,
             node: node.clone(),
             lock,
         };
         ending.threads = Some(NodeThreads::start(&node).map_err(unavailable)?);
         let tables = Arc::new(Tables::new(node.clone(), &config));
-        node.set_observer(Arc::new(Told(Arc::downgrade(&tables))));
+        node.set_observer(Arc::new(TableObserver(Arc::downgrade(&tables))));
         tables::register_alone(&node)?;
         tables::block_on(tables.recover());
         ending.tables = Some(tables.clone());
-        ending.upkeep = Some(Upkeep::start(&node, &tables, &config).map_err(unavailable)?);
+        ending.maintenance = Some(Maintenance::start(&node, &tables, &config).map_err(unavailable)?);
         Ok(Arc::new(Database {
             tables,
             node,
-            given: Given::default(),
+            given: DeclaredIndexes::default(),
             ending: Some(ending),
         }))
     }
@@ -108,15 +108,15 @@ impl Database {
     }
 
     /// To which topic of this name these indexes were given from here.
-    pub(crate) fn given(&self, topic: &str, indexes: &[Index]) -> Arc<GivenTo> {
+    pub(crate) fn given(&self, topic: &str, indexes: &[Index]) -> Arc<tables::DeclaredIndexes> {
         self.given.of(topic, &Index::text(indexes))
     }
 }
 
-/// Tells the tables what becomes of their topics. They have the node, so it must not keep them alive.
-struct Told(Weak<Tables>);
+/// Forwards topic changes to the tables. They own the node, so it must not keep them alive.
+struct TableObserver(Weak<Tables>);
 
-impl TopicObserver for Told {
+impl TopicObserver for TableObserver {
     fn opened(&self, partition: &Arc<Partition>) {
         if let Some(tables) = self.0.upgrade() {
             tables.opened(partition);
@@ -156,24 +156,24 @@ impl Drop for Database {
     }
 }
 
-/// What is to be ended in order.
-struct Ending {
+/// Shuts the database down when it is dropped.
+struct Shutdown {
     tables: Option<Arc<Tables>>,
-    upkeep: Option<Upkeep>,
+    maintenance: Option<Maintenance>,
     threads: Option<NodeThreads>,
     node: Arc<Node>,
     /// Kept until the end.
     lock: Option<DirLock>,
 }
 
-impl Drop for Ending {
+impl Drop for Shutdown {
     fn drop(&mut self) {
         // So that the next start finds nothing to look after.
         if let Some(tables) = &self.tables {
             tables.housekeep();
         }
         self.node.begin_end();
-        drop((self.upkeep.take(), self.threads.take()));
+        drop((self.maintenance.take(), self.threads.take()));
         // What is in memory has no next start.
         if let Some(tables) = self.tables.take().filter(|_| self.lock.is_some()) {
             tables.stop();

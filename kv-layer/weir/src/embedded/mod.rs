@@ -2,8 +2,8 @@
 
 mod database;
 mod group;
-mod left_alone;
-mod upkeep;
+mod maintenance;
+mod topic_settings;
 mod watch;
 
 use std::ops::Deref;

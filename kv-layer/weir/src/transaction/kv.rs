@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use model::{End, Entry, Error, KvRow, Result, Revision};
 
-use super::{Part, Planned, Seen, Transaction};
+use super::{BufferedWrite, Part, ReadRow, Transaction};
 use crate::Kv;
-use crate::side::Table;
+use crate::backend::Table;
 
 /// A [`Kv`] table inside a [`Transaction`]. Reads see the transaction's own writes, which are buffered until it commits.
 #[derive(Clone, Debug)]
@@ -39,25 +39,25 @@ impl KvIn {
     }
 
     /// What a row is to be by now.
-    async fn planned(&self, key: &[u8]) -> Result<Option<Planned>> {
+    async fn planned(&self, key: &[u8]) -> Result<Option<BufferedWrite>> {
         let known = self.with(|part| match part.writes.get(key) {
             Some(planned) => Some(planned.clone()),
-            None => part.reads.get(key).map(|seen| seen.clone().map(Planned::from)),
+            None => part.reads.get(key).map(|seen| seen.clone().map(BufferedWrite::from)),
         });
         if let Some(known) = known {
             return Ok(known);
         }
-        Ok(self.read(key).await?.map(Planned::from))
+        Ok(self.read(key).await?.map(BufferedWrite::from))
     }
 
     /// Reads a row that the transaction rests on from now on.
-    async fn read(&self, key: &[u8]) -> Result<Option<Seen>> {
-        let seen = self.kv.row(key).await?.map(Seen::from);
+    async fn read(&self, key: &[u8]) -> Result<Option<ReadRow>> {
+        let seen = self.kv.row(key).await?.map(ReadRow::from);
         // It may have been read twice at the same time: the first one counts.
         Ok(self.with(|part| part.reads.entry(Bytes::copy_from_slice(key)).or_insert(seen).clone()))
     }
 
-    fn plan(&self, key: &[u8], planned: Option<Planned>) {
+    fn plan(&self, key: &[u8], planned: Option<BufferedWrite>) {
         let key = Bytes::copy_from_slice(key);
         self.with(|part| {
             let before = part.writes.insert(key.clone(), planned);
@@ -82,7 +82,7 @@ impl KvIn {
         let read = self.kv.table().get_many(&new).await?;
         self.with(|part| {
             for (key, row) in new.into_iter().zip(read) {
-                part.reads.entry(key).or_insert(row.map(Seen::from));
+                part.reads.entry(key).or_insert(row.map(ReadRow::from));
             }
         });
         let mut values = Vec::with_capacity(keys.len());
@@ -96,7 +96,7 @@ impl KvIn {
     /// transaction has created, because it has no revision yet.
     pub async fn row(&self, key: impl AsRef<[u8]>) -> Result<Option<KvRow>> {
         let key = key.as_ref();
-        let Some(Planned { value, end }) = self.planned(key).await? else {
+        let Some(BufferedWrite { value, end }) = self.planned(key).await? else {
             return Ok(None);
         };
         let unwritten = || {
@@ -156,7 +156,7 @@ impl KvIn {
         self.check_at(key.as_ref(), revision).await?;
         let value = Bytes::copy_from_slice(value.as_ref());
         let end = self.planned(key.as_ref()).await?.map_or(End::Never, |row| row.end);
-        self.plan(key.as_ref(), Some(Planned { value, end }));
+        self.plan(key.as_ref(), Some(BufferedWrite { value, end }));
         Ok(())
     }
 
@@ -178,7 +178,7 @@ impl KvIn {
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         let value = Bytes::copy_from_slice(value.as_ref());
         let end = End::Never;
-        self.plan(key.as_ref(), Some(Planned { value, end }));
+        self.plan(key.as_ref(), Some(BufferedWrite { value, end }));
         Ok(())
     }
 
@@ -215,7 +215,7 @@ impl KvIn {
     /// Inserts or overwrites a row that expires after `ttl`.
     pub async fn put_with_ttl(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<()> {
         let (value, end) = (Bytes::copy_from_slice(value.as_ref()), End::After(ttl));
-        self.plan(key.as_ref(), Some(Planned { value, end }));
+        self.plan(key.as_ref(), Some(BufferedWrite { value, end }));
         Ok(())
     }
 
@@ -233,7 +233,7 @@ impl KvIn {
         let row = self.planned(key).await?;
         let is_there = row.is_some();
         if let Some(row) = row {
-            self.plan(key, Some(Planned { end, ..row }));
+            self.plan(key, Some(BufferedWrite { end, ..row }));
         }
         Ok(is_there)
     }
@@ -243,7 +243,7 @@ impl KvIn {
         let key = key.as_ref();
         let row = self.planned(key).await?;
         let sum = model::sum(key, row.as_ref().map(|row| &*row.value), by)?;
-        let planned = Planned {
+        let planned = BufferedWrite {
             value: sum.to_string().into(),
             end: row.map_or(End::Never, |row| row.end),
         };
@@ -258,7 +258,7 @@ impl KvIn {
             key: String::from_utf8_lossy(key).into_owned(),
         })?;
         let value = Bytes::from(change(&row.value)?);
-        let planned = Planned {
+        let planned = BufferedWrite {
             value: value.clone(),
             end: row.end,
         };

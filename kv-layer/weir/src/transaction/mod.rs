@@ -13,8 +13,8 @@ use bytes::Bytes;
 use model::{Commit, End, Error, KvRow, Precondition, Result, Revision, RowWrite, Searched};
 
 use crate::Weir;
+use crate::backend::Table;
 use crate::collection::Row;
-use crate::side::Table;
 pub use collection::CollectionIn;
 pub use kv::KvIn;
 pub use savepoint::Savepoint;
@@ -37,20 +37,20 @@ pub struct Transaction {
 struct Part {
     table: Table,
     /// What was read: the value, the revision, the end.
-    reads: BTreeMap<Bytes, Option<Seen>>,
+    reads: BTreeMap<Bytes, Option<ReadRow>>,
     searches: Vec<Searched>,
-    writes: BTreeMap<Bytes, Option<Planned>>,
+    writes: BTreeMap<Bytes, Option<BufferedWrite>>,
 }
 
 #[derive(Clone)]
-struct Seen {
+struct ReadRow {
     value: Bytes,
     revision: Revision,
     expires: Option<SystemTime>,
 }
 
 #[derive(Clone)]
-struct Planned {
+struct BufferedWrite {
     value: Bytes,
     end: End,
 }
@@ -168,15 +168,15 @@ impl Part {
                 end: end.unwrap_or_default(),
             });
         }
-        let revision = |seen: Option<Seen>| seen.map(|seen| seen.revision);
+        let revision = |seen: Option<ReadRow>| seen.map(|seen| seen.revision);
         commit.reads = reads.into_iter().map(|(key, seen)| (key, revision(seen))).collect();
         (table, commit)
     }
 }
 
-impl From<KvRow> for Seen {
+impl From<KvRow> for ReadRow {
     fn from(row: KvRow) -> Self {
-        Seen {
+        ReadRow {
             value: row.value,
             revision: row.revision,
             expires: row.expires,
@@ -184,9 +184,9 @@ impl From<KvRow> for Seen {
     }
 }
 
-impl From<Seen> for Planned {
-    fn from(seen: Seen) -> Self {
-        Planned {
+impl From<ReadRow> for BufferedWrite {
+    fn from(seen: ReadRow) -> Self {
+        BufferedWrite {
             value: seen.value,
             end: seen.expires.map_or(End::Never, End::At),
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use bytes::Bytes;
 use model::{Error, Result};
 
-use super::{Planned, Transaction};
+use super::{BufferedWrite, Transaction};
 
 /// A point in a transaction to which it can roll back. Created by [`Transaction::savepoint`].
 #[derive(Debug, Clone)]
@@ -31,11 +31,11 @@ struct Step {
     topic: String,
     key: Bytes,
     /// What the transaction had written of the row before, if anything.
-    before: Option<Option<Planned>>,
+    before: Option<Option<BufferedWrite>>,
 }
 
 impl Undo {
-    pub(super) fn note(&mut self, topic: &str, key: Bytes, before: Option<Option<Planned>>) {
+    pub(super) fn note(&mut self, topic: &str, key: Bytes, before: Option<Option<BufferedWrite>>) {
         if Arc::strong_count(&self.token) == 1 {
             self.steps.clear();
             return;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use model::{Error, Find, KvRow, Matcher, Page, Ranking, Result, Revision, Searched, Shape};
 
-use super::{KvIn, Planned, Seen};
+use super::{BufferedWrite, KvIn, ReadRow};
 
 /// The most rows that one search can find: a transaction has no more.
 const MAX_ROWS: usize = 10_000;
@@ -105,7 +105,7 @@ impl KvIn {
             rows.push((ranking.rank(&row.key, &row.value)?, row));
         }
         for (key, planned) in own {
-            let Some(Planned { value, .. }) = planned.filter(|_| key.starts_with(&find.prefix)) else {
+            let Some(BufferedWrite { value, .. }) = planned.filter(|_| key.starts_with(&find.prefix)) else {
                 continue;
             };
             let Some(value) = matcher.look(&key, &value)? else {
@@ -146,7 +146,7 @@ impl KvIn {
             for row in rows.iter().filter(|row| row.revision != UNWRITTEN) {
                 // What was read first counts: if it has changed since, the transaction runs again.
                 let read = part.reads.entry(row.key.clone());
-                read.or_insert_with(|| Some(Seen::from(row.clone())));
+                read.or_insert_with(|| Some(ReadRow::from(row.clone())));
             }
         });
     }

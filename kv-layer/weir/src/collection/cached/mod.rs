@@ -1,6 +1,6 @@
 //! A copy of the rows that are read most, in this process. A watcher takes out those that change.
 
-mod kept;
+mod lru;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -10,7 +10,7 @@ use model::{Change, Result, Revision};
 use super::{Collection, Row, key_text, stored};
 use crate::KvChanges;
 use crate::background::Background;
-use kept::{Kept, Looked};
+use lru::{Lookup, Lru};
 
 /// A watcher that has failed is begun anew after this time at the earliest.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Cached<T> {
     rows: Collection<T>,
-    kept: Arc<Mutex<Kept>>,
+    kept: Arc<Mutex<Lru>>,
     watcher: Arc<Mutex<Option<(Instant, Background)>>>,
 }
 
@@ -41,7 +41,7 @@ impl<T: Row> Collection<T> {
     pub fn cached(&self, rows: usize) -> Cached<T> {
         Cached {
             rows: self.clone(),
-            kept: Arc::new(Mutex::new(Kept::new(rows))),
+            kept: Arc::new(Mutex::new(Lru::new(rows))),
             watcher: Arc::default(),
         }
     }
@@ -108,8 +108,8 @@ impl<T: Row> Cached<T> {
         let (mut values, mut wanted) = (vec![None; keys.len()], Vec::new());
         for (place, key) in keys.iter().enumerate() {
             match lock(&self.kept).look(key, now, time) {
-                Looked::Known(value) => values[place] = value,
-                Looked::Wanted(ticket) => wanted.push((place, ticket)),
+                Lookup::Known(value) => values[place] = value,
+                Lookup::Wanted(ticket) => wanted.push((place, ticket)),
             }
         }
         if !wanted.is_empty() {
@@ -137,7 +137,7 @@ impl<T: Row> Cached<T> {
     }
 }
 
-async fn watch(mut changes: KvChanges, kept: Arc<Mutex<Kept>>) {
+async fn watch(mut changes: KvChanges, kept: Arc<Mutex<Lru>>) {
     if changes.begin().await.is_err() {
         return;
     }

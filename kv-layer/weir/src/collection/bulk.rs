@@ -1,12 +1,12 @@
-//! Changes of many rows: each by itself, and many at a time.
+//! Bulk updates and deletes. Each row is written by itself, and many concurrently.
 
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use model::{Condition, Error, Find, Matcher, Result};
 
+use super::join_all::join_all;
 use super::shape::Typed;
-use super::together::together;
 use super::{Collection, Row, Where, key_fields, stored, version};
 
 /// So many rows are written at the same time, and share their wait for the disk.
@@ -136,7 +136,7 @@ impl<T: Row> Collection<T> {
             let is_last = next.is_none();
             keys.extend(next.map(|row| row.key));
             if is_last || keys.len() == at_once {
-                for written in together(keys.drain(..).map(&write)).await {
+                for written in join_all(keys.drain(..).map(&write)).await {
                     match written {
                         // It must not keep the others from their turn.
                         Err(error @ Error::Decode { .. }) => unfit = unfit.or(Some(error)),

@@ -1,4 +1,4 @@
-//! Rows with the rows of another collection that belong to them: those are fetched for many at once.
+//! Joins. The related rows are fetched in batches.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,7 +1,7 @@
-//! What a program does to topics that are no tables: nothing.
+//! Disables retention and compaction for topics that are not tables.
 //!
-//! How long their records stay is said by the configuration of the broker that serves the directory at other times, of which
-//! the directory has only a part. So none is deleted or compacted here.
+//! Their retention depends on the configuration of the broker that serves the directory at other times, and the directory has only a
+//! part of that configuration.
 
 use std::sync::Arc;
 
@@ -14,16 +14,16 @@ use storage::log::LogConfig;
 /// No producer was idle for so long.
 const NEVER_MS: i64 = i64::MAX / 4;
 
-/// The settings of topics, with those of no table left as they are.
-pub(crate) struct LeftAlone(ConfiguredTopics);
+/// Topic settings in which only tables are cleaned.
+pub(crate) struct EmbeddedSettings(ConfiguredTopics);
 
-impl LeftAlone {
+impl EmbeddedSettings {
     pub(crate) fn new(config: NodeConfig) -> Self {
-        LeftAlone(ConfiguredTopics::new(config))
+        EmbeddedSettings(ConfiguredTopics::new(config))
     }
 }
 
-impl TopicSettings for LeftAlone {
+impl TopicSettings for EmbeddedSettings {
     fn partition_settings(&self, topic: &str, overrides: &Overrides, broker: &Overrides) -> Arc<PartitionSettings> {
         let settings = self.0.partition_settings(topic, overrides, broker);
         if says_table(overrides) {
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn only_tables_are_cleaned() {
-        let settings = LeftAlone::new(NodeConfig::new(Settings::default()).unwrap());
+        let settings = EmbeddedSettings::new(NodeConfig::new(Settings::default()).unwrap());
         let cleaned = |overrides: &[(&str, &str)]| {
             let overrides = overrides
                 .iter()

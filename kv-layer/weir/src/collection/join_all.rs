@@ -1,11 +1,11 @@
-//! Many futures at once, on any executor.
+//! Runs futures concurrently on any executor.
 
 use std::future::poll_fn;
 use std::task::Poll;
 
 /// Runs futures at the same time, and gives what they answer in their order. Writes that run at the same time share
 /// their wait for the disk.
-pub(super) async fn together<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+pub(super) async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let mut running: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();
     poll_fn(|context| {
         let mut all = Poll::Ready(());

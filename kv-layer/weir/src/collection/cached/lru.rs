@@ -1,4 +1,4 @@
-//! Which rows a cache has: those that were used last, as long as no change was told.
+//! The LRU cache of rows. A change invalidates its row.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant, SystemTime};
@@ -12,11 +12,11 @@ const MAX_AGE: Duration = Duration::from_secs(10);
 /// Rows by their keys. A key gets its place before its row is read, and a change takes the place away: so a row that was changed
 /// while it was on its way is not kept.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct Lru {
     most: usize,
     /// Nothing is kept unless changes are told.
     is_watched: bool,
-    places: HashMap<Bytes, Place>,
+    places: HashMap<Bytes, Slot>,
     /// The keys by when they were used last.
     used: BTreeMap<u64, Bytes>,
     clock: u64,
@@ -24,7 +24,7 @@ pub(super) struct Kept {
 }
 
 #[derive(Debug)]
-struct Place {
+struct Slot {
     ticket: u64,
     used: u64,
     since: Instant,
@@ -34,16 +34,16 @@ struct Place {
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Looked {
+pub(super) enum Lookup {
     /// The value, or that there is no such row.
     Known(Option<Bytes>),
     /// It is to be read, and handed in with this ticket.
     Wanted(u64),
 }
 
-impl Kept {
+impl Lru {
     pub(super) fn new(most: usize) -> Self {
-        Kept {
+        Lru {
             most,
             is_watched: false,
             places: HashMap::new(),
@@ -53,18 +53,18 @@ impl Kept {
         }
     }
 
-    pub(super) fn look(&mut self, key: &[u8], now: Instant, time: SystemTime) -> Looked {
+    pub(super) fn look(&mut self, key: &[u8], now: Instant, time: SystemTime) -> Lookup {
         self.clock += 1;
-        let is_good = |place: &&mut Place| now < place.since + MAX_AGE && place.expires.is_none_or(|end| time < end);
+        let is_good = |place: &&mut Slot| now < place.since + MAX_AGE && place.expires.is_none_or(|end| time < end);
         if let Some(place) = self.places.get_mut(key).filter(is_good) {
             let key = self.used.remove(&std::mem::replace(&mut place.used, self.clock));
             self.used.extend(key.map(|key| (self.clock, key)));
             self.hits += u64::from(place.value.is_some());
-            return place.value.clone().map_or(Looked::Wanted(place.ticket), Looked::Known);
+            return place.value.clone().map_or(Lookup::Wanted(place.ticket), Lookup::Known);
         }
         self.forget(key);
         if self.is_watched {
-            let place = Place {
+            let place = Slot {
                 ticket: self.clock,
                 used: self.clock,
                 since: now,
@@ -80,12 +80,12 @@ impl Kept {
         {
             self.places.remove(&oldest);
         }
-        Looked::Wanted(self.clock)
+        Lookup::Wanted(self.clock)
     }
 
     /// Takes a row that was read after its ticket was given.
     pub(super) fn hand_in(&mut self, key: &[u8], ticket: u64, row: Option<&KvRow>) {
-        let is_awaited = |place: &&mut Place| place.ticket == ticket && place.value.is_none();
+        let is_awaited = |place: &&mut Slot| place.ticket == ticket && place.value.is_none();
         if let Some(place) = self.places.get_mut(key).filter(is_awaited) {
             // A copy, which keeps nothing else in memory that was read with it.
             place.value = Some(row.map(|row| Bytes::copy_from_slice(&row.value)));
@@ -111,15 +111,15 @@ impl Kept {
 mod tests {
     use super::*;
 
-    fn watched(most: usize) -> Kept {
-        let mut kept = Kept::new(most);
+    fn watched(most: usize) -> Lru {
+        let mut kept = Lru::new(most);
         kept.begin_anew(true);
         kept
     }
 
     /// Whether it was there. It is afterwards, as no row.
-    fn get(kept: &mut Kept, key: &str, now: Instant) -> bool {
-        let Looked::Wanted(ticket) = kept.look(key.as_bytes(), now, SystemTime::UNIX_EPOCH) else {
+    fn get(kept: &mut Lru, key: &str, now: Instant) -> bool {
+        let Lookup::Wanted(ticket) = kept.look(key.as_bytes(), now, SystemTime::UNIX_EPOCH) else {
             return true;
         };
         kept.hand_in(key.as_bytes(), ticket, None);
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn a_row_that_was_changed_on_its_way_is_not_kept() {
         let (mut kept, now) = (watched(2), Instant::now());
-        let Looked::Wanted(early) = kept.look(b"a", now, SystemTime::UNIX_EPOCH) else {
+        let Lookup::Wanted(early) = kept.look(b"a", now, SystemTime::UNIX_EPOCH) else {
             panic!("nothing is known yet");
         };
         kept.forget(b"a");
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn nothing_is_kept_without_a_watcher_or_room() {
-        for mut kept in [Kept::new(2), watched(0)] {
+        for mut kept in [Lru::new(2), watched(0)] {
             assert_eq!([(); 2].map(|()| get(&mut kept, "a", Instant::now())), [false; 2]);
         }
     }

@@ -1,4 +1,4 @@
-//! Queries that end in a few numbers: of all rows that they find, or of each group of them.
+//! Aggregates over all rows of a query, or over each group.
 
 use model::{Column, Error, Groups, Measure, Result, Summary};
 use serde::de::DeserializeOwned;

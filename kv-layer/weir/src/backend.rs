@@ -1,5 +1,5 @@
-//! What collections, tables of bytes, queries, watches and transactions ask of a topic's rows. Whatever has the rows answers
-//! this, and nothing above it knows what that is.
+//! The operations that collections, queries, watches and transactions need from a table, dispatched to the embedded or the remote
+//! backend.
 
 use bytes::Bytes;
 use model::{
@@ -23,52 +23,52 @@ pub(crate) enum Table {
     Remote(remote::Table),
 }
 
-/// Has a value's own side answer. With `=> in NAME` the answer is a value of that side, too.
-macro_rules! side {
-    ($of:ident, $value:expr, $side:ident => $answer:expr) => {
+/// Dispatches to a value's backend. With `=> in NAME` the result is wrapped in the same variant of `NAME`.
+macro_rules! backend {
+    ($of:ident, $value:expr, $backend:ident => $answer:expr) => {
         match $value {
             #[cfg(feature = "embedded")]
-            $of::Embedded($side) => $answer,
+            $of::Embedded($backend) => $answer,
             #[cfg(feature = "client")]
-            $of::Remote($side) => $answer,
+            $of::Remote($backend) => $answer,
         }
     };
-    ($value:expr, $side:ident => in $into:ident $answer:expr) => {
+    ($value:expr, $backend:ident => in $into:ident $answer:expr) => {
         match $value {
             #[cfg(feature = "embedded")]
-            Table::Embedded($side) => $into::Embedded($answer),
+            Table::Embedded($backend) => $into::Embedded($answer),
             #[cfg(feature = "client")]
-            Table::Remote($side) => $into::Remote($answer),
+            Table::Remote($backend) => $into::Remote($answer),
         }
     };
 }
 
 impl Table {
     pub(crate) fn name(&self) -> &str {
-        side!(Table, self, table => table.name())
+        backend!(Table, self, table => table.name())
     }
 
     /// The same for who only reads, and means this state of it.
     pub(crate) fn reading(&self, reading: model::Reading) -> Table {
-        side!(self, table => in Table table.clone().reading(reading))
+        backend!(self, table => in Table table.clone().reading(reading))
     }
 
     /// The place that a group of watchers has confirmed last.
     pub(crate) async fn confirmed(&self, group: &str) -> Result<Option<WatchPlace>> {
-        side!(Table, self, table => table.confirmed(group).await)
+        backend!(Table, self, table => table.confirmed(group).await)
     }
 
     /// Has a place remembered for a group of watchers.
     pub(crate) async fn confirm(&self, group: &str, place: &WatchPlace) -> Result<()> {
-        side!(Table, self, table => table.confirm(group, place).await)
+        backend!(Table, self, table => table.confirm(group, place).await)
     }
 
     pub(crate) async fn has(&self, key: &[u8]) -> Result<bool> {
-        side!(Table, self, table => table.has(key).await)
+        backend!(Table, self, table => table.has(key).await)
     }
 
     pub(crate) async fn get(&self, key: &[u8]) -> Result<Option<KvRow>> {
-        side!(Table, self, table => table.get(key).await)
+        backend!(Table, self, table => table.get(key).await)
     }
 
     /// The rows of several keys, in their order.
@@ -76,49 +76,49 @@ impl Table {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<KvRow>>> {
-        side!(Table, self, table => table.get_many(keys).await)
+        backend!(Table, self, table => table.get_many(keys).await)
     }
 
     /// A row with the time of its writing.
     pub(crate) async fn entry(&self, key: &[u8]) -> Result<Option<Entry>> {
-        side!(Table, self, table => table.entry(key).await)
+        backend!(Table, self, table => table.entry(key).await)
     }
 
     pub(crate) async fn len(&self) -> Result<u64> {
-        side!(Table, self, table => table.len().await)
+        backend!(Table, self, table => table.len().await)
     }
 
     pub(crate) async fn put(&self, key: &[u8], value: Bytes, only_if: Precondition, end: End) -> Result<Revision> {
-        side!(Table, self, table => table.put_until(key, value, only_if, end).await)
+        backend!(Table, self, table => table.put_until(key, value, only_if, end).await)
     }
 
     /// Writes many rows, each for itself.
     pub(crate) async fn put_many(&self, rows: impl IntoIterator<Item = (Bytes, Bytes)>) -> Result<Vec<Revision>> {
-        side!(Table, self, table => table.put_many(rows).await)
+        backend!(Table, self, table => table.put_many(rows).await)
     }
 
     /// Changes a row that there is, and keeps its end. `change` runs again if somebody else writes it meanwhile.
     pub(crate) async fn update(&self, key: &[u8], change: impl FnMut(&KvRow) -> Result<Bytes>) -> Result<KvRow> {
-        side!(Table, self, table => table.update(key, change).await)
+        backend!(Table, self, table => table.update(key, change).await)
     }
 
     /// Writes a row that is still at this revision, and keeps its end.
     pub(crate) async fn replace(&self, key: &[u8], value: Bytes, revision: Revision) -> Result<Revision> {
-        side!(Table, self, table => table.replace(key, value, revision).await)
+        backend!(Table, self, table => table.replace(key, value, revision).await)
     }
 
     /// Lets a row end, or never end; whether there is one.
     pub(crate) async fn set_end(&self, key: &[u8], end: End) -> Result<bool> {
-        side!(Table, self, table => table.set_end(key, end).await)
+        backend!(Table, self, table => table.set_end(key, end).await)
     }
 
     pub(crate) async fn increment(&self, key: &[u8], by: i64) -> Result<i64> {
-        side!(Table, self, table => table.increment(key, by).await)
+        backend!(Table, self, table => table.increment(key, by).await)
     }
 
     /// Deletes a row; whether there was one.
     pub(crate) async fn delete(&self, key: &[u8], only_if: Precondition) -> Result<bool> {
-        side!(Table, self, table => table.delete(key, only_if).await)
+        backend!(Table, self, table => table.delete(key, only_if).await)
     }
 
     /// Does all that is said of several topics of one database, each named once, or nothing where something does not hold.
@@ -151,72 +151,72 @@ impl Table {
 
     /// All rows, in no particular order.
     pub(crate) async fn scan(&self) -> Result<Rows> {
-        Ok(side!(self, table => in Rows table.scan().await?))
+        Ok(backend!(self, table => in Rows table.scan().await?))
     }
 
     /// The rows whose keys begin with `prefix`, in their order.
     pub(crate) async fn walk(&self, prefix: &[u8]) -> Result<Rows> {
-        Ok(side!(self, table => in Rows table.walk(prefix).await?))
+        Ok(backend!(self, table => in Rows table.walk(prefix).await?))
     }
 
     /// What a search finds. Without an order, and a place to begin behind, it comes in no particular one.
     pub(crate) async fn find<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {
-        side!(Table, self, table => table.rows(find, shape).await)
+        backend!(Table, self, table => table.rows(find, shape).await)
     }
 
     /// The same in its order, by the keys if there is none, with the place where the next rows begin.
     pub(crate) async fn page<S: Shape>(&self, find: &Find, shape: S) -> Result<Page<S::Row>> {
-        side!(Table, self, table => table.page(find, shape).await)
+        backend!(Table, self, table => table.page(find, shape).await)
     }
 
     /// The same with what the search has surely seen.
     pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, Seen)> {
-        side!(Table, self, table => table.page_seen(find, shape).await)
+        backend!(Table, self, table => table.page_seen(find, shape).await)
     }
 
     /// How many rows a search finds.
     pub(crate) async fn count<S: Shape>(&self, find: &Find, shape: S) -> Result<u64> {
-        side!(Table, self, table => table.count(find, shape).await)
+        backend!(Table, self, table => table.count(find, shape).await)
     }
 
     /// The groups of the rows that a search finds, as JSON.
     pub(crate) async fn summary(&self, find: &Find, shape: AsStored, summary: &Summary) -> Result<String> {
-        side!(Table, self, table => table.summary(find, shape, summary).await)
+        backend!(Table, self, table => table.summary(find, shape, summary).await)
     }
 
     /// So many of the rows that a search finds, by chance.
     pub(crate) async fn sample(&self, find: &Find, shape: AsStored, wanted: usize) -> Result<Vec<KvRow>> {
-        side!(Table, self, table => table.sample(find, shape, wanted).await)
+        backend!(Table, self, table => table.sample(find, shape, wanted).await)
     }
 
     /// How a search runs.
     pub(crate) async fn explain(&self, find: &Find) -> Result<String> {
-        side!(Table, self, table => table.explain(find, find.has_order()).await)
+        backend!(Table, self, table => table.explain(find, find.has_order()).await)
     }
 
     /// The rows that meet the condition as they come, whatever order and limit say.
     pub(crate) async fn matches<'m, S: Shape>(&self, find: &Find, matcher: &'m Matcher<S>) -> Result<Matches<'m, S>> {
-        Ok(side!(self, table => in Matches table.matches(find, matcher).await?))
+        Ok(backend!(self, table => in Matches table.matches(find, matcher).await?))
     }
 
     /// Gives the topic other settings.
     pub(crate) async fn alter(&self, settings: &[(&str, &str)]) -> Result<()> {
-        side!(Table, self, table => table.alter(settings).await)
+        backend!(Table, self, table => table.alter(settings).await)
     }
 
     /// The indexes that the topic has.
     pub(crate) async fn indexes(&self) -> Result<Vec<Index>> {
-        side!(Table, self, table => table.known_indexes().await)
+        backend!(Table, self, table => table.known_indexes().await)
     }
 
     /// Takes an index away; whether the topic had it.
     pub(crate) async fn drop_index(&self, index: &Index) -> Result<bool> {
-        side!(Table, self, table => table.drop_index(index).await)
+        backend!(Table, self, table => table.drop_index(index).await)
     }
 
     /// Watches the rows whose keys begin with `prefix`. Those that `only` does not find may be told as deleted, or not at all.
     pub(crate) async fn watch(&self, from: &From, prefix: &[u8], only: Option<&Find>) -> Result<Watch> {
-        Ok(side!(self, table => in Watch table.watch(from, prefix, only).await?))
+        Ok(backend!(self, table => in Watch table.watch(from, prefix, only).await?))
     }
 }
 
@@ -232,7 +232,7 @@ impl Iterator for Rows {
     type Item = Result<KvRow>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        side!(Rows, self, rows => rows.next())
+        backend!(Rows, self, rows => rows.next())
     }
 }
 
@@ -246,12 +246,12 @@ pub(crate) enum Matches<'m, S> {
 
 impl<S: Shape> Matches<'_, S> {
     pub(crate) async fn next(&mut self) -> Result<Option<KvRow>> {
-        side!(Matches, self, matches => matches.next().await)
+        backend!(Matches, self, matches => matches.next().await)
     }
 
     /// Why a row was left out that does not have its shape, if one was.
     pub(crate) fn into_left_out(self) -> Option<model::Error> {
-        side!(Matches, self, matches => matches.into_left_out())
+        backend!(Matches, self, matches => matches.into_left_out())
     }
 }
 
@@ -276,6 +276,6 @@ impl Watch {
 
     /// The place behind the last change.
     pub(crate) fn place(&self) -> WatchPlace {
-        side!(Watch, self, watch => watch.place())
+        backend!(Watch, self, watch => watch.place())
     }
 }

@@ -1,4 +1,4 @@
-//! What a node needs done now and then, on threads of its own: housekeeping, the log cleaner, and what may wait for a disk.
+//! The background threads of an embedded node: housekeeping, row expiry, retries, scrubbing and log compaction.
 
 use std::io;
 use std::sync::Arc;
@@ -21,19 +21,19 @@ const CLEANING: Duration = Duration::from_secs(15);
 /// Bytes that the cleaner handles before it looks whether it is to end.
 const STEP_BYTES: u64 = 16 << 20;
 
-/// The threads, until this goes.
-pub(crate) struct Upkeep {
-    ending: Arc<Ending>,
+/// The threads. Dropping this stops them.
+pub(crate) struct Maintenance {
+    ending: Arc<StopSignal>,
     threads: Vec<JoinHandle<()>>,
 }
 
 #[derive(Default)]
-struct Ending {
+struct StopSignal {
     has_come: Mutex<bool>,
     woken: Condvar,
 }
 
-impl Ending {
+impl StopSignal {
     /// Waits so long, or until the end; whether that has come.
     fn wait(&self, time: Duration) -> bool {
         let mut has_come = self.has_come.lock();
@@ -48,9 +48,9 @@ impl Ending {
     }
 }
 
-impl Upkeep {
+impl Maintenance {
     pub(crate) fn start(node: &Arc<Node>, tables: &Arc<Tables>, config: &NodeConfig) -> io::Result<Self> {
-        let mut upkeep = Upkeep {
+        let mut maintenance = Maintenance {
             ending: Arc::default(),
             threads: Vec::new(),
         };
@@ -64,19 +64,19 @@ impl Upkeep {
             secret,
         };
         let (rate, interval_ms) = (config.log.scrub_bytes_per_second, config.log.scrub_interval_ms);
-        upkeep.every(HOUSEKEEPING, "weir-housekeep", node, |node, _| node.housekeep())?;
+        maintenance.every(HOUSEKEEPING, "weir-housekeep", node, |node, _| node.housekeep())?;
         let tables = tables.clone();
-        upkeep.every(ENDING, "weir-ending", node, move |_, _| tables.housekeep())?;
-        upkeep.every(RETRY, "weir-retry", node, move |node, _| {
+        maintenance.every(ENDING, "weir-ending", node, move |_, _| tables.housekeep())?;
+        maintenance.every(RETRY, "weir-retry", node, move |node, _| {
             node.retry_refused();
             if rate > 0 {
                 node.scrubber().run(rate * RETRY.as_secs(), interval_ms);
             }
         })?;
-        upkeep.every(CLEANING, "weir-clean", node, move |node, ending| {
+        maintenance.every(CLEANING, "weir-clean", node, move |node, ending| {
             clean(node, &cleaner, ending)
         })?;
-        Ok(upkeep)
+        Ok(maintenance)
     }
 
     fn every(
@@ -84,7 +84,7 @@ impl Upkeep {
         time: Duration,
         name: &str,
         node: &Arc<Node>,
-        work: impl Fn(&Node, &Ending) + Send + 'static,
+        work: impl Fn(&Node, &StopSignal) + Send + 'static,
     ) -> io::Result<()> {
         let (node, ending) = (node.clone(), self.ending.clone());
         let run = move || {
@@ -98,7 +98,7 @@ impl Upkeep {
 }
 
 /// They end, each within a step.
-impl Drop for Upkeep {
+impl Drop for Maintenance {
     fn drop(&mut self) {
         *self.ending.has_come.lock() = true;
         self.ending.woken.notify_all();
@@ -110,7 +110,7 @@ impl Drop for Upkeep {
 }
 
 /// Cleans all logs that are due.
-fn clean(node: &Node, settings: &CleanerSettings, ending: &Ending) {
+fn clean(node: &Node, settings: &CleanerSettings, ending: &StopSignal) {
     while let Some(mut round) = node.cleaner().begin(settings) {
         loop {
             if ending.has_come() {

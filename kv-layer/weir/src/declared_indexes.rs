@@ -1,0 +1,25 @@
+//! A program creates the indexes that its row types declare only once, so that an operator can drop one.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// For each topic and set of indexes, the backend's record of having created them.
+#[derive(Debug)]
+pub(crate) struct DeclaredIndexes<T>(Mutex<HashMap<(String, String), Arc<T>>>);
+
+impl<T> Default for DeclaredIndexes<T> {
+    fn default() -> Self {
+        DeclaredIndexes(Mutex::default())
+    }
+}
+
+impl<T: Default> DeclaredIndexes<T> {
+    /// The same for all who ask for these.
+    pub(crate) fn of(&self, topic: &str, indexes: &str) -> Arc<T> {
+        let mut given = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        given.entry((topic.to_owned(), indexes.to_owned())).or_default().clone()
+    }
+}
+
+#[cfg(feature = "client")]
+pub(crate) use DeclaredIndexes as Given;
