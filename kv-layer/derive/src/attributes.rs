@@ -52,7 +52,7 @@ impl Settings {
                     Setting::From(older) => once(&mut settings.from, *older)?,
                     Setting::BeforeWrite(function) => once(&mut settings.before_write, function)?,
                     Setting::Topic(name) if settings.topic.is_some() => {
-                        return Err(Error::new(name.span(), "the rows lie in one topic: name it once"));
+                        return Err(Error::new(name.span(), "duplicate topic name"));
                     }
                     Setting::Topic(name) => {
                         check_topic(&name.value(), name.span())?;
@@ -67,9 +67,12 @@ impl Settings {
             }
             (Some(version), None) if version.base10_digits() != "1" => Err(Error::new(
                 version.span(),
-                "name the type that older rows are read as: `from = UserV1`",
+                "`version` needs the previous version's type: add `from = UserV1`",
             )),
-            (None, Some(older)) => Err(Error::new(older.span(), "say which version this one is: `version = 2`")),
+            (None, Some(older)) => Err(Error::new(
+                older.span(),
+                "`from` needs a version number: add `version = 2`",
+            )),
             _ => Ok(settings),
         }
     }
@@ -78,7 +81,7 @@ impl Settings {
 fn once<V: Spanned>(setting: &mut Option<V>, value: V) -> Result<()> {
     let span = value.span();
     match setting.replace(value) {
-        Some(_) => Err(Error::new(span, "this is said already: say it once")),
+        Some(_) => Err(Error::new(span, "duplicate setting")),
         None => Ok(()),
     }
 }
@@ -113,7 +116,10 @@ impl Parse for Setting {
             ));
         }
         if word == "text" && paths.len() > 1 {
-            return Err(Error::new(word.span(), "a text index has one field: give each its own"));
+            return Err(Error::new(
+                word.span(),
+                "a text index has one field: declare one for each",
+            ));
         }
         Ok(Self::Index(Index {
             fields: paths.into_iter().map(|path| path.0).collect(),
@@ -141,11 +147,11 @@ pub(crate) fn is_key(attributes: &[Attribute]) -> Result<bool> {
     if !matches!(first.meta, Meta::Path(_)) {
         return Err(Error::new(
             first.span(),
-            "`#[key]` takes no words: several fields are joined in their order",
+            "`#[key]` takes no arguments: for a composite key, mark several fields",
         ));
     }
     match keys.next() {
-        Some(second) => Err(Error::new(second.span(), "one `#[key]` is enough")),
+        Some(second) => Err(Error::new(second.span(), "duplicate `#[key]`")),
         None => Ok(true),
     }
 }
@@ -183,7 +189,7 @@ pub(crate) fn check_topic(name: &str, span: Span) -> Result<()> {
     if (1..=249).contains(&name.len()) && name.bytes().all(legal) && name != "." && name != ".." {
         return Ok(());
     }
-    let reason = "a topic's name has up to 249 letters from a to z, digits, `.`, `_` and `-`: \
-                  choose one in `#[collection(\"…\")]`";
+    let reason =
+        "a topic name has 1 to 249 ASCII letters, digits, `.`, `_` or `-`: set one with `#[collection(\"…\")]`";
     Err(Error::new(span, reason))
 }

@@ -50,7 +50,7 @@ pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
         (true, Some(topic)) => {
             return Err(Error::new(
                 topic.span(),
-                "a collection needs a key: write `#[key]` above the field that names a row",
+                "a collection needs a key: add `#[key]` to a field",
             ));
         }
     };
@@ -68,31 +68,25 @@ pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
 
 fn named_fields(input: &DeriveInput) -> Result<&FieldsNamed> {
     if !input.generics.params.is_empty() {
-        return Err(Error::new(
-            input.generics.span(),
-            "a collection holds rows of one type: take the parameters away",
-        ));
+        return Err(Error::new(input.generics.span(), "a row type cannot be generic"));
     }
     match &input.data {
         Data::Struct(data) => match &data.fields {
             Fields::Named(fields) => Ok(fields),
-            _ => Err(Error::new(
-                input.ident.span(),
-                "a row is stored by the names of its fields: give each one a name",
-            )),
+            _ => Err(Error::new(input.ident.span(), "a row type needs named fields")),
         },
         Data::Enum(data) => Err(Error::new(
             data.enum_token.span,
-            "a row is a struct: an enum can be one of its fields, and needs no `Collection` for that",
+            "a row type must be a struct; an enum can be a field without deriving `Collection`",
         )),
-        Data::Union(data) => Err(Error::new(data.union_token.span, "a row is a struct")),
+        Data::Union(data) => Err(Error::new(data.union_token.span, "a row type must be a struct")),
     }
 }
 
 /// Refuses indexes that there cannot be. The rest of the code is written all the same, so that these are the only errors.
 fn refused(indexes: &[&Index], keys: &[&Field]) -> TokenStream {
     let is_key = |path: &Vec<Ident>| keys.iter().any(|key| path[0] == *key.name);
-    let reason = "a key has no index, for stored rows can leave it out: `get` finds a row by its key";
+    let reason = "a key field cannot be indexed, because stored rows may omit it: use `get`";
     let of_keys = indexes.iter().filter(|index| index.fields.iter().any(is_key));
     of_keys
         .map(|index| Error::new(index.span, reason).into_compile_error())
@@ -235,7 +229,7 @@ fn versions(settings: &Settings) -> Option<(TokenStream, TokenStream)> {
     let check = quote! {
         const _: () = ::std::assert!(
             <#older as ::weir::__derive::Row>::STORED_VERSION + 1 == #version,
-            "`from` names the type of the version before this one"
+            "`from` must name the type of the previous version"
         );
     };
     Some((items, check))

@@ -60,13 +60,13 @@ impl<'a> Field<'a> {
     fn check_key(&self, serde: &SerdeWords) -> Result<()> {
         let refuse = |reason| Err(Error::new(self.whole.span(), reason));
         if is_option(self.whole) {
-            return refuse("each row has a key: take the `Option` away");
+            return refuse("a key cannot be an `Option`");
         }
         if matches!(self.shape, Shape::List(_)) {
-            return refuse("a key is text, a number or the like, not a list");
+            return refuse("a key must be a string, number or similar value, not a list");
         }
         if self.hidden || self.writer.is_some() || serde.has(&["skip_deserializing", "deserialize_with"]) {
-            return refuse("a key is written and read in its type's own way: take `skip`, `flatten` or `with` away");
+            return refuse("a key must use its type's own serialization: remove `skip`, `flatten` or `with`");
         }
         Ok(())
     }
@@ -103,5 +103,5 @@ fn writer(serde: &SerdeWords, field: &syn::Field) -> Result<Option<ExprPath>> {
 }
 
 fn parse(function: &str, field: &syn::Field) -> Result<ExprPath> {
-    syn::parse_str(function).map_err(|_| Error::new(field.span(), format!("`{function}` names no function")))
+    syn::parse_str(function).map_err(|_| Error::new(field.span(), format!("`{function}` is not a valid function path")))
 }

@@ -23,11 +23,11 @@ fn a_wrong_shape_is_refused_with_the_right_one() {
     refuses(
         "enum Role { Admin }",
         "enum",
-        "a row is a struct: an enum can be one of its fields",
+        "a row type must be a struct; an enum can be a field",
     );
-    refuses("struct User(#[key] String);", "User", "give each one a name");
-    refuses("struct User;", "User", "give each one a name");
-    refuses("struct User<T> { #[key] id: T }", "<T>", "take the parameters away");
+    refuses("struct User(#[key] String);", "User", "needs named fields");
+    refuses("struct User;", "User", "needs named fields");
+    refuses("struct User<T> { #[key] id: T }", "<T>", "cannot be generic");
     refuses(
         "#[serde(transparent)] struct User { #[key] id: String }",
         "User",
@@ -48,12 +48,12 @@ fn a_wrong_word_is_refused_with_the_right_ones() {
     refuses(
         "#[collection(version = 2)] struct User { #[key] id: String }",
         "2",
-        "name the type that older rows are read as: `from = UserV1`",
+        "needs the previous version's type: add `from = UserV1`",
     );
     refuses(
         "#[collection(from = Old)] struct User { #[key] id: String }",
         "Old",
-        "say which version this one is: `version = 2`",
+        "needs a version number: add `version = 2`",
     );
     refuses(
         "#[collection(before_write = tidy)] struct Address { zip: String }",
@@ -69,7 +69,7 @@ fn a_wrong_word_is_refused_with_the_right_ones() {
     refuses(
         r#"#[collection("a", "b")] struct User { #[key] id: String }"#,
         r#""b""#,
-        "name it once",
+        "duplicate topic name",
     );
     refuses(
         "struct Address { #[index] zip: String }",
@@ -87,12 +87,16 @@ fn a_wrong_word_is_refused_with_the_right_ones() {
 fn a_topic_has_a_name_that_kafka_takes() {
     for name in ["", ".", "..", "my users", "straße", &"a".repeat(250)] {
         let source = format!(r#"#[collection("{name}")] struct User {{ #[key] id: String }}"#);
-        refuses(&source, &format!(r#""{name}""#), "a topic's name has up to 249 letters");
+        refuses(
+            &source,
+            &format!(r#""{name}""#),
+            "a topic name has 1 to 249 ASCII letters",
+        );
     }
     refuses(
         "struct Größe { #[key] id: String }",
         "Größe",
-        "choose one in `#[collection(\"…\")]`",
+        "set one with `#[collection(\"…\")]`",
     );
 }
 
@@ -101,33 +105,33 @@ fn a_key_is_one_value_that_each_row_has() {
     refuses(
         r#"#[collection("users")] struct User { id: String }"#,
         r#""users""#,
-        "write `#[key]` above the field that names a row",
+        "add `#[key]` to a field",
     );
     refuses(
         "struct User { #[key(first)] id: String }",
         "#[key(first)]",
-        "`#[key]` takes no words",
+        "`#[key]` takes no arguments",
     );
     refuses(
         "struct User { #[key] #[key] id: String }",
         "#[key]",
-        "one `#[key]` is enough",
+        "duplicate `#[key]`",
     );
     refuses(
         "struct User { #[key] id: Option<String> }",
         "Option<String>",
-        "take the `Option` away",
+        "cannot be an `Option`",
     );
     refuses("struct User { #[key] id: Vec<String> }", "Vec<String>", "not a list");
     refuses(
         "struct User { #[key] #[serde(skip)] id: String }",
         "String",
-        "a key is written and read in its type's own way",
+        "a key must use its type's own serialization",
     );
     refuses(
         r#"struct User { #[key] #[serde(with = "hex")] id: Id }"#,
         "Id",
-        "a key is written and read in its type's own way",
+        "a key must use its type's own serialization",
     );
 }
 
@@ -147,7 +151,7 @@ fn later(source: &str) -> Vec<String> {
 
 #[test]
 fn some_indexes_are_refused() {
-    let key = "a key has no index, for stored rows can leave it out: `get` finds a row by its key";
+    let key = "a key field cannot be indexed, because stored rows may omit it: use `get`";
     assert_eq!(later("struct User { #[key] #[index] id: String }"), [key]);
     assert_eq!(
         later("#[collection(index(city, id))] struct User { #[key] id: String, city: String }"),

@@ -72,7 +72,7 @@ impl Catalog for Tables {
                 Ok(())
             }
             _ => Err(Error::Elsewhere(
-                "a node is finishing the transactions of the time when it was alone".to_owned(),
+                "a node is still finishing transactions from before it joined the cluster".to_owned(),
             )),
         }
     }

@@ -200,7 +200,7 @@ impl TableAdmin {
         let is_committed = metadata.committed(end).await == Ok(Committed::Yes);
         if !is_committed || node.applied().wait_for(|applied| *applied >= end.offset).await.is_err() {
             return Err(Error::Unavailable(
-                "the metadata takes no changes: see the log".to_owned(),
+                "cannot commit the metadata change: see the server log".to_owned(),
             ));
         }
         Ok(())
@@ -217,7 +217,7 @@ impl TableAdmin {
 /// `is_for_cluster`: it is the topic for the decisions of several nodes.
 fn decide(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: bool) -> Result<Vec<Record>, Refusal> {
     if let Some(index) = made.indexes.iter().find(|index| index.is_text() && !IS_THERE) {
-        let message = format!("the index {index} needs the feature `text` of the crate weir: add that in Cargo.toml");
+        let message = format!("index {index} needs the `text` feature of the weir crate: enable it in Cargo.toml");
         return Err(Refusal::new(RefusalKind::Config, message));
     }
     match context.image.topic(topic) {
@@ -316,13 +316,14 @@ impl ConfigRules for TableAdmin {
 }
 
 pub(crate) fn own_topic(topic: &str) -> Refusal {
-    let message = format!("topic '{topic}' is the cluster's own, and no table: choose another name");
+    let message = format!("topic '{topic}' is internal and cannot be a table: choose another name");
     Refusal::new(RefusalKind::Config, message)
 }
 
 pub(crate) fn no_table(topic: &str) -> Refusal {
     let message = format!(
-        "topic '{topic}' is no table: set cleanup.policy=compact and kv.enable=true on it (compaction then deletes all but the latest record of each key), or choose another name"
+        "topic '{topic}' is not a table: set cleanup.policy=compact and kv.enable=true on it (compaction then deletes all but the \
+         latest record of each key), or choose another name"
     );
     Refusal::new(RefusalKind::Config, message)
 }

@@ -322,7 +322,7 @@ impl Tables {
             Some(cluster) => cluster.network.spawn_long(Box::pin(open)),
             None => on_own_thread(Box::pin(open)),
         };
-        thread.map_err(|error| Error::Unavailable(format!("no thread can be started: {error}")))?;
+        thread.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
         opened.insert(known.partition.id, known);
         Ok(table)
     }
@@ -429,7 +429,9 @@ async fn open(
     needs_no_leader: &Notify,
 ) -> Result<Arc<Table>> {
     if !leaderless::is_due(partition, needs_no_leader).await {
-        let reason = partition.out_of_service().unwrap_or_else(|| "it is gone".to_owned());
+        let reason = partition
+            .out_of_service()
+            .unwrap_or_else(|| "the partition was removed".to_owned());
         return Err(Error::Unavailable(format!("{partition}: {reason}")));
     }
     Table::open_at(node, partition, setup, participant).await

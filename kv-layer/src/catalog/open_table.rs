@@ -128,7 +128,7 @@ impl Table {
             return;
         }
         if let Err(error) = self.apply_to(self.reader.high_watermark().offset) {
-            tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "the table cannot follow its log for now");
+            tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot apply the log to the table; will retry");
         }
         self.note_cleaned();
         self.notice_election();

@@ -210,7 +210,7 @@ impl Tables {
             }
             if waited_ms >= ELECTION_WAIT_MS {
                 return Err(Error::Unavailable(format!(
-                    "the request needs all partitions, and there is no leader for {}: a majority of the replicas has to run",
+                    "the request needs all partitions, but there is no leader for {}: a majority of the replicas must be online",
                     names(topic, &leaderless)
                 )));
             }
@@ -259,7 +259,7 @@ impl Tables {
             self.open_settled();
         }
         if !table.is_open() {
-            let reason = format!("rows of a transaction are to be written to {partition} first: try again");
+            let reason = format!("{partition} is recovering a committed transaction: retry");
             return Err(Error::Unavailable(reason));
         }
         Ok(table)
@@ -267,7 +267,7 @@ impl Tables {
 
     /// In a cluster the request is routed again.
     fn not_ready(&self, topic: &str, partition: i32, why: &str) -> Error {
-        let reason = format!("{topic}-{partition} {why}: try again");
+        let reason = format!("{topic}-{partition} {why}: retry");
         match self.is_clustered() {
             true => Error::Elsewhere(reason),
             false => Error::Unavailable(reason),

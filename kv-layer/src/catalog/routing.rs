@@ -65,7 +65,7 @@ impl Tables {
     pub fn why_unreadable(&self, topic: &str, keys: Option<&[Bytes]>) -> String {
         let image = self.node.image();
         let Some(known) = image.topic(topic) else {
-            return format!("{topic} was deleted just now");
+            return format!("table {topic} was just deleted");
         };
         let (own, can_read) = (self.node.meta().node_id, self.can_read(known));
         let mut lacking = touched(&image, known, keys);
@@ -77,7 +77,7 @@ impl Tables {
                 .any(|node| can_read(*node, *partition))
         });
         match (&lost[..], &lacking[..]) {
-            ([], []) => format!("a partition of {topic} has no leader, or no node has answered: try again"),
+            ([], []) => format!("a partition of {topic} has no leader, or no node responded: retry"),
             ([], _) => format!(
                 "the request needs one node with in-sync replicas of all partitions that it reads, and none is available (node {own} \
                  lacks {}): restore the failed node or disk (`weir cluster health`), or read by key",

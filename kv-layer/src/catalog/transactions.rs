@@ -24,7 +24,7 @@ impl Tables {
     /// else writes or reads. Where it cannot be done now no table serves until it is: [`Tables::housekeep`] tries again.
     pub async fn recover(&self) {
         if let Err(error) = self.try_to_recover().await {
-            tracing::error!(target: LOG_TARGET, %error, "tables wait for transactions that were decided");
+            tracing::error!(target: LOG_TARGET, %error, "tables are unavailable until committed transactions are recovered");
         }
     }
 
@@ -87,8 +87,7 @@ impl Tables {
         match self.is_unsure.load(Ordering::Acquire) {
             false => Ok(()),
             true => Err(Error::Unavailable(format!(
-                "{TABLE_COMMITS_TOPIC} cannot be read, which has the transactions that were decided and may not be written: the log of \
-                 the server says why"
+                "cannot read {TABLE_COMMITS_TOPIC} to recover committed transactions: see the server log"
             ))),
         }
     }
@@ -98,7 +97,7 @@ impl Tables {
         match self.is_clustered() {
             false => self.commits().await,
             true => Err(Error::Elsewhere(
-                "the rows lie in several partitions by now: try again".to_owned(),
+                "the rows now span several partitions: retry".to_owned(),
             )),
         }
     }
@@ -133,7 +132,7 @@ impl Tables {
     pub(super) fn keep_commits(&self) {
         if self.check_sure().is_err() {
             if let Err(error) = block_on(self.try_to_recover()) {
-                tracing::debug!(target: LOG_TARGET, %error, "transactions over several tables wait for their log");
+                tracing::debug!(target: LOG_TARGET, %error, "cannot recover multi-partition transactions yet");
             }
             return;
         }

@@ -129,8 +129,7 @@ impl<'f> Probe<'f> {
         let Some((depth, found)) = &self.misfit else {
             let advice = match field.names() {
                 [name] if name == "key" => {
-                    "it does not mean the row's key. Get the row by its key, search by a prefix, or name the key over HTTP: \
-                     key=id&where=id = 'a'"
+                    "it does not refer to the row's key. Get the row by key, search by prefix, or name the key over HTTP: key=id&where=id = 'a'"
                 }
                 [name, ..] if name == "value" => "name the fields of a value directly, as in city, not value.city",
                 _ => "check its spelling and case",
@@ -138,7 +137,7 @@ impl<'f> Probe<'f> {
             return format!("no row has the field `{field}` ({rows}): {advice}");
         };
         let advice = match (found, self.test) {
-            _ if depth + 1 < self.paths.len() => format!("a path such as `{field}` leads through objects only"),
+            _ if depth + 1 < self.paths.len() => format!("a path such as `{field}` can only traverse objects"),
             (
                 _,
                 Some(Test::Lt(Value::Null) | Test::Lte(Value::Null) | Test::Gt(Value::Null) | Test::Gte(Value::Null)),
@@ -148,12 +147,12 @@ impl<'f> Probe<'f> {
             }
             (Found::Other, _) => format!("name a field inside it, as in {field}.name"),
             (Found::List(elements), _) if elements == &[Found::Other] => {
-                "conditions and indexes do not look into these elements: store the values in a list of their own"
+                "conditions and indexes cannot reach into these elements: store the values in a separate list"
                     .to_owned()
             }
             (Found::List(_), _) => format!("use `{field} has VALUE`, with a value of the elements' type"),
-            (_, Some(Test::Has(_))) => "`has` is for lists: use `=`, or `contains` for a part of a text".to_owned(),
-            _ => "compare it with a value of that type; only text stands in quotes".to_owned(),
+            (_, Some(Test::Has(_))) => "`has` is for lists: use `=`, or `contains` for a substring".to_owned(),
+            _ => "compare it with a value of that type; quote only text".to_owned(),
         };
         format!("`{}` is {} ({rows}): {advice}", self.paths[*depth], describe(found))
     }
@@ -191,7 +190,7 @@ fn describe(found: &Found<'_>) -> &'static str {
         Found::Other => "an object",
         Found::List(elements) => match elements.first() {
             Some(Found::Number(_)) => "a list of numbers",
-            Some(Found::Text(_)) => "a list of texts",
+            Some(Found::Text(_)) => "a list of strings",
             Some(Found::Other) => "a list of objects or lists",
             _ => "a list",
         },
@@ -219,18 +218,18 @@ mod tests {
             ("value.name = 'Ana'", "no row has the field `value.name`", "directly"),
             ("age = 1 or not Name = 'x'", "no row has the field `Name`", "spelling"),
             ("home.city = 'x'", "no row has the field `home.city`", "spelling"),
-            ("tags = 'vip'", "`tags` is a list of texts", "tags has VALUE"),
-            ("tags in ('vip')", "`tags` is a list of texts", "tags has VALUE"),
-            ("tags starts with 'v'", "`tags` is a list of texts", "tags has VALUE"),
+            ("tags = 'vip'", "`tags` is a list of strings", "tags has VALUE"),
+            ("tags in ('vip')", "`tags` is a list of strings", "tags has VALUE"),
+            ("tags starts with 'v'", "`tags` is a list of strings", "tags has VALUE"),
             ("ids > 3", "`ids` is a list of numbers", "ids has VALUE"),
             ("ids contains '7'", "`ids` is a list of numbers", "elements' type"),
-            ("items has 'a'", "`items` is a list of objects", "list of their own"),
-            ("items.sku = 'a'", "`items` is a list of objects", "objects only"),
+            ("items has 'a'", "`items` is a list of objects", "separate list"),
+            ("items.sku = 'a'", "`items` is a list of objects", "only traverse objects"),
             ("home = 'x'", "`home` is an object", "home.name"),
             ("name has 'Ana'", "`name` is text", "`has` is for lists"),
-            ("age = '31'", "`age` is a number", "quotes"),
-            ("home.zip = 150", "`home.zip` is text", "quotes"),
-            ("on = 'true'", "`on` is a boolean", "quotes"),
+            ("age = '31'", "`age` is a number", "quote only text"),
+            ("home.zip = 150", "`home.zip` is text", "quote only text"),
+            ("on = 'true'", "`on` is a boolean", "quote only text"),
             ("age > null", "`age` is a number", "is not null"),
             ("age = null", "`age` is a number", "null or missing"),
         ] {

@@ -51,7 +51,7 @@ pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<K
     while let Some(table) = tables.get(number) {
         if number >> (u64::BITS - HASH_BITS - SHARD_BITS) > 0 {
             return Err(Error::invalid(
-                "a topic of so many partitions cannot be gone through by a number",
+                "the table has too many partitions for a numeric scan cursor",
             ));
         }
         if (shard, from) == (0, 0) {

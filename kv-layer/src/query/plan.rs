@@ -194,7 +194,7 @@ fn warn_once(topic: &str, fields: &str) {
         tracing::warn!(target: LOG_TARGET,
             topic,
             fields,
-            "a search without an index reads all rows, and is refused above {MAX_ROWS}"
+            "query scans the whole table; add an index, or it will fail above {MAX_ROWS} rows"
         );
     }
 }
@@ -224,13 +224,13 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         let _ = write!(text, "  limit {limit}");
     }
     let sorts = match find.order.is_empty() {
-        true if find.is_ranked() => ", and has the best rows first",
+        true if find.is_ranked() => ", and sorts by relevance",
         true => "",
-        false => ", and sorts what it finds",
+        false => ", and sorts the results",
     };
     let way = Plan::choose(find, topic, is_page || find.after.is_some() || !find.order.is_empty());
     let refused = match way.check_size(find, topic).await {
-        Err(Error::NeedsIndex { .. }) => format!("; refused without scan, for there are more than {MAX_ROWS}"),
+        Err(Error::NeedsIndex { .. }) => format!("; rejected without scan: more than {MAX_ROWS} rows"),
         _ => String::new(),
     };
     text += &match (way, find.limit.filter(|_| is_by_keys(find))) {

@@ -201,12 +201,12 @@ impl Response {
 }
 
 fn unreadable(error: serde_json::Error) -> Error {
-    Error::Unavailable(format!("two nodes do not understand each other: {error}"))
+    Error::Unavailable(format!("invalid table message between nodes: {error}"))
 }
 
 /// An answer is not one to its question.
 pub(crate) fn unexpected() -> Error {
-    Error::Unavailable("another node has answered what it was not asked".to_owned())
+    Error::Unavailable("unexpected response from another node".to_owned())
 }
 
 impl PartRequest {

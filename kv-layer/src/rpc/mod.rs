@@ -46,7 +46,7 @@ impl Cluster {
     /// Asks the leader once, and waits as long as it is that.
     pub(crate) async fn ask_leader(self: &Arc<Self>, id: GroupId, request: &Request) -> Result<Response> {
         if self.node.is_deleted(id.topic_id) {
-            return Err(Error::Unavailable("a table was deleted just now".to_owned()));
+            return Err(Error::Unavailable("a table was just deleted".to_owned()));
         }
         let _running = self.tables()?;
         let current = || leader_of(&self.node, self.node.image().topic_by_id(id.topic_id)?, id.partition);
@@ -93,7 +93,7 @@ impl Cluster {
 }
 
 pub(crate) fn in_doubt() -> Error {
-    let reason = "the node that decides on transactions was lost, and this one may have been done, as a whole: look before you repeat it";
+    let reason = "lost the transaction coordinator; the whole transaction may have been done: check before you retry";
     Error::Unavailable(reason.to_owned())
 }
 
@@ -119,7 +119,7 @@ impl Cluster {
                 Response::Values(ValueStatus::Taken(taken)) => Ok(Some(taken)),
                 Response::Values(ValueStatus::Wanted(by)) if by < rank => Ok(None),
                 Response::Values(ValueStatus::Wanted(_)) => Err(Error::Elsewhere(
-                    "another write wants the same in a unique index, and has not ended: try again".to_owned(),
+                    "a concurrent write uses the same value in a unique index: retry".to_owned(),
                 )),
                 _ => Err(unexpected()),
             }

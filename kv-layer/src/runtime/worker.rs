@@ -36,12 +36,13 @@ impl Worker {
         let work = AssertUnwindSafe(work).catch_unwind().map(|done| {
             if done.is_err() {
                 tracing::error!(target: LOG_TARGET,
-                    "a transaction was broken off by a fault: the next start carries it out if it was decided"
+                    "a transaction panicked; if it was committed, the next start completes it"
                 );
             }
         });
         self.begin(Box::pin(work))?;
-        let broken = Error::Unavailable("the transaction was broken off: look whether it has happened".to_owned());
+        let broken =
+            Error::Unavailable("internal error; the transaction may have been done: check before you retry".to_owned());
         told.await.unwrap_or(Err(broken))
     }
 
@@ -57,10 +58,10 @@ impl Worker {
         let (to_do, works) = unbounded_channel();
         let thread = Builder::new().name("weir-commit".to_owned());
         let started = thread.spawn(move || block_on(do_all(works)));
-        started.map_err(|error| Error::Unavailable(format!("no thread can be started: {error}")))?;
+        started.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
         let sent = to_do.send(work);
         *queue = Some(to_do);
-        sent.map_err(|_| Error::Unavailable("the thread for transactions has ended".to_owned()))
+        sent.map_err(|_| Error::Unavailable("the transaction thread has stopped".to_owned()))
     }
 }
 

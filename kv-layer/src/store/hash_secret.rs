@@ -27,7 +27,7 @@ pub(crate) fn load_secret(node: &Node) -> [u8; SECRET_LEN] {
         Err(error) => Err(error),
     };
     if let Err(error) = made {
-        tracing::debug!(target: LOG_TARGET, %error, "cursors of scans through tables end with this process");
+        tracing::debug!(target: LOG_TARGET, %error, "cannot read or save the hash secret; scan cursors will not survive a restart");
     }
     secret
 }

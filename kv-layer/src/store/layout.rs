@@ -127,8 +127,8 @@ pub fn check_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal>
         return Ok(());
     }
     let message = format!(
-        "{KEYS}, {VALUES} and {PARTITIONER} stay as they are while the topic is a table: set kv.enable=false first, then them \
-         and kv.enable=true. Rows with other keys or values, or that lie elsewhere then, are none any more"
+        "cannot change {KEYS}, {VALUES} or {PARTITIONER} of a table: set kv.enable=false, then change them and set kv.enable=true. \
+         Records that do not fit the new format or partitioning will be skipped"
     );
     Err(Refusal::new(RefusalKind::Config, message))
 }

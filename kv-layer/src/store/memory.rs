@@ -73,7 +73,7 @@ impl Memory {
             tell();
         }
         Error::Full(format!(
-            "the keys and indexes of tables take as much memory as they may (weir.tables.memory.bytes={})",
+            "table keys and indexes have reached their memory limit (weir.tables.memory.bytes={})",
             self.bound
         ))
     }

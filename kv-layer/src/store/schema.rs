@@ -72,7 +72,7 @@ impl SchemaCodec {
     pub(crate) fn error(&self, key: &[u8], unread: SchemaError) -> Error {
         match unread {
             SchemaError::Away(why) | SchemaError::NoSchema(why) => Error::Unavailable(format!(
-                "row '{}' of {} cannot be read: {why}",
+                "cannot decode row '{}' of table {}: {why}",
                 key_text(key),
                 self.topic
             )),
@@ -104,7 +104,7 @@ impl SchemaCodec {
     fn schemas(&self) -> Result<Arc<dyn ValueCheck>> {
         self.known.get().cloned().ok_or_else(|| {
             Error::invalid(format!(
-                "the values of {} have schemas (kv.value=schema), which only a broker knows: connect to one",
+                "table {} has kv.value=schema, which needs a broker's schema registry: connect to a broker",
                 self.topic
             ))
         })

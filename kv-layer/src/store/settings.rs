@@ -43,7 +43,7 @@ pub(crate) fn says_checked(overrides: &Overrides) -> bool {
 /// Checks what the settings `kv.…` of a topic say, beyond their types.
 pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
     if overrides.get(TTL).is_some_and(|ms| ms.trim().parse() == Ok(0_i64)) {
-        let message = format!("Invalid value for {TTL}: 0 would delete every row: with -1 they do not end");
+        let message = format!("Invalid value for {TTL}: 0 would delete every row; use -1 to disable expiry");
         return Err(Refusal::new(RefusalKind::Config, message));
     }
     if let Some(Err(error)) = overrides.get(KEYS).map(|keys| keys.parse::<KeyFormat>()) {
@@ -57,15 +57,15 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
     let refused = |reason: String| Refusal::new(RefusalKind::Config, format!("Invalid value for {INDEXES}: {reason}"));
     match indexes {
         Err(error) => Err(refused(error.to_string())),
-        Ok(indexes) if !indexes.is_empty() && Layout::said(overrides).values == Values::Bytes => Err(refused(format!(
-            "the values are bytes ({VALUES}), which have no fields"
-        ))),
+        Ok(indexes) if !indexes.is_empty() && Layout::said(overrides).values == Values::Bytes => {
+            Err(refused(format!("a table with {VALUES}=bytes has no fields to index")))
+        }
         Ok(indexes) if Layout::said(overrides).by_schema && !indexes.iter().all(is_simple) => Err(refused(format!(
-            "a table with {VALUES}=schema has no unique indexes, nor any of another kind: name the fields alone"
+            "a table with {VALUES}=schema supports only plain indexes: list field names only"
         ))),
         Ok(indexes) => match indexes.iter().find(|index| index.is_unique()) {
             Some(index) if overrides.get(INVALID).is_some_and(|invalid| invalid != "reject") => Err(refused(format!(
-                "{index} needs {INVALID}=reject: else a record could come in that has no values to compare"
+                "{index} needs {INVALID}=reject, because invalid records cannot be checked for uniqueness"
             ))),
             _ => Ok(()),
         },
@@ -85,8 +85,8 @@ pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), 
         Some(index) => Err(Refusal::new(
             RefusalKind::Config,
             format!(
-                "Invalid value for {INDEXES}: {index} needs a table of one partition while a node of an earlier release may be in \
-                 the cluster, and this one has {partitions}: upgrade all nodes, then run `weir cluster upgrade`"
+                "Invalid value for {INDEXES}: {index} on a table of {partitions} partitions is not supported while nodes may run an \
+                 earlier release: upgrade all nodes, then run `weir cluster upgrade`"
             ),
         )),
     }

@@ -164,7 +164,7 @@ impl Table {
             }
             Ok(false) => {}
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "a cleaned segment cannot be read");
+                tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot read a compacted segment");
             }
         }
         let _one_at_a_time = self.applying.lock();
@@ -172,7 +172,7 @@ impl Table {
         // A key whose latest record the table does not have yet may still name an earlier one, which is gone.
         let left = self.keydir.leave_files(&numbers);
         if left > 0 {
-            tracing::debug!(target: LOG_TARGET, partition = %self.partition, left, "rows that are read slowly until they are written again");
+            tracing::debug!(target: LOG_TARGET, partition = %self.partition, left, "rows lost their file position; reads are slower until they are rewritten");
         }
         self.files.remove(&numbers);
         self.catch_up.ask();

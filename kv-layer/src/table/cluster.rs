@@ -111,7 +111,7 @@ impl Cluster {
         let image = self.node.image();
         let name = image.topic_by_id(id.topic_id).map(|topic| topic.name.to_string());
         Error::Elsewhere(format!(
-            "no node leads {}-{} for now: a majority of its replicas has to run",
+            "{}-{} has no leader: a majority of its replicas must be online",
             name.unwrap_or_else(|| id.topic_id.to_string()),
             id.partition
         ))

@@ -54,7 +54,7 @@ impl TableHandle {
 pub(crate) async fn when_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Table>> {
     let table = opening.wait_for(Option::is_some).await;
     let table = table.map_or(None, |table| table.clone());
-    let table = table.unwrap_or_else(|| Err(Error::Unavailable(format!("{partition} could not be read"))));
+    let table = table.unwrap_or_else(|| Err(Error::Unavailable(format!("cannot load {partition}"))));
     table.map_err(|error| explained(error, partition))
 }
 
@@ -62,8 +62,7 @@ pub(crate) async fn when_open(mut opening: Opening, partition: &Partition) -> Re
 pub(crate) fn explained(error: Error, partition: &Partition) -> Error {
     match error {
         Error::Full(reason) => Error::Unavailable(format!(
-            "{partition} stays closed, for {reason}: raise that, or delete rows or indexes of other tables; its topic can \
-             be read and written"
+            "cannot load {partition}: {reason}. Raise the limit, or delete rows or indexes of other tables; Kafka clients can still use the topic"
         )),
         other => other,
     }

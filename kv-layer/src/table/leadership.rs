@@ -120,7 +120,7 @@ impl Table {
             Some(told) => told.await.map_err(|_| match self.partition.out_of_service() {
                 Some(_) => self.out_of_service(),
                 None => Error::Unavailable(format!(
-                    "{} has no leader that a majority of its replicas follows: try again when more of its nodes run",
+                    "{} has no leader with a quorum: retry when a majority of its replicas is online",
                     self.partition
                 )),
             }),
@@ -138,13 +138,13 @@ impl Table {
     }
 
     pub(crate) fn led_elsewhere(&self) -> Error {
-        Error::Elsewhere(format!("another node leads {}: try again", self.partition))
+        Error::Elsewhere(format!("another node leads {}: retry", self.partition))
     }
 
     /// Another leader has written something else in the place of a write.
     pub(crate) fn overruled(&self) -> Error {
         Error::Elsewhere(format!(
-            "another node leads {} since the write came, and it was not done: try again",
+            "the leader of {} changed, and the write was not applied: retry",
             self.partition
         ))
     }
@@ -152,7 +152,7 @@ impl Table {
     /// Another leader may have a write, or not.
     pub(crate) fn in_doubt(&self) -> Error {
         Error::Unavailable(format!(
-            "another node leads {} since the write came, which may have been done: look before you repeat it",
+            "the leader of {} changed, and the write may have been done: check before you retry",
             self.partition
         ))
     }

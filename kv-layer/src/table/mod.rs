@@ -261,7 +261,7 @@ impl Table {
 
     pub(crate) fn out_of_service(&self) -> Error {
         let reason = self.partition.out_of_service();
-        let reason = reason.unwrap_or_else(|| "this node does not lead it".to_owned());
+        let reason = reason.unwrap_or_else(|| "this node is not its leader".to_owned());
         Error::Unavailable(format!("{}: {reason}", self.partition))
     }
 

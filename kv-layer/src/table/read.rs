@@ -194,7 +194,7 @@ impl Table {
 
     fn changes_too_fast(&self) -> Error {
         Error::Unavailable(format!(
-            "a row of {} cannot be found again: its log changes too fast",
+            "a row of {} moved too often during the read: retry",
             self.partition
         ))
     }

@@ -77,7 +77,7 @@ impl Table {
         match self.layout.by_schema && Write::values(writes).flatten().any(|value| !is_framed(value)) {
             false => Ok(()),
             true => Err(Error::invalid(format!(
-                "the values of {} have schemas (kv.value=schema), and this one has none: write it over HTTP, or with a serializer",
+                "table {} has kv.value=schema, but the value has no schema id: write over HTTP or with a serializer",
                 self.partition.topic
             ))),
         }
@@ -92,7 +92,7 @@ impl Table {
         match self.value_check.get() {
             Some(check) => check.clone().check_values(topic, writes).await,
             None => Err(Error::invalid(format!(
-                "{topic} takes only values that fit a schema (weir.schema.validation), which only a broker can tell: write there"
+                "table {topic} has weir.schema.validation, which needs a broker: write through a broker"
             ))),
         }
     }

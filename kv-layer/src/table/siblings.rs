@@ -45,7 +45,7 @@ impl Table {
     pub(crate) async fn sibling(&self, id: GroupId) -> Result<Arc<Table>> {
         let (opening, partition) = self.opening(id).ok_or_else(|| {
             Error::Unavailable(format!(
-                "{}-{} is not open at this node, and unique values are compared with its rows: try again",
+                "cannot check unique values: {}-{} is not open on this node; retry",
                 self.partition.topic, id.partition
             ))
         })?;

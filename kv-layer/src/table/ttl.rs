@@ -62,7 +62,7 @@ impl Table {
             self.ends.lacks_times(0..self.applied());
         }
         let more = self.read_times().inspect_err(|error| {
-            tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, "{TTL} is not in force yet: the log cannot be read");
+            tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, "cannot read the log; {TTL} does not apply yet");
         });
         more.unwrap_or(false)
     }

@@ -47,7 +47,7 @@ impl Topic {
     /// The rows of these keys at one moment, in a cluster: each is held until all are read.
     pub async fn moment(&self, keys: &[Bytes]) -> Result<Snapshot> {
         if keys.len() > MAX_TOGETHER {
-            let reason = format!("{MAX_TOGETHER} rows of several partitions are read together at most");
+            let reason = format!("a multi-partition read is limited to {MAX_TOGETHER} rows");
             return Err(Error::invalid(reason));
         }
         let Some(placed) = self.placed().await? else {
@@ -153,7 +153,7 @@ pub(super) async fn commit(
             transaction.missing.push(topic.name().to_owned());
             continue;
         }
-        let gone = || Error::Unavailable(format!("{} was deleted just now", topic.name));
+        let gone = || Error::Unavailable(format!("table {} was just deleted", topic.name));
         let placed = topic.placed().await?.ok_or_else(gone)?;
         for (id, share) in topic.shares_of(&placed, commit, &mut asked, place)? {
             places.push((place, id.partition));

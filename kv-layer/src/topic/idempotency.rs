@@ -66,7 +66,12 @@ impl Topic {
                 }
                 false => match self.local(Needed::Keys(keys)).await? {
                     Some(local) if local.layout == layout => local.get(partition)?.earlier(&writes).await?,
-                    Some(_) => return Err(Error::Unavailable(format!("{} has just changed: try again", self.name))),
+                    Some(_) => {
+                        return Err(Error::Unavailable(format!(
+                            "table {} was just redefined: retry",
+                            self.name
+                        )));
+                    }
                     None => continue,
                 },
             };

@@ -517,7 +517,7 @@ impl Topic {
         };
         self.given.note(self.tables.define(&self.name, &made).await?);
         let tables = Box::pin(self.tables.find_local(&self.name, needed)).await?;
-        let gone = || Error::Unavailable(format!("{} was deleted just now", self.name));
+        let gone = || Error::Unavailable(format!("table {} was just deleted", self.name));
         let tables = tables.ok_or_else(gone)?;
         Ok(self.remember(tables))
     }

@@ -37,7 +37,7 @@ impl Topic {
     /// Refuses who means the past, and is about to read the rows of now.
     pub(super) fn check_present(&self) -> Result<()> {
         match self.past() {
-            Some(_) => Err(AsOf::refusal("this cannot be asked of the past".to_owned())),
+            Some(_) => Err(AsOf::refusal("this operation does not support as_of".to_owned())),
             None => Ok(()),
         }
     }

@@ -109,17 +109,14 @@ pub async fn commit_all(
 ) -> Result<Vec<Vec<Option<Revision>>>> {
     let mut names = HashSet::new();
     if let Some((topic, _)) = commits.iter().find(|(topic, _)| !names.insert(topic.name())) {
-        let reason = format!(
-            "table {} is named twice: a transaction has one list for each",
-            topic.name()
-        );
+        let reason = format!("table {} appears twice in the transaction: list it once", topic.name());
         return Err(Error::invalid(reason));
     }
     let keys = commits.iter().enumerate();
     let keys = keys.flat_map(|(topic, (_, commit))| keys_of(commit).map(move |key| (topic, key)));
     check_together(keys)?;
     if commits.iter().map(|(_, commit)| commit.searches.len()).sum::<usize>() > MAX_SEARCHES {
-        let reason = format!("a transaction has {MAX_SEARCHES} searches at most");
+        let reason = format!("a transaction is limited to {MAX_SEARCHES} queries");
         return Err(Error::invalid(reason));
     }
     let revisions: Vec<_> = commits
@@ -239,12 +236,14 @@ pub fn check_together<'k, T: Eq + std::hash::Hash>(keys: impl Iterator<Item = (T
         count += 1;
         if !distinct.insert((table, key)) {
             return Err(Error::invalid(format!(
-                "row '{}' is named twice: a transaction reads or writes it once",
+                "row '{}' appears twice in the transaction: read or write it once",
                 key_text(key)
             )));
         }
         if count > MAX_TOGETHER {
-            return Err(Error::invalid(format!("a transaction has {MAX_TOGETHER} rows at most")));
+            return Err(Error::invalid(format!(
+                "a transaction is limited to {MAX_TOGETHER} rows"
+            )));
         }
     }
     Ok(())

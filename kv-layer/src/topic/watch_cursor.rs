@@ -28,7 +28,7 @@ impl Topic {
         match is_own {
             true => Ok(()),
             false => Err(Error::invalid(format!(
-                "{place} is a place in another table than {}, or in one that was deleted: confirm one that its watcher was told",
+                "cursor {place} is not from table {}, or the table was recreated: confirm a cursor from its watch",
                 self.name
             ))),
         }

@@ -94,7 +94,7 @@ impl Topic {
             return match self.only_json {
                 false => Ok(()),
                 true => Err(Error::invalid(format!(
-                    "the values of {} are bytes (kv.value=bytes): choose another topic for these rows",
+                    "table {} has kv.value=bytes: use another topic for JSON rows",
                     self.name()
                 ))),
             };

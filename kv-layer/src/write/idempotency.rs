@@ -184,7 +184,7 @@ impl Table {
             match found.contains(&None) && ledger.is_in_doubt(first, now_ms) {
                 false => Ok(found),
                 true => Err(Error::Unavailable(format!(
-                    "{} no longer has all ids of the time of the first try, which may have been done: look before you repeat it",
+                    "{} no longer has the idempotency keys from the time of the first attempt, which may have been done: check before you retry",
                     self.partition
                 ))),
             }

@@ -88,7 +88,7 @@ impl Gate for LoadingGate {
         match partition.repeat_of(batch, now_ms)? {
             Some(repeat) => Ok(repeat),
             None => Err(AppendError::NotChecked(format!(
-                "{} has unique indexes or kv.isolation=strict, and its rows are being read: try again soon",
+                "table {} is loading, and has a unique index or kv.isolation=strict: retry shortly",
                 partition.topic
             ))),
         }

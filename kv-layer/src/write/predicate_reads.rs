@@ -154,7 +154,7 @@ impl Table {
 
     fn written_too_fast(&self) -> Error {
         Error::Unavailable(format!(
-            "more was written to {} since the transaction has searched there than can be looked at: search again",
+            "too many writes to {} to validate the transaction's queries: retry the transaction",
             self.partition
         ))
     }

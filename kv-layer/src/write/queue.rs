@@ -53,13 +53,11 @@ impl Table {
                 // The other writers get the same error here, and nobody must wait for their unique values.
                 self.queue.0.lock().clear();
                 let partition = &self.partition;
-                return unavailable(format!(
-                    "{partition} has become another table just now, or none: try again"
-                ));
+                return unavailable(format!("table {partition} was just deleted or redefined: retry"));
             }
             let batch = self.queue.next_batch();
             if batch.is_empty() {
-                return unavailable("a write that was under way with this one has failed".to_owned());
+                return unavailable("another write in the same batch failed".to_owned());
             }
             self.decide_all(&batch);
         }

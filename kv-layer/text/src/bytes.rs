@@ -47,7 +47,7 @@ impl Segment {
     pub fn from_bytes(mut bytes: &[u8]) -> Result<Self> {
         let rest = &mut bytes;
         if number(rest)? != WORDS_VERSION {
-            return Err(broken("its words are those of another release"));
+            return Err(broken("it was tokenized by another release"));
         }
         let mut rows = Vec::new();
         for _ in 0..number(rest)? {
@@ -64,7 +64,9 @@ impl Segment {
 }
 
 fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
-    let (taken, behind) = rest.split_first_chunk().ok_or_else(|| broken("it ends early"))?;
+    let (taken, behind) = rest
+        .split_first_chunk()
+        .ok_or_else(|| broken("the data is truncated"))?;
     *rest = behind;
     Ok(*taken)
 }
@@ -75,5 +77,5 @@ fn number(rest: &mut &[u8]) -> Result<u32> {
 
 fn part<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8]> {
     let len = number(rest)? as usize;
-    rest.split_off(..len).ok_or_else(|| broken("it ends early"))
+    rest.split_off(..len).ok_or_else(|| broken("the data is truncated"))
 }

@@ -18,5 +18,5 @@ pub use shelf::Shelf;
 use model::Error;
 
 fn broken(error: impl std::fmt::Display) -> Error {
-    Error::Unavailable(format!("a text index cannot be used: {error}"))
+    Error::Unavailable(format!("text index error: {error}"))
 }

@@ -112,7 +112,7 @@ impl Segment {
         let index = Index::open(files.clone()).map_err(broken)?;
         let reader = SegmentReader::open(&only_one(&index)?).map_err(broken)?;
         if reader.max_doc() as usize != rows.len() {
-            return Err(broken("a segment has other rows than it names"));
+            return Err(broken("a segment's row count is inconsistent"));
         }
         rows.shrink_to_fit();
         Ok(Segment {

@@ -38,7 +38,7 @@ impl Background {
             }
         };
         let thread = Builder::new().name(name.to_owned()).spawn(run);
-        let thread = thread.map_err(|error| Error::Unavailable(format!("no thread can be started: {error}")))?;
+        let thread = thread.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
         Ok(Background {
             thread: Some(thread),
             is_unwanted,

@@ -168,7 +168,7 @@ impl KvChanges {
     pub async fn confirm(&mut self) -> Result<()> {
         let Some(group) = &self.group else {
             return Err(Error::invalid(
-                "only a watcher with a name is remembered: give it one with group(name)",
+                "confirm() needs a group: call group(name) on the watch first",
             ));
         };
         if let Some(place) = self.watch.as_ref().map(Watch::place) {

@@ -108,13 +108,13 @@ impl Ledger {
             Ok(place) => match &request.rows[place] {
                 row if row.asked == once.asked => Ok(Some(EarlierAttempt::Written(row.offset, row.number))),
                 _ => Err(Error::invalid(
-                    "this Idempotency-Key was used for another write of the row: a repeat says the same, and a new write has a new one",
+                    "this Idempotency-Key was used for a different write to the row: send the same request, or use a new key",
                 )),
             },
             Err(place) if request.rows.get(place).is_some_and(|row| row.key == key) => Ok(Some(EarlierAttempt::Passed)),
             Err(_) if once.age_ms.is_some_and(|age_ms| age_ms < request.age_ms) => Err(WriteId::overtaken()),
             Err(_) if request.rows.len() >= MAX_ROWS => Err(Error::invalid(format!(
-                "this Idempotency-Key was used for {MAX_ROWS} other writes: each request has a new one, or a higher Weir-Sequence"
+                "this Idempotency-Key was already used for {MAX_ROWS} writes: use a new key or a higher Weir-Sequence for each request"
             ))),
             Err(_) => Ok(None),
         }

@@ -89,7 +89,7 @@ impl WriteId {
 
     /// What a try meets behind another one: [`Topic::earlier`](crate::Topic::earlier) tells what that has done.
     pub fn overtaken() -> Error {
-        Error::invalid("another try of this request, or a request with a higher sequence, has come first")
+        Error::invalid("superseded by another attempt of this request, or by a request with a higher sequence")
     }
 
     pub(crate) fn has_id_of(&self, other: &WriteId) -> bool {

@@ -55,6 +55,7 @@ impl DuplicateScan {
 
     /// Its index is gone: nobody has to wait for it any more.
     pub(crate) fn end(&self) {
-        self.state.send_replace(UniqueState::Failed("it was taken away".into()));
+        self.state
+            .send_replace(UniqueState::Failed("the index was dropped".into()));
     }
 }

@@ -72,16 +72,16 @@ impl std::fmt::Display for UniqueState {
         match self {
             UniqueState::Building {
                 problem: Some(problem), ..
-            } => write!(f, "building, which is tried again: {problem}"),
+            } => write!(f, "building, will retry: {problem}"),
             UniqueState::Building { .. } | UniqueState::Checked => f.write_str("building"),
             UniqueState::Ready => f.write_str("ready"),
             UniqueState::Failed(shared) => write!(
                 f,
-                "failed, and refuses nothing: {shared}. Change or delete rows until none share a value: then it comes into force"
+                "failed, not enforced: {shared}. Change or delete the duplicates, and it takes effect"
             ),
             UniqueState::Shared(shared) => write!(
                 f,
-                "failed, but lets no more rows share a value: {shared}. Change or delete rows until none do: then it is ready"
+                "failed, but enforced for new writes: {shared}. Change or delete the duplicates, and it becomes ready"
             ),
         }
     }
@@ -257,7 +257,7 @@ impl Constraints {
     pub(crate) fn not_checked(&self) -> Option<String> {
         let rules = self.0.load();
         let opening = rules.iter().find(|rule| rule.state.borrow().do_writes_wait());
-        opening.map(|rule| format!("the unique index {} is being built: try again soon", rule.name))
+        opening.map(|rule| format!("unique index {} is being built: retry shortly", rule.name))
     }
 }
 

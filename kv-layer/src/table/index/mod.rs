@@ -246,16 +246,11 @@ impl Table {
             let (table, defined) = (self.clone(), definition.clone());
             let build = async move {
                 let filled = catch_unwind(AssertUnwindSafe(|| table.fill_index(&defined)));
-                let broke = |_| {
-                    Err(Error::Unavailable(format!(
-                        "the index {} cannot be built",
-                        defined.over
-                    )))
-                };
+                let broke = |_| Err(Error::Unavailable(format!("cannot build index {}", defined.over)));
                 table.finish_index(&defined, filled.unwrap_or_else(broke));
             };
             if let Err(error) = self.on_own_thread("weir-index", Box::pin(build)) {
-                let error = Error::Unavailable(format!("no thread can be started: {error}"));
+                let error = Error::Unavailable(format!("cannot start a thread: {error}"));
                 self.finish_index(&definition, Err(error));
             }
         }
@@ -263,7 +258,7 @@ impl Table {
         built
             .ok()
             .flatten()
-            .unwrap_or_else(|| Err(Error::Unavailable(format!("the index {over} could not be built"))))
+            .unwrap_or_else(|| Err(Error::Unavailable(format!("cannot build index {over}"))))
     }
 
     /// Whether an index is being built, and searches wait for it.
@@ -455,7 +450,7 @@ impl Table {
 }
 
 fn taken_away(over: &IndexKind) -> Error {
-    Error::Unavailable(format!("the index {over} was taken away just now: search again"))
+    Error::Unavailable(format!("index {over} was just dropped: retry the query"))
 }
 
 /// The part that has the rows by their values.

@@ -118,8 +118,7 @@ impl Table {
             return Err(AppendError::Record {
                 record: 0,
                 reason: format!(
-                    "{topic} has a unique index, and takes no records in a Kafka transaction: produce without transactional.id, or \
-                     take the index away"
+                    "table {topic} has a unique index and rejects transactional records: produce without transactional.id, or drop the index"
                 ),
                 rests_on: None,
             });
@@ -164,7 +163,7 @@ impl Table {
             }
             if self.node.clock().monotonic_ms() >= until_ms {
                 return Err(Error::Unavailable(format!(
-                    "a Kafka transaction is open in {} since offset {}, and nothing was done: try again when it has ended",
+                    "a Kafka transaction is open in {} since offset {}; the request had no effect: retry after it ends",
                     self.partition,
                     self.stable().offset
                 )));

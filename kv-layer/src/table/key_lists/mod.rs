@@ -143,7 +143,7 @@ impl Table {
         if is_whole {
             self.has_applied(end);
         } else {
-            tracing::warn!(target: LOG_TARGET, partition = %self.partition, "a list of keys is damaged: the log is read in its place");
+            tracing::warn!(target: LOG_TARGET, partition = %self.partition, "a key list is corrupt; reading the log instead");
             // They are made anew.
             self.lists.lock().listed.clear();
         }
@@ -189,7 +189,7 @@ impl Table {
     }
 
     fn cannot_list(&self, error: &model::Error) {
-        tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "a segment gets no list of its keys: the next start reads it");
+        tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot write a key list; the next start reads the segment");
     }
 
     /// The first segment that lacks a list, and up to which byte and offset it gets one. Lists of segments that are gone go as well.

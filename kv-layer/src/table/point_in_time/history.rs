@@ -134,8 +134,7 @@ impl History {
         match used < bound - bound / LEFT_FREE {
             true => Ok(()),
             false => Err(Error::Unavailable(format!(
-                "the past of {} finds no room in memory: raise weir.tables.memory.bytes ({bound}), or keep less of it \
-                 (min.compaction.lag.ms)",
+                "not enough memory for the history of {}: raise weir.tables.memory.bytes ({bound}) or lower min.compaction.lag.ms",
                 table.partition
             ))),
         }

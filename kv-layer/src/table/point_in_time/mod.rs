@@ -75,7 +75,7 @@ impl Table {
     async fn at_time(self: &Arc<Self>, ms: i64) -> Result<TableAsOf> {
         let ahead_ms = ms.saturating_sub(self.node.clock().wall_ms());
         if ahead_ms > AHEAD_MS {
-            let reason = format!("that time is still {} s away: name one that has been", ahead_ms / 1000);
+            let reason = format!("that time is {} s in the future", ahead_ms / 1000);
             return Err(AsOf::refusal(reason));
         }
         let first_later = || {
@@ -104,15 +104,12 @@ impl Table {
         let (partition, stable) = (&self.partition, self.stable());
         if revision.partition != partition.id.partition {
             return Err(AsOf::refusal(format!(
-                "{revision} is a moment of partition {} alone, and says nothing of {partition}: name a time",
+                "revision {revision} belongs to partition {} and does not apply to {partition}: use a time",
                 revision.partition
             )));
         }
         if !(self.reader.start_offset()..stable.offset).contains(&revision.offset) {
-            let reason = format!(
-                "{} has no revision {revision}: name one that it has given",
-                partition.topic
-            );
+            let reason = format!("table {} has no revision {revision}", partition.topic);
             return Err(AsOf::refusal(reason));
         }
         let until = revision.offset + 1;
@@ -199,7 +196,7 @@ impl TableAsOf {
 
     fn cleaned_meanwhile(&self) -> Error {
         let partition = &self.table.partition;
-        let reason = format!("{partition} was compacted while its past was read: try again");
+        let reason = format!("{partition} was compacted during a point-in-time read: retry");
         self.check_reach().err().unwrap_or(Error::Unavailable(reason))
     }
 }

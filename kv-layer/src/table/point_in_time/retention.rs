@@ -50,13 +50,13 @@ impl TableAsOf {
         let lag_ms = table.own_lag_ms();
         if lag_ms <= 0 {
             return Err(AsOf::refusal(format!(
-                "{topic} keeps no past: set {LAG} on its topic to as far back as you want to read, in milliseconds"
+                "table {topic} keeps no history: set {LAG} on its topic to how far back you want to read"
             )));
         }
         let age_ms = table.node.clock().wall_ms().saturating_sub(self.lasted_ms);
         if age_ms > lag_ms {
             return Err(AsOf::refusal(format!(
-                "{topic} keeps its past for {lag_ms} ms ({LAG}), and that moment was over {age_ms} ms ago: name a later one"
+                "table {topic} keeps {lag_ms} ms of history ({LAG}), but that point is {age_ms} ms old: use a later one"
             )));
         }
         let is_cleaned = table.reader.segments().first().is_some_and(|it| it.cleaned().is_some());
@@ -64,7 +64,7 @@ impl TableAsOf {
         let begin = table.reader.first_uncleaned().max(table.reader.start_offset());
         match self.until < begin || is_cleaned && self.lasted_ms < table.reached_ms()? {
             true => Err(AsOf::refusal(format!(
-                "{topic} was compacted while its {LAG} was shorter, and may have lost rows of that moment: name a later one"
+                "table {topic} was compacted while its {LAG} was shorter, so that point may be incomplete: use a later one"
             ))),
             false => Ok(()),
         }

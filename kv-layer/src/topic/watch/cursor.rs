@@ -63,7 +63,7 @@ fn tag<'p>(read: impl Iterator<Item = (&'p Partition, i64)>, min_epoch: i32) -> 
 pub(super) fn behind(revision: Revision, tables: &[Arc<Table>]) -> Result<(Vec<i64>, Option<i64>)> {
     let ([table], 0) = (tables, revision.partition) else {
         return Err(Error::invalid(format!(
-            "{revision} is a place in one partition, and the table has {}: go on from a watcher's cursor",
+            "revision {revision} covers one partition, but the table has {}: resume from a watch cursor",
             tables.len()
         )));
     };

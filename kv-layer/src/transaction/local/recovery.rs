@@ -40,7 +40,8 @@ impl LocalCoordinator {
             let row = row?;
             let id = <[u8; 8]>::try_from(&*row.key).map(u64::from_be_bytes).ok();
             let (id, decision) = id.zip(Decision::decode(row.value)).ok_or_else(|| {
-                let reason = "a newer version has begun transactions here that are not finished: start it once";
+                let reason =
+                    "a newer Weir version left unfinished transactions: start that version once to finish them";
                 Error::Unavailable(reason.to_owned())
             })?;
             decisions.insert(id, decision);
@@ -79,7 +80,7 @@ impl LocalCoordinator {
                 Ok(row) => decisions.extend(row.and_then(|row| Some((id, Decision::decode(row.value)?)))),
                 // Its partitions must stay closed: they lack its rows.
                 Err(error) => {
-                    tracing::debug!(target: LOG_TARGET, %error, "a transaction's decision cannot be read for now");
+                    tracing::debug!(target: LOG_TARGET, %error, "cannot read a transaction's commit record; will retry");
                     let open = self.open.lock();
                     for part in open.commits.get(&id).into_iter().flatten() {
                         partitions.remove(&part.id);
@@ -97,7 +98,7 @@ impl LocalCoordinator {
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
-                tracing::debug!(target: LOG_TARGET, %error, "rows of transactions cannot be written to a partition for now");
+                tracing::debug!(target: LOG_TARGET, %error, "cannot write the rows of committed transactions; will retry");
             }
         }
     }

@@ -67,6 +67,6 @@ impl Cluster {
 
 fn is_needed(node: i32) -> Error {
     Error::Elsewhere(format!(
-        "node {node} has to run: the first transaction of a cluster that goes over several partitions needs all nodes, later ones do not"
+        "node {node} must be online: a cluster's first multi-partition transaction needs all nodes; later ones do not"
     ))
 }

@@ -57,7 +57,7 @@ impl DecidedPart {
             Some(DecidedPart { mark, part })
         });
         owed.ok_or_else(|| {
-            Error::Unavailable("a newer version has begun transactions that are not finished".to_owned())
+            Error::Unavailable("a newer Weir version left unfinished transactions: upgrade this node".to_owned())
         })
     }
 }
@@ -95,7 +95,7 @@ impl Cluster {
         let written = join_all(writing).await;
         for ((place, _), first) in owed.iter().zip(written) {
             let first = first.ok().flatten().ok_or_else(|| {
-                let reason = "the transaction has happened, but some of its rows cannot be written for now";
+                let reason = "the commit has happened, but some rows are not written yet and will follow; do not retry";
                 Error::Unavailable(reason.to_owned())
             })?;
             assign_offsets(&mut done[*place].outcomes, Outcome::Written(first));

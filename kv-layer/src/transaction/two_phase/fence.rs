@@ -25,7 +25,7 @@ impl Cluster {
                 participant.fenced(term, fenced.as_ref().err());
                 let Err(error) = fenced else { return };
                 if let Some(repeated) = self.node.may_say("a table's fence", &error) {
-                    tracing::warn!(target: LOG_TARGET, partition = %participant.partition, %error, repeated, "a table waits for what transactions owe it");
+                    tracing::warn!(target: LOG_TARGET, partition = %participant.partition, %error, repeated, "table is unavailable until its pending transactions are recovered");
                 }
                 self.network.pause(AGAIN_MS).await;
             }

@@ -75,7 +75,7 @@ impl Cluster {
             answer if held.since_ms + REQUEST_TIMEOUT_MS <= self.now_ms() => {
                 let why = answer.err().map(|error| format!(": {error}")).unwrap_or_default();
                 let reason = format!(
-                    "a transaction holds rows of {}, and cannot go on for now{why}",
+                    "rows of {} are locked by a stalled transaction{why}",
                     participant.partition
                 );
                 held.hold.is_stuck(&model::Error::Unavailable(reason));

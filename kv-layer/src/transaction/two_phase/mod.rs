@@ -101,7 +101,7 @@ impl Cluster {
         let (count, request) = (transaction.shares.len(), Request::Commit(transaction));
         match self.retry(|| self.ask_leader(DECISIONS, &request)).await? {
             Response::Done(done) if done.len() == count => Ok(done),
-            Response::Done(_) => Err(Error::Elsewhere("a table was made just now: try again".to_owned())),
+            Response::Done(_) => Err(Error::Elsewhere("a table was just created: retry".to_owned())),
             _ => Err(unexpected()),
         }
     }

@@ -166,7 +166,7 @@ pub(super) fn count_found(bytes: &mut usize, row: &Option<FoundRow>) -> Result<(
     match *bytes <= MAX_BYTES_FOUND {
         true => Ok(()),
         false => Err(Error::TooLarge {
-            what: "what is read of several partitions at once".to_owned(),
+            what: "the result of a multi-partition read".to_owned(),
             limit: MAX_BYTES_FOUND as u64,
         }),
     }

@@ -47,7 +47,8 @@ impl Table {
             .filter(|old| !rules.iter().any(|new| Arc::ptr_eq(new, old)))
         {
             // Nobody has to wait for it any more.
-            gone.state.send_replace(UniqueState::Failed("it was taken away".into()));
+            gone.state
+                .send_replace(UniqueState::Failed("the index was dropped".into()));
             gone.survey.end();
         }
         self.uniques.0.store(Arc::new(rules));
@@ -126,7 +127,7 @@ impl Table {
                 Err(Error::Elsewhere(_)) => {}
                 Err(error) => {
                     build.not_before = self.node.clock().monotonic_ms() + PAUSE_MS;
-                    tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %rule.name, %error, "a unique index cannot be built");
+                    tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %rule.name, %error, "cannot build a unique index; will retry");
                     let writes_wait = rule.state.borrow().do_writes_wait();
                     let problem = Some(error.to_string().into());
                     rule.state.send_replace(UniqueState::Building { writes_wait, problem });
@@ -182,7 +183,7 @@ impl Table {
             true => UniqueState::Ready,
             false => {
                 let said = shared.said.join("; ");
-                tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %rule.name, said, "a unique index has failed");
+                tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %rule.name, said, "unique index failed: change or delete the rows with duplicate values");
                 UniqueState::Failed(said.into())
             }
         });

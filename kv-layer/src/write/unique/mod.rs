@@ -168,7 +168,7 @@ impl Table {
         let ended = ended.map_err(|Violation { row, index }| {
             let key = records[row].key.as_deref().unwrap_or_default();
             let reason = format!(
-                "row '{}' has the same {index} as another one, and that index of {} is unique",
+                "row '{}' violates unique index {index} of table {}: another row has the same value",
                 key_text(key),
                 self.partition.topic
             );
@@ -197,7 +197,7 @@ impl Table {
                 .await?;
             let state = rule.state.borrow().clone();
             if state.do_writes_wait() {
-                return Err(Error::Unavailable(format!("the unique index {}: {state}", rule.name)));
+                return Err(Error::Unavailable(format!("unique index {}: {state}", rule.name)));
             }
             let has_too_many = |write: &&Write| write.value.as_ref().is_some_and(|value| rule.has_too_many(value));
             if let Some(write) = writes.iter().find(has_too_many) {

@@ -11,7 +11,7 @@ use super::{Answer, Field, Query, Row, version};
 
 /// A grouped query, created by [`Query::group_by`]. Each aggregate returns the groups sorted by their group key, which is decoded as `K`.
 /// There can be at most 100,000 groups.
-#[must_use = "say what is wanted of each group, such as `count()`"]
+#[must_use = "call an aggregate, such as `count()`"]
 #[derive(Debug)]
 pub struct Grouped<T> {
     query: Query<T>,
@@ -196,11 +196,11 @@ fn number<N: DeserializeOwned>(name: &str, json: Option<&str>) -> Result<N> {
     serde_json::from_str(json.ok_or_else(unreadable)?).map_err(|error| {
         let wanted = std::any::type_name::<N>();
         Error::invalid(format!(
-            "{name} cannot be read as {wanted}: {error}: ask for a type that holds it"
+            "{name} cannot be read as {wanted}: {error}; use a type that can hold it"
         ))
     })
 }
 
 fn unreadable() -> Error {
-    Error::Unavailable("the broker has answered with other groups than were asked for".to_owned())
+    Error::Unavailable("the broker returned unexpected groups".to_owned())
 }

@@ -13,8 +13,8 @@ use super::Where;
 
 /// A struct whose fields can be used in queries. Implemented by `#[derive(Collection)]`.
 #[diagnostic::on_unimplemented(
-    message = "the fields of `{Self}` cannot be named",
-    note = "write `#[derive(weir::Collection)]` above `{Self}`"
+    message = "the fields of `{Self}` cannot be used in queries",
+    note = "add `#[derive(weir::Collection)]` to `{Self}`"
 )]
 pub trait Fields: Sized + 'static {
     /// The fields, in rows `R`.
@@ -83,7 +83,7 @@ impl Place {
         match V::value(value) {
             // A number that is none is written so.
             Ok(Value::Null) => Err(refused(format!(
-                "{} cannot be compared with nothing: ask `is_none()`",
+                "cannot compare {} with null: use `is_none()`",
                 self.path()
             ))),
             Ok(value) => Ok(value),

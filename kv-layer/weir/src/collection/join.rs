@@ -78,7 +78,11 @@ impl<T: Row> Query<T> {
             run: Box::new(move |is_page| {
                 Box::pin(async move {
                     if columns.len() != C::KEY.len() {
-                        let reason = format!("name as many fields as a key of {} has: {}", C::TOPIC, C::KEY.len());
+                        let reason = format!(
+                            "with_one needs as many fields as the key of {} has: {}",
+                            C::TOPIC,
+                            C::KEY.len()
+                        );
                         return Err(Error::invalid(reason));
                     }
                     let page = self.rows(is_page).await?;
@@ -164,7 +168,7 @@ fn read_if<T: Row>(find: &Find, matcher: &Matcher<Typed<T>>, key: &[u8], value: 
 fn keys<T: Row>(rows: &[T]) -> Result<Vec<Value>> {
     let [key] = T::KEY else {
         return Err(Error::invalid(format!(
-            "a key of {} has several fields, which no single field holds: search the other rows, and use with_one",
+            "with_many does not support {}, whose key has several fields: query the other rows and use with_one",
             T::TOPIC
         )));
     };

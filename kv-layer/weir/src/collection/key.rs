@@ -11,8 +11,8 @@ use super::version::Converted;
 
 /// The row type of a collection. Implemented by `#[derive(Collection)]` for a struct with a `#[key]`.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no type of rows",
-    note = "write `#[derive(weir::Collection)]` above `{Self}`, and `#[key]` above the field that names a row"
+    message = "`{Self}` is not a row type",
+    note = "add `#[derive(weir::Collection)]` to `{Self}`, and `#[key]` to its key field"
 )]
 pub trait Row: Fields + Serialize + DeserializeOwned + Send + Sync {
     /// The key as methods take it: `&str` for a `String` field, otherwise the field's type. A composite key is a tuple.
@@ -142,12 +142,12 @@ impl KeyText {
 
 /// A field of a key: text as it is, else what stands in a row's JSON.
 pub(super) fn text(field: &impl Serialize) -> Result<String> {
-    let refused = |error| Error::invalid(format!("a key cannot be written: {error}"));
+    let refused = |error| Error::invalid(format!("cannot serialize the key: {error}"));
     let json = serde_json::to_string(field).map_err(refused)?;
     match json.as_bytes() {
         [b'"', ..] => serde_json::from_str(&json).map_err(refused),
         [b'{' | b'[' | b'n', ..] => Err(Error::invalid(format!(
-            "a key is text, a number or the like, not {json}"
+            "a key must be a string, number or boolean, not {json}"
         ))),
         _ => Ok(json),
     }

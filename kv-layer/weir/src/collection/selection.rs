@@ -8,8 +8,8 @@ use super::{Field, List};
 
 /// A field type that can be decoded without the rest of its row. A field with `#[serde(with = …)]` cannot.
 #[diagnostic::on_unimplemented(
-    message = "this field cannot be read without its row",
-    note = "serde writes it by a function of its own: read whole rows"
+    message = "this field cannot be decoded without its row",
+    note = "it has a custom serializer: read whole rows instead"
 )]
 pub trait Plain: 'static {
     /// The decoded type: `String` for text.
@@ -57,7 +57,7 @@ impl Chosen {
         };
         read.map_err(|error| {
             let advice = match values.contains(&"null") {
-                true => " (what can be missing is an `Option`)",
+                true => " (use an `Option` for a field that can be missing)",
                 false => "",
             };
             let (fields, wanted) = (Column::text(&self.columns), std::any::type_name::<O>());

@@ -21,14 +21,14 @@ pub(crate) fn written<T: Row>(row: &T) -> Result<(Vec<u8>, Vec<u8>)> {
 
 /// A row as serde writes it.
 pub(crate) fn json<T: Row>(row: &T) -> Result<Vec<u8>> {
-    serde_json::to_vec(row).map_err(|error| Error::invalid(format!("the row cannot be written: {error}")))
+    serde_json::to_vec(row).map_err(|error| Error::invalid(format!("cannot serialize the row: {error}")))
 }
 
 /// The same, and what is read of it. What could not be read again is refused: `serde_json` writes a number that is none as `null`,
 /// for one.
 fn checked<T: Row>(row: &T) -> Result<(Vec<u8>, T)> {
     let value = json(row)?;
-    let unreadable = |error| Error::invalid(format!("the row would not be read again as it is written: {error}"));
+    let unreadable = |error| Error::invalid(format!("the serialized row cannot be deserialized: {error}"));
     let copy = serde_json::from_slice(&value).map_err(unreadable)?;
     Ok((value, copy))
 }
@@ -58,7 +58,7 @@ pub(super) fn read_plain<T: Row>(key: &[u8], value: &[u8]) -> Result<T> {
     if own != key {
         return Err(unfit(
             key,
-            format!("its type writes this key as '{}'", String::from_utf8_lossy(&own)),
+            format!("its type serializes this key as '{}'", String::from_utf8_lossy(&own)),
         ));
     }
     Ok(row)
@@ -87,7 +87,7 @@ fn keeps_key<T: Row>(row: &T, key: &[u8]) -> Result<()> {
     let names: Vec<_> = T::KEY.iter().map(KeyField::name).collect();
     Err(Error::Invalid {
         field: Some(names.join("+")),
-        reason: "a row keeps its key: write a new row, and delete this one".to_owned(),
+        reason: "cannot change a row's key: write a new row and delete this one".to_owned(),
     })
 }
 

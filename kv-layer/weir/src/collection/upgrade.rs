@@ -70,11 +70,7 @@ impl CompletionGuard {
 
 impl Drop for CompletionGuard {
     fn drop(&mut self) {
-        let panicked = || {
-            Err(Error::invalid(
-                "the conversion of a row, or its before_write, has panicked",
-            ))
-        };
+        let panicked = || Err(Error::invalid("a row's conversion or before_write panicked"));
         let mut outcome = lock(&self.outcome);
         outcome.result = Some(self.result.take().unwrap_or_else(panicked));
         let waits = outcome.waits.take();

@@ -47,22 +47,22 @@ pub(super) fn read<T: Row>(key: &[u8], value: &[u8]) -> Result<(T, Option<Vec<u8
     let Converted { row, known } = convert(key, value)?;
     match row.key().text()? == key {
         true => Ok((row, Some(known))),
-        false => Err(stored::unfit(key, "its conversion gives it another key")),
+        false => Err(stored::unfit(key, "its conversion changes the key")),
     }
 }
 
 fn number(key: &[u8], mark: Option<&RawValue>) -> Result<u32> {
     let number = mark.map_or(Ok(1), |mark| mark.get().parse());
-    number.map_err(|_| stored::unfit(key, format!("its {MARK} is no whole number")))
+    number.map_err(|_| stored::unfit(key, format!("its {MARK} is not an integer")))
 }
 
 fn other_version<T: Row>(version: u32) -> String {
     let advice = match version < T::STORED_VERSION {
-        true => "single fields are read as they are stored, so `upgrade()` the rows first",
-        false => "a newer program has written it",
+        true => "single fields are not converted, so `upgrade()` the rows first",
+        false => "a newer program wrote it",
     };
     format!(
-        "it is of version {version}, the type of {}: {advice}",
+        "the row has version {version}, but the type has version {}: {advice}",
         T::STORED_VERSION
     )
 }
@@ -156,7 +156,7 @@ pub(super) fn check_summed<T: Row>(version: &str) -> Result<()> {
         Ok(version) => other_version::<T>(version),
         // There are no rows.
         Err(_) if version == "null" => return Ok(()),
-        Err(_) => format!("its {MARK} is no whole number"),
+        Err(_) => format!("its {MARK} is not an integer"),
     };
     Err(Error::invalid(format!("a row of {}: {reason}", T::TOPIC)))
 }

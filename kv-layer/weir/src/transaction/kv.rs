@@ -102,7 +102,7 @@ impl KvIn {
         let unwritten = || {
             let key = String::from_utf8_lossy(key);
             Error::invalid(format!(
-                "{key} is written in this transaction, and has a revision when that is committed"
+                "row '{key}' is new in this transaction and has no revision yet"
             ))
         };
         Ok(Some(KvRow {

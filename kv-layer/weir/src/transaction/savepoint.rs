@@ -68,13 +68,13 @@ impl Transaction {
         let mut undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
         if !Arc::ptr_eq(&undo.token, &savepoint.of) {
             return Err(Error::invalid(
-                "the savepoint is of another transaction, or of an earlier run of this one: make it inside the closure",
+                "the savepoint belongs to another transaction or an earlier attempt: create it inside the closure",
             ));
         }
         let kept = undo.steps.get(..savepoint.steps);
         if kept.is_none_or(|kept| kept.last().map(|step| step.number) != savepoint.last) {
             return Err(Error::invalid(
-                "the transaction has gone back to before this savepoint: make a new one",
+                "the transaction was rolled back past this savepoint: create a new one",
             ));
         }
         for step in undo.steps.drain(savepoint.steps..).rev() {

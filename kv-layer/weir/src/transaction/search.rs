@@ -87,7 +87,7 @@ impl KvIn {
         let (found, seen) = self.kv.table().page_seen(find, shape).await?;
         if found.rows.len() > MAX_ROWS {
             return Err(Error::invalid(format!(
-                "the search finds more than {MAX_ROWS} rows of {}, and a transaction reads no more: give it a limit, or a narrower condition",
+                "a transaction can read at most {MAX_ROWS} rows, and the query on {} matches more: add a limit or a condition",
                 self.kv.topic()
             )));
         }

@@ -66,7 +66,7 @@ async fn money_that_moves_between_tables_is_never_lost_or_made() {
     assert_eq!(sum(&db).await, 3 * START);
     // The log of decisions is nobody's table.
     let own = db.kv("__table_commits").put("a", "b").await;
-    assert!(matches!(own, Err(Error::Invalid { reason, .. }) if reason.contains("own")));
+    assert!(matches!(own, Err(Error::Invalid { reason, .. }) if reason.contains("is internal")));
 }
 
 #[tokio::test(flavor = "multi_thread")]

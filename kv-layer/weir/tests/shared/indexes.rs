@@ -102,7 +102,7 @@ pub(crate) async fn an_index_finds_what_a_search_of_all_rows_finds(db: Weir) {
     assert_eq!(
         light.explain().await.unwrap(),
         "parcels  where address.city = 'Oslo' and grams < 3  order by number\n\
-         index address.city+grams: looks up address.city and grams, and sorts what it finds"
+         index address.city+grams: looks up address.city and grams, and sorts the results"
     );
     let changed = parcels
         .update_where(|p| p.address.city.eq("Rome") & p.grams.eq(7), |p| p.grams = 8)

@@ -45,8 +45,8 @@ pub(crate) async fn rows_are_read_as_they_were(db: Weir) {
     }
     assert_eq!(users.as_of(first).all().await.unwrap(), [user("ana", 1)]);
     let day = Duration::from_secs(86_400);
-    assert!(refused(users.as_of(time - day).all().await).contains("keeps its past for 3600000 ms"));
-    assert!(refused(users.as_of(time + day).get("cy").await).contains("away"));
+    assert!(refused(users.as_of(time - day).all().await).contains("keeps 3600000 ms of history"));
+    assert!(refused(users.as_of(time + day).get("cy").await).contains("in the future"));
     let unknown = Revision { offset: 99, ..first };
     assert!(refused(users.as_of(unknown).get("cy").await).contains("no revision 0:99"));
     assert_eq!(ids(users.follower().find(|u| u.age.gte(40))).await, ["ana", "di"]);

@@ -102,7 +102,7 @@ pub(crate) async fn a_query_sorts_and_limits(db: Weir) {
     assert_eq!(
         found.limit(5).explain().await.unwrap(),
         "users  where age >= 50  order by age, id desc  limit 5\n\
-         no index: reads all 3000 rows, and sorts what it finds"
+         no index: reads all 3000 rows, and sorts the results"
     );
     let all = users.all().limit(5).explain().await.unwrap();
     assert!(
@@ -168,7 +168,7 @@ pub(crate) async fn a_large_table_is_searched_only_if_that_is_allowed(db: Weir) 
     assert_eq!(search.clone().count().await, Err(refused.clone()));
     assert_eq!(search.clone().first().await, Err(refused));
     let explained = search.clone().explain().await.unwrap();
-    assert!(explained.ends_with("refused without scan, for there are more than 100000"));
+    assert!(explained.ends_with("rejected without scan: more than 100000 rows"));
     assert_eq!(search.scan().count().await, Ok(2));
     assert_eq!(users.all().limit(2).await.unwrap().len(), 2);
 }

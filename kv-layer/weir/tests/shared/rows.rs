@@ -186,7 +186,7 @@ pub(crate) async fn what_could_not_be_read_again_is_not_written(db: Weir) {
     let Err(Error::Invalid { reason, .. }) = notes.put(&note).await else {
         panic!("NaN is no JSON");
     };
-    assert!(reason.contains("would not be read again"), "{reason}");
+    assert!(reason.contains("cannot be deserialized"), "{reason}");
     note.weight = 1.0;
     notes.put(&note).await.unwrap();
     assert!(notes.update(1, |note| note.weight = f64::INFINITY).await.is_err());

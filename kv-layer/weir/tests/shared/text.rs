@@ -61,7 +61,7 @@ pub(crate) async fn the_best_rows_for_some_words_come_first(db: Weir) {
     );
     let explained = about("tea").explain().await.unwrap();
     assert!(
-        explained.ends_with("index body:text: looks up the words, and has the best rows first"),
+        explained.ends_with("index body:text: looks up the words, and sorts by relevance"),
         "{explained}"
     );
 

@@ -50,7 +50,7 @@ pub(crate) async fn rows_are_tidied_or_refused_however_they_are_written(db: Weir
         refused
     );
     let moved = members.put(&member(" bo", "b@x")).await.unwrap_err();
-    assert!(moved.to_string().contains("keeps its key"), "{moved}");
+    assert!(moved.to_string().contains("cannot change a row's key"), "{moved}");
     assert_eq!(members.all().await, Ok(vec![member("ana", "ana@xy")]));
 
     // What others have written is tidied by a rewrite, which one row that is refused does not stop.

@@ -96,20 +96,20 @@ impl IndexFile {
         let Ok(file) = files.disk.open(&identity.path(files)) else {
             return Ok(None);
         };
-        let len = file.len().map_err(|_| "it cannot be read")?;
-        let len = len.checked_sub(FOOTER_LEN as u64).ok_or("it is too short")?;
+        let len = file.len().map_err(|_| "cannot read the file")?;
+        let len = len.checked_sub(FOOTER_LEN as u64).ok_or("the file is truncated")?;
         let mut bytes = [0; FOOTER_LEN];
-        read_exact_at(&*file, &mut bytes, len).map_err(|_| "it cannot be read")?;
+        read_exact_at(&*file, &mut bytes, len).map_err(|_| "cannot read the file")?;
         let made = bytes
             .first_chunk()
             .and_then(Checkpoint::decode)
-            .ok_or("it has no footer")?;
+            .ok_or("the footer is missing")?;
         if footer(&made, len) != bytes {
-            return Err("its end is damaged, or of another version");
+            return Err("the footer is corrupt or from another version");
         }
         match made.identity == identity {
             true => Ok(Some(IndexFile { made, file, len })),
-            false => Err("it is of another index"),
+            false => Err("the file belongs to another index"),
         }
     }
 
@@ -124,18 +124,20 @@ impl IndexFile {
             return Ok(None);
         }
         let (mut before, begin) = ([0; PIECE_HEAD], *position + PIECE_HEAD as u64);
-        read_exact_at(&*self.file, &mut before, *position).map_err(|_| "it cannot be read")?;
+        read_exact_at(&*self.file, &mut before, *position).map_err(|_| "cannot read the file")?;
         let len = u32::from_le_bytes([before[0], before[1], before[2], before[3]]);
         *position = begin + u64::from(len);
         if *position > self.len {
-            return Err("it is damaged");
+            return Err("the file is corrupt");
         }
         if !has_room(*position as usize) {
-            return Err("there is no room in memory");
+            return Err("weir.tables.memory.bytes is exhausted");
         }
         let mut piece = vec![0; len as usize];
-        read_exact_at(&*self.file, &mut piece, begin).map_err(|_| "it cannot be read")?;
-        (head(&piece) == before).then_some(Some(piece)).ok_or("it is damaged")
+        read_exact_at(&*self.file, &mut piece, begin).map_err(|_| "cannot read the file")?;
+        (head(&piece) == before)
+            .then_some(Some(piece))
+            .ok_or("the file is corrupt")
     }
 
     /// Reads all entries, as long as `has_room` for so many bytes of memory.
@@ -143,20 +145,20 @@ impl IndexFile {
         let (mut blocks, mut entries, mut position) = (Blocks::default(), Vec::new(), 0);
         while position < self.len {
             let mut piece = [0; PIECE_HEAD];
-            read_exact_at(&*self.file, &mut piece, position).map_err(|_| "it cannot be read")?;
+            read_exact_at(&*self.file, &mut piece, position).map_err(|_| "cannot read the file")?;
             position += PIECE_HEAD as u64;
             let len = u32::from_le_bytes([piece[0], piece[1], piece[2], piece[3]]) as usize;
             if len > PIECE + MAX_BEYOND || position + len as u64 > self.len {
-                return Err("it is damaged");
+                return Err("the file is corrupt");
             }
             if !has_room(blocks.size() + len) {
-                return Err("there is no room in memory");
+                return Err("weir.tables.memory.bytes is exhausted");
             }
             entries.resize(len, 0);
-            read_exact_at(&*self.file, &mut entries, position).map_err(|_| "it cannot be read")?;
+            read_exact_at(&*self.file, &mut entries, position).map_err(|_| "cannot read the file")?;
             position += len as u64;
             if head(&entries) != piece || !blocks.append(&entries) {
-                return Err("it is damaged");
+                return Err("the file is corrupt");
             }
         }
         Ok(blocks)

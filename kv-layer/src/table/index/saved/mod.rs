@@ -133,7 +133,7 @@ impl Table {
     }
 
     fn cannot_save(&self, error: &model::Error) {
-        tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "an index is not saved: the next start makes it of the rows");
+        tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot save an index; the next start rebuilds it");
     }
 
     fn to_save(&self, saves: &SavedIndexes, at_end: bool) -> Option<ToSave> {
@@ -182,12 +182,12 @@ impl Table {
         let identity = self.identity(&definition.over);
         let unusable = |reason: &str| {
             let (partition, index) = (&self.partition, &definition.over);
-            tracing::warn!(target: LOG_TARGET, %partition, %index, reason, "a saved index cannot be used: it is made of the rows");
+            tracing::warn!(target: LOG_TARGET, %partition, %index, reason, "cannot load a saved index; rebuilding it");
         };
         let saved = IndexFile::open(self.reader.files(), identity).inspect_err(|reason| unusable(reason));
         let saved = saved.ok()??;
         if !saved.made.last.is_in(&self.reader) && !is_planted(Bug::SavedIndexOfAnotherLog) {
-            tracing::debug!(target: LOG_TARGET, partition = %self.partition, index = %definition.over, "the log has changed since an index was saved");
+            tracing::debug!(target: LOG_TARGET, partition = %self.partition, index = %definition.over, "saved index is stale; rebuilding it");
             return None;
         }
         let read = saved.read(|bytes| {

@@ -15,7 +15,7 @@ impl Table {
     pub(crate) fn load_text(&self, index: &Index) -> Option<(Shelf, i64)> {
         let unusable = |reason: &dyn std::fmt::Display| {
             let partition = &self.partition;
-            tracing::warn!(target: LOG_TARGET, %partition, %index, %reason, "a saved index cannot be used: it is made of the rows");
+            tracing::warn!(target: LOG_TARGET, %partition, %index, %reason, "cannot load a saved index; rebuilding it");
         };
         let saved = IndexFile::open(self.reader.files(), self.identity(&IndexKind::fields(index)));
         let saved = saved.inspect_err(|reason| unusable(reason)).ok()??;
@@ -51,7 +51,7 @@ impl Table {
         if files.disk.free_bytes(&files.dir).map_err(unavailable)? / 2 < shelf.size() as u64 {
             return Err(Error::Full("the disk is nearly full".to_owned()));
         }
-        let last = LastBatch::of(&self.reader).ok_or_else(|| unavailable("the last batch is gone"))?;
+        let last = LastBatch::of(&self.reader).ok_or_else(|| unavailable("the log's last batch was removed"))?;
         let mut new = NewFile::begin(files, &identity.path(files)).map_err(unavailable)?;
         let mut write = || {
             let mut len = 0;

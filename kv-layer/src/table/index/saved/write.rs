@@ -54,7 +54,7 @@ impl IndexFileWriter {
         let index = list
             .iter()
             .find(|index| Arc::ptr_eq(&index.definition, &self.definition));
-        let index = index.ok_or_else(|| unavailable("the index is gone"))?;
+        let index = index.ok_or_else(|| unavailable("the index was dropped"))?;
         let (entries, next) = index.blocks.bytes(&self.next, PIECE);
         drop(list);
         let before = self.len;
@@ -75,7 +75,7 @@ impl IndexFileWriter {
         // An index has nothing that is not committed.
         let last = LastBatch::of(&table.reader);
         let ended = last
-            .ok_or_else(|| unavailable("the last batch is gone"))
+            .ok_or_else(|| unavailable("the log's last batch was removed"))
             .and_then(|last| {
                 let (identity, from) = (self.identity, self.from);
                 let made = Checkpoint { identity, from, last };

@@ -46,6 +46,6 @@ impl Table {
     }
 
     pub(crate) async fn look_for_words(&self, index: &Index, _: &Sought, _: &mut Census) -> Result<TextMatches> {
-        Err(Error::invalid(format!("the index {index} needs the feature `text`")))
+        Err(Error::invalid(format!("index {index} needs the `text` feature")))
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn try_to_ask(text: &Arc<TextIndex>) -> Result<(), Error> {
     let mut queue = QUEUE.lock();
     if !queue.has_thread {
         let started = Builder::new().name("weir-text".to_owned()).spawn(work);
-        started.map_err(|error| Error::Unavailable(format!("no thread can be started: {error}")))?;
+        started.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
         queue.has_thread = true;
     }
     if !text.is_asked.swap(true, Ordering::Relaxed) {
@@ -54,7 +54,7 @@ fn work() {
         // Who waits for an index has its table.
         let Some(table) = text.table.upgrade() else { continue };
         let stepped = catch_unwind(AssertUnwindSafe(|| text.step(&table)));
-        let broke = |_| Err(Error::Unavailable(format!("the index {} cannot be built", text.index)));
+        let broke = |_| Err(Error::Unavailable(format!("cannot build index {}", text.index)));
         match stepped.unwrap_or_else(broke) {
             Ok(true) => ask(&text),
             Ok(false) => {}

@@ -96,7 +96,7 @@ impl Table {
                 }
                 turn.shared = values;
                 let said = said.join("; ");
-                tracing::warn!(target: LOG_TARGET, topic = %self.partition.topic, index = %rule.name, said, "a unique index has failed");
+                tracing::warn!(target: LOG_TARGET, topic = %self.partition.topic, index = %rule.name, said, "unique index failed: change or delete the rows with duplicate values");
                 UniqueState::Shared(said.into())
             }
             Err(error) => {

@@ -74,7 +74,7 @@ impl Table {
     pub(crate) fn rules_of(&self, sought: &ValueQuery) -> Result<Vec<Arc<Constraint>>, Blocked> {
         if !self.serves() || !self.is_open() {
             return Err(Blocked::Failed(
-                self.not_yet(format!("{} does not serve for now", self.partition)),
+                self.not_yet(format!("{} is temporarily unavailable", self.partition)),
             ));
         }
         let rule = |(name, _): &(String, _)| {
@@ -147,7 +147,7 @@ impl Table {
 
     pub(crate) fn being_built(&self, name: &str) -> Blocked {
         let reason = format!(
-            "the unique index {name} of {} is being built: try again soon",
+            "unique index {name} of {} is being built: retry shortly",
             self.partition
         );
         Blocked::Failed(self.not_yet(reason))
@@ -155,7 +155,7 @@ impl Table {
 
     fn cannot_tell(&self, why: &model::Error) -> model::Error {
         self.not_yet(format!(
-            "nothing was written, for {} cannot say which unique values its rows have: {why}",
+            "nothing was written, because {} cannot check unique values: {why}",
             self.partition
         ))
     }

@@ -105,7 +105,7 @@ impl Table {
 
     fn still_asking(&self) -> AppendError {
         AppendError::NotChecked(format!(
-            "{} has a unique index, and not all of its partitions have said which values their rows have: try again soon",
+            "the unique index of {} is still being checked in its other partitions: retry shortly",
             self.partition.topic
         ))
     }
