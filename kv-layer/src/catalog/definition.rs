@@ -190,10 +190,7 @@ impl TableAdmin {
             }
             error => unavailable(error),
         })?;
-        proposal.response.map_err(|refusal| Error::Invalid {
-            field: None,
-            reason: refusal.message,
-        })?;
+        proposal.response.map_err(|it| Error::invalid(it.message))?;
         // Somebody else may have made it just now.
         let metadata = node.metadata_partition();
         let end = proposal.end.unwrap_or_else(|| metadata.end());

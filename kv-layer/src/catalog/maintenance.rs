@@ -7,6 +7,7 @@ use node::Partition;
 use node::metadata::image::ResourceType;
 
 use super::Tables;
+use super::unique::PAUSE;
 use crate::store::TTL;
 use crate::table::Table;
 
@@ -20,8 +21,6 @@ const LAST_LISTING_TIME: Duration = Duration::from_secs(2);
 const SAVING_TIME: Duration = Duration::from_millis(50);
 /// So long an orderly stop takes for both. It has to end before it is broken off.
 const LAST_TIME: Duration = Duration::from_secs(3);
-/// A table that could not be opened is not tried again before.
-const PAUSE: Duration = Duration::from_secs(5);
 
 impl Tables {
     /// Does what is due: rows that have ended are deleted, of the tables that are open, commits over several partitions are

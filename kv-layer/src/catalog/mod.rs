@@ -170,20 +170,6 @@ impl Tables {
         !is_internal_topic(topic) && is_table(&image, topic) && has_all
     }
 
-    /// Gives a topic other settings.
-    pub(crate) async fn alter(&self, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
-        let settings = settings
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let change = Definition::Alter(settings.collect());
-        self.change(topic, &change).await.map(drop)
-    }
-
-    /// Takes an index away; whether the topic had it.
-    pub(crate) async fn drop_index(&self, topic: &str, index: &Index) -> Result<bool> {
-        self.change(topic, &Definition::DropIndex(index.clone())).await
-    }
-
     fn open_tables(&self) -> Vec<Arc<Table>> {
         let opened = self.opened.read();
         let tables = opened.values().filter_map(|known| known.table.borrow().clone()?.ok());
@@ -195,11 +181,6 @@ impl Tables {
     pub fn releases(&self, partition: &Partition) -> Option<Arc<Notify>> {
         let table = self.opened.read().get(&partition.id)?.table.borrow().clone()?.ok()?;
         Some(table.holds.released.clone())
-    }
-
-    /// The wall clock, in milliseconds since 1970.
-    pub(crate) fn wall_ms(&self) -> i64 {
-        self.node.clock().wall_ms()
     }
 
     /// The indexes of a topic.
@@ -320,7 +301,7 @@ impl Tables {
         };
         let thread = match self.cluster.get() {
             Some(cluster) => cluster.network.spawn_long(Box::pin(open)),
-            None => on_own_thread(Box::pin(open)),
+            None => on_own_thread("weir-open", Box::pin(open)),
         };
         thread.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
         opened.insert(known.partition.id, known);

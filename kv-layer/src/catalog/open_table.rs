@@ -54,7 +54,7 @@ impl Table {
             node: node.clone(),
             partition: partition.clone(),
             keydir: Keydir::new(setup.secret),
-            files: SegmentFiles::new(),
+            files: SegmentFiles::default(),
             indexes: Indexes::default(),
             ends: Expiries::new(node.clone()),
             uniques: Constraints::opening(&setup.indexes),

@@ -167,11 +167,7 @@ impl FindTable for Tables {
     }
 
     async fn find_table(&self, id: GroupId) -> Result<Option<Arc<Table>>> {
-        let topic = self
-            .node
-            .image()
-            .topic_by_id(id.topic_id)
-            .map(|topic| topic.name.clone());
+        let topic = self.node.image().topic_by_id(id.topic_id).map(|it| it.name.clone());
         let Some(topic) = topic else { return Ok(None) };
         let partition = self.node.topics().partition(&topic, id.partition);
         let partition = partition.ok_or_else(|| Error::Unavailable(format!("{topic}-{} is not open", id.partition)))?;

@@ -11,7 +11,7 @@ use super::Tables;
 use crate::store::{checks_producers, indexes_of, says_checked};
 
 /// A table that could not be opened is not tried again before.
-const PAUSE: Duration = Duration::from_secs(5);
+pub(super) const PAUSE: Duration = Duration::from_secs(5);
 
 /// Whether a table can be had of it.
 fn serves(partition: &Partition) -> bool {

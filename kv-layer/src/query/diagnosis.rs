@@ -224,7 +224,11 @@ mod tests {
             ("ids > 3", "`ids` is a list of numbers", "ids has VALUE"),
             ("ids contains '7'", "`ids` is a list of numbers", "elements' type"),
             ("items has 'a'", "`items` is a list of objects", "separate list"),
-            ("items.sku = 'a'", "`items` is a list of objects", "only traverse objects"),
+            (
+                "items.sku = 'a'",
+                "`items` is a list of objects",
+                "only traverse objects",
+            ),
             ("home = 'x'", "`home` is an object", "home.name"),
             ("name has 'Ana'", "`name` is text", "`has` is for lists"),
             ("age = '31'", "`age` is a number", "quote only text"),

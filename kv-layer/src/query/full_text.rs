@@ -122,7 +122,7 @@ impl TextPlan {
 
     /// Looks for the words in all partitions. Answers what they are worth in the whole table, too.
     pub(super) async fn look(&self, topic: &Topic) -> Result<(Vec<PartitionHits>, Vec<Weights>)> {
-        let tables = topic.tables_released().await?.unwrap_or_default();
+        let tables = topic.tables_released().await?;
         for index in self.indexes() {
             try_join_all(tables.iter().map(|table| table.await_text(index))).await?;
         }

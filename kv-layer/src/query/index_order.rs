@@ -31,13 +31,7 @@ impl Topic {
             Some(value) => encode::from_value(&part, &way.lookup.begin, value, way.descending),
             None => part,
         };
-        for (table, partition) in self
-            .tables_released()
-            .await?
-            .iter()
-            .flat_map(|tables| tables.iter())
-            .zip(0..)
-        {
+        for (table, partition) in self.tables_released().await?.iter().zip(0..) {
             let part = (way.lookup.known, part.clone());
             let mut search = table.search_in_order(&way.index, part, way.descending).await?;
             let mut read = 0_usize;

@@ -36,10 +36,7 @@ impl Topic {
     /// About `count` keys from `cursor` on, which is 0 or the `next` of another page. There may be none in a page, and more to
     /// come. It may wait for the disk.
     pub async fn keys(&self, cursor: u64, count: usize) -> Result<Keys> {
-        let tables = self.tables().await?;
-        let tables = tables.as_deref().unwrap_or_default();
-        self.all_fresh(tables).await?;
-        page(tables, cursor, count)
+        page(&self.caught_up().await?, cursor, count)
     }
 }
 

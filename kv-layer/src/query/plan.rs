@@ -100,7 +100,7 @@ impl Plan {
 
     pub(super) async fn candidates(&self, find: &Find, topic: &Topic) -> Result<Rows> {
         match self {
-            Plan::Key(key) => topic.lone(key).await,
+            Plan::Key(key) => Ok(Rows::of(topic.get(key).await?)),
             Plan::Index(index, lookup) | Plan::InOrder(IndexOrder { index, lookup, .. }) => {
                 topic.search(index, lookup).await
             }
@@ -233,25 +233,21 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         Err(Error::NeedsIndex { .. }) => format!("; rejected without scan: more than {MAX_ROWS} rows"),
         _ => String::new(),
     };
+    let looked_up = |index: &Index, lookup: &Lookup| {
+        let fields = index.fields()[..lookup.fields].iter().map(ToString::to_string);
+        fields.collect::<Vec<_>>().join(" and ")
+    };
     text += &match (way, find.limit.filter(|_| is_by_keys(find))) {
         (Plan::Key(_), _) => "\nreads the row of its key".to_owned(),
         (Plan::Index(index, lookup), _) => {
-            let fields = index.fields()[..lookup.fields].iter().map(ToString::to_string);
-            let fields: Vec<_> = fields.collect();
-            format!(
-                "\nindex {index}{}: looks up {}{sorts}",
-                state(topic, &index),
-                fields.join(" and ")
-            )
+            let fields = looked_up(&index, &lookup);
+            format!("\nindex {index}{}: looks up {fields}{sorts}", state(topic, &index))
         }
         (Plan::InOrder(IndexOrder { index, lookup, .. }), _) => {
-            let fields: Vec<_> = index.fields()[..lookup.fields]
-                .iter()
-                .map(ToString::to_string)
-                .collect();
+            let fields = looked_up(&index, &lookup);
             let known = match fields.is_empty() {
                 true => String::new(),
-                false => format!("looks up {}, and ", fields.join(" and ")),
+                false => format!("looks up {fields}, and "),
             };
             format!(
                 "\nindex {index}{}: {known}reads the first rows by {}{refused}",

@@ -73,7 +73,7 @@ pub(crate) struct Transaction {
 }
 
 /// The part of a transaction in one partition. Keys are in stored form.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct PartRequest {
     pub(crate) id: PartitionId,
     pub(crate) reads: Vec<(Blob, OnlyIf)>,
@@ -152,7 +152,7 @@ pub(crate) struct SearchRequest {
 }
 
 /// A topic id and a partition index.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct PartitionId(u128, i32);
 
 /// An error response. Unlike the format for clients, it keeps [`Error::Elsewhere`] distinct.
@@ -214,12 +214,7 @@ impl PartRequest {
     pub(crate) fn of(id: GroupId) -> Self {
         PartRequest {
             id: id.into(),
-            reads: Vec::new(),
-            tells: false,
-            searches: Vec::new(),
-            writes: Vec::new(),
-            unique: ValueQuery::default(),
-            ids: Vec::new(),
+            ..PartRequest::default()
         }
     }
 

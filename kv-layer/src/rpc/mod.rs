@@ -7,12 +7,13 @@ mod message;
 use std::pin::pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::future::{Either, select};
 use model::{Error, Result};
 use storage::journal::GroupId;
 use tokio::sync::oneshot;
 
-use crate::store::{Priority, ValuePosition, ValueQuery, ValueStatus};
+use crate::store::{Blob, EarlierAttempt, Priority, ValuePosition, ValueQuery, ValueStatus, WriteId};
 use crate::table::{Cluster, RpcError, leader_of};
 
 pub(crate) use message::{
@@ -88,6 +89,20 @@ impl Cluster {
         match select(pin!(answered), pin!(given_up)).await {
             Either::Left((answer, _)) => answer,
             Either::Right(_) => Err(RpcError::NotAnswered),
+        }
+    }
+
+    /// Asks the leader of a partition whether earlier attempts have performed these writes.
+    pub(crate) async fn earlier(
+        self: &Arc<Self>,
+        id: GroupId,
+        writes: Vec<(Bytes, WriteId)>,
+    ) -> Result<Vec<Option<EarlierAttempt>>> {
+        let writes = writes.into_iter().map(|(key, once)| (Blob(key), once));
+        let request = Request::Earlier(id.into(), writes.collect());
+        match self.retry(|| self.ask_leader(id, &request)).await? {
+            Response::Earlier(found) => Ok(found),
+            _ => Err(unexpected()),
         }
     }
 }

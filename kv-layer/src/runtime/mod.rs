@@ -16,7 +16,7 @@ pub(crate) use yielding::yield_sometimes;
 pub type Task<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Does work that reads a whole log: that is nothing for a thread that serves others.
-pub(crate) fn on_own_thread(work: Task) -> std::io::Result<()> {
-    let thread = Builder::new().name("weir-open".to_owned());
+pub(crate) fn on_own_thread(name: &str, work: Task) -> std::io::Result<()> {
+    let thread = Builder::new().name(name.to_owned());
     thread.spawn(move || block_on(work)).map(drop)
 }

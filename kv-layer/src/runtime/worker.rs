@@ -1,7 +1,6 @@
 //! A thread that brings work to its end, whoever waits for it.
 
 use std::panic::AssertUnwindSafe;
-use std::pin::Pin;
 use std::task::Poll;
 use std::thread::Builder;
 
@@ -12,15 +11,14 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
+use super::Task;
 use super::block_on;
 
 const LOG_TARGET: &str = "tables::worker";
 
-pub(crate) type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
-
 /// The thread, from its first work on.
 #[derive(Default)]
-pub(crate) struct Worker(Mutex<Option<UnboundedSender<Work>>>);
+pub(crate) struct Worker(Mutex<Option<UnboundedSender<Task>>>);
 
 impl Worker {
     /// Does some work there, beside other work, and answers what came of it.
@@ -47,7 +45,7 @@ impl Worker {
     }
 
     /// Begins work there that nobody waits for.
-    pub(crate) fn begin(&self, work: Work) -> Result<()> {
+    pub(crate) fn begin(&self, work: Task) -> Result<()> {
         let mut queue = self.0.lock();
         let Some(work) = (match &*queue {
             Some(queue) => queue.send(work).err().map(|refused| refused.0),
@@ -66,7 +64,7 @@ impl Worker {
 }
 
 /// Does all that comes, at the same time, until nobody can send more.
-async fn do_all(mut works: UnboundedReceiver<Work>) {
+async fn do_all(mut works: UnboundedReceiver<Task>) {
     let (mut under_way, mut is_open) = (FuturesUnordered::new(), true);
     std::future::poll_fn(move |context| {
         while is_open && let Poll::Ready(work) = works.poll_recv(context) {

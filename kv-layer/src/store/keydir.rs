@@ -229,7 +229,12 @@ impl Keydir {
         shard.row(hash).map(Slot::place)
     }
 
-    /// The same for several keys. Their shards are held all at once, in one order for all who do so.
+    /// Whether the key's row is the record at this offset.
+    pub(crate) fn is_latest(&self, hash: KeyHash, offset: i64) -> bool {
+        self.find(hash).is_some_and(|place| place.offset == offset)
+    }
+
+    /// As [`Keydir::find`], for several keys. Their shards are held all at once, in one order for all who do so.
     pub(crate) fn find_many(&self, hashes: &[KeyHash]) -> Vec<Option<Location>> {
         let wanted = hashes.iter().fold(0u64, |shards, hash| shards | 1 << hash.shard);
         let held: [_; SHARDS] =

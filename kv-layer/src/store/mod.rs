@@ -47,13 +47,13 @@ pub use mutation::{Decided, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, OnlyIf, Outcome, 
 pub(crate) use pending::{PendingRecord, PendingRecords, Replaced};
 pub(crate) use predicate_reads::{Predicate, PredicateReads};
 pub use row::Row;
-pub(crate) use row::{key_text, read_row};
+pub(crate) use row::{key_text, name_row, read_row};
 pub(crate) use schema::{SchemaCodec, is_framed};
 pub use schema::{SchemaError, Schemas, ValueCheck};
 pub(crate) use segment_files::SegmentFiles;
 pub(crate) use settings::{INDEXES, TTL, checks_producers, indexes_of, says_checked};
 pub use settings::{check_partitions, check_settings};
-pub(crate) use sidecar::{LastBatch, checksum};
+pub(crate) use sidecar::{LastBatch, checksum, finish_file};
 pub use unique::UniqueState;
 pub use unique::digests::UniqueValues;
 pub(crate) use unique::intent::{Clearance, Intent, Priority, ValuePosition, ValueQuery, ValueStatus};

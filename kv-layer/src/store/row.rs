@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use model::{KvRow, Revision};
+use model::{Error, KvRow, Revision};
 use storage::disk::{DiskFile, read_exact_at};
 use storage::record_batch::LoneRecord;
 
@@ -116,4 +116,12 @@ fn copy(file: &dyn DiskFile, place: FileLocation, bytes: &mut Vec<u8>) -> Option
 /// A key as messages show it.
 pub(crate) fn key_text(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
+}
+
+/// Adds the row's key to a validation error.
+pub(crate) fn name_row(key: &[u8], mut error: Error) -> Error {
+    if let Error::Invalid { reason, .. } = &mut error {
+        *reason = format!("row '{}': {reason}", key_text(key));
+    }
+    error
 }

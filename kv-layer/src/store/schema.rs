@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use model::{Error, Result};
 
-use super::{Write, key_text};
+use super::{Write, key_text, name_row};
 
 /// A zero and the id of the schema.
 const HEAD_BYTES: usize = 5;
@@ -92,13 +92,7 @@ impl SchemaCodec {
     /// What the log is to have for a row.
     pub(crate) async fn value(&self, key: &[u8], row: Bytes, before: Option<Bytes>) -> Result<Bytes> {
         let written = self.schemas()?.value(self.topic.clone(), row, before).await;
-        written.map_err(|error| match error {
-            Error::Invalid { field, reason } => Error::Invalid {
-                field,
-                reason: format!("row '{}': {reason}", key_text(key)),
-            },
-            other => other,
-        })
+        written.map_err(|error| name_row(key, error))
     }
 
     fn schemas(&self) -> Result<Arc<dyn ValueCheck>> {

@@ -11,17 +11,12 @@ use storage::disk::DiskFile;
 pub(crate) type List = Vec<Option<Arc<dyn DiskFile>>>;
 
 /// The segment files of one log.
+#[derive(Default)]
 pub(crate) struct SegmentFiles {
     list: ArcSwap<List>,
 }
 
 impl SegmentFiles {
-    pub(crate) fn new() -> Self {
-        SegmentFiles {
-            list: ArcSwap::from_pointee(Vec::new()),
-        }
-    }
-
     /// The files as of now.
     pub(crate) fn load(&self) -> Guard<Arc<List>> {
         self.list.load()

@@ -1,7 +1,8 @@
 //! Shared by the files that a table keeps next to its log (key lists, saved indexes): the log's fingerprint, and the checksum.
 
+use model::Result;
 use storage::disk::read_exact_at;
-use storage::log::LogReader;
+use storage::log::{LogReader, NewFile};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 use twox_hash::XxHash3_128;
 
@@ -76,4 +77,13 @@ impl LastBatch {
 
 pub(crate) fn checksum(bytes: &[u8]) -> u64 {
     XxHash3_128::oneshot(bytes) as u64
+}
+
+/// Installs a new file if writing it has succeeded, and discards it otherwise.
+pub(crate) fn finish_file<T>(new: NewFile, written: Result<T>) -> Result<T> {
+    match written {
+        Ok(_) => new.put_in_place().map_err(super::unavailable)?,
+        Err(_) => new.discard(),
+    }
+    written
 }

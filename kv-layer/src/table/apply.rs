@@ -151,6 +151,13 @@ impl Table {
         self.count_memory();
     }
 
+    /// Queues a segment that the cleaner has put in the place of others.
+    pub(crate) fn was_cleaned(&self, new: &Arc<Segment>, old: &[Arc<Segment>]) {
+        let (new, old) = (new.clone(), old.to_vec());
+        self.cleaned.lock().push_back(Cleaned { new, old, followed: 0 });
+        self.catch_up.ask();
+    }
+
     /// Learns where the records lie that the cleaner has moved: a piece at a time, since others wait for the same thread.
     pub(crate) fn note_cleaned(&self) {
         // In their order: what took the place of some may have been replaced in turn.
@@ -209,14 +216,4 @@ pub(crate) struct Cleaned {
     old: Vec<Arc<Segment>>,
     /// So many of its bytes were read.
     followed: u64,
-}
-
-impl Cleaned {
-    pub(crate) fn new(new: &Arc<Segment>, old: &[Arc<Segment>]) -> Self {
-        Cleaned {
-            new: new.clone(),
-            old: old.to_vec(),
-            followed: 0,
-        }
-    }
 }

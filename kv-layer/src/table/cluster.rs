@@ -44,7 +44,7 @@ pub trait Network: Send + Sync {
 
     /// The same for work that reads a whole log.
     fn spawn_long(&self, work: Task) -> std::io::Result<()> {
-        on_own_thread(work)
+        on_own_thread("weir-open", work)
     }
 }
 

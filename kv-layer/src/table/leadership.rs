@@ -10,12 +10,11 @@
 //!   only after the leadership is confirmed ([`Table::confirm_leadership`]).
 
 use std::sync::atomic::Ordering;
-use std::thread::Builder;
 
 use model::{Error, Result};
 
 use super::Table;
-use crate::runtime::{Task, block_on};
+use crate::runtime::{Task, on_own_thread};
 use crate::store::Blocked;
 
 /// In no epoch.
@@ -29,11 +28,7 @@ impl Table {
 
     /// Whether rows can be written here, with all that is appended being known.
     pub(crate) fn is_ready_leader(&self) -> bool {
-        !self.has_company()
-            || self
-                .partition
-                .established_epoch()
-                .is_some_and(|epoch| i64::from(epoch) == self.write_epoch())
+        !self.has_company() || self.partition.established_epoch().map(i64::from) == Some(self.write_epoch())
     }
 
     pub(crate) fn write_epoch(&self) -> i64 {
@@ -100,16 +95,9 @@ impl Table {
 
     /// Begins work that may read all rows. In a cluster the network says where, which a simulation may be.
     pub(crate) fn on_own_thread(&self, name: &str, work: Task) -> std::io::Result<()> {
-        match self
-            .participant
-            .as_ref()
-            .and_then(|participant| participant.cluster().ok())
-        {
+        match self.participant.as_ref().and_then(|it| it.cluster().ok()) {
             Some(cluster) => cluster.network.spawn_long(work),
-            None => Builder::new()
-                .name(name.to_owned())
-                .spawn(move || block_on(work))
-                .map(drop),
+            None => on_own_thread(name, work),
         }
     }
 

@@ -33,7 +33,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 use node::{Errand, Node, Partition};
 use parking_lot::Mutex;
-use storage::log::{LogReader, Segment};
+use storage::log::LogReader;
 
 use crate::planted::PlantedBug;
 use crate::store::{
@@ -147,12 +147,6 @@ impl Table {
     /// Whether it takes writes, and can be read: no rows of a decided commit are missing.
     pub(crate) fn is_open(&self) -> bool {
         self.is_open.load(Ordering::Acquire)
-    }
-
-    /// As a start leaves it that could not write rows to it.
-    #[cfg(test)]
-    pub(crate) fn shut(&self) {
-        self.is_open.store(false, Ordering::Release);
     }
 
     /// From now on.
@@ -270,11 +264,6 @@ impl Table {
         if self.writers.load(Ordering::Acquire) == 0 {
             self.catch_up.ask();
         }
-    }
-
-    pub(crate) fn was_cleaned(&self, new: &Arc<Segment>, old: &[Arc<Segment>]) {
-        self.cleaned.lock().push_back(Cleaned::new(new, old));
-        self.catch_up.ask();
     }
 }
 

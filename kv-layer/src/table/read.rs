@@ -44,7 +44,7 @@ impl Table {
         while let Some(place) = self.keydir.find(hash) {
             let ends_ms = self.ends.of(hash, place.offset);
             // Its end may have gone with it, or been that of another record.
-            if self.keydir.find(hash).is_some_and(|now| now.offset == place.offset) {
+            if self.keydir.is_latest(hash, place.offset) {
                 return Ok(!self.has_ended(ends_ms));
             }
         }
@@ -185,7 +185,7 @@ impl Table {
     fn go_after(&self, hash: KeyHash, offset: i64) -> Result<()> {
         self.apply_to(self.reader.high_watermark().offset)?;
         let _nothing_is_applied = self.applying.lock();
-        if self.keydir.find(hash).is_some_and(|place| place.offset == offset) && self.record_at(offset)?.is_none() {
+        if self.keydir.is_latest(hash, offset) && self.record_at(offset)?.is_none() {
             self.keydir.remove(hash);
             self.ends.note(hash, offset, None);
         }

@@ -16,7 +16,8 @@ pub(crate) struct Siblings {
     pub(crate) own: Weak<Table>,
     opened: Weak<RwLock<HashMap<GroupId, TableHandle>>>,
     pub(crate) worker: Arc<Worker>,
-    pub(crate) batches: WaitingBatches,
+    /// Producer batches whose values are being looked up, by checksum and size.
+    pub(crate) batches: Mutex<BTreeMap<(u32, usize), WaitingBatch>>,
 }
 
 impl Table {
@@ -26,7 +27,7 @@ impl Table {
             own: Arc::downgrade(self),
             opened,
             worker,
-            batches: WaitingBatches::default(),
+            batches: Mutex::default(),
         });
     }
 
@@ -73,10 +74,6 @@ impl Table {
         }
     }
 }
-
-/// Producer batches whose values are being looked up, by checksum and size.
-#[derive(Default)]
-pub(crate) struct WaitingBatches(pub(crate) Mutex<BTreeMap<(u32, usize), WaitingBatch>>);
 
 pub(crate) struct WaitingBatch {
     /// When it has begun, or ended, by the monotonic clock.

@@ -80,11 +80,7 @@ impl Table {
                 rest.start = header.next_offset();
                 self.each_time(header, batch, |record, written_ms| {
                     let hash = self.keydir.hash(record.key.as_deref().unwrap_or_default());
-                    let is_row = self
-                        .keydir
-                        .find(hash)
-                        .is_some_and(|place| place.offset == record.offset);
-                    if is_row && expiry_of(record).is_none() {
+                    if self.keydir.is_latest(hash, record.offset) && expiry_of(record).is_none() {
                         self.ends.note_written(hash, record.offset, written_ms);
                     }
                 })
@@ -167,10 +163,10 @@ impl Table {
             return Ok(self.ends.are_there() && !self.ends.ended(self.now_ms(), 1).is_empty());
         };
         self.settle(&[hash])?;
-        let ends_ms = self
-            .keydir
-            .find(hash)
-            .and_then(|place| self.ends.of(hash, place.offset));
-        Ok(ends_ms.is_some_and(|ends_ms| ends_ms <= self.now_ms()))
+        Ok(self.expiry_of_key(hash).is_some_and(|ends_ms| ends_ms <= self.now_ms()))
+    }
+
+    pub(super) fn expiry_of_key(&self, hash: KeyHash) -> Option<i64> {
+        self.ends.of(hash, self.keydir.find(hash)?.offset)
     }
 }

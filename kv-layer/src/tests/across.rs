@@ -604,3 +604,10 @@ fn a_reopened_partition_stays_pinned_until_the_decision_is_deleted() {
     }
     assert_eq!(partition.uncleaned_from(), i64::MAX);
 }
+
+impl Table {
+    /// As a start leaves it that could not write rows to it.
+    fn shut(&self) {
+        self.is_open.store(false, std::sync::atomic::Ordering::Release);
+    }
+}

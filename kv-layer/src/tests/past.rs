@@ -52,8 +52,8 @@ fn key(number: u8) -> Bytes {
 
 fn set_lag(life: &Life, lag_ms: i64) {
     let tables = Tables::new(life.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
-    let lag_ms = lag_ms.to_string();
-    wait(&life.node, tables.alter(TOPIC, &[("min.compaction.lag.ms", &lag_ms)])).unwrap();
+    let change = crate::Definition::Alter(vec![("min.compaction.lag.ms".to_owned(), lag_ms.to_string())]);
+    wait(&life.node, tables.change(TOPIC, &change)).unwrap();
     while life.node.go_on() {}
 }
 

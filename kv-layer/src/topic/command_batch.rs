@@ -11,12 +11,12 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use model::{End, Error, Result, time};
+use model::{End, Error, Result, Values, time};
 use storage::planted::{Bug, is_planted};
 
 use super::write::taken;
 use super::{Snapshot, Topic};
-use crate::Values;
+
 use crate::catalog::{LocalPartitions, Needed, Tables, has_leader, partitions_of};
 use crate::rpc::{PartRequest, Transaction, WriteRequest};
 use crate::store::{Batching, Blob, Decided, MAX_BYTES_TOGETHER, MAX_TOGETHER, OnlyIf, Outcome, Row, Write};
@@ -355,7 +355,7 @@ impl CommandBatch {
     /// within it. If a row that it rests on expires, the turn is taken again.
     pub fn now_ms(&self) -> i64 {
         let tables = self.tables.as_ref().and_then(|tables| tables.open().next());
-        let read = || tables.map_or_else(|| self.of_node.wall_ms(), |(_, table)| table.now_ms());
+        let read = || tables.map_or_else(|| self.of_node.node.clock().wall_ms(), |(_, table)| table.now_ms());
         *self.now_ms.get_or_init(read)
     }
 

@@ -57,13 +57,9 @@ impl Topic {
             }
         }
         for (partition, (places, writes)) in asked {
+            let id = GroupId { topic_id, partition };
             let told = match self.is_distributed {
-                true => {
-                    self.tables
-                        .cluster()?
-                        .earlier(GroupId { topic_id, partition }, writes)
-                        .await?
-                }
+                true => self.tables.cluster()?.earlier(id, writes).await?,
                 false => match self.local(Needed::Keys(keys)).await? {
                     Some(local) if local.layout == layout => local.get(partition)?.earlier(&writes).await?,
                     Some(_) => {

@@ -24,7 +24,7 @@ use model::{
 };
 use parking_lot::Mutex;
 
-use crate::catalog::{LocalPartitions, Needed, TableSpec, Tables, partitions_of};
+use crate::catalog::{Definition, LocalPartitions, Needed, TableSpec, Tables, partitions_of};
 use crate::runtime::{yield_now, yield_sometimes};
 use crate::store::{UniqueState, WriteId, expiry_of};
 use crate::table::Table;
@@ -265,8 +265,7 @@ impl Topic {
             return Box::pin(self.past_len(as_of)).await;
         }
         let tables = self.tables_released().await?;
-        let each = tables.iter().flat_map(|tables| tables.iter());
-        each.map(|table| Ok(table.len()? as u64)).sum()
+        tables.iter().map(|table| Ok(table.len()? as u64)).sum()
     }
 
     /// Whether there are no rows.
@@ -280,7 +279,7 @@ impl Topic {
             return Box::pin(self.past_walk(as_of, b"", None)).await;
         }
         let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
-        for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
+        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
             partitions.push((number, Box::new(table.all_shown(table.scan()?))));
         }
         Ok(Rows::new(partitions, false))
@@ -292,7 +291,7 @@ impl Topic {
             return Box::pin(self.past_walk(as_of, prefix, behind)).await;
         }
         let (mut partitions, mut keys): (Vec<(i32, OfPartition)>, _) = (Vec::new(), KeyFormat::default());
-        for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
+        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
             keys.clone_from(&table.layout.keys);
             partitions.push((number, Box::new(table.all_shown(table.walk(prefix, behind).await?))));
         }
@@ -316,28 +315,10 @@ impl Topic {
         Watch::new(&tables, from, prefix).map(Some)
     }
 
-    /// The row of a key, if there is one.
-    pub(crate) async fn lone(&self, key: &[u8]) -> Result<Rows> {
-        if let Some(as_of) = self.past() {
-            return Box::pin(self.past_lone(as_of, key)).await;
-        }
-        let Some(tables) = self.local(Needed::Key(key)).await? else {
-            return Ok(Rows::new(std::iter::empty(), false));
-        };
-        let key = tables.stored(key)?;
-        let (partition, table) = tables.of_key(&key)?;
-        self.readable(table, &key).await?;
-        let row = table.get(&key)?.map(|row| Ok(table.shown(row)));
-        Ok(Rows::new(
-            [(partition, Box::new(row.into_iter()) as OfPartition)],
-            false,
-        ))
-    }
-
     /// The rows that an index names.
     pub(crate) async fn search(&self, index: &Index, lookup: &Lookup) -> Result<Rows> {
         let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
-        for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
+        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
             partitions.push((number, Box::new(table.all_shown(table.search(index, lookup).await?))));
         }
         Ok(Rows::new(partitions, false))
@@ -345,9 +326,8 @@ impl Topic {
 
     /// For each partition the place of the first record that may come from now on.
     pub(crate) async fn ends(&self) -> Result<Vec<Revision>> {
-        let tables = self.tables().await?;
-        let tables = tables.iter().flat_map(|tables| tables.iter());
-        let ends = tables.zip(0..).map(|(table, partition)| Revision {
+        let tables = self.tables().await?.unwrap_or_default();
+        let ends = tables.iter().zip(0..).map(|(table, partition)| Revision {
             partition,
             offset: table.stable().offset,
         });
@@ -362,13 +342,16 @@ impl Topic {
 
     /// Gives the topic other settings, whether it is a table or not.
     pub async fn alter(&self, settings: &[(&str, &str)]) -> Result<()> {
-        self.tables.alter(&self.name, settings).await
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        let change = Definition::Alter(settings.iter().map(owned).collect());
+        self.tables.change(&self.name, &change).await.map(drop)
     }
 
     /// Takes an index away; whether it had it.
     pub async fn drop_index(&self, index: &Index) -> Result<bool> {
         self.local(Needed::Keys(&[])).await?;
-        self.tables.drop_index(&self.name, index).await
+        let change = Definition::DropIndex(index.clone());
+        self.tables.change(&self.name, &change).await
     }
 
     /// Its indexes. The past has none.
@@ -391,10 +374,9 @@ impl Topic {
             // What has kept one from its force may be gone.
             self.tables.maintain_unique();
         }
-        let tables = self.known();
-        let tables = tables.iter().flat_map(|tables| tables.iter());
+        let tables = self.known().unwrap_or_default();
         // The first partition speaks for all.
-        tables.take(1).flat_map(|table| table.unique_states()).collect()
+        tables.first().map(|table| table.unique_states()).unwrap_or_default()
     }
 
     /// The index that serves a condition best, and where in it the rows lie.
@@ -433,10 +415,10 @@ impl Topic {
     }
 
     /// The same as [`Topic::tables`] for who reads many rows: no commit is about to write any that it had begun with before.
-    pub(crate) async fn tables_released(&self) -> Result<Option<Partitions>> {
+    pub(crate) async fn tables_released(&self) -> Result<Partitions> {
         self.check_present()?;
-        let tables = self.tables().await?;
-        self.all_readable(tables.as_deref().unwrap_or_default()).await?;
+        let tables = self.tables().await?.unwrap_or_default();
+        self.all_readable(&tables).await?;
         Ok(tables)
     }
 

@@ -6,7 +6,6 @@ use model::{AsOf, Entry, KvRow, Reading, Result, time};
 use super::{Partitions, Rows, Topic};
 use crate::catalog::{LocalPartitions, Needed};
 use crate::runtime::yield_sometimes;
-use crate::store::Row;
 use crate::table::TableAsOf;
 
 impl Topic {
@@ -43,7 +42,7 @@ impl Topic {
     }
 
     /// The tables, once they have all that anybody can have been told of.
-    pub(super) async fn caught_up(&self) -> Result<Partitions> {
+    pub(crate) async fn caught_up(&self) -> Result<Partitions> {
         let tables = self.tables().await?.unwrap_or_default();
         self.all_fresh(&tables).await?;
         Ok(tables)
@@ -106,19 +105,5 @@ impl Topic {
             .zip(partitions)
             .map(|(number, rows)| (number, Box::new(rows) as _));
         Ok(Rows::new(partitions, true).sorted_as(keys))
-    }
-
-    pub(super) async fn past_lone(&self, as_of: AsOf, key: &[u8]) -> Result<Rows> {
-        let row = self.past_get(as_of, key).await?;
-        let partitions = row.into_iter().map(|row| {
-            let of_table = Row {
-                key: row.key,
-                value: row.value,
-                offset: row.revision.offset,
-                ends_ms: row.expires.and_then(|expires| model::End::At(expires).ms(0)),
-            };
-            (row.revision.partition, Box::new(std::iter::once(Ok(of_table))) as _)
-        });
-        Ok(Rows::new(partitions, false))
     }
 }

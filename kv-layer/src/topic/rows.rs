@@ -30,6 +30,23 @@ impl Rows {
         }
     }
 
+    /// One row, or none.
+    pub(crate) fn of(row: Option<KvRow>) -> Self {
+        let partitions = row.map(|found| {
+            let row = Row {
+                key: found.key,
+                value: found.value,
+                offset: found.revision.offset,
+                ends_ms: found.expires.and_then(|expires| model::End::At(expires).ms(0)),
+            };
+            (
+                found.revision.partition,
+                Box::new(std::iter::once(Ok(row))) as OfPartition,
+            )
+        });
+        Rows::new(partitions, false)
+    }
+
     /// The same for keys whose order is that of their types.
     pub(super) fn sorted_as(mut self, keys: KeyFormat) -> Self {
         self.keys = keys;

@@ -25,14 +25,13 @@ impl Topic {
     /// What is known without reading its rows.
     pub async fn stats(&self) -> Result<Stats> {
         let rows = self.len().await?;
-        let tables = self.tables().await?;
-        let tables = tables.iter().flat_map(|tables| tables.iter());
+        let tables = self.tables().await?.unwrap_or_default();
         let mut stats = Stats {
             rows,
             building: self.building(),
             ..Stats::default()
         };
-        for table in tables {
+        for table in tables.iter() {
             stats.invalid += table.keydir.strays() as u64;
             stats.bytes += table.reader.size();
             stats.memory += table.memory_taken() as u64;
@@ -42,10 +41,9 @@ impl Topic {
 
     /// [`Stats::invalid`] by reason, without zeros.
     pub async fn skipped(&self) -> Result<BTreeMap<SkipReason, u64>> {
-        let tables = self.tables().await?;
-        let tables = tables.iter().flat_map(|tables| tables.iter());
+        let tables = self.tables().await?.unwrap_or_default();
         let mut counts = BTreeMap::new();
-        for (reason, keys) in tables.flat_map(|table| table.keydir.skipped()) {
+        for (reason, keys) in tables.iter().flat_map(|table| table.keydir.skipped()) {
             *counts.entry(reason).or_default() += keys;
         }
         Ok(counts)
@@ -53,10 +51,12 @@ impl Topic {
 
     /// The indexes that do not have all rows yet, with the part that they have in percent. None where the table is not open.
     pub(crate) fn building(&self) -> BTreeMap<String, u8> {
-        let tables = self.known();
-        let tables = tables.iter().flat_map(|tables| tables.iter());
+        let tables = self.known().unwrap_or_default();
         let mut building = BTreeMap::new();
-        for (index, percent) in tables.flat_map(|table| [table.building(), table.texts_building()].concat()) {
+        for (index, percent) in tables
+            .iter()
+            .flat_map(|table| [table.building(), table.texts_building()].concat())
+        {
             let least = building.entry(index).or_insert(percent);
             // It can be used when the last partition is ready.
             *least = percent.min(*least);

@@ -6,7 +6,7 @@ use model::{End, Error, KvRow, Picker, Precondition, Result, Revision, RowWrite,
 use super::Topic;
 use crate::catalog::Needed;
 use crate::runtime::yield_now;
-use crate::store::{OnlyIf, Outcome, Row, Write, key_text};
+use crate::store::{OnlyIf, Outcome, Row, Write, key_text, name_row};
 
 /// What has to hold of a row, as the table of this partition asks it; `None` where a revision is of another one, and so of no row
 /// here.
@@ -100,13 +100,7 @@ impl Topic {
             };
         }
         let picked = Picker::new([]).pick(value);
-        picked.map(drop).map_err(|error| match error {
-            Error::Invalid { field, reason } => Error::Invalid {
-                field,
-                reason: format!("row '{}': {reason}", key_text(key)),
-            },
-            other => other,
-        })
+        picked.map(drop).map_err(|error| name_row(key, error))
     }
 
     /// Makes of a row what `change` says, which gets the row and gives the new value. It runs again if somebody else has
@@ -141,24 +135,17 @@ impl Topic {
             }
             // Also what is not committed yet: so many changes of one row share a sync.
             let newest = table.newest(&at)?.map(|row| table.shown(row).of(partition));
-            let changed = match change(newest.as_ref()) {
-                Ok(Some((value, end))) => self.check(key, Some(&value)).map(|()| (value, end.ms(table.now_ms()))),
-                Ok(None) => {
-                    table.settle_all().await?;
-                    table.confirm_leadership(write_epoch).await?;
-                    return Ok(None);
-                }
-                Err(error) => Err(error),
+            let changed = change(newest.as_ref()).and_then(|changed| {
+                self.check(key, changed.as_ref().map(|(value, _)| &value[..]))?;
+                Ok(changed)
+            });
+            let Ok(Some((value, end))) = changed else {
+                // The result may rest on what can still be lost.
+                table.settle_all().await?;
+                table.confirm_leadership(write_epoch).await?;
+                return changed.map(|_| None);
             };
-            let (value, ends_ms) = match changed {
-                Ok(changed) => changed,
-                Err(error) => {
-                    // It may rest on what can still be lost.
-                    table.settle_all().await?;
-                    table.confirm_leadership(write_epoch).await?;
-                    return Err(error);
-                }
-            };
+            let ends_ms = end.ms(table.now_ms());
             let mut write = Write {
                 key: at.clone(),
                 value: Some(value.clone()),

@@ -148,15 +148,9 @@ pub(crate) fn build_batch(part: &TxnPart, outcomes: &[Outcome], mark: u64) -> Re
 impl TxnPart {
     /// A commit of this part alone.
     pub(crate) async fn commit_alone(self) -> Result<Vec<Outcome>> {
-        let TxnPart {
-            table,
-            reads,
-            searches,
-            writes,
-            ids,
-        } = self;
-        let searches = Arc::new(searches);
-        let decided = table.decide_together(ReadSet { reads, searches, ids }, writes).await?;
+        let (table, reads, searches, ids) = (self.table, self.reads, Arc::new(self.searches), self.ids);
+        let read_set = ReadSet { reads, searches, ids };
+        let decided = table.decide_together(read_set, self.writes).await?;
         let mut outcomes = Vec::with_capacity(decided.len());
         // The last one's wait is that of all.
         for decided in decided.into_iter().rev() {

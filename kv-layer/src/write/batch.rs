@@ -116,13 +116,7 @@ impl Table {
                 Err(put) => queued.decide(Err(put)),
             }
         }
-        let OpenBatch {
-            base,
-            batch,
-            entered,
-            once,
-            ..
-        } = entering;
+        let (base, batch, entered, once) = (entering.base, entering.batch, entering.entered, entering.once);
         let is_appended = !batch.is_empty();
         let appended = self.append_batch(&batch, base, led);
         if appended.is_err() {

@@ -59,16 +59,12 @@ impl Table {
     /// written.
     pub async fn decide_many(self: &Arc<Self>, writes: Vec<Write>) -> Result<Vec<Decided>> {
         writes.iter().try_for_each(|write| self.check_size(write))?;
-        let (decided, done) = self.decide_each(writes).await;
+        let (decided, done) = self.decide_each_with_ids(writes, &[]).await;
         done.map(|()| decided)
     }
 
-    /// The same for writes whose size was checked. Answers those that were decided on, from the first on, and why not all were.
-    pub(crate) async fn decide_each(self: &Arc<Self>, writes: Vec<Write>) -> (Vec<Decided>, Result<()>) {
-        self.decide_each_with_ids(writes, &[]).await
-    }
-
-    /// The same for writes that each have an id, if there are any.
+    /// The same for writes whose size was checked, each with its id if they have any. Returns those that were decided on, from the
+    /// first on, and why not all were.
     pub(crate) async fn decide_each_with_ids(
         self: &Arc<Self>,
         mut writes: Vec<Write>,

@@ -138,10 +138,7 @@ impl Table {
                     continue;
                 };
                 // What was written over since is looked at where that stands.
-                let is_latest = || {
-                    let place = self.keydir.find(self.keydir.hash(key));
-                    place.is_some_and(|place| place.offset == record.offset)
-                };
+                let is_latest = || self.keydir.is_latest(self.keydir.hash(key), record.offset);
                 if searches.find(record.offset, key, value) && is_latest() {
                     return Err(self.found_late(key, record.offset));
                 }

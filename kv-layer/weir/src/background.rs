@@ -1,9 +1,9 @@
 //! Work that goes on while the program does other things, on a thread of its own: there need not be an executor.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::thread::{self, Builder, JoinHandle, Thread};
 
@@ -62,4 +62,9 @@ impl Drop for Background {
             let _ = thread.join();
         }
     }
+}
+
+/// Locks a mutex even if a panic has poisoned it.
+pub(crate) fn lock<V>(value: &Mutex<V>) -> MutexGuard<'_, V> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -57,7 +57,7 @@ impl Kv {
 
     /// Inserts or overwrites a row, without a per-row TTL, and returns its new revision.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<Revision> {
-        self.write(key, value, Precondition::None).await
+        self.write(key, value, Precondition::None, End::Never).await
     }
 
     /// Inserts or overwrites a row that expires after `ttl`. An expired row is invisible at once and deleted soon after.
@@ -67,10 +67,7 @@ impl Kv {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<Revision> {
-        let value = Bytes::copy_from_slice(value.as_ref());
-        self.table
-            .put(key.as_ref(), value, Precondition::None, End::After(ttl))
-            .await
+        self.write(key, value, Precondition::None, End::After(ttl)).await
     }
 
     /// Inserts a row that expires after `ttl`, such as a lease. Fails with [`Error::Exists`] if the key exists.
@@ -80,10 +77,7 @@ impl Kv {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<Revision> {
-        let value = Bytes::copy_from_slice(value.as_ref());
-        self.table
-            .put(key.as_ref(), value, Precondition::Absent, End::After(ttl))
-            .await
+        self.write(key, value, Precondition::Absent, End::After(ttl)).await
     }
 
     /// Makes a row expire after `ttl`. Returns whether the row exists.
@@ -98,7 +92,7 @@ impl Kv {
 
     /// Inserts a row. Fails with [`Error::Exists`] if the key exists.
     pub async fn insert(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<Revision> {
-        self.write(key, value, Precondition::Absent).await
+        self.write(key, value, Precondition::Absent, End::Never).await
     }
 
     /// Compare-and-set: overwrites a row that is still at `revision`, and keeps its expiry time. Fails with [`Error::Conflict`] if the row
@@ -113,9 +107,15 @@ impl Kv {
         self.table.replace(key.as_ref(), value, revision).await
     }
 
-    async fn write(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, only_if: Precondition) -> Result<Revision> {
+    async fn write(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        only_if: Precondition,
+        end: End,
+    ) -> Result<Revision> {
         let value = Bytes::copy_from_slice(value.as_ref());
-        self.table.put(key.as_ref(), value, only_if, End::Never).await
+        self.table.put(key.as_ref(), value, only_if, end).await
     }
 
     /// Atomically replaces a value with the result of `change`, and returns the new row. `change` runs again after a conflicting write.
@@ -152,12 +152,8 @@ impl Kv {
         &self,
         rows: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Vec<Revision>> {
-        let copy = |(key, value): (K, V)| {
-            (
-                Bytes::copy_from_slice(key.as_ref()),
-                Bytes::copy_from_slice(value.as_ref()),
-            )
-        };
+        let copy = Bytes::copy_from_slice;
+        let copy = |(key, value): (K, V)| (copy(key.as_ref()), copy(value.as_ref()));
         self.table.put_many(rows.into_iter().map(copy)).await
     }
 

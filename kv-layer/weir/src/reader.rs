@@ -23,7 +23,7 @@ impl<T: Row> Collection<T> {
     /// Returns a view that reads from the contacted node's replica without asking other nodes, so it works even without a leader. It sees
     /// only committed data, but may miss recent writes, including your own.
     pub fn follower(&self) -> Reader<T> {
-        Reader(Collection::new(self.kv().follower().0))
+        Reader(Collection::new(self.kv.follower().0))
     }
 
     /// Returns a view of the table as it was at a `SystemTime`, or just after the write with a given [`Revision`](crate::Revision). A time
@@ -32,7 +32,7 @@ impl<T: Row> Collection<T> {
     /// History reaches back as far as the topic's `min.compaction.lag.ms`. Older reads fail with [`Error::Invalid`](crate::Error::Invalid)
     /// for the field `as_of`.
     pub fn as_of(&self, moment: impl Into<AsOf>) -> Reader<T> {
-        Reader(Collection::new(self.kv().as_of(moment).0))
+        Reader(Collection::new(self.kv.as_of(moment).0))
     }
 }
 

@@ -26,16 +26,7 @@ impl BuildState {
 /// The state of one constraint's scan for duplicates across partitions.
 pub(crate) struct DuplicateScan {
     pub(crate) state: watch::Sender<UniqueState>,
-    pub(crate) turn: Mutex<ScanState>,
-}
-
-#[derive(Default)]
-pub(crate) struct ScanState {
-    pub(crate) is_busy: bool,
-    /// When it may be done again, by the monotonic clock.
-    pub(crate) not_before: u64,
-    /// Values that rows were found to share.
-    pub(crate) shared: Vec<Vec<u8>>,
+    pub(crate) turn: Mutex<BuildState>,
 }
 
 impl DuplicateScan {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::{Error, Result};
 
-use super::{IndexDefinition, WILD, catch_all_range, is_latest, is_live};
+use super::{IndexDefinition, WILD, catch_all_range, is_live};
 use crate::runtime::yield_now;
 use crate::store::{IndexKind, KeyHash};
 use crate::table::Table;
@@ -42,7 +42,7 @@ impl Table {
         let unplaced = [WILD, &hash.to_bytes()[..]].concat();
         let mut list = self.indexes.list.write();
         let index = list.iter_mut().find(|index| Arc::ptr_eq(&index.definition, definition));
-        let Some(index) = index.filter(|_| !entries.contains(&unplaced) && is_latest(&self.keydir, hash, row.offset))
+        let Some(index) = index.filter(|_| !entries.contains(&unplaced) && self.keydir.is_latest(hash, row.offset))
         else {
             return Ok(());
         };

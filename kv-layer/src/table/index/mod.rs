@@ -10,6 +10,8 @@ pub(super) mod key_order;
 pub(super) mod lookup;
 mod missing_schema;
 mod saved;
+#[cfg(test)]
+mod test_support;
 #[cfg_attr(not(feature = "text"), path = "text/without.rs")]
 pub(super) mod text;
 
@@ -194,7 +196,7 @@ impl IndexGuard<'_> {
     pub(crate) fn enter(&mut self, keydir: &Keydir, entering: IndexUpdate) {
         for IndexedRow { hash, offset, entries } in entering.rows {
             // A later record of the same batch may have taken its place.
-            if is_latest(keydir, hash, offset) {
+            if keydir.is_latest(hash, offset) {
                 for (index, entries) in self.0.iter_mut().zip(entries) {
                     if index.built.borrow().is_none() && is_planted(Bug::EntryLostWhileBuilt) {
                         continue;
@@ -215,30 +217,13 @@ impl IndexGuard<'_> {
     }
 }
 
-fn is_latest(keydir: &Keydir, hash: KeyHash, offset: i64) -> bool {
-    keydir.find(hash).is_some_and(|place| place.offset == offset)
-}
-
 /// The key of an entry that still counts.
 fn is_live(keydir: &Keydir, entry: &[u8], offset: i64) -> Option<KeyHash> {
     let hash = KeyHash::from_bytes(entry.last_chunk::<HASH_LEN>()?);
-    is_latest(keydir, hash, offset).then_some(hash)
+    keydir.is_latest(hash, offset).then_some(hash)
 }
 
 impl Table {
-    /// Builds an index on the caller's thread, which does something else between the steps.
-    #[cfg(test)]
-    pub(crate) fn build_index_here(self: &Arc<Self>, over: &IndexKind, mut between: impl FnMut()) -> Result<()> {
-        if let (_, Some(definition)) = self.begin_index(over)? {
-            let mut rows = self.missing_rows(&definition)?;
-            while self.fill_some(&definition, &mut *rows)? {
-                between();
-            }
-            self.finish_index(&definition, Ok(()));
-        }
-        Ok(())
-    }
-
     /// Waits until the table has an index, which is built if it has none.
     pub(crate) async fn build_index(self: &Arc<Self>, over: &IndexKind) -> Result<()> {
         let (mut built, to_build) = self.begin_index(over)?;
@@ -263,12 +248,8 @@ impl Table {
 
     /// Whether an index is being built, and searches wait for it.
     pub(crate) fn is_building(&self) -> bool {
-        self.indexes
-            .list
-            .read()
-            .iter()
-            .any(|index| index.built.borrow().is_none())
-            || !self.texts_building().is_empty()
+        let is_building = |index: &Index| index.built.borrow().is_none();
+        self.indexes.list.read().iter().any(is_building) || !self.texts_building().is_empty()
     }
 
     /// The indexes over fields that are being built, each with the part of the rows that it has, in percent.

@@ -43,8 +43,7 @@ impl Table {
             let hidden = self.ends.ended(hidden_ms, usize::MAX).len();
             return self.ends.ended(now_ms, hidden + 1).len() > hidden;
         };
-        let place = self.keydir.find(hash);
-        let ends_ms = place.and_then(|place| self.ends.of(hash, place.offset));
+        let ends_ms = self.expiry_of_key(hash);
         ends_ms.is_some_and(|ends_ms| hidden_ms < ends_ms && ends_ms <= now_ms)
     }
 }

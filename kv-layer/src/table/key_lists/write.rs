@@ -9,7 +9,9 @@ use storage::record_batch::BatchHeader;
 use storage::txn_index::{Aborted, AbortedSet};
 
 use super::file::{Covered, Identity, ending, section};
-use crate::store::{KeyListEntry, LISTED_LEN, LastBatch, SHARDS, each_key, for_each_batch, read_batches, unavailable};
+use crate::store::{
+    KeyListEntry, LISTED_LEN, LastBatch, SHARDS, each_key, finish_file, for_each_batch, read_batches, unavailable,
+};
 use crate::table::Table;
 
 /// Entries of one block: as many are in memory.
@@ -75,23 +77,18 @@ impl KeyListWriter {
                 return Ok(());
             }
             let times = table.times(header, batch)?;
-            each_key(
-                header,
-                batch,
-                Some((0, at)),
-                table.max_decompressed,
-                |key, place, value| {
-                    if value.is_none() && is_planted(Bug::DeletionNotListed) {
-                        return;
-                    }
-                    let hash = table.keydir.hash(key);
-                    let entries = &mut self.shards[hash.shard()];
-                    let before = entries.len();
-                    let says = times.add_to(table.says(key, place.offset, value), place.offset);
-                    KeyListEntry::write(hash, place, says, entries);
-                    self.entries += (entries.len() - before) / LISTED_LEN;
-                },
-            )
+            let at = Some((0, at));
+            each_key(header, batch, at, table.max_decompressed, |key, place, value| {
+                if value.is_none() && is_planted(Bug::DeletionNotListed) {
+                    return;
+                }
+                let hash = table.keydir.hash(key);
+                let entries = &mut self.shards[hash.shard()];
+                let before = entries.len();
+                let says = times.add_to(table.says(key, place.offset, value), place.offset);
+                KeyListEntry::write(hash, place, says, entries);
+                self.entries += (entries.len() - before) / LISTED_LEN;
+            })
         })?;
         self.covered.size += bytes.len() as u64;
         if self.entries >= BLOCK_ENTRIES {
@@ -113,20 +110,11 @@ impl KeyListWriter {
     /// Puts it in its place.
     pub(super) fn finish(mut self, table: &Table) -> Result<()> {
         let written = self.end_block().and_then(|()| {
-            let ending = ending(
-                std::mem::take(&mut self.index),
-                &Identity::of(table, &self.aborted.0),
-                &self.covered,
-            );
+            let identity = Identity::of(table, &self.aborted.0);
+            let ending = ending(std::mem::take(&mut self.index), &identity, &self.covered);
             self.new.write(&ending).map_err(unavailable)
         });
-        match written {
-            Ok(()) => self.new.put_in_place().map_err(unavailable),
-            Err(error) => {
-                self.discard();
-                Err(error)
-            }
-        }
+        finish_file(self.new, written)
     }
 
     pub(super) fn discard(self) {

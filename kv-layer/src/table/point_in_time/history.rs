@@ -108,10 +108,8 @@ impl History {
             return Ok(true);
         };
         let (slice, aborted) = (fetched.slice, AbortedSet::new(fetched.aborted));
-        let (bytes, file) = (
-            Bytes::from(slice.read().map_err(unavailable)?),
-            self.number(&slice.file),
-        );
+        let bytes = Bytes::from(slice.read().map_err(unavailable)?);
+        let file = self.number(&slice.file);
         for_each_batch(&bytes, |at, header, batch| {
             if aborted.of(header).is_none() {
                 let at = file.map(|file| (file, slice.position + at as u64));

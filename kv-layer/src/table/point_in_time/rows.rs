@@ -69,11 +69,8 @@ impl Iterator for RowsAsOf {
             match then.read(&self.history, version).map(|row| then.table.shown(row)) {
                 Ok(row) if !row.key.starts_with(&self.prefix) => {}
                 Ok(row) => {
-                    return Some(
-                        then.table
-                            .json_of(&row.key, &row.value)
-                            .map(|value| Row { value, ..row }),
-                    );
+                    let json = then.table.json_of(&row.key, &row.value);
+                    return Some(json.map(|value| Row { value, ..row }));
                 }
                 failed => return Some(failed),
             }

@@ -34,8 +34,6 @@ pub(super) fn decode(table: &Table, changes: &mut [Change]) -> Result<()> {
 
 fn is_latest(table: &Table, row: &KvRow) -> Result<bool> {
     table.apply_to(table.stable().offset)?;
-    let place = table
-        .keydir
-        .find(table.keydir.hash(&table.layout.keys.stored(&row.key)?));
-    Ok(place.is_some_and(|place| place.offset == row.revision.offset))
+    let key = table.layout.keys.stored(&row.key)?;
+    Ok(table.keydir.is_latest(table.keydir.hash(&key), row.revision.offset))
 }

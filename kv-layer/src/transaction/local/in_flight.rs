@@ -49,7 +49,7 @@ pub(super) struct InFlightPart {
 }
 
 impl InFlightPart {
-    /// As a start finds it: nobody knows yet whether it is written.
+    /// A part whose rows are not known to be written.
     pub(super) fn found(part: &DecisionPart, partition: Option<Arc<Partition>>) -> Self {
         InFlightPart {
             id: part.partition,
@@ -161,11 +161,8 @@ impl LocalCoordinator {
         hold: &Arc<Lock>,
     ) -> Result<u64, Failure> {
         let parts = decision.parts.iter().zip(tables).map(|(part, table)| InFlightPart {
-            id: part.partition,
-            partition: Some(table.partition.clone()),
-            from: part.from,
-            end: None,
             hold: Some((table.clone(), hold.clone())),
+            ..InFlightPart::found(part, Some(table.partition.clone()))
         });
         let id = {
             let mut open = self.open.lock();

@@ -28,6 +28,7 @@ use crate::rpc::{
 use crate::store::{Blob, OnlyIf, Outcome, Write};
 use crate::table::{ActiveTxn, Cluster, DECISIONS, Table, TxnId, know_committed};
 use crate::transaction::part::assign_offsets;
+use crate::transaction::unique_values::TxnValues;
 use crate::transaction::{Decision, DecisionPart};
 
 /// Keeps a transaction active until it is dropped.
@@ -261,13 +262,8 @@ impl Cluster {
     /// Whether a transaction may still be decided on, or has rows for a partition.
     pub(super) async fn is_needed(&self, id: GroupId, mark: TxnId) -> Result<bool> {
         let (log, epoch) = self.log().await?;
-        if self
-            .active
-            .lock()
-            .0
-            .get(&mark)
-            .is_some_and(|running| running.asked.contains(&id))
-        {
+        let has_asked = |running: &ActiveTxn| running.asked.contains(&id);
+        if self.active.lock().0.get(&mark).is_some_and(has_asked) {
             return Ok(true);
         }
         self.know_all(&log, epoch).await?;
@@ -304,6 +300,21 @@ impl Cluster {
             active.0.insert(mark, ActiveTxn::default());
             ActiveGuard(self.clone(), mark)
         })
+    }
+
+    /// The shares of a transaction with its unique values, and behind them one for each other partition that may have these.
+    fn widen(&self, shares: &[PartRequest]) -> (Vec<PartRequest>, TxnValues) {
+        let parts = shares.iter().map(|share| {
+            let values = share.writes.iter().map(|write| write.value.as_deref());
+            (share.id.into(), values)
+        });
+        let (spans, missing) = TxnValues::of(&self.node.image(), parts);
+        let mut shares = shares.to_vec();
+        shares.extend(missing.into_iter().map(PartRequest::of));
+        for share in &mut shares {
+            share.unique = spans.sought(share.id.into()).clone();
+        }
+        (shares, spans)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Two-phase commit over partitions that several nodes lead.
 //!
-//! The leader of `__table_commits` is the [`coordinator`] (older comments call it the decider). It asks the partition leaders in the
+//! The leader of `__table_commits` is the [`coordinator`] , or *decider*. It asks the partition leaders in the
 //! order of their ids, which prevents deadlocks. Each [`participant`] validates its part, locks what is read and written, and votes
 //! after all earlier records are durable. The coordinator then commits the rows to `__table_commits`, which is the commit point. Each
 //! participant appends its rows and releases its locks, and the decision is deleted.
@@ -20,11 +20,9 @@
 mod bootstrap;
 mod coordinator;
 mod fence;
-mod idempotency;
 mod maintenance;
 mod participant;
 mod read_barrier;
-mod unique_values;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -51,9 +49,7 @@ impl Cluster {
                 Request::Standing => self.standing_from().await.map(Response::Standing),
                 Request::Vote(share, mark) => self.vote(&share, mark).await.map(Response::Vote),
                 Request::Finish(id, mark, from) => self.finish(id.into(), mark, from).await.map(Response::At),
-                Request::LetGo(id, mark) => self
-                    .participant(id.into())
-                    .map(|participant| Response::Is(participant.let_go(mark))),
+                Request::LetGo(id, mark) => Ok(Response::Is(self.participant(id.into())?.let_go(mark))),
                 Request::Released(id, key) => self.released(id.into(), key.as_deref()).await.map(Response::Epoch),
                 Request::EndRows(id, key) => self.end_rows(id.into(), key.as_deref()).await,
                 Request::Get(id, key) => self.get_here(id.into(), &key).await.map(Response::Row),
@@ -79,6 +75,17 @@ impl Cluster {
     fn participant(self: &Arc<Self>, id: GroupId) -> Result<Arc<Participant>> {
         Ok(self.participant_of(&self.partition(id)?))
     }
+
+    /// Does all that the shares say, or nothing where something does not hold. Answers what has become of each.
+    pub(crate) async fn commit(self: &Arc<Self>, transaction: Transaction) -> Result<Vec<PartResponse>> {
+        self.begin().await?;
+        let (count, request) = (transaction.shares.len(), Request::Commit(transaction));
+        match self.retry(|| self.ask_leader(DECISIONS, &request)).await? {
+            Response::Done(done) if done.len() == count => Ok(done),
+            Response::Done(_) => Err(Error::Elsewhere("a table was just created: retry".to_owned())),
+            _ => Err(unexpected()),
+        }
+    }
 }
 
 impl Participant {
@@ -91,18 +98,5 @@ impl Participant {
         });
         partition.set_gate(Some(PartitionGate::without_table(&participant)));
         participant
-    }
-}
-
-impl Cluster {
-    /// Does all that the shares say, or nothing where something does not hold. Answers what has become of each.
-    pub(crate) async fn commit(self: &Arc<Self>, transaction: Transaction) -> Result<Vec<PartResponse>> {
-        self.begin().await?;
-        let (count, request) = (transaction.shares.len(), Request::Commit(transaction));
-        match self.retry(|| self.ask_leader(DECISIONS, &request)).await? {
-            Response::Done(done) if done.len() == count => Ok(done),
-            Response::Done(_) => Err(Error::Elsewhere("a table was just created: retry".to_owned())),
-            _ => Err(unexpected()),
-        }
     }
 }

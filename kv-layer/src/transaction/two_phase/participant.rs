@@ -9,7 +9,7 @@ use storage::journal::GroupId;
 use super::maintenance::OLD_MS;
 use crate::planted::PlantedBug;
 use crate::rpc::{FoundRow, PartRequest, PartResponse, Request, Response, Vote, retriable};
-use crate::store::{Blob, Blocked, Lock, Outcome, ValueQuery, Write};
+use crate::store::{Blob, Blocked, EarlierAttempt, Lock, Outcome, ValueQuery, ValueStatus, Write, WriteId};
 use crate::table::{Cluster, DECISIONS, Participant, PreparedPart, Table, Term, TxnId};
 use crate::transaction::TxnPart;
 use crate::transaction::part::{build_batch, find_txn_ids};
@@ -157,6 +157,22 @@ impl Cluster {
                 _ = flushed.await;
             }
         }
+    }
+
+    /// Looks up unique values for another partition. It waits for no other writer.
+    pub(super) async fn look_here(&self, id: GroupId, sought: &ValueQuery) -> Result<ValueStatus> {
+        let table = self.table(&self.partition(id)?).await.map_err(retriable)?;
+        let (seen, _) = table.look_for(sought).await.map_err(retriable)?;
+        Ok(seen)
+    }
+
+    pub(super) async fn earlier_here(
+        &self,
+        id: GroupId,
+        writes: Vec<(Blob, WriteId)>,
+    ) -> Result<Vec<Option<EarlierAttempt>>> {
+        let writes: Vec<_> = writes.into_iter().map(|(Blob(key), once)| (key, once)).collect();
+        self.table(&self.partition(id)?).await?.earlier(&writes).await
     }
 }
 

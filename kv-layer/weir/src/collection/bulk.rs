@@ -1,6 +1,6 @@
 //! Bulk updates and deletes. Each row is written by itself, and many concurrently.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use model::{Condition, Error, Find, Matcher, Result};
@@ -8,6 +8,7 @@ use model::{Condition, Error, Find, Matcher, Result};
 use super::join_all::join_all;
 use super::shape::Typed;
 use super::{Collection, Row, Where, key_fields, stored, version};
+use crate::background::lock;
 
 /// So many rows are written at the same time, and share their wait for the disk.
 const WRITTEN_TOGETHER: usize = 256;
@@ -26,7 +27,16 @@ impl<T: Row> Collection<T> {
         change: impl FnMut(&mut T) + Send,
     ) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
-        self.change_all(&condition, change).await
+        let matcher = &Matcher::new(&condition, Typed::<T>::converted(&condition));
+        let change = Mutex::new(change);
+        let change = |key: &[u8], value: &[u8]| {
+            let mut change = lock(&change);
+            stored::changed(key, value, |row: &mut T| {
+                change(row);
+                Ok(())
+            })
+        };
+        self.write_all(&condition, matcher, WRITTEN_TOGETHER, &change).await
     }
 
     /// Deletes every row that matches the condition, and returns how many were deleted. The table may have any size.
@@ -73,19 +83,6 @@ impl<T: Row> Collection<T> {
             changed => changed,
         };
         self.write_all(condition, matcher, at_once, &change).await
-    }
-
-    async fn change_all(&self, condition: &Condition, change: impl FnMut(&mut T) + Send) -> Result<u64> {
-        let matcher = &Matcher::new(condition, Typed::<T>::converted(condition));
-        let change = Mutex::new(change);
-        let change = |key: &[u8], value: &[u8]| {
-            let mut change = change.lock().unwrap_or_else(PoisonError::into_inner);
-            stored::changed(key, value, |row: &mut T| {
-                change(row);
-                Ok(())
-            })
-        };
-        self.write_all(condition, matcher, WRITTEN_TOGETHER, &change).await
     }
 
     /// Gives each row that meets the condition the value that `change` makes of its key and value.

@@ -38,6 +38,12 @@ pub(crate) fn read<T: Row>(key: &[u8], value: &[u8]) -> Result<T> {
     Ok(version::read(key, value)?.0)
 }
 
+/// Reads the value of each key that has one.
+pub(crate) fn read_each<T: Row>(keys: &[Vec<u8>], values: Vec<Option<bytes::Bytes>>) -> Result<Vec<Option<T>>> {
+    let row = |(key, value): (&Vec<u8>, Option<bytes::Bytes>)| value.map(|value| read(key, &value)).transpose();
+    keys.iter().zip(values).map(row).collect()
+}
+
 /// Reads the rows that a search has found, but for those that do not fit if it leaves such out.
 pub(super) fn read_found<T: Row>(find: &Find, rows: Vec<KvRow>) -> Result<Vec<T>> {
     let rows = rows.into_iter().map(|row| read(&row.key, &row.value));

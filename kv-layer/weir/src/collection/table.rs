@@ -5,14 +5,14 @@ use std::time::{Duration, SystemTime};
 
 use model::{Condition, Entry, Result, Revision};
 
-use super::{Query, Row, Where, stored};
+use super::{Query, Row, Where, key_text, stored};
 use crate::Kv;
 
 /// A table whose rows are values of `T`, stored as JSON. Created by [`Weir::collection`](crate::Weir::collection), and cheap to create and
 /// to clone. The first write creates the topic.
 #[derive(Debug)]
 pub struct Collection<T> {
-    pub(super) kv: Kv,
+    pub(crate) kv: Kv,
     rows: PhantomData<fn() -> T>,
 }
 
@@ -53,14 +53,6 @@ impl<T> Clone for Collection<T> {
 impl<T> Collection<T> {
     pub(crate) fn new(kv: Kv) -> Self {
         Collection { kv, rows: PhantomData }
-    }
-
-    pub(crate) fn kv(&self) -> &Kv {
-        &self.kv
-    }
-
-    pub(crate) fn into_kv(self) -> Kv {
-        self.kv
     }
 }
 
@@ -153,15 +145,9 @@ impl<T: Row> Collection<T> {
 
     /// Returns the rows with these keys, in the same order.
     pub async fn get_many<'a>(&self, keys: impl IntoIterator<Item = T::Key<'a>>) -> Result<Vec<Option<T>>> {
-        let keys = keys
-            .into_iter()
-            .map(|key| T::key_of(key).text())
-            .collect::<Result<Vec<_>>>()?;
+        let keys = keys.into_iter().map(key_text::<T>).collect::<Result<Vec<_>>>()?;
         let values = self.kv.get_many(&keys).await?;
-        let read = |(key, value): (&Vec<u8>, Option<_>)| {
-            value.map(|value: bytes::Bytes| stored::read(key, &value)).transpose()
-        };
-        keys.iter().zip(values).map(read).collect()
+        stored::read_each(&keys, values)
     }
 
     /// Returns whether a row with this key exists.
@@ -191,10 +177,8 @@ impl<T: Row> Collection<T> {
     /// Starts a query for the rows that match a condition: `find(|u| u.age.gte(18) & u.city.eq("Oslo"))`. The closure runs once, to build
     /// the condition, and not for each row.
     pub fn find<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Query<T> {
-        Query::new(
-            self.kv.table().clone().into(),
-            condition(&T::handles(&[])).into().into_condition(),
-        )
+        let condition = condition(&T::handles(&[])).into().into_condition();
+        Query::new(self.kv.table().clone().into(), condition)
     }
 
     /// Starts a query for all rows.

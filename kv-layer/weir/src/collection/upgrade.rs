@@ -1,13 +1,13 @@
 //! Rows of older versions are written anew while the program goes on.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use model::{Error, Result};
 
 use super::{Collection, Row};
-use crate::background::Background;
+use crate::background::{Background, lock};
 
 /// A running [`Collection::upgrade`]. Await it to get the number of upgraded rows. Dropping it stops the work; a later upgrade does the
 /// rest.
@@ -79,8 +79,4 @@ impl Drop for CompletionGuard {
             waits.wake();
         }
     }
-}
-
-fn lock(outcome: &Mutex<Outcome>) -> MutexGuard<'_, Outcome> {
-    outcome.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,7 +3,6 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use bytes::Bytes;
 use model::{Condition, Filter, Result, Revision};
 
 use super::KvIn;
@@ -26,10 +25,8 @@ impl<T: Row> CollectionIn<T> {
     /// Starts a query that also sees this transaction's writes. Every row that it returns joins the read set, which holds at most 10,000
     /// rows, so set a [`limit`](Query::limit) if there can be more.
     pub fn find<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Query<T> {
-        Query::new(
-            self.rows.clone().into(),
-            condition(&T::handles(&[])).into().into_condition(),
-        )
+        let condition = condition(&T::handles(&[])).into().into_condition();
+        Query::new(self.rows.clone().into(), condition)
     }
 
     /// Starts a query for all rows (at most 10,000).
@@ -105,8 +102,7 @@ impl<T: Row> CollectionIn<T> {
     pub async fn get_many<'a>(&self, keys: impl IntoIterator<Item = T::Key<'a>>) -> Result<Vec<Option<T>>> {
         let keys = keys.into_iter().map(key_text::<T>).collect::<Result<Vec<_>>>()?;
         let values = self.rows.get_many(&keys).await?;
-        let read = |(key, value): (&Vec<u8>, Option<Bytes>)| value.map(|value| stored::read(key, &value)).transpose();
-        keys.iter().zip(values).map(read).collect()
+        stored::read_each(&keys, values)
     }
 
     /// Returns whether a row with this key exists.

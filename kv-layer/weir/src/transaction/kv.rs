@@ -1,7 +1,6 @@
 //! A table of bytes inside a transaction.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use model::{End, Entry, Error, KvRow, Result, Revision};
 use super::{BufferedWrite, Part, ReadRow, Transaction};
 use crate::Kv;
 use crate::backend::Table;
+use crate::background::lock;
 
 /// A [`Kv`] table inside a [`Transaction`]. Reads see the transaction's own writes, which are buffered until it commits.
 #[derive(Clone, Debug)]
@@ -61,8 +61,7 @@ impl KvIn {
         let key = Bytes::copy_from_slice(key);
         self.with(|part| {
             let before = part.writes.insert(key.clone(), planned);
-            let mut undo = self.transaction.undo.lock().unwrap_or_else(PoisonError::into_inner);
-            undo.note(self.kv.topic(), key, before);
+            lock(&self.transaction.undo).note(self.kv.topic(), key, before);
         });
     }
 
@@ -176,8 +175,7 @@ impl KvIn {
 
     /// Inserts or overwrites a row.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        let value = Bytes::copy_from_slice(value.as_ref());
-        let end = End::Never;
+        let (value, end) = (Bytes::copy_from_slice(value.as_ref()), End::Never);
         self.plan(key.as_ref(), Some(BufferedWrite { value, end }));
         Ok(())
     }
@@ -243,26 +241,20 @@ impl KvIn {
         let key = key.as_ref();
         let row = self.planned(key).await?;
         let sum = model::sum(key, row.as_ref().map(|row| &*row.value), by)?;
-        let planned = BufferedWrite {
-            value: sum.to_string().into(),
-            end: row.map_or(End::Never, |row| row.end),
-        };
-        self.plan(key, Some(planned));
+        let (value, end) = (sum.to_string().into(), row.map_or(End::Never, |row| row.end));
+        self.plan(key, Some(BufferedWrite { value, end }));
         Ok(sum)
     }
 
     /// Replaces a value with the result of `change`, and returns it. Fails with [`Error::NotFound`] if there is no such row.
     pub async fn update(&self, key: impl AsRef<[u8]>, change: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<Bytes> {
         let key = key.as_ref();
-        let row = self.planned(key).await?.ok_or_else(|| Error::NotFound {
+        let mut row = self.planned(key).await?.ok_or_else(|| Error::NotFound {
             key: String::from_utf8_lossy(key).into_owned(),
         })?;
         let value = Bytes::from(change(&row.value)?);
-        let planned = BufferedWrite {
-            value: value.clone(),
-            end: row.end,
-        };
-        self.plan(key, Some(planned));
+        row.value = value.clone();
+        self.plan(key, Some(row));
         Ok(value)
     }
 

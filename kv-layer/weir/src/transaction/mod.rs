@@ -107,7 +107,7 @@ impl Transaction {
     pub fn collection<T: Row>(&self) -> CollectionIn<T> {
         CollectionIn::new(KvIn {
             transaction: self.clone(),
-            kv: self.db.collection::<T>().into_kv(),
+            kv: self.db.collection::<T>().kv,
         })
     }
 

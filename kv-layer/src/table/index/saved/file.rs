@@ -87,7 +87,7 @@ pub(super) fn footer(made: &Checkpoint, len: u64) -> Vec<u8> {
 pub(super) struct IndexFile {
     pub(super) made: Checkpoint,
     file: Arc<dyn DiskFile>,
-    len: u64,
+    pub(super) len: u64,
 }
 
 impl IndexFile {
@@ -113,51 +113,36 @@ impl IndexFile {
         }
     }
 
-    /// The piece at a position, which moves behind it, if there `has_room` for all up to its end. `None` behind the last one.
-    #[cfg(feature = "text")]
+    /// Reads the piece at `position` into `piece`, and advances the position. `has_room` is given the piece's length and its end.
     pub(super) fn piece(
         &self,
         position: &mut u64,
-        has_room: impl Fn(usize) -> bool,
-    ) -> Result<Option<Vec<u8>>, &'static str> {
-        if *position >= self.len {
-            return Ok(None);
-        }
+        max_len: usize,
+        has_room: impl Fn(usize, u64) -> bool,
+        piece: &mut Vec<u8>,
+    ) -> Result<(), &'static str> {
         let (mut before, begin) = ([0; PIECE_HEAD], *position + PIECE_HEAD as u64);
         read_exact_at(&*self.file, &mut before, *position).map_err(|_| "cannot read the file")?;
-        let len = u32::from_le_bytes([before[0], before[1], before[2], before[3]]);
-        *position = begin + u64::from(len);
-        if *position > self.len {
+        let len = u32::from_le_bytes([before[0], before[1], before[2], before[3]]) as usize;
+        *position = begin + len as u64;
+        if len > max_len || *position > self.len {
             return Err("the file is corrupt");
         }
-        if !has_room(*position as usize) {
+        if !has_room(len, *position) {
             return Err("weir.tables.memory.bytes is exhausted");
         }
-        let mut piece = vec![0; len as usize];
-        read_exact_at(&*self.file, &mut piece, begin).map_err(|_| "cannot read the file")?;
-        (head(&piece) == before)
-            .then_some(Some(piece))
-            .ok_or("the file is corrupt")
+        piece.resize(len, 0);
+        read_exact_at(&*self.file, piece, begin).map_err(|_| "cannot read the file")?;
+        (head(piece) == before).then_some(()).ok_or("the file is corrupt")
     }
 
     /// Reads all entries, as long as `has_room` for so many bytes of memory.
     pub(super) fn read(&self, has_room: impl Fn(usize) -> bool) -> Result<Blocks, &'static str> {
         let (mut blocks, mut entries, mut position) = (Blocks::default(), Vec::new(), 0);
         while position < self.len {
-            let mut piece = [0; PIECE_HEAD];
-            read_exact_at(&*self.file, &mut piece, position).map_err(|_| "cannot read the file")?;
-            position += PIECE_HEAD as u64;
-            let len = u32::from_le_bytes([piece[0], piece[1], piece[2], piece[3]]) as usize;
-            if len > PIECE + MAX_BEYOND || position + len as u64 > self.len {
-                return Err("the file is corrupt");
-            }
-            if !has_room(blocks.size() + len) {
-                return Err("weir.tables.memory.bytes is exhausted");
-            }
-            entries.resize(len, 0);
-            read_exact_at(&*self.file, &mut entries, position).map_err(|_| "cannot read the file")?;
-            position += len as u64;
-            if head(&entries) != piece || !blocks.append(&entries) {
+            let has_room = |len, _| has_room(blocks.size() + len);
+            self.piece(&mut position, PIECE + MAX_BEYOND, has_room, &mut entries)?;
+            if !blocks.append(&entries) {
                 return Err("the file is corrupt");
             }
         }

@@ -8,7 +8,6 @@ use storage::record_batch::Records;
 
 use crate::store::{Row, for_each_batch, read_log, unavailable};
 use crate::table::Table;
-use crate::table::index::is_latest;
 
 /// Reads the log up to its committed end, wherever that is by then. Gives the records that are rows of the table; one whose record
 /// is not in the table yet may be left out.
@@ -51,7 +50,7 @@ impl RowsSince {
                 let (Some(key), Some(value)) = (record.key, record.value) else {
                     continue;
                 };
-                if is_latest(&table.keydir, table.keydir.hash(&key), record.offset) {
+                if table.keydir.is_latest(table.keydir.hash(&key), record.offset) {
                     rows.push(Row {
                         key,
                         value,

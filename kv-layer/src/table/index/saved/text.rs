@@ -5,7 +5,7 @@ use storage::log::NewFile;
 use text::{Segment, Shelf};
 
 use super::file::{Checkpoint, IndexFile, footer, head};
-use crate::store::{IndexKind, LastBatch, unavailable};
+use crate::store::{IndexKind, LastBatch, finish_file, unavailable};
 use crate::table::Table;
 
 const LOG_TARGET: &str = "tables::index::saved::text";
@@ -22,18 +22,13 @@ impl Table {
         if !saved.made.last.is_in(&self.reader) || saved.made.from > self.applied() {
             return None;
         }
-        let (mut segments, mut position) = (Vec::new(), 0);
-        let has_room = |bytes: usize| self.memory().has_room(bytes);
-        while let Some(piece) = saved
-            .piece(&mut position, has_room)
-            .inspect_err(|reason| unusable(reason))
-            .ok()?
-        {
-            segments.push(
-                Segment::from_bytes(&piece)
-                    .inspect_err(|reason| unusable(reason))
-                    .ok()?,
-            );
+        let (mut segments, mut piece, mut position) = (Vec::new(), Vec::new(), 0);
+        while position < saved.len {
+            let has_room = |_, end: u64| self.memory().has_room(end as usize);
+            let read = saved.piece(&mut position, usize::MAX, has_room, &mut piece);
+            read.inspect_err(|reason| unusable(reason)).ok()?;
+            let segment = Segment::from_bytes(&piece);
+            segments.push(segment.inspect_err(|reason| unusable(reason)).ok()?);
         }
         Some((Shelf::of(segments), saved.made.from))
     }
@@ -67,12 +62,7 @@ impl Table {
             // The directory may be somebody else's by now.
             self.serves().then_some(()).ok_or_else(|| self.out_of_service())
         };
-        match write() {
-            Ok(()) => new.put_in_place().map_err(unavailable),
-            Err(error) => {
-                new.discard();
-                Err(error)
-            }
-        }
+        let written = write();
+        finish_file(new, written)
     }
 }

@@ -6,7 +6,7 @@ use model::{Error, Result};
 use storage::log::NewFile;
 
 use super::file::{Checkpoint, Identity, PIECE, footer, head};
-use crate::store::{LastBatch, unavailable};
+use crate::store::{LastBatch, finish_file, unavailable};
 use crate::table::Table;
 use crate::table::index::IndexDefinition;
 
@@ -82,13 +82,7 @@ impl IndexFileWriter {
                 self.new.write(&footer(&made, self.len)).map_err(unavailable)?;
                 Ok(made)
             });
-        match ended {
-            Ok(made) => self.new.put_in_place().map_err(unavailable).map(|()| made),
-            Err(error) => {
-                self.discard();
-                Err(error)
-            }
-        }
+        finish_file(self.new, ended)
     }
 
     pub(super) fn discard(self) {

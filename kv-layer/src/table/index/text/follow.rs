@@ -7,7 +7,6 @@ use text::{Builder, Mark};
 use super::{State, TextIndex};
 use crate::store::{KeyHash, READ_BYTES, each_key, for_each_batch, unavailable};
 use crate::table::Table;
-use crate::table::index::is_latest;
 
 /// So many pieces of the log become one segment. Then other indexes have their turn.
 const PIECES_A_STEP: usize = if cfg!(test) { 1 } else { 4 };
@@ -57,20 +56,15 @@ impl TextIndex {
         let (picker, mut builder, from) = (self.index.picker(), Builder::default(), state.upto);
         for _ in 0..PIECES_A_STEP {
             state.upto = table.each_text(state.upto, end, |hash, offset, value| {
+                let key = hash.to_bytes();
                 // One that is not has a later record, which comes in its turn.
-                match is_latest(&table.keydir, hash, offset) {
-                    true => builder.add(
-                        Mark {
-                            key: hash.to_bytes(),
-                            offset,
-                        },
-                        &field(&picker, value),
-                    ),
+                match table.keydir.is_latest(hash, offset) {
+                    true => builder.add(Mark { key, offset }, &field(&picker, value)),
                     false => Ok(()),
                 }
             })?;
         }
-        let is_live = |mark: &Mark| is_latest(&table.keydir, KeyHash::from_bytes(&mark.key), mark.offset);
+        let is_live = |mark: &Mark| table.keydir.is_latest(KeyHash::from_bytes(&mark.key), mark.offset);
         state
             .shelf
             .add(builder.finish()?, (state.upto - from) as usize, is_live)

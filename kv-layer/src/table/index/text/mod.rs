@@ -61,13 +61,9 @@ struct State {
 impl TextIndexes {
     /// The memory that they take, about, in bytes.
     pub(crate) fn size(&self) -> usize {
+        let size = |text: &Arc<TextIndex>| text.state.borrow().shelf.size();
         match self.are_there.load(Ordering::Acquire) {
-            true => self
-                .list
-                .read()
-                .iter()
-                .map(|text| text.state.borrow().shelf.size())
-                .sum(),
+            true => self.list.read().iter().map(size).sum(),
             false => 0,
         }
     }

@@ -10,7 +10,6 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
-use crate::table::index::is_latest;
 use crate::tests::life::{Life, TestClock, clean, wait};
 use crate::{OnlyIf, Write};
 
@@ -38,7 +37,7 @@ fn check(life: &Life, seed: u64) {
     let sought = Sought::of(&condition).unwrap();
     let (mut census, mut found) = (Census::new(&sought), Vec::new());
     let looked = wait(&life.node, table.look_for_words(&index(), &sought, &mut census)).unwrap();
-    let tell = |hash, offset, _| found.extend(is_latest(&table.keydir, hash, offset).then_some(offset));
+    let tell = |hash, offset, _| found.extend(table.keydir.is_latest(hash, offset).then_some(offset));
     wait(&life.node, looked.each(&sought, &census.weights(), tell)).unwrap();
     found.sort_unstable();
     let rows = table.scan().unwrap().map(Result::unwrap);

@@ -36,10 +36,10 @@ impl Table {
         let Some(siblings) = self.siblings.get().filter(|_| self.is_wide()) else {
             return Ok(None);
         };
-        if siblings.batches.0.lock().is_empty() {
+        if siblings.batches.lock().is_empty() {
             return Ok(None);
         }
-        let (name, mut batches) = (name_of(batch), siblings.batches.0.lock());
+        let (name, mut batches) = (name_of(batch), siblings.batches.lock());
         let Some(asking) = batches.get_mut(&name) else {
             return Ok(None);
         };
@@ -55,14 +55,10 @@ impl Table {
 
     /// Has them asked, and answers what the batch is told meanwhile.
     pub(crate) fn begin_clearing(&self, batch: &ProducedBatch, records: &[Record]) -> AppendError {
-        let Some((siblings, table)) = self
-            .siblings
-            .get()
-            .and_then(|siblings| Some((siblings, siblings.own.upgrade()?)))
-        else {
+        let Some((siblings, table)) = self.siblings.get().and_then(|it| Some((it, it.own.upgrade()?))) else {
             return self.still_asking();
         };
-        let (name, mut batches) = (name_of(batch), siblings.batches.0.lock());
+        let (name, mut batches) = (name_of(batch), siblings.batches.lock());
         if batches.contains_key(&name) {
             return AppendError::Held;
         }
@@ -74,11 +70,7 @@ impl Table {
             let answer = Some(table.clear(&writes).await);
             let since_ms = table.node.clock().monotonic_ms();
             if let Some(siblings) = table.siblings.get() {
-                siblings
-                    .batches
-                    .0
-                    .lock()
-                    .insert(name, WaitingBatch { since_ms, answer });
+                siblings.batches.lock().insert(name, WaitingBatch { since_ms, answer });
             }
             table.holds.released.notify_waiters();
         });
@@ -98,7 +90,7 @@ impl Table {
     pub(crate) fn forget_unfetched(&self) {
         if let Some(siblings) = self.siblings.get() {
             let now_ms = self.node.clock().monotonic_ms();
-            let mut batches = siblings.batches.0.lock();
+            let mut batches = siblings.batches.lock();
             batches.retain(|_, asking| asking.answer.is_none() || now_ms < asking.since_ms + KEPT_MS);
         }
     }

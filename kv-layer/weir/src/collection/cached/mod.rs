@@ -2,14 +2,14 @@
 
 mod lru;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
 use model::{Change, Result, Revision};
 
 use super::{Collection, Row, key_text, stored};
 use crate::KvChanges;
-use crate::background::Background;
+use crate::background::{Background, lock};
 use lru::{Lookup, Lru};
 
 /// A watcher that has failed is begun anew after this time at the earliest.
@@ -121,9 +121,7 @@ impl<T: Row> Cached<T> {
                 values[place] = row.map(|row| row.value);
             }
         }
-        let rows = keys.iter().zip(values);
-        rows.map(|(key, value)| value.map(|value| stored::read(key, &value)).transpose())
-            .collect()
+        stored::read_each(&keys, values)
     }
 
     /// Without a watcher all reads go to the table, which tells what is wrong.
@@ -150,8 +148,4 @@ async fn watch(mut changes: KvChanges, kept: Arc<Mutex<Lru>>) {
         }
     }
     lock(&kept).begin_anew(false);
-}
-
-fn lock<V>(value: &Mutex<V>) -> MutexGuard<'_, V> {
-    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
