@@ -64,9 +64,7 @@ impl Segment {
 }
 
 fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
-    let (taken, behind) = rest
-        .split_first_chunk()
-        .ok_or_else(|| broken("the data is truncated"))?;
+    let (taken, behind) = rest.split_first_chunk().ok_or_else(|| broken("truncated data"))?;
     *rest = behind;
     Ok(*taken)
 }
@@ -77,5 +75,5 @@ fn number(rest: &mut &[u8]) -> Result<u32> {
 
 fn part<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8]> {
     let len = number(rest)? as usize;
-    rest.split_off(..len).ok_or_else(|| broken("the data is truncated"))
+    rest.split_off(..len).ok_or_else(|| broken("truncated data"))
 }

@@ -118,7 +118,7 @@ impl LocalCoordinator {
         match failed {
             None => Ok(()),
             Some(error) => Err(Failure::Unfinished(Error::Unavailable(format!(
-                "the commit has happened, but some rows are not written yet and will follow; do not retry: {error}"
+                "the commit has happened, but some rows are not written yet and will follow; do not repeat it: {error}"
             )))),
         }
     }

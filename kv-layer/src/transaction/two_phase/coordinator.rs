@@ -96,7 +96,8 @@ impl Cluster {
         let written = join_all(writing).await;
         for ((place, _), first) in owed.iter().zip(written) {
             let first = first.ok().flatten().ok_or_else(|| {
-                let reason = "the commit has happened, but some rows are not written yet and will follow; do not retry";
+                let reason =
+                    "the commit has happened, but some rows are not written yet and will follow; do not repeat it";
                 Error::Unavailable(reason.to_owned())
             })?;
             assign_offsets(&mut done[*place].outcomes, Outcome::Written(first));

@@ -48,7 +48,7 @@ pub(crate) fn key_text<T: Row>(key: T::Key<'_>) -> model::Result<Vec<u8>> {
     T::key_of(key).text()
 }
 
-/// # Examples
+/// Derives the row type of a collection.
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
