@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
 use super::life::{Life, TOPIC, TestClock, wait};
-use crate::spread::planted::{Mistake, PLANTED};
+use crate::planted::{PLANTED, PlantedBug};
 use crate::{OnlyIf, Outcome, Tables, Write};
 
 const STEPS: usize = 400;
@@ -52,8 +52,8 @@ fn key(number: u8) -> Bytes {
 
 fn set_lag(life: &Life, lag_ms: i64) {
     let tables = Tables::new(life.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
-    let lag_ms = lag_ms.to_string();
-    wait(&life.node, tables.alter(TOPIC, &[("min.compaction.lag.ms", &lag_ms)])).unwrap();
+    let change = crate::Definition::Alter(vec![("min.compaction.lag.ms".to_owned(), lag_ms.to_string())]);
+    wait(&life.node, tables.change(TOPIC, &change)).unwrap();
     while life.node.go_on() {}
 }
 
@@ -200,7 +200,7 @@ fn a_round_that_was_broken_off_has_looked_further_than_it_has_replaced() {
     set_lag(&life, 20_000);
     let first_row = || wait(&life.node, async { life.table.then(moment).await?.get(&key(0)).await });
     assert!(first_row().unwrap_err().to_string().contains("was shorter"));
-    PLANTED.set(Some(Mistake::EarlierLagsForgotten));
+    PLANTED.set(Some(PlantedBug::EarlierLagsForgotten));
     let planted = first_row();
     PLANTED.set(None);
     assert_eq!(planted, Ok(None), "the row is lost, and only the earlier lag tells");
@@ -219,6 +219,6 @@ fn the_past_takes_memory_only_while_somebody_asks() {
     assert_eq!((offset(0), used()), (0, before), "a row that is still there needs none");
     assert!(offset(1) == 1 && used() > before);
     clock.pass(301_000);
-    life.table.forget_past();
+    life.table.evict_history();
     assert_eq!(used(), before);
 }

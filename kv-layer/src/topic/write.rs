@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use model::{End, Error, KvRow, Picker, Precondition, Result, Revision, RowWrite, Values};
 
-use super::{Topic, text};
-use crate::breathe::breathe;
-use crate::tables::Needed;
-use crate::{OnlyIf, Outcome, Row, Write};
+use super::Topic;
+use crate::catalog::Needed;
+use crate::runtime::yield_now;
+use crate::store::{OnlyIf, Outcome, Row, Write, key_text, name_row};
 
 /// What has to hold of a row, as the table of this partition asks it; `None` where a revision is of another one, and so of no row
 /// here.
@@ -23,7 +23,7 @@ pub(super) fn asked(only_if: Precondition, partition: i32) -> Option<OnlyIf> {
 /// Another row has the same in a unique index.
 pub(super) fn taken(key: &[u8], index: &str) -> Error {
     Error::Exists {
-        key: text(key),
+        key: key_text(key),
         index: Some(index.to_owned()),
     }
 }
@@ -74,14 +74,14 @@ impl Topic {
         };
         table.encode(&mut write).await?;
         let revision = |offset| Revision { partition, offset };
-        let decided = table.decide_once(write, self.ids()).await?;
+        let decided = table.decide_with_id(write, self.ids()).await?;
         match table.settled(decided).await? {
             Outcome::Written(offset) => Ok(Some(revision(offset))),
             Outcome::Unneeded => Ok(None),
             Outcome::Taken(index) => Err(taken(key, &index)),
             Outcome::Refused(newest) => {
                 // Who tries again at once lets others have their turn.
-                breathe().await;
+                yield_now().await;
                 Err(only_if.refusal(key, newest.map(revision)))
             }
         }
@@ -94,19 +94,13 @@ impl Topic {
             return match self.only_json {
                 false => Ok(()),
                 true => Err(Error::invalid(format!(
-                    "the values of {} are bytes (kv.value=bytes): choose another topic for these rows",
+                    "table {} has kv.value=bytes: use another topic for JSON rows",
                     self.name()
                 ))),
             };
         }
         let picked = Picker::new([]).pick(value);
-        picked.map(drop).map_err(|error| match error {
-            Error::Invalid { field, reason } => Error::Invalid {
-                field,
-                reason: format!("row '{}': {reason}", text(key)),
-            },
-            other => other,
-        })
+        picked.map(drop).map_err(|error| name_row(key, error))
     }
 
     /// Makes of a row what `change` says, which gets the row and gives the new value. It runs again if somebody else has
@@ -133,32 +127,25 @@ impl Topic {
         let at = Bytes::copy_from_slice(&tables.stored(key)?);
         let (partition, table) = tables.of_key(&at)?;
         loop {
-            table.in_office().await?;
-            let office = table.office();
+            table.await_leadership().await?;
+            let write_epoch = table.write_epoch();
             table.released(&at).await?;
             if !table.ends_by_clock() && table.is_overdue(Some(&at))? {
                 table.end_row(&at);
             }
             // Also what is not committed yet: so many changes of one row share a sync.
             let newest = table.newest(&at)?.map(|row| table.shown(row).of(partition));
-            let changed = match change(newest.as_ref()) {
-                Ok(Some((value, end))) => self.check(key, Some(&value)).map(|()| (value, end.ms(table.now_ms()))),
-                Ok(None) => {
-                    table.settle_all().await?;
-                    table.still_in(office).await?;
-                    return Ok(None);
-                }
-                Err(error) => Err(error),
+            let changed = change(newest.as_ref()).and_then(|changed| {
+                self.check(key, changed.as_ref().map(|(value, _)| &value[..]))?;
+                Ok(changed)
+            });
+            let Ok(Some((value, end))) = changed else {
+                // The result may rest on what can still be lost.
+                table.settle_all().await?;
+                table.confirm_leadership(write_epoch).await?;
+                return changed.map(|_| None);
             };
-            let (value, ends_ms) = match changed {
-                Ok(changed) => changed,
-                Err(error) => {
-                    // It may rest on what can still be lost.
-                    table.settle_all().await?;
-                    table.still_in(office).await?;
-                    return Err(error);
-                }
-            };
+            let ends_ms = end.ms(table.now_ms());
             let mut write = Write {
                 key: at.clone(),
                 value: Some(value.clone()),
@@ -170,7 +157,7 @@ impl Topic {
             table
                 .encode_change(&mut write, newest.as_ref().map(|row| &*row.value))
                 .await?;
-            let decided = table.decide_once(write, self.ids()).await?;
+            let decided = table.decide_with_id(write, self.ids()).await?;
             if matches!(decided.outcome, Outcome::Refused(_)) {
                 continue;
             }
@@ -194,7 +181,7 @@ impl Topic {
     /// Changes a row that there is: [`Error::NotFound`] where there is none.
     pub async fn update(&self, key: &[u8], mut change: impl FnMut(&KvRow) -> Result<Bytes>) -> Result<KvRow> {
         let changed = self.change(key, |row| row.map(&mut change).transpose()).await?;
-        changed.ok_or_else(|| Error::NotFound { key: text(key) })
+        changed.ok_or_else(|| Error::NotFound { key: key_text(key) })
     }
 
     /// Writes a row that is still at this revision. It ends when it did before.

@@ -1,9 +1,9 @@
 //! Work that goes on while the program does other things, on a thread of its own: there need not be an executor.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::thread::{self, Builder, JoinHandle, Thread};
 
@@ -38,7 +38,7 @@ impl Background {
             }
         };
         let thread = Builder::new().name(name.to_owned()).spawn(run);
-        let thread = thread.map_err(|error| Error::Unavailable(format!("no thread can be started: {error}")))?;
+        let thread = thread.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
         Ok(Background {
             thread: Some(thread),
             is_unwanted,
@@ -62,4 +62,9 @@ impl Drop for Background {
             let _ = thread.join();
         }
     }
+}
+
+/// Locks a mutex even if a panic has poisoned it.
+pub(crate) fn lock<V>(value: &Mutex<V>) -> MutexGuard<'_, V> {
+    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
