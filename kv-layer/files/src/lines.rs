@@ -50,14 +50,16 @@ fn push_bytes(line: &mut Object, [as_text, as_base64]: [&str; 2], bytes: &[u8]) 
 fn push_fields(line: &mut Object, rest: &mut Object, object: &[u8]) -> Option<()> {
     json::is_utf_8(object).then_some(())?;
     let mut is_usual = true;
-    json::each_field(object, |name, _| is_usual &= name.is_plain() && !name.may_be_own())?;
+    json::each_field(object, |name, _| {
+        is_usual &= name.is_plain() && !name.may_start_with_underscore()
+    })?;
     if is_usual {
         line.push_all(object);
         return Some(());
     }
     rest.clear();
     json::each_field(object, |name, value| {
-        match name.may_be_own() && name.to_str().is_some_and(|name| columns::is_own(&name)) {
+        match name.may_start_with_underscore() && name.to_str().is_some_and(|name| columns::is_own(&name)) {
             true => rest.push(name, value),
             false => line.push(name, value),
         }

@@ -11,6 +11,8 @@ mod error;
 mod error_json;
 mod group;
 mod index;
+#[doc(hidden)]
+pub mod json;
 mod key;
 mod key_fields;
 mod merge;

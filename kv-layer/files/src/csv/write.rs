@@ -150,7 +150,7 @@ impl Sheet {
                 }
                 Named::Other(name) => self.rest.push(name, &object[span]),
             }
-            has_more = scanner.go_on(b'}')?;
+            has_more = scanner.has_next(b'}')?;
         }
         scanner.end()
     }

@@ -1,42 +1,11 @@
-//! JSON as it stands in rows, read in place: nothing is built of it, and numbers and texts keep their spelling.
+//! JSON for the file formats: the scanner of `model`, a cache of field names, and an object writer.
 
 mod names;
-mod number;
-mod scanner;
-mod text;
 
+pub(crate) use model::json::{
+    DECIMAL_DIGITS, Number, Scanner, Text, each_field, is_object, is_utf_8, is_value, push_text,
+};
 pub(crate) use names::{Named, Names};
-pub(crate) use number::{DECIMAL_DIGITS, Number};
-pub(crate) use scanner::Scanner;
-pub(crate) use text::{Text, push_text};
-
-/// Whether a value is a row of a table of JSON.
-pub(crate) fn is_object(value: &[u8]) -> bool {
-    is_utf_8(value) && each_field(value, |_, _| {}).is_some()
-}
-
-/// Most texts are ASCII, which is told faster.
-#[inline]
-pub(crate) fn is_utf_8(bytes: &[u8]) -> bool {
-    bytes.is_ascii() || str::from_utf8(bytes).is_ok()
-}
-
-/// Whether UTF-8 is one JSON value.
-pub(crate) fn is_value(text: &[u8]) -> bool {
-    let mut scanner = Scanner::new(text);
-    scanner.value().and_then(|_| scanner.end()).is_some()
-}
-
-/// Shows the names and values of an object in UTF-8. Nothing where it turns out to be none.
-pub(crate) fn each_field<'a>(object: &'a [u8], mut take: impl FnMut(Text<'a>, &'a [u8])) -> Option<()> {
-    let mut scanner = Scanner::new(object);
-    let mut has_more = scanner.open(b'{', b'}')?;
-    while has_more {
-        take(scanner.name(true)?, scanner.value()?);
-        has_more = scanner.go_on(b'}')?;
-    }
-    scanner.end()
-}
 
 /// An object that is being written.
 #[derive(Debug, Default)]

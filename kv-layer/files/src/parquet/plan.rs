@@ -114,7 +114,7 @@ impl Struct {
                 }
                 Named::Other(name) => group.rest.push(name, scanner.value()?),
             }
-            has_more = scanner.go_on(b'}')?;
+            has_more = scanner.has_next(b'}')?;
         }
         if count < self.fields.len() {
             let missing = self
@@ -209,7 +209,7 @@ impl Node {
                 }
                 while has_more {
                     elements.take(scanner, next, group)?;
-                    (has_more, next) = (scanner.go_on(b']')?, *further);
+                    (has_more, next) = (scanner.has_next(b']')?, *further);
                 }
             }
         }

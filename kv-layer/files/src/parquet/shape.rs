@@ -110,7 +110,7 @@ impl Fields {
                     fits = false;
                 }
             }
-            has_more = scanner.go_on(b'}')?;
+            has_more = scanner.has_next(b'}')?;
         }
         Some(fits)
     }
@@ -148,7 +148,7 @@ impl Shape {
                 let mut has_more = scanner.open(b'[', b']')?;
                 while has_more {
                     elements.note(scanner, depth + 1, met)?;
-                    has_more = scanner.go_on(b']')?;
+                    has_more = scanner.has_next(b']')?;
                 }
                 true
             }

@@ -1,26 +1,28 @@
-//! Walks over JSON. It takes what tables take, and no more. Whether the bytes are UTF-8 is not looked at.
+//! Scans JSON byte by byte. It accepts exactly what a table accepts as a row, but does not validate UTF-8.
 //!
-//! Every method first skips white space, and gives nothing where something else stands than it reads.
+//! Every method skips leading white space, and returns `None` if the next token is not the expected one.
 
 use super::{Number, Text};
 
 const ONES: u64 = u64::from_le_bytes([1; 8]);
 const HIGH_BITS: u64 = ONES << 7;
 
-/// A place in a JSON text.
+/// A position in a JSON document.
 #[derive(Debug, Clone)]
-pub(crate) struct Scanner<'a> {
+pub struct Scanner<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Scanner<'a> {
-    pub(crate) fn new(text: &'a [u8]) -> Self {
+    /// Starts at the beginning of `text`.
+    #[inline]
+    pub fn new(text: &'a [u8]) -> Self {
         Scanner { rest: text }
     }
 
     /// The next byte that is no space.
     #[inline(always)]
-    pub(crate) fn peek(&mut self) -> Option<u8> {
+    pub fn peek(&mut self) -> Option<u8> {
         loop {
             match self.rest {
                 [byte, ..] if *byte > b' ' => return Some(*byte),
@@ -31,13 +33,14 @@ impl<'a> Scanner<'a> {
     }
 
     /// Nothing more follows.
-    pub(crate) fn end(&mut self) -> Option<()> {
+    #[inline]
+    pub fn end(&mut self) -> Option<()> {
         self.peek().is_none().then_some(())
     }
 
     /// Takes these bytes.
     #[inline(always)]
-    pub(crate) fn word(&mut self, word: &[u8]) -> Option<()> {
+    pub fn word(&mut self, word: &[u8]) -> Option<()> {
         self.peek()?;
         self.rest = self.rest.strip_prefix(word)?;
         Some(())
@@ -45,14 +48,14 @@ impl<'a> Scanner<'a> {
 
     /// Enters an object or a list, and says whether something is in it. An empty one is left again.
     #[inline(always)]
-    pub(crate) fn open(&mut self, open: u8, close: u8) -> Option<bool> {
+    pub fn open(&mut self, open: u8, close: u8) -> Option<bool> {
         self.word(&[open])?;
         Some(self.word(&[close]).is_none())
     }
 
     /// Behind a field or an element: whether another follows. If not, the object or list is left.
     #[inline(always)]
-    pub(crate) fn go_on(&mut self, close: u8) -> Option<bool> {
+    pub fn has_next(&mut self, close: u8) -> Option<bool> {
         let byte = self.peek().filter(|byte| *byte == b',' || *byte == close)?;
         self.rest = &self.rest[1..];
         Some(byte == b',')
@@ -60,20 +63,20 @@ impl<'a> Scanner<'a> {
 
     /// A field's name, and its colon. Tables let control characters pass in the names of the outermost object.
     #[inline(always)]
-    pub(crate) fn name(&mut self, is_outermost: bool) -> Option<Text<'a>> {
+    pub fn name(&mut self, is_outermost: bool) -> Option<Text<'a>> {
         let name = self.quoted(is_outermost)?;
         self.word(b":").map(|()| name)
     }
 
     /// A text.
     #[inline(always)]
-    pub(crate) fn text(&mut self) -> Option<Text<'a>> {
+    pub fn text(&mut self) -> Option<Text<'a>> {
         self.quoted(false)
     }
 
     /// A number.
     #[inline(always)]
-    pub(crate) fn number(&mut self) -> Option<Number<'a>> {
+    pub fn number(&mut self) -> Option<Number<'a>> {
         self.peek()?;
         let number = Number::first(self.rest)?;
         self.rest = &self.rest[number.text.len()..];
@@ -82,7 +85,7 @@ impl<'a> Scanner<'a> {
 
     /// `true` or `false`.
     #[inline(always)]
-    pub(crate) fn bool(&mut self) -> Option<bool> {
+    pub fn bool(&mut self) -> Option<bool> {
         match self.word(b"true") {
             Some(()) => Some(true),
             None => self.word(b"false").map(|()| false),
@@ -91,14 +94,14 @@ impl<'a> Scanner<'a> {
 
     /// Takes so many bytes if the next sixteen, the first lowest, have these bits under this mask. It skips no space.
     #[inline(always)]
-    pub(super) fn bits(&mut self, bits: u128, mask: u128, length: usize) -> Option<()> {
+    pub fn bits(&mut self, bits: u128, mask: u128, length: usize) -> Option<()> {
         let next = u128::from_le_bytes(*self.rest.first_chunk()?);
         (next & mask == bits).then(|| self.rest = &self.rest[length..])
     }
 
     /// Any value, however deep, as it is written.
     #[inline(always)]
-    pub(crate) fn value(&mut self) -> Option<&'a [u8]> {
+    pub fn value(&mut self) -> Option<&'a [u8]> {
         let (first, begin) = (self.peek()?, self.clone());
         match first {
             b'"' => self.text().map(|_| self.since(&begin)),
@@ -123,7 +126,7 @@ impl<'a> Scanner<'a> {
                 let Some(close) = open.last() else {
                     return Some(self.since(&begin));
                 };
-                has_more = self.go_on(close)?;
+                has_more = self.has_next(close)?;
                 open.depth -= usize::from(!has_more);
             }
             if open.last() == Some(b'}') {
@@ -134,7 +137,7 @@ impl<'a> Scanner<'a> {
 
     /// What was read since it stood there.
     #[inline]
-    pub(crate) fn since(&self, earlier: &Self) -> &'a [u8] {
+    pub fn since(&self, earlier: &Self) -> &'a [u8] {
         &earlier.rest[..earlier.rest.len() - self.rest.len()]
     }
 

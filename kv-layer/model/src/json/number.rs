@@ -1,4 +1,4 @@
-//! A JSON number, and which type holds it.
+//! JSON numbers, and the numeric types that represent them exactly.
 
 /// Up to here a float of 64 bits holds each whole number.
 const EXACT: u64 = 1 << 53;
@@ -9,15 +9,16 @@ const PRESERVED_DIGITS: usize = 15;
 /// So many digits fit [`Number::digits`].
 const SAFE_DIGITS: usize = 19;
 /// The most digits of Parquet's decimals that others read.
-pub(crate) const DECIMAL_DIGITS: usize = 38;
+pub const DECIMAL_DIGITS: usize = 38;
 const POWERS: [f64; SAFE_DIGITS] = [
     1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
 ];
 
-/// A number as it is written.
+/// A JSON number with its original text.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Number<'a> {
-    pub(crate) text: &'a [u8],
+pub struct Number<'a> {
+    /// The original text.
+    pub text: &'a [u8],
     /// All digits before the exponent as one number, how many they are, and how many of them stand behind the point.
     digits: u64,
     count: usize,
@@ -28,7 +29,7 @@ pub(crate) struct Number<'a> {
 impl<'a> Number<'a> {
     /// The number that some bytes begin with.
     #[inline(always)]
-    pub(crate) fn first(bytes: &'a [u8]) -> Option<Self> {
+    pub fn first(bytes: &'a [u8]) -> Option<Self> {
         let begin = usize::from(bytes.first() == Some(&b'-'));
         let mut digits = 0;
         let whole = read_digits(&bytes[begin..], &mut digits)?;
@@ -55,19 +56,19 @@ impl<'a> Number<'a> {
     }
 
     /// The number that is all of a text.
-    pub(crate) fn of(text: &'a [u8]) -> Option<Self> {
+    pub fn of(text: &'a [u8]) -> Option<Self> {
         Number::first(text).filter(|number| number.text.len() == text.len())
     }
 
     /// Whether it is written as a whole number. `-0` is none: only floats have it.
     #[inline(always)]
-    pub(crate) fn is_whole(&self) -> bool {
+    pub fn is_whole(&self) -> bool {
         self.decimals == 0 && !self.has_exponent && self.text != b"-0"
     }
 
     /// A whole one, if it fits.
     #[inline(always)]
-    pub(crate) fn int(&self) -> Option<i64> {
+    pub fn int(&self) -> Option<i64> {
         let digits = Some(self.digits).filter(|_| self.is_whole() && self.count <= SAFE_DIGITS)?;
         match self.text[0] {
             b'-' => 0i64.checked_sub_unsigned(digits),
@@ -76,13 +77,13 @@ impl<'a> Number<'a> {
     }
 
     /// The same for a decimal.
-    pub(crate) fn decimal(&self) -> Option<i128> {
+    pub fn decimal(&self) -> Option<i128> {
         self.parsed().filter(|_| self.count <= DECIMAL_DIGITS)
     }
 
     /// The nearest float.
     #[inline(always)]
-    pub(crate) fn float(&self) -> Option<f64> {
+    pub fn float(&self) -> Option<f64> {
         if self.has_exponent || self.count > SAFE_DIGITS || self.digits > EXACT {
             return self.parsed();
         }
@@ -93,7 +94,7 @@ impl<'a> Number<'a> {
 
     /// Whether it says no more than a float does.
     #[inline(always)]
-    pub(crate) fn fits_float(&self) -> bool {
+    pub fn fits_float(&self) -> bool {
         if self.is_whole() {
             return self.count <= SAFE_DIGITS && self.digits <= EXACT;
         }

@@ -1,31 +1,32 @@
-//! A JSON text, with its escapes and without.
+//! JSON strings: escaping and unescaping.
 
 use std::borrow::Cow;
 
 use super::Scanner;
 use super::scanner::next_special;
 
-/// What stands between two quotes. Its escapes are well formed.
+/// The contents of a JSON string, still escaped. Its escapes are well formed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Text<'a> {
+pub struct Text<'a> {
     written: &'a [u8],
     /// It has neither escapes nor control characters.
     is_plain: bool,
 }
 
 impl<'a> Text<'a> {
+    #[inline]
     pub(super) fn new(written: &'a [u8], is_plain: bool) -> Self {
         Text { written, is_plain }
     }
 
     /// The text that a value is, if it is one.
-    pub(crate) fn of(value: &'a [u8]) -> Option<Self> {
+    pub fn of(value: &'a [u8]) -> Option<Self> {
         Scanner::new(value).text()
     }
 
     /// What it says, in UTF-8. Nothing if it has half of a surrogate pair, which JSON allows and no text has.
     #[inline]
-    pub(crate) fn read<'r>(&self, room: &'r mut Vec<u8>) -> Option<&'r [u8]>
+    pub fn read<'r>(&self, room: &'r mut Vec<u8>) -> Option<&'r [u8]>
     where
         'a: 'r,
     {
@@ -38,7 +39,7 @@ impl<'a> Text<'a> {
     }
 
     /// The same where time matters less.
-    pub(crate) fn to_str(self) -> Option<Cow<'a, str>> {
+    pub fn to_str(self) -> Option<Cow<'a, str>> {
         if self.is_plain {
             return str::from_utf8(self.written).ok().map(Cow::Borrowed);
         }
@@ -48,18 +49,18 @@ impl<'a> Text<'a> {
     }
 
     /// Whether it stands as it is said.
-    pub(crate) fn is_plain(&self) -> bool {
+    pub fn is_plain(&self) -> bool {
         self.is_plain
     }
 
     /// Whether it may begin with `_`.
-    pub(crate) fn may_be_own(&self) -> bool {
+    pub fn may_start_with_underscore(&self) -> bool {
         matches!(self.written, [b'_' | b'\\', ..])
     }
 
     /// Writes it in its quotes.
     #[inline]
-    pub(super) fn push_to(&self, out: &mut Vec<u8>) {
+    pub fn push_to(&self, out: &mut Vec<u8>) {
         out.push(b'"');
         match self.is_plain {
             true => out.extend_from_slice(self.written),
@@ -73,7 +74,7 @@ impl<'a> Text<'a> {
 }
 
 /// Writes a text as JSON.
-pub(crate) fn push_text(text: &str, out: &mut Vec<u8>) {
+pub fn push_text(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     let mut rest = text.as_bytes();
     loop {
