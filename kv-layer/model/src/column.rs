@@ -6,7 +6,7 @@ use std::fmt;
 use serde_json::value::RawValue;
 
 use crate::condition::Scanner;
-use crate::{Error, FieldPath, KvRow, Result, Value};
+use crate::{Error, FieldPath, KvRow, Result, Value, json};
 
 /// The most fields of one list.
 const MAX_COLUMNS: usize = 64;
@@ -107,8 +107,7 @@ pub struct RawFields<'r>(BTreeMap<String, &'r RawValue>);
 impl<'r> RawFields<'r> {
     /// Those of a row's text.
     pub fn of(row: &'r [u8]) -> Result<Self> {
-        let fields = serde_json::from_slice(row);
-        let fields = fields.map_err(|error| Error::invalid(format!("the value is no JSON object: {error}")))?;
+        let fields = serde_json::from_slice(row).map_err(|_| json::not_an_object("the value", row))?;
         Ok(RawFields(fields))
     }
 

@@ -89,7 +89,7 @@ impl FromStr for Cursor {
         let parse = || {
             let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
             let end = bytes.iter().position(|byte| *byte == b'\n')?;
-            let Found::List(list) = read(std::str::from_utf8(&bytes[..end]).ok()?).ok()? else {
+            let Found::List(list) = read(std::str::from_utf8(&bytes[..end]).ok()?) else {
                 return None;
             };
             let mut list = list.into_iter();

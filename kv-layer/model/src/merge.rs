@@ -2,14 +2,10 @@
 //!
 //! Fields that are not named keep their bytes and their places.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
-use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
-use serde::ser::{Serialize, Serializer};
-use serde_json::value::RawValue;
-
-use crate::{Error, Result};
+use crate::{Error, Result, json};
 
 /// So deep a change may go.
 const DEEPEST: usize = 100;
@@ -19,14 +15,11 @@ const MAX_TRIED: usize = 100;
 /// A row with the fields of `change`: each takes the place of the row's own, an object is merged into the one there, `null`
 /// takes a field away.
 pub fn merge(row: &[u8], change: &[u8]) -> Result<Vec<u8>> {
-    let text = |what: &str, json: &[u8]| {
-        let text = std::str::from_utf8(json).map_err(|error| Error::invalid(format!("{what} is no text: {error}")))?;
-        match text.trim_start().starts_with('{') {
-            true => Ok(text.to_owned()),
-            false => Err(Error::invalid(format!("{what} is no JSON object"))),
-        }
-    };
-    merged(&text("the row", row)?, &text("the change", change)?, DEEPEST).map(String::into_bytes)
+    let (row, change) = (
+        Object::parse("the stored row", row)?,
+        Object::parse("the patch", change)?,
+    );
+    merged(row, change, DEEPEST).map(String::into_bytes)
 }
 
 /// `new`, with the fields that `stored` has and `known` does not: whoever wrote `known` of the stored row does not know them. Those
@@ -40,14 +33,11 @@ pub fn with_unknown(new: &[u8], known: &[u8], stored: &[u8], reads: impl Fn(&[u8
         return Ok(Some(whole));
     }
     // One after the other: each is there or not.
-    let broken = |error: serde_json::Error| Error::invalid(error.to_string());
     let (mut kept, mut any) = (new.to_vec(), false);
-    let stored: Object = serde_json::from_slice(stored).map_err(broken)?;
-    for (name, value) in stored.into_fields().take(MAX_TRIED) {
+    for (name, value) in Object::parse("the stored row", stored)?.into_fields().take(MAX_TRIED) {
         let mut one = Object::default();
         one.set(name, Some(value));
-        let one = serde_json::to_vec(&one).map_err(broken)?;
-        if let Some(with_one) = with_all(&kept, known, &one)?.filter(|with_one| reads(with_one)) {
+        if let Some(with_one) = with_all(&kept, known, one.into_json().as_bytes())?.filter(|with_one| reads(with_one)) {
             (kept, any) = (with_one, true);
         }
     }
@@ -55,91 +45,82 @@ pub fn with_unknown(new: &[u8], known: &[u8], stored: &[u8], reads: impl Fn(&[u8
 }
 
 fn with_all(new: &[u8], known: &[u8], stored: &[u8]) -> Result<Option<Vec<u8>>> {
-    let object = |json: &[u8]| {
-        serde_json::from_slice::<Object>(json).map_err(|error| Error::invalid(format!("no JSON object: {error}")))
-    };
-    let mut new = object(new)?;
-    let has_unknown = add_unknown(&mut new, &object(known)?, object(stored)?, DEEPEST)?;
-    if !has_unknown {
-        return Ok(None);
-    }
-    let whole = serde_json::to_vec(&new).map_err(|error| Error::invalid(error.to_string()))?;
-    Ok(Some(whole))
+    let (new, known) = (Object::parse("the row", new)?, Object::parse("the row", known)?);
+    Ok(add_unknown(new, &known, Object::parse("the stored row", stored)?, DEEPEST).map(String::into_bytes))
 }
 
-/// Whether there were any.
-fn add_unknown(new: &mut Object, known: &Object, stored: Object, deep: usize) -> Result<bool> {
-    let inner = |value: &RawValue| serde_json::from_str::<Object>(value.get()).ok();
+/// `None` if there are no unknown fields.
+fn add_unknown<'j>(mut new: Object<'j>, known: &Object<'_>, stored: Object<'j>, deep: usize) -> Option<String> {
     let mut any = false;
     for (name, value) in stored.into_fields() {
-        match (new.get(&name), known.get(&name)) {
-            (None, None) => {
-                new.set(name, Some(value));
-                any = true;
-            }
+        let replacement = match (new.get(&name), known.get(&name)) {
+            (None, None) => Some(value),
             // A list that was left as it was keeps what its elements have beyond what is known.
-            (Some(of_new), Some(of_known)) if value.get().starts_with('[') && of_new.get() == of_known.get() => {
-                any |= value.get() != of_new.get();
-                new.set(name, Some(value));
+            (Some(of_new), Some(of_known)) if value.starts_with('[') && of_new == of_known => {
+                Some(value).filter(|value| value != of_new)
             }
-            (Some(of_new), Some(of_known)) if deep > 0 && value.get().starts_with('{') => {
-                if let (Some(mut inside), Some(known), Some(stored)) = (inner(of_new), inner(of_known), inner(&value))
-                    && add_unknown(&mut inside, &known, stored, deep - 1)?
-                {
-                    let text = serde_json::to_string(&inside);
-                    let raw = text.and_then(RawValue::from_string);
-                    new.set(name, Some(raw.map_err(|error| Error::invalid(error.to_string()))?));
-                    any = true;
-                }
-            }
-            _ => {}
+            (Some(of_new), Some(of_known)) if deep > 0 => match [of_new, of_known, &*value].map(Object::of) {
+                [Some(new), Some(known), Some(stored)] => add_unknown(new, &known, stored, deep - 1).map(Cow::Owned),
+                _ => None,
+            },
+            _ => None,
+        };
+        if replacement.is_some() {
+            new.set(name, replacement);
+            any = true;
         }
     }
-    Ok(any)
+    any.then(|| new.into_json())
 }
 
-fn merged(old: &str, change: &str, deep: usize) -> Result<String> {
-    let refused = |error: serde_json::Error| Error::invalid(format!("the change cannot be merged: {error}"));
+fn merged<'j>(mut object: Object<'j>, change: Object<'j>, deep: usize) -> Result<String> {
     if deep == 0 {
-        return Err(Error::invalid(format!(
-            "the change is more than {DEEPEST} objects deep"
-        )));
+        return Err(Error::invalid(format!("the patch is more than {DEEPEST} objects deep")));
     }
-    let mut object = match old.trim_start().starts_with('{') {
-        true => serde_json::from_str(old)
-            .map_err(|error| Error::invalid(format!("what is stored is no JSON object: {error}: write it anew")))?,
-        false => Object::default(),
-    };
-    let change: Object = serde_json::from_str(change).map_err(refused)?;
     for (name, value) in change.into_fields() {
-        let value = match value.get() {
+        let value = match &*value {
             "null" => None,
             inner if inner.starts_with('{') => {
-                let old = object.get(&name).map_or("null", RawValue::get);
-                Some(RawValue::from_string(merged(old, inner, deep - 1)?).map_err(refused)?)
+                let old = object.get(&name).filter(|old| old.starts_with('{')).unwrap_or("{}");
+                let old = Object::parse("a field of the stored row", old.as_bytes())?;
+                Some(merged(old, Object::parse("the patch", inner.as_bytes())?, deep - 1)?.into())
             }
             _ => Some(value),
         };
         object.set(name, value);
     }
-    serde_json::to_string(&object).map_err(refused)
+    Ok(object.into_json())
 }
 
-/// An object's fields in their order, each once.
+/// An object's fields in their order, each once. Values are JSON text.
 #[derive(Default)]
-struct Object {
+struct Object<'j> {
     /// Without a value where one was taken away.
-    fields: Vec<(String, Option<Box<RawValue>>)>,
-    places: HashMap<String, usize>,
+    fields: Vec<(Cow<'j, str>, Option<Cow<'j, str>>)>,
+    places: HashMap<Cow<'j, str>, usize>,
 }
 
-impl Object {
-    fn get(&self, name: &str) -> Option<&RawValue> {
+impl<'j> Object<'j> {
+    /// If a name is repeated, its last value wins.
+    fn of(text: &'j str) -> Option<Self> {
+        let mut object = Object::default();
+        for (name, value) in json::members(text)? {
+            object.set(name, Some(value.into()));
+        }
+        Some(object)
+    }
+
+    fn parse(what: &str, bytes: &'j [u8]) -> Result<Self> {
+        let object = str::from_utf8(bytes).ok().and_then(Object::of);
+        object.ok_or_else(|| json::not_an_object(what, bytes))
+    }
+
+    fn get(&self, name: &str) -> Option<&str> {
         let (_, value) = &self.fields[*self.places.get(name)?];
         value.as_deref()
     }
 
-    fn set(&mut self, name: String, value: Option<Box<RawValue>>) {
+    fn set(&mut self, name: Cow<'j, str>, value: Option<Cow<'j, str>>) {
         match self.places.get(&name) {
             Some(place) => self.fields[*place].1 = value,
             None => {
@@ -149,43 +130,18 @@ impl Object {
         }
     }
 
-    fn into_fields(self) -> impl Iterator<Item = (String, Box<RawValue>)> {
+    fn into_fields(self) -> impl Iterator<Item = (Cow<'j, str>, Cow<'j, str>)> {
         self.fields.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
-}
 
-impl<'de> Deserialize<'de> for Object {
-    fn deserialize<D: Deserializer<'de>>(object: D) -> Result<Self, D::Error> {
-        object.deserialize_map(Fields)
-    }
-}
-
-struct Fields;
-
-impl<'de> Visitor<'de> for Fields {
-    type Value = Object;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Object, A::Error> {
-        let mut object = Object::default();
-        while let Some((name, value)) = fields.next_entry()? {
-            // The last of several with one name counts.
-            object.set(name, Some(value));
+    fn into_json(self) -> String {
+        let mut text = String::from("{");
+        for (name, value) in self.into_fields() {
+            let comma = if text.len() > 1 { "," } else { "" };
+            let name = serde_json::to_string(&name).expect("a string can be serialized");
+            text.extend([comma, &name, ":", &value]);
         }
-        Ok(object)
-    }
-}
-
-impl Serialize for Object {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let there = self
-            .fields
-            .iter()
-            .filter_map(|(name, value)| Some((name, value.as_ref()?)));
-        serializer.collect_map(there)
+        text + "}"
     }
 }
 

@@ -1,11 +1,8 @@
 //! JSON, a level at a time: values stay the text that they are written as, until a column asks for them.
 
 use std::borrow::Cow;
-use std::fmt;
 
-use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, Visitor};
-use serde_json::value::RawValue;
+pub(super) use model::json::elements;
 
 /// Up to here a float of 64 bits holds each whole number.
 const EXACT: u64 = 1 << 53;
@@ -19,23 +16,11 @@ pub(crate) type Members<'j> = Vec<(Cow<'j, str>, &'j str)>;
 
 /// Nothing where the text is no object.
 pub(super) fn members(text: &str) -> Option<Members<'_>> {
-    let mut reader = serde_json::Deserializer::from_str(text.trim_start_matches('\u{feff}'));
-    let members = reader.deserialize_map(Object).ok()?;
-    reader.end().ok().map(|()| members)
-}
-
-/// Nothing where the value is no list.
-pub(super) fn elements(value: &str) -> Option<Vec<&str>> {
-    let elements: Vec<&RawValue> = value.starts_with('[').then(|| serde_json::from_str(value).ok())??;
-    Some(elements.into_iter().map(RawValue::get).collect())
+    model::json::members(text.trim_start_matches('\u{feff}'))
 }
 
 pub(super) fn text(value: &str) -> Option<Cow<'_, str>> {
-    let written = value.strip_prefix('"')?.strip_suffix('"')?;
-    match written.contains('\\') {
-        true => serde_json::from_str(value).ok().map(Cow::Owned),
-        false => Some(Cow::Borrowed(written)),
-    }
+    model::json::Text::of(value.as_bytes())?.to_str()
 }
 
 /// A whole number has to be exact, another is the nearest.
@@ -82,26 +67,5 @@ pub(super) fn is_hollow(value: &str, depth: usize) -> bool {
         Some(b'{') if depth > 0 => members(value).is_some_and(|all| all.iter().all(|(_, value)| within(value))),
         Some(b'[') if depth > 0 => elements(value).is_some_and(|all| all.into_iter().all(within)),
         _ => value == "null",
-    }
-}
-
-struct Object;
-
-#[derive(Deserialize)]
-struct Name<'j>(#[serde(borrow)] Cow<'j, str>);
-
-impl<'j> Visitor<'j> for Object {
-    type Value = Members<'j>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'j>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut members = Vec::new();
-        while let Some((Name(name), value)) = map.next_entry::<Name<'j>, &'j RawValue>()? {
-            members.push((name, value.get()));
-        }
-        Ok(members)
     }
 }

@@ -6,15 +6,10 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::fmt;
-
-use serde::Deserialize;
-use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
-use serde_json::value::RawValue;
 
 use super::{FieldPath, Number, Value};
 use crate::encode::TEXT_SORTED;
-use crate::{Error, Result};
+use crate::{Result, json};
 
 /// What a row has at a field.
 #[derive(Debug, Clone, PartialEq)]
@@ -135,14 +130,13 @@ impl Picker {
     /// languages. A row that is no JSON object is an error.
     pub fn pick<'r>(&self, row: &'r [u8]) -> Result<Vec<Found<'r>>> {
         let mut found = vec![Found::Null; self.fields];
-        let text = std::str::from_utf8(row).map_err(|error| no_row(&error))?;
-        self.root.pick(text, &mut found).map_err(|error| no_row(&error))?;
-        Ok(found)
+        let picked = str::from_utf8(row)
+            .ok()
+            .and_then(|text| self.root.pick(text, &mut found));
+        picked
+            .map(|()| found)
+            .ok_or_else(|| json::not_an_object("the value", row))
     }
-}
-
-fn no_row(error: &dyn fmt::Display) -> Error {
-    Error::invalid(format!("the value is no JSON object: {error}"))
 }
 
 impl Node {
@@ -162,23 +156,27 @@ impl Node {
     }
 
     /// Takes what is wanted of an object's text. Paths bound how deep this goes.
-    fn pick<'r>(&self, object: &'r str, found: &mut [Found<'r>]) -> serde_json::Result<()> {
-        let mut deserializer = serde_json::Deserializer::from_str(object);
-        deserializer.deserialize_map(Fields { node: self, found })?;
-        deserializer.end()
+    fn pick<'r>(&self, object: &'r str, found: &mut [Found<'r>]) -> Option<()> {
+        let mut buffer = Vec::new();
+        json::each_member(object, |name, value| {
+            if let Ok(index) = self.find(name.unescaped(&mut buffer)) {
+                self.inner[index].1.take(value, found);
+            }
+        })
     }
 
     /// Takes the value of this node, and what is wanted inside it.
-    fn take<'r>(&self, value: &'r str, found: &mut [Found<'r>]) -> serde_json::Result<()> {
+    fn take<'r>(&self, value: &'r str, found: &mut [Found<'r>]) {
+        self.clear(found);
         if let Some((last, others)) = self.places.split_last() {
-            let read = read(value)?;
+            let read = read(value);
             others.iter().for_each(|place| found[*place] = read.clone());
             found[*last] = read;
         }
-        if !self.inner.is_empty() && value.starts_with('{') {
-            self.pick(value, found)?;
+        if !self.inner.is_empty() {
+            // A value that is not an object has no fields.
+            self.pick(value, found);
         }
-        Ok(())
     }
 
     /// Forgets what an earlier field of the same name had inside.
@@ -190,108 +188,21 @@ impl Node {
     }
 }
 
-/// Visits the fields of an object.
-struct Fields<'p, 'f, 'r> {
-    node: &'p Node,
-    found: &'f mut [Found<'r>],
-}
-
-impl<'r> Visitor<'r> for Fields<'_, '_, 'r> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'r>>(self, mut fields: A) -> Result<(), A::Error> {
-        while let Some(wanted) = fields.next_key_seed(Name(self.node))? {
-            let Some(node) = wanted else {
-                fields.next_value::<IgnoredAny>()?;
-                continue;
-            };
-            let value: &RawValue = fields.next_value()?;
-            node.clear(self.found);
-            node.take(value.get(), self.found).map_err(de::Error::custom)?;
-        }
-        Ok(())
+/// Reads a value from its JSON text. Only arrays are validated: an invalid one is `Other`.
+pub(crate) fn read(value: &str) -> Found<'_> {
+    match value.starts_with('[').then(|| json::elements(value)).flatten() {
+        Some(elements) => Found::List(elements.into_iter().map(single).collect()),
+        None => single(value),
     }
 }
 
-/// Looks up a field's name among the wanted ones.
-struct Name<'p>(&'p Node);
-
-impl<'p, 'r> DeserializeSeed<'r> for Name<'p> {
-    type Value = Option<&'p Node>;
-
-    fn deserialize<D: Deserializer<'r>>(self, name: D) -> Result<Self::Value, D::Error> {
-        // As bytes, for a name with half a surrogate pair is allowed in JSON, and is no text.
-        name.deserialize_bytes(self)
-    }
-}
-
-impl<'p> Visitor<'_> for Name<'p> {
-    type Value = Option<&'p Node>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a field's name")
-    }
-
-    fn visit_bytes<E: de::Error>(self, name: &[u8]) -> Result<Self::Value, E> {
-        Ok(self.0.find(name).ok().map(|place| &self.0.inner[place].1))
-    }
-
-    fn visit_str<E: de::Error>(self, name: &str) -> Result<Self::Value, E> {
-        self.visit_bytes(name.as_bytes())
-    }
-}
-
-/// Reads one value from its JSON text, which the parser has passed already.
-pub(crate) fn read(value: &str) -> serde_json::Result<Found<'_>> {
-    if value.starts_with('[') {
-        let elements: Vec<&RawValue> = serde_json::from_str(value)?;
-        return Ok(Found::List(
-            elements
-                .iter()
-                .map(|element| single(element.get()))
-                .collect::<Result<_, _>>()?,
-        ));
-    }
-    single(value)
-}
-
-fn single(value: &str) -> serde_json::Result<Found<'_>> {
-    Ok(match value.as_bytes() {
+fn single(value: &str) -> Found<'_> {
+    match value.as_bytes() {
         [b'n', ..] => Found::Null,
         [b't', ..] => Found::Bool(true),
         [b'f', ..] => Found::Bool(false),
         [b'[' | b'{', ..] => Found::Other,
-        [b'"', ..] => Found::Text(match value.trim_matches('"') {
-            _ if value.contains('\\') => Cow::Owned(serde_json::from_str::<Escaped>(value)?.0),
-            plain => Cow::Borrowed(plain),
-        }),
+        [b'"', ..] => json::string_lossy(value).map_or(Found::Null, Found::Text),
         _ => Number::parse(value).map_or(Found::Null, Found::Number),
-    })
-}
-
-/// A text with escapes. What is no character, half a surrogate pair, becomes the sign for that.
-struct Escaped(String);
-
-impl<'r> Deserialize<'r> for Escaped {
-    fn deserialize<D: Deserializer<'r>>(text: D) -> Result<Self, D::Error> {
-        text.deserialize_bytes(EscapedVisitor)
-    }
-}
-
-struct EscapedVisitor;
-
-impl Visitor<'_> for EscapedVisitor {
-    type Value = Escaped;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text")
-    }
-
-    fn visit_bytes<E: de::Error>(self, text: &[u8]) -> Result<Escaped, E> {
-        Ok(Escaped(String::from_utf8_lossy(text).into_owned()))
     }
 }

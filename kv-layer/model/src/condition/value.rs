@@ -30,7 +30,7 @@ impl Value {
                 "{text} is no whole number of 64 bits, and others are told apart by some 16 digits only: store it as text"
             )));
         }
-        Ok(match read(&text).map_err(refused)? {
+        Ok(match read(&text) {
             Found::Null => Value::Null,
             Found::Bool(bool) => Value::Bool(bool),
             Found::Number(number) => Value::Number(number),

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::Scanner;
 use super::scanner::next_special;
+use super::{Scanner, is_utf_8};
 
 /// The contents of a JSON string, still escaped. Its escapes are well formed.
 #[derive(Debug, Clone, Copy)]
@@ -24,31 +24,40 @@ impl<'a> Text<'a> {
         Scanner::new(value).text()
     }
 
-    /// What it says, in UTF-8. Nothing if it has half of a surrogate pair, which JSON allows and no text has.
+    /// The unescaped bytes. JSON allows unpaired surrogates: each becomes three bytes that are not valid UTF-8 (WTF-8).
     #[inline]
-    pub fn read<'r>(&self, room: &'r mut Vec<u8>) -> Option<&'r [u8]>
+    pub fn unescaped<'r>(self, buffer: &'r mut Vec<u8>) -> &'r [u8]
     where
         'a: 'r,
     {
         if self.is_plain {
-            return Some(self.written);
+            return self.written;
         }
-        room.clear();
-        unescape(self.written, room)?;
-        Some(room)
+        buffer.clear();
+        unescape(self.written, buffer);
+        buffer
     }
 
-    /// The same where time matters less.
+    /// The unescaped bytes, or `None` if the string has an unpaired surrogate.
+    #[inline]
+    pub fn read<'r>(self, buffer: &'r mut Vec<u8>) -> Option<&'r [u8]>
+    where
+        'a: 'r,
+    {
+        Some(self.unescaped(buffer)).filter(|bytes| self.is_plain || is_utf_8(bytes))
+    }
+
+    /// Like [`Text::read`], but allocates if the string has escapes.
     pub fn to_str(self) -> Option<Cow<'a, str>> {
         if self.is_plain {
             return str::from_utf8(self.written).ok().map(Cow::Borrowed);
         }
-        let mut bytes = Vec::new();
-        unescape(self.written, &mut bytes)?;
+        let mut bytes = Vec::with_capacity(self.written.len());
+        unescape(self.written, &mut bytes);
         String::from_utf8(bytes).ok().map(Cow::Owned)
     }
 
-    /// Whether it stands as it is said.
+    /// Whether it has neither escapes nor control characters.
     pub fn is_plain(&self) -> bool {
         self.is_plain
     }
@@ -97,34 +106,40 @@ fn escape(byte: u8, out: &mut Vec<u8>) {
     }
 }
 
-fn unescape(mut written: &[u8], out: &mut Vec<u8>) -> Option<()> {
+fn unescape(mut written: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = written.iter().position(|byte| *byte == b'\\') {
         out.extend_from_slice(&written[..at]);
-        let (letter, length) = escaped(&written[at..])?;
-        out.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
-        written = &written[at + length..];
+        written = &written[at + unescape_first(&written[at..], out)..];
     }
     out.extend_from_slice(written);
-    Some(())
 }
 
-/// The character of the escape that some bytes begin with, and how long that is.
-fn escaped(bytes: &[u8]) -> Option<(char, usize)> {
+/// Decodes the well-formed escape at the start of `bytes`, and returns its length.
+fn unescape_first(bytes: &[u8], out: &mut Vec<u8>) -> usize {
     let unit = |at: usize| {
         let digits = bytes.get(at..at + 6)?.strip_prefix(b"\\u")?;
         u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
     };
-    let letter = match bytes.get(1)? {
-        b'u' => {
-            let letter = char::decode_utf16([0, 6].into_iter().map_while(unit)).next()?.ok()?;
-            return Some((letter, 6 * letter.len_utf16()));
+    match char::decode_utf16([0, 6].into_iter().map_while(unit)).next() {
+        Some(Ok(letter)) => {
+            out.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+            6 * letter.len_utf16()
         }
-        b'b' => '\u{8}',
-        b'f' => '\u{c}',
-        b'n' => '\n',
-        b'r' => '\r',
-        b't' => '\t',
-        byte => char::from(*byte),
-    };
-    Some((letter, 2))
+        Some(Err(error)) => {
+            let unit = error.unpaired_surrogate();
+            out.extend([0xed, 0x80 | (unit >> 6 & 0x3f) as u8, 0x80 | (unit & 0x3f) as u8]);
+            6
+        }
+        None => {
+            out.push(match bytes[1] {
+                b'b' => 0x08,
+                b'f' => 0x0c,
+                b'n' => b'\n',
+                b'r' => b'\r',
+                b't' => b'\t',
+                byte => byte,
+            });
+            2
+        }
+    }
 }
