@@ -20,6 +20,7 @@ mod layout;
 mod lines;
 mod origin;
 mod parquet;
+pub mod parquet_writer;
 pub mod pieces;
 mod scratch;
 pub mod snapshots;

@@ -6,7 +6,6 @@
 
 mod assemble;
 mod budget;
-mod column;
 mod leaf;
 mod meaning;
 mod pages;

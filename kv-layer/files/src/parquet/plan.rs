@@ -4,16 +4,14 @@
 //! where rows have both, the outermost field with such a `null` in it also goes to the rest.
 
 use std::ops::Range;
-use std::sync::Arc;
 
-use parquet::basic::{LogicalType, Repetition};
 use parquet::errors::Result;
-use parquet::schema::types::{Type, TypePtr};
+use parquet::schema::types::TypePtr;
 
 use super::Spelling;
-use super::column::{Column, Leaf};
 use super::shape::{Fields, Kind, Shape};
 use crate::json::{self, Named, Names, Object, Scanner};
+use crate::parquet_writer::{ColumnBuffer, ColumnType, list_node, struct_node};
 
 /// Where the values of objects go.
 #[derive(Debug)]
@@ -38,7 +36,7 @@ struct Node {
 
 #[derive(Debug)]
 enum Form {
-    Leaf(Leaf),
+    Leaf(ColumnType),
     /// With the level of repetition of all elements but the first.
     List(Box<Node>, i16),
     Struct(Struct),
@@ -47,7 +45,7 @@ enum Form {
 /// What nodes are planned with, and then fill.
 #[derive(Debug, Default)]
 pub(super) struct Group {
-    pub(super) columns: Vec<Column>,
+    pub(super) columns: Vec<ColumnBuffer>,
     pub(super) spelling: Spelling,
     /// A `null` would not come back: in any row while it is planned, and in the field at hand then.
     pub(super) loses_null: bool,
@@ -137,40 +135,36 @@ impl Node {
         group: &mut Group,
     ) -> Result<(Self, TypePtr)> {
         let (first, outside) = (group.columns.len(), within.definition);
-        let optional = Type::group_type_builder(name).with_repetition(Repetition::OPTIONAL);
         let (form, schema) = match &shape.kind {
             Kind::List(elements) => {
                 (within.definition, within.lists) = (outside + 2, within.lists + 1);
                 let repetition = within.lists;
                 let (elements, schema) = Node::plan(elements, "element", true, within, group)?;
-                let repeated = Type::group_type_builder("list").with_repetition(Repetition::REPEATED);
-                let repeated = Arc::new(repeated.with_fields(vec![schema]).build()?);
-                let list = optional.with_logical_type(Some(LogicalType::List));
                 (
                     Form::List(Box::new(elements), repetition),
-                    list.with_fields(vec![repeated]).build()?,
+                    list_node(name, None, schema)?,
                 )
             }
             // Parquet has no struct without fields.
             Kind::Object(fields) if !fields.fields.is_empty() => {
                 within.definition += 1;
                 let (fields, schema) = Struct::plan(fields, &within, group)?;
-                (Form::Struct(fields), optional.with_fields(schema).build()?)
+                (Form::Struct(fields), struct_node(name, None, schema)?)
             }
             kind => {
                 let leaf = match kind {
-                    Kind::Nothing | Kind::Text => Leaf::Text,
-                    Kind::Bool => Leaf::Bool,
-                    Kind::Number(numbers) if numbers.has_fractions => Leaf::Float,
-                    Kind::Number(numbers) if numbers.is_beyond_int => Leaf::Decimal,
-                    Kind::Number(_) => Leaf::Int,
-                    Kind::Json | Kind::Object(_) | Kind::List(_) => Leaf::Json,
+                    Kind::Nothing | Kind::Text => ColumnType::String,
+                    Kind::Bool => ColumnType::Bool,
+                    Kind::Number(numbers) if numbers.has_fractions => ColumnType::Double,
+                    Kind::Number(numbers) if numbers.is_beyond_int => ColumnType::Decimal,
+                    Kind::Number(_) => ColumnType::Int64,
+                    Kind::Json | Kind::Object(_) | Kind::List(_) => ColumnType::Json,
                 };
-                group.columns.push(Column::new(within.lists > 0));
+                group.columns.push(ColumnBuffer::new(within.lists > 0));
                 if matches!(kind, Kind::Number(numbers) if numbers.has_fractions && numbers.has_whole) {
                     group.spelling.whole.insert(within.path);
                 }
-                (Form::Leaf(leaf), leaf.schema(name)?)
+                (Form::Leaf(leaf), leaf.node(name, None)?)
             }
         };
         let node = Node {
@@ -179,7 +173,7 @@ impl Node {
             outside,
             keeps_null,
         };
-        Ok((node, Arc::new(schema)))
+        Ok((node, schema))
     }
 
     #[inline]
@@ -193,12 +187,13 @@ impl Node {
             Form::Leaf(leaf) => {
                 let column = group.columns[self.columns.start].level(self.outside + 1, repetition);
                 match leaf {
-                    Leaf::Text => column.push_bytes(scanner.text()?.read(&mut group.room)?),
-                    Leaf::Int | Leaf::Time => column.ints.push(scanner.number()?.int()?),
-                    Leaf::Float => column.floats.push(scanner.number()?.float()?),
-                    Leaf::Bool => column.bools.push(scanner.bool()?),
-                    Leaf::Decimal => column.push_bytes(&scanner.number()?.decimal()?.to_be_bytes()),
-                    Leaf::Json | Leaf::Binary => column.push_bytes(scanner.value()?),
+                    ColumnType::String => column.push_bytes(scanner.text()?.read(&mut group.room)?),
+                    ColumnType::Int64 => column.ints.push(scanner.number()?.int()?),
+                    ColumnType::Double => column.floats.push(scanner.number()?.float()?),
+                    ColumnType::Bool => column.ints.push(scanner.bool()?.into()),
+                    ColumnType::Decimal => column.push_bytes(&scanner.number()?.decimal()?.to_be_bytes()),
+                    // JSON: fields are planned with no other type.
+                    _ => column.push_bytes(scanner.value()?),
                 }
             }
             Form::Struct(fields) => fields.take(scanner, false, repetition, group)?,

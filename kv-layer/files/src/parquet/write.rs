@@ -1,30 +1,24 @@
 //! Rows are gone through twice: for their types, and to be written, a group at a time.
 
 use std::io::Write;
-use std::sync::Arc;
 
 use model::Values;
 use parquet::basic::Compression;
-use parquet::data_type::ByteArray;
 use parquet::file::metadata::KeyValue;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::types::{ColumnPath, Type, TypePtr};
+use parquet::schema::types::{ColumnPath, TypePtr};
 
-use super::column::{Column, Leaf};
 use super::plan::{Group, Struct, Within, without_twins};
 use super::seal::{Sealing, WRITER};
 use super::shape::Survey;
 use super::{MISSING, ORIGIN, SPELLING};
 use crate::columns::{EXPIRES, KEY, REST, VALUE};
 use crate::json::{Number, Object, Scanner, is_utf_8};
+use crate::parquet_writer::{self, ColumnBuffer, ColumnType, ROW_GROUP_BYTES};
 use crate::{Error, Layout, Origin, Result, Row, Rows};
 
-/// A group of rows is written when it has so many, or so many bytes.
+/// A row group also ends at this many rows.
 const GROUP_ROWS: usize = 128 << 10;
-const GROUP_BYTES: usize = 32 << 20;
-/// A column with more bytes of different values does without a dictionary.
-const DICTIONARY_BYTES: usize = 64 << 10;
 /// Memory of the levels of one value.
 const LEVEL_BYTES: usize = 4;
 
@@ -39,18 +33,15 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
     let skips_invalid = origin.settings.get("kv.invalid").is_some_and(|value| value == "skip");
     let missing = rows.missing + if skips_invalid { 0 } else { keys - rows.count() };
     metadata.extend((missing > 0).then(|| json(MISSING, serde_json::to_string(&missing))));
-    let properties = WriterProperties::builder()
+    let properties = parquet_writer::properties(Compression::SNAPPY)
         .set_created_by(WRITER.to_owned())
-        .set_compression(Compression::SNAPPY)
-        .set_statistics_enabled(EnabledStatistics::Chunk)
-        .set_dictionary_page_size_limit(DICTIONARY_BYTES)
         .set_column_dictionary_enabled(ColumnPath::from(KEY), false)
         .set_key_value_metadata(Some(metadata));
-    let mut file = SerializedFileWriter::new(Sealing::new(out), schema, Arc::new(properties.build()))?;
+    let mut file = parquet_writer::create(Sealing::new(out), "row", schema, properties)?;
     rows.each(|row| {
         let misfit = || Error::File("a row does not fit the types that were found of all rows".to_owned());
         table.take(row).ok_or_else(misfit)?;
-        match table.rows >= GROUP_ROWS || table.bytes + table.group.blanks * LEVEL_BYTES >= GROUP_BYTES {
+        match table.rows >= GROUP_ROWS || table.bytes + table.group.blanks * LEVEL_BYTES >= ROW_GROUP_BYTES {
             true => table.write(&mut file),
             false => Ok(()),
         }
@@ -101,28 +92,33 @@ impl Seen {
 /// The rows that are not written yet. The first column is the key's; those of the value follow, then the end's and the rest's.
 struct Table {
     group: Group,
-    key: Leaf,
+    key: ColumnType,
     /// Nothing in a table of bytes.
     fields: Option<Struct>,
     end: Option<usize>,
     rest: Option<usize>,
     /// Room for a row without its twins, if any has some.
     single: Option<Object>,
-    arrays: Vec<ByteArray>,
     rows: usize,
     bytes: usize,
 }
 
 impl Table {
-    fn plan(seen: &Seen, layout: &Layout) -> Result<(Self, TypePtr)> {
-        fn add(leaf: Leaf, name: &str, group: &mut Group, schema: &mut Vec<TypePtr>) -> Result<usize> {
-            schema.push(Arc::new(leaf.schema(name)?));
-            group.columns.push(Column::new(false));
+    fn plan(seen: &Seen, layout: &Layout) -> Result<(Self, Vec<TypePtr>)> {
+        fn add(leaf: ColumnType, name: &str, group: &mut Group, schema: &mut Vec<TypePtr>) -> Result<usize> {
+            schema.push(leaf.node(name, None)?);
+            group.columns.push(ColumnBuffer::new(false));
             Ok(group.columns.len() - 1)
         }
-        let bytes = |is_binary: bool| if is_binary { Leaf::Binary } else { Leaf::Text };
+        let bytes = |is_binary: bool| {
+            if is_binary {
+                ColumnType::Binary
+            } else {
+                ColumnType::String
+            }
+        };
         let key = match layout.has_numbers() && !seen.has_other_keys_than_ints {
-            true => Leaf::Int,
+            true => ColumnType::Int64,
             false => bytes(seen.has_binary_keys),
         };
         let (mut group, mut schema) = (Group::default(), Vec::new());
@@ -136,8 +132,10 @@ impl Table {
             }
         };
         let has_rest = std::mem::take(&mut group.loses_null) || seen.survey.met.stray;
-        let end = seen.has_ends.then(|| add(Leaf::Time, EXPIRES, &mut group, &mut schema));
-        let rest = has_rest.then(|| add(Leaf::Json, REST, &mut group, &mut schema));
+        let end = seen
+            .has_ends
+            .then(|| add(ColumnType::TimestampMillis, EXPIRES, &mut group, &mut schema));
+        let rest = has_rest.then(|| add(ColumnType::Json, REST, &mut group, &mut schema));
         let table = Table {
             group,
             key,
@@ -145,20 +143,16 @@ impl Table {
             end: end.transpose()?,
             rest: rest.transpose()?,
             single: seen.survey.met.twins.then(Object::default),
-            arrays: Vec::new(),
             rows: 0,
             bytes: 0,
         };
-        Ok((
-            table,
-            Arc::new(Type::group_type_builder("row").with_fields(schema).build()?),
-        ))
+        Ok((table, schema))
     }
 
     fn take(&mut self, row: Row<'_>) -> Option<()> {
         let group = &mut self.group;
         match self.key {
-            Leaf::Int => group.columns[0].level(1, 0).ints.push(int(row.key)?),
+            ColumnType::Int64 => group.columns[0].level(1, 0).ints.push(int(row.key)?),
             _ => group.columns[0].level(1, 0).push_bytes(row.key),
         }
         group.rest.clear();
@@ -184,13 +178,7 @@ impl Table {
     }
 
     fn write(&mut self, file: &mut SerializedFileWriter<impl Write + Send>) -> Result<()> {
-        let mut rows = file.next_row_group()?;
-        for column in &mut self.group.columns {
-            let mut writer = rows.next_column()?.expect("the schema was planned with the columns");
-            column.write(writer.untyped(), &mut self.arrays)?;
-            writer.close()?;
-        }
-        rows.close()?;
+        parquet_writer::write_row_group(file, |index| self.group.columns[index].take())?;
         (self.rows, self.bytes, self.group.blanks) = (0, 0, 0);
         Ok(())
     }

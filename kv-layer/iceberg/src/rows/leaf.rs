@@ -1,9 +1,6 @@
 //! The values of one of a file's columns that are not written yet, and what is known of all that it had.
 
-use bytes::Bytes;
-use parquet::column::writer::ColumnWriter;
-use parquet::data_type::ByteArray;
-use parquet::errors::{ParquetError, Result};
+use files::parquet_writer::ColumnBuffer;
 
 use super::schema::Kind;
 
@@ -28,17 +25,10 @@ pub(crate) struct Statistics {
     pub(crate) upper: Option<Vec<u8>>,
 }
 
-/// Of its lists of values it uses the one for its type.
-#[derive(Debug, Default)]
+/// A column buffer, and the statistics of all values that went through it.
+#[derive(Debug)]
 pub(super) struct Leaf {
-    definitions: Vec<i16>,
-    repetitions: Vec<i16>,
-    /// Also `false` and `true`, as 0 and 1.
-    ints: Vec<i64>,
-    floats: Vec<f64>,
-    /// Values of bytes, one behind the other, and where each ends.
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
+    buffer: ColumnBuffer,
     seen: Seen,
 }
 
@@ -52,28 +42,31 @@ struct Seen {
 }
 
 impl Leaf {
+    pub(super) fn new() -> Self {
+        let (buffer, seen) = (ColumnBuffer::new(true), Seen::default());
+        Leaf { buffer, seen }
+    }
+
     /// Notes that there is no value, unless one is pushed.
     pub(super) fn at(&mut self, level: Level) -> &mut Self {
-        self.definitions.push(level.definition);
-        self.repetitions.push(level.repetition);
+        self.buffer.level(level.definition, level.repetition);
         self
     }
 
     pub(super) fn push_int(&mut self, int: i64) {
-        self.ints.push(int);
+        self.buffer.ints.push(int);
         let (low, high) = self.seen.ints.unwrap_or((int, int));
         self.seen.ints = Some((low.min(int), high.max(int)));
     }
 
     pub(super) fn push_float(&mut self, float: f64) {
-        self.floats.push(float);
+        self.buffer.floats.push(float);
         let (low, high) = self.seen.floats.unwrap_or((float, float));
         self.seen.floats = Some((low.min(float), high.max(float)));
     }
 
     pub(super) fn push_bytes(&mut self, bytes: &[u8]) {
-        self.bytes.extend_from_slice(bytes);
-        self.ends.push(self.bytes.len());
+        self.buffer.push_bytes(bytes);
         let head = &bytes[..bytes.len().min(BOUND_BYTES + 1)];
         let (low, high) = self.seen.bytes.get_or_insert_with(|| (head.to_vec(), head.to_vec()));
         if head < low.as_slice() {
@@ -83,34 +76,10 @@ impl Leaf {
         }
     }
 
-    /// Writes what it has, and gives the memory back: the next rows may fill other columns.
-    pub(super) fn write(&mut self, writer: &mut ColumnWriter<'_>) -> Result<()> {
-        let mut all = std::mem::take(self);
-        self.seen = std::mem::take(&mut all.seen);
-        self.seen.nulls += all.definitions.len() - all.ints.len() - all.floats.len() - all.ends.len();
-        let (definitions, repetitions) = (Some(&all.definitions[..]), Some(&all.repetitions[..]));
-        match writer {
-            ColumnWriter::BoolColumnWriter(writer) => {
-                let bools: Vec<_> = all.ints.iter().map(|int| *int != 0).collect();
-                writer.write_batch(&bools, definitions, repetitions)
-            }
-            ColumnWriter::Int32ColumnWriter(writer) => {
-                let ints: Vec<_> = all.ints.iter().map(|int| *int as i32).collect();
-                writer.write_batch(&ints, definitions, repetitions)
-            }
-            ColumnWriter::Int64ColumnWriter(writer) => writer.write_batch(&all.ints, definitions, repetitions),
-            ColumnWriter::DoubleColumnWriter(writer) => writer.write_batch(&all.floats, definitions, repetitions),
-            ColumnWriter::ByteArrayColumnWriter(writer) => {
-                let bytes = Bytes::from(all.bytes);
-                let spans = std::iter::once(&0).chain(&all.ends).zip(&all.ends);
-                let arrays: Vec<_> = spans
-                    .map(|(from, to)| ByteArray::from(bytes.slice(*from..*to)))
-                    .collect();
-                writer.write_batch(&arrays, definitions, repetitions)
-            }
-            _ => Err(ParquetError::General("no column has this type".to_owned())),
-        }
-        .map(drop)
+    /// Takes the values of the current row group.
+    pub(super) fn take(&mut self) -> ColumnBuffer {
+        self.seen.nulls += self.buffer.nulls();
+        self.buffer.take()
     }
 
     /// Of all that was written.

@@ -33,7 +33,7 @@ impl Level {
 impl Shredder {
     pub(super) fn new(schema: &Schema) -> Self {
         Shredder {
-            leaves: (0..=schema.last_id).map(|_| Leaf::default()).collect(),
+            leaves: (0..=schema.last_id).map(|_| Leaf::new()).collect(),
             cells: 0,
             cells_before: 0,
             misfits: 0,

@@ -1,23 +1,17 @@
 //! A Parquet file of rows, a group at a time. Its columns bear their ids, by which readers find them.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use parquet::basic::{Compression, LogicalType, Repetition, TimeUnit, Type as Physical, ZstdLevel};
+use files::parquet_writer::{self, ColumnType, ROW_GROUP_BYTES, list_node, struct_node};
+use parquet::basic::{Compression, ZstdLevel};
 use parquet::errors::Result;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::types::{Type, TypePtr};
+use parquet::schema::types::TypePtr;
 
 use super::schema::{self, Kind, Schema, Struct};
 use super::shred::Shredder;
 use super::{Row, Statistics};
 
-/// A group of rows is written when they have so many bytes, or so many values and blanks.
-const GROUP_BYTES: usize = 32 << 20;
+/// A row group also ends at this many values and nulls.
 const GROUP_CELLS: usize = 4 << 20;
-/// A column with more bytes of different values does without a dictionary.
-const DICTIONARY_BYTES: usize = 64 << 10;
 /// So many columns have their statistics in a manifest.
 const MAX_STATISTICS: usize = 100;
 
@@ -33,25 +27,16 @@ pub(crate) struct DataFile {
 }
 
 pub(crate) fn write(schema: &Schema, rows: &[Row]) -> Result<DataFile> {
-    let properties = WriterProperties::builder()
-        .set_compression(Compression::ZSTD(ZstdLevel::default()))
-        .set_statistics_enabled(EnabledStatistics::Chunk)
-        .set_dictionary_page_size_limit(DICTIONARY_BYTES);
-    let root = Type::group_type_builder("table").with_fields(types(&schema.root)?);
-    let mut file = SerializedFileWriter::new(Vec::new(), Arc::new(root.build()?), Arc::new(properties.build()))?;
+    let properties = parquet_writer::properties(Compression::ZSTD(ZstdLevel::default()));
+    let mut file = parquet_writer::create(Vec::new(), "table", types(&schema.root)?, properties)?;
     let columns = file.schema_descr().columns().iter();
     let ids: Vec<_> = columns.map(|it| it.self_type().get_basic_info().id()).collect();
     let (mut shredder, mut bytes) = (Shredder::new(schema), 0);
     for (place, row) in rows.iter().enumerate() {
         shredder.take(schema, row);
         bytes += row.size();
-        if bytes >= GROUP_BYTES || shredder.cells >= GROUP_CELLS || place + 1 == rows.len() {
-            let (mut group, mut ids) = (file.next_row_group()?, ids.iter());
-            while let (Some(mut column), Some(id)) = (group.next_column()?, ids.next()) {
-                shredder.leaves[*id as usize].write(column.untyped())?;
-                column.close()?;
-            }
-            group.close()?;
+        if bytes >= ROW_GROUP_BYTES || shredder.cells >= GROUP_CELLS || place + 1 == rows.len() {
+            parquet_writer::write_row_group(&mut file, |index| shredder.leaves[ids[index] as usize].take())?;
             (bytes, shredder.cells) = (0, 0);
         }
     }
@@ -87,32 +72,16 @@ fn types(fields: &Struct) -> Result<Vec<TypePtr>> {
 }
 
 fn type_of(id: i32, name: &str, kind: &Kind) -> Result<TypePtr> {
-    let group = |fields: Vec<TypePtr>, logical: Option<LogicalType>| {
-        let group = Type::group_type_builder(name).with_repetition(Repetition::OPTIONAL);
-        group
-            .with_id(Some(id))
-            .with_logical_type(logical)
-            .with_fields(fields)
-            .build()
+    let leaf = match kind {
+        Kind::Boolean => ColumnType::Bool,
+        Kind::Int => ColumnType::Int32,
+        Kind::Long => ColumnType::Int64,
+        Kind::Double => ColumnType::Double,
+        Kind::Text | Kind::Json => ColumnType::String,
+        Kind::Binary | Kind::Foreign(_) => ColumnType::Binary,
+        Kind::Time => ColumnType::TimestampMicros,
+        Kind::Struct(fields) => return struct_node(name, Some(id), types(fields)?),
+        Kind::List(element_id, element) => return list_node(name, Some(id), type_of(*element_id, "element", element)?),
     };
-    let leaf = |physical: Physical, logical: Option<LogicalType>| {
-        let leaf = Type::primitive_type_builder(name, physical).with_repetition(Repetition::OPTIONAL);
-        leaf.with_id(Some(id)).with_logical_type(logical).build()
-    };
-    let built = match kind {
-        Kind::Boolean => leaf(Physical::BOOLEAN, None),
-        Kind::Int => leaf(Physical::INT32, None),
-        Kind::Long => leaf(Physical::INT64, None),
-        Kind::Double => leaf(Physical::DOUBLE, None),
-        Kind::Text | Kind::Json => leaf(Physical::BYTE_ARRAY, Some(LogicalType::String)),
-        Kind::Binary | Kind::Foreign(_) => leaf(Physical::BYTE_ARRAY, None),
-        Kind::Time => leaf(Physical::INT64, Some(LogicalType::timestamp(true, TimeUnit::MICROS))),
-        Kind::Struct(fields) => group(types(fields)?, None),
-        Kind::List(id, element) => {
-            let list = Type::group_type_builder("list").with_repetition(Repetition::REPEATED);
-            let list = list.with_fields(vec![type_of(*id, "element", element)?]).build()?;
-            group(vec![Arc::new(list)], Some(LogicalType::List))
-        }
-    };
-    built.map(Arc::new)
+    leaf.node(name, Some(id))
 }
