@@ -7,6 +7,8 @@
 
 pub mod acl;
 pub mod client;
+#[doc(hidden)]
+pub mod http_client;
 mod identity;
 mod properties;
 mod protocol;

@@ -1,51 +1,33 @@
-//! Where keys and tokens come from: a file, or an identity provider's address.
-//!
-//! Only the address in the settings is ever asked: no redirection is followed, and no proxy is used.
+//! The source of OAUTHBEARER keys and tokens: a file, or an identity provider's URL.
 
-use std::error::Error;
 use std::fmt;
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
-use hyper::{Method, Request, Uri};
-use hyper_util::rt::TokioIo;
+use hyper::Uri;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use percent_encoding::percent_decode_str;
-use rustls::ClientConfig;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::SaslError;
 use super::jaas::{JAAS, Jaas};
 use super::login::shown;
+use crate::http_client::{self, Client};
 use crate::{Properties, tls};
 
-const MAX_ANSWER_BYTES: usize = 1024 * 1024;
-/// For one question, from the connect to the end of the answer.
-const PATIENCE: Duration = Duration::from_secs(10);
-
-type Failure = Box<dyn Error + Send + Sync>;
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
+/// From connecting to the end of the response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) enum Endpoint {
     File(PathBuf),
-    Web(Box<Web>),
-}
-
-pub(super) struct Web {
-    uri: Uri,
-    host: String,
-    tls: Option<Arc<ClientConfig>>,
+    Http(Uri, Client),
 }
 
 /// What is posted.
@@ -66,7 +48,7 @@ impl Endpoint {
         }
         let malformed = || SaslError::setting(name, "is neither https://HOST/PATH nor file:/PATH");
         let uri: Uri = url.parse().map_err(|_| malformed())?;
-        let host = uri.host().ok_or_else(malformed)?.trim_matches(['[', ']']).to_owned();
+        let host = uri.host().ok_or_else(malformed)?.trim_matches(['[', ']']);
         if uri.authority().is_some_and(|it| it.as_str().contains('@')) {
             return Err(SaslError::setting(
                 name,
@@ -86,7 +68,9 @@ impl Endpoint {
             }
             _ => return Err(malformed()),
         };
-        Ok(Some(Endpoint::Web(Box::new(Web { uri, host, tls }))))
+        let client = http_client::new(tls.map(Arc::unwrap_or_clone));
+        let client = client.map_err(|error| SaslError::setting(name, format!("cannot be used: {error}")))?;
+        Ok(Some(Endpoint::Http(uri, client)))
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -98,12 +82,12 @@ impl Endpoint {
         let answer = async {
             match self {
                 Endpoint::File(path) => read(path.clone()).await,
-                Endpoint::Web(web) => web.ask(form).await,
+                Endpoint::Http(uri, client) => request(client, uri, form).await,
             }
         };
-        match timeout(PATIENCE, answer).await {
+        match timeout(REQUEST_TIMEOUT, answer).await {
             Ok(answer) => answer.map_err(|error| self.failed(what, error.to_string())),
-            Err(_) => Err(self.failed(what, format!("no answer within {} s", PATIENCE.as_secs()))),
+            Err(_) => Err(self.failed(what, format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
         }
     }
 
@@ -120,37 +104,8 @@ impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Endpoint::File(path) => write!(f, "{}", path.display()),
-            Endpoint::Web(web) => write!(f, "{}{}", web.authority(), web.uri.path()),
+            Endpoint::Http(uri, _) => write!(f, "{}{}", uri.authority().map_or("", |it| it.as_str()), uri.path()),
         }
-    }
-}
-
-impl Web {
-    fn authority(&self) -> &str {
-        self.uri.authority().map_or("", |it| it.as_str())
-    }
-
-    async fn ask(&self, form: Option<Form>) -> Result<Vec<u8>, Failure> {
-        let request = Request::builder()
-            .uri(self.uri.path_and_query().map_or("/", |it| it.as_str()))
-            .header(HOST, self.authority())
-            .header(USER_AGENT, "weir")
-            .header(ACCEPT, "application/json");
-        let request = match form {
-            None => request.body(Full::default())?,
-            Some(form) => request
-                .method(Method::POST)
-                .header(AUTHORIZATION, form.authorization)
-                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-                .body(Full::from(form.body))?,
-        };
-        let port = self.uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
-        let stream = TcpStream::connect((self.host.as_str(), port)).await?;
-        let Some(config) = &self.tls else {
-            return exchange(stream, request).await;
-        };
-        let name = tls::server_name(&self.host)?;
-        exchange(TlsConnector::from(config.clone()).connect(name, stream).await?, request).await
     }
 }
 
@@ -166,34 +121,38 @@ fn tls_options(settings: &Properties, jaas: &Jaas) -> Properties {
     options
 }
 
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: Request<Full<Bytes>>,
-) -> Result<Vec<u8>, Failure> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // Dropped, it closes the connection.
-    let mut driver = JoinSet::new();
-    driver.spawn(connection);
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    let body = Limited::new(body, MAX_ANSWER_BYTES).collect().await?.to_bytes();
-    if head.status.is_success() {
-        return Ok(body.to_vec());
+async fn request(client: &Client, uri: &Uri, form: Option<Form>) -> io::Result<Vec<u8>> {
+    let request = match form {
+        None => client.get(uri.to_string()),
+        Some(form) => client
+            .post(uri.to_string())
+            .header(AUTHORIZATION, form.authorization)
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .body(form.body),
+    };
+    let response = http_client::send(request.header(USER_AGENT, "weir").header(ACCEPT, "application/json")).await?;
+    let status = response.status();
+    let body = http_client::read_body(response, MAX_RESPONSE_BYTES).await?;
+    if status.is_success() {
+        return Ok(body);
     }
     // The code of RFC 6749, section 5.2; the rest of the body may repeat what was sent.
     let said: Value = serde_json::from_slice(&body).unwrap_or_default();
     let code = said["error"].as_str().map(|code| format!(" ({})", shown(code)));
-    Err(format!("it answers {}{}", head.status, code.unwrap_or_default()).into())
+    Err(io::Error::other(format!("HTTP {status}{}", code.unwrap_or_default())))
 }
 
-async fn read(path: PathBuf) -> Result<Vec<u8>, Failure> {
+async fn read(path: PathBuf) -> io::Result<Vec<u8>> {
     let read = move || {
         let mut bytes = Vec::new();
         File::open(path)?
-            .take(MAX_ANSWER_BYTES as u64 + 1)
+            .take(MAX_RESPONSE_BYTES as u64 + 1)
             .read_to_end(&mut bytes)?;
-        match bytes.len() <= MAX_ANSWER_BYTES {
+        match bytes.len() <= MAX_RESPONSE_BYTES {
             true => Ok(bytes),
-            false => Err(Failure::from(format!("it is longer than {MAX_ANSWER_BYTES} bytes"))),
+            false => Err(io::Error::other(format!(
+                "the file is larger than {MAX_RESPONSE_BYTES} bytes"
+            ))),
         }
     };
     spawn_blocking(read).await?

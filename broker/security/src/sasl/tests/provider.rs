@@ -51,7 +51,10 @@ impl Provider {
         stream.by_ref().take(length).read_to_string(&mut request).ok()?;
         self.asked.lock().push(request);
         let (status, body) = self.answer.lock().clone();
-        let answer = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        let answer = format!(
+            "HTTP/1.1 {status} X\r\nlocation: /moved\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
         stream.get_mut().write_all(answer.as_bytes()).ok()
     }
 }
@@ -98,7 +101,7 @@ async fn keys_stay_while_the_provider_fails_and_go_when_it_revokes_them() {
     let server = trusting(&url, &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "10")]).unwrap();
     *provider.answer.lock() = (503, String::new());
     let error = trusting(&url, &[]).unwrap_err().to_string();
-    assert!(error.ends_with("/path: it answers 503 Service Unavailable"), "{error}");
+    assert!(error.ends_with("/path: HTTP 503 Service Unavailable"), "{error}");
     keep_fresh(&server);
     until(|| provider.asked.lock().len() > 4).await;
     assert!(takes(&server, &signer));
@@ -184,6 +187,34 @@ async fn a_client_gets_a_token_by_its_credentials_and_keeps_it() {
     assert_eq!(asked.len(), 2);
     assert!(asked[1].starts_with("POST /path?secret ") && asked[1].contains("Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ=="));
     assert!(asked[1].ends_with("\r\ngrant_type=client_credentials&scope=a%20b"));
+}
+
+#[tokio::test]
+async fn a_redirect_or_an_oversized_response_is_an_error_without_the_query() {
+    let (provider, url) = Provider::start(String::new(), None);
+    let settings = [
+        ("sasl.mechanism", "OAUTHBEARER"),
+        ("sasl.oauthbearer.token.endpoint.url", &url),
+        ("sasl.oauthbearer.client.id", "id"),
+        ("sasl.oauthbearer.client.secret", "password"),
+    ];
+    let client = Client::new(&properties(&settings)).unwrap();
+    for (answer, expected) in [
+        ((307, String::new()), "/path: HTTP 307 Temporary Redirect"),
+        (
+            (200, " ".repeat((1 << 20) + 1)),
+            "/path: the response is larger than 1048576 bytes",
+        ),
+    ] {
+        *provider.answer.lock() = answer;
+        let error = client.authorization().await.unwrap_err().to_string();
+        assert!(error.ends_with(expected), "{error}");
+    }
+    assert_eq!(provider.asked.lock().len(), 2);
+    // Not a status code, so the HTTP client itself fails.
+    *provider.answer.lock() = (7, String::new());
+    let error = client.authorization().await.unwrap_err().to_string();
+    assert!(!error.contains("secret"), "{error}");
 }
 
 #[tokio::test]
