@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::misfit::clipped;
+use crate::misfit::{clipped, invalid_json};
 use crate::{Effort, Misfit};
 
 /// What it costs to keep a member or an element.
@@ -23,8 +23,7 @@ impl<'j> Given<'j> {
     pub(crate) fn of(json: &'j [u8], effort: &mut Effort) -> Result<Self, Misfit> {
         effort.spend_on(json.len())?;
         let raw = serde_json::from_slice::<&RawValue>(json);
-        raw.map(|raw| Given(raw.get()))
-            .map_err(|error| Misfit::wrong(format!("it is no JSON: {error}")))
+        raw.map(|raw| Given(raw.get())).map_err(invalid_json)
     }
 
     pub(crate) fn json(self) -> &'j str {

@@ -47,6 +47,10 @@ impl Misfit {
     }
 }
 
+pub(crate) fn invalid_json(error: serde_json::Error) -> Misfit {
+    Misfit::wrong(format!("it is no JSON: {error}"))
+}
+
 fn place(path: &[String]) -> String {
     let steps: Vec<&str> = path.iter().rev().map(String::as_str).collect();
     match steps.len() {

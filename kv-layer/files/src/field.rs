@@ -15,10 +15,9 @@ pub struct Field<'a> {
 impl<'a> Field<'a> {
     /// Those of an object, in their order. Nothing if it is none.
     pub fn all(object: &'a [u8]) -> Option<Vec<Self>> {
-        json::is_utf_8(object).then_some(())?;
         let mut fields = Vec::new();
-        json::each_field(object, |name, value| {
-            fields.extend(str::from_utf8(value).map(|value| Field { name, value }));
+        model::json::each_member(str::from_utf8(object).ok()?, |name, value| {
+            fields.push(Field { name, value })
         })?;
         Some(fields)
     }

@@ -25,7 +25,7 @@ pub(crate) struct Block {
 impl Scratch {
     pub(crate) fn new(folder: &Path) -> Result<Self> {
         Ok(Scratch {
-            file: tempfile::tempfile_in(folder).map_err(|source| failed(folder, source))?,
+            file: temporary_file(folder)?,
             folder: folder.to_owned(),
             end: 0,
         })
@@ -51,6 +51,10 @@ impl Scratch {
         read.map_err(|source| failed(&self.folder, source))?;
         Ok(bytes)
     }
+}
+
+pub(crate) fn temporary_file(folder: &Path) -> Result<File> {
+    tempfile::tempfile_in(folder).map_err(|source| failed(folder, source))
 }
 
 fn failed(folder: &Path, source: io::Error) -> Error {

@@ -134,10 +134,7 @@ impl Appender {
         ends: Vec<i64>,
         tell: &mut impl FnMut(Event),
     ) -> Result<bool> {
-        let spans = reached.offsets.iter().zip(&ends).zip(0..);
-        let positions =
-            spans.map(|((&next, &end), index)| ((self.topic.clone(), index), Position { next, end: Some(end) }));
-        let mut consumer = Consumer::start(self.cluster.clone(), positions.collect(), FetchOptions::default());
+        let mut consumer = consume(&self.cluster, &self.topic, &reached.offsets, &ends);
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while let Some(chunk) = consumer.next().await? {
             let partition = chunk.partition.1;
@@ -217,6 +214,13 @@ impl Appender {
             None => Ok(()),
         }
     }
+}
+
+/// Reads each partition from its offset in `starts` up to the one in `ends`.
+pub(crate) fn consume(cluster: &Arc<Cluster>, topic: &str, starts: &[i64], ends: &[i64]) -> Consumer {
+    let spans = starts.iter().zip(ends).zip(0..);
+    let positions = spans.map(|((&next, &end), index)| ((topic.to_owned(), index), Position { next, end: Some(end) }));
+    Consumer::start(cluster.clone(), positions.collect(), FetchOptions::default())
 }
 
 /// The beginning or the committed end of each partition.

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use client::admin::OffsetSpec;
-use client::consume::{Consumer, FetchOptions, Position};
 use client::{ClientError, Cluster, ErrorCode};
 use schemas::registry::{self, Parsed, State, Unfit};
 
-use crate::append::offsets;
+use crate::append::{consume, offsets};
 use crate::{Error, Result};
 
 /// The topic that a schema registry keeps all in.
@@ -75,9 +74,7 @@ async fn registered(cluster: &Arc<Cluster>) -> std::result::Result<State, Client
     };
     let begins = offsets(cluster, &topic, OffsetSpec::Earliest).await?;
     let ends = offsets(cluster, &topic, OffsetSpec::Latest).await?;
-    let spans = begins.into_iter().zip(ends).zip(0..);
-    let positions = spans.map(|((next, end), index)| ((REGISTRY.to_owned(), index), Position { next, end: Some(end) }));
-    let mut consumer = Consumer::start(cluster.clone(), positions.collect(), FetchOptions::default());
+    let mut consumer = consume(cluster, REGISTRY, &begins, &ends);
     while let Some(chunk) = consumer.next().await? {
         for (record, _) in &chunk.decoded.records {
             state.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref());

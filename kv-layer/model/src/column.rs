@@ -28,7 +28,9 @@ impl Column {
         loop {
             let field = scanner.field()?;
             let missing = match scanner.keyword("or") {
-                true => value(&mut scanner)?,
+                true => scanner
+                    .literal()?
+                    .ok_or_else(|| scanner.expected("a string in single quotes, a number, true or false"))?,
                 false => Value::Null,
             };
             if columns.len() == MAX_COLUMNS {
@@ -46,22 +48,6 @@ impl Column {
     pub fn text(columns: &[Self]) -> String {
         let columns: Vec<_> = columns.iter().map(Self::to_string).collect();
         columns.join(", ")
-    }
-}
-
-fn value(scanner: &mut Scanner<'_>) -> Result<Value> {
-    if let Some(text) = scanner.quoted('\'')? {
-        return Ok(Value::Text(text));
-    }
-    if let Some(number) = scanner.number()? {
-        return Ok(Value::Number(number));
-    }
-    match [("true", true), ("false", false)]
-        .into_iter()
-        .find(|(word, _)| scanner.keyword(word))
-    {
-        Some((_, bool)) => Ok(Value::Bool(bool)),
-        None => Err(scanner.expected("a text in single quotes, a number, true or false")),
     }
 }
 

@@ -69,11 +69,8 @@ impl Cursor {
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let values = self.values.iter().map(|value| match value {
-            Found::Null => serde_json::Value::Null,
-            Found::Bool(bool) => (*bool).into(),
-            Found::Number(number) => number.to_json(),
-            Found::Text(text) => text.as_ref().into(),
             Found::List(_) | Found::Other => serde_json::Value::Array(Vec::new()),
+            single => single.to_json(),
         });
         let list: Vec<_> = std::iter::once(self.order.as_str().into()).chain(values).collect();
         let text = serde_json::Value::Array(list).to_string();

@@ -45,15 +45,7 @@ pub fn append(value: &Found<'_>, bytes: &mut Vec<u8>) {
             bytes.push(NUMBER);
             number.encode(bytes);
         }
-        Found::Text(text) => {
-            text_begin(text.as_bytes(), bytes);
-            if text.len() <= TEXT_SORTED {
-                bytes.extend_from_slice(&[0, 1]);
-            } else {
-                bytes.extend_from_slice(&[0, 2]);
-                bytes.extend_from_slice(&XxHash3_128::oneshot(text.as_bytes()).to_be_bytes());
-            }
-        }
+        Found::Text(text) => append_text(text.as_bytes(), TEXT_SORTED, bytes),
         Found::List(_) | Found::Other => bytes.push(OTHER),
     }
 }
@@ -61,15 +53,21 @@ pub fn append(value: &Found<'_>, bytes: &mut Vec<u8>) {
 /// What an index over the keys has for one. No key's bytes begin with those of another. They have the order of the keys, but
 /// for those that are alike in their first [`KEY_SORTED`] bytes.
 pub fn key(key: &[u8]) -> Vec<u8> {
-    let mut bytes = vec![TEXT];
-    escape(&key[..key.len().min(KEY_SORTED)], &mut bytes);
-    if key.len() <= KEY_SORTED {
+    let mut bytes = Vec::new();
+    append_text(key, KEY_SORTED, &mut bytes);
+    bytes
+}
+
+/// Appends the first `sorted` bytes of a string and a terminator, which includes a hash if the string is longer.
+fn append_text(text: &[u8], sorted: usize, bytes: &mut Vec<u8>) {
+    bytes.push(TEXT);
+    escape(&text[..text.len().min(sorted)], bytes);
+    if text.len() <= sorted {
         bytes.extend_from_slice(&[0, 1]);
     } else {
         bytes.extend_from_slice(&[0, 2]);
-        bytes.extend_from_slice(&XxHash3_128::oneshot(key).to_be_bytes());
+        bytes.extend_from_slice(&XxHash3_128::oneshot(text).to_be_bytes());
     }
-    bytes
 }
 
 /// Which of two keys comes first in an index over them.

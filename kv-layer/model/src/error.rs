@@ -90,6 +90,12 @@ impl Error {
             reason: reason.into(),
         }
     }
+
+    /// Wraps this error in an [`Error::Decode`] for the row with `key`.
+    pub(crate) fn in_row(self, key: &[u8]) -> Self {
+        let (key, reason) = (String::from_utf8_lossy(key).into_owned(), self.to_string());
+        Error::Decode { key, reason }
+    }
 }
 
 fn advice(fields: &[String]) -> String {

@@ -189,10 +189,7 @@ impl Shape for AsStored {
         if self.fields.paths.is_empty() {
             return Ok(Some(Cow::Borrowed(value)));
         }
-        let unfit = |error: Error| Error::Decode {
-            key: String::from_utf8_lossy(key).into_owned(),
-            reason: error.to_string(),
-        };
+        let unfit = |error: Error| error.in_row(key);
         let found = self.picker.pick(value).map_err(unfit)?;
         if self.fields.agree(key, &found) {
             return Ok(Some(Cow::Borrowed(value)));

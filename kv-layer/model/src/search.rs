@@ -190,10 +190,7 @@ impl<S: Shape> Matcher<S> {
 
     /// The value of a row that meets the condition, as [`Shape::read`] takes it; else nothing.
     pub fn look<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
-        let unfit = |error: Error| Error::Decode {
-            key: String::from_utf8_lossy(key).into_owned(),
-            reason: error.to_string(),
-        };
+        let unfit = |error: Error| error.in_row(key);
         let Some(json) = self.shape.json(key, value)? else {
             return match self.asks {
                 true => Err(Error::invalid(

@@ -158,7 +158,7 @@ impl Comparison<'_> {
         for one in types.each() {
             let mut shown = Err(narrower(
                 "SUM_TYPE_NARROWED",
-                &format!("no branch of the reader takes {one}"),
+                format!("no branch of the reader takes {one}"),
             ));
             for branch in branches.iter().map(|id| reader.to(*id)) {
                 self.effort.spend(1)?;
@@ -197,7 +197,7 @@ impl Comparison<'_> {
             }
             if !is_accepted {
                 let reason = format!("the reader does not take {}", clipped(text));
-                return Err(narrower("ENUM_ARRAY_NARROWED", &reason));
+                return Err(narrower("ENUM_ARRAY_NARROWED", reason));
             }
         }
         Ok(())
@@ -227,6 +227,6 @@ fn is_so(shown: &Result<(), Misfit>) -> Result<bool, Misfit> {
     }
 }
 
-fn narrower(kind: &str, reason: &str) -> Misfit {
+fn narrower(kind: &str, reason: impl std::fmt::Display) -> Misfit {
     Misfit::wrong(format!("{kind}: {reason}"))
 }

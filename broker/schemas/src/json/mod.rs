@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::IgnoredAny;
 use serde_json::{Number, Value};
 
+use crate::misfit::invalid_json;
 use crate::schema::Forms;
 use crate::wire::utf8;
 use crate::{Effort, Invalid, Misfit, Source};
@@ -125,7 +126,7 @@ impl Json {
     pub(crate) fn show(payload: &[u8], effort: &mut Effort) -> Result<String, Misfit> {
         effort.spend(payload.len() as u64)?;
         let text = utf8(payload)?;
-        serde_json::from_str::<IgnoredAny>(text).map_err(value::no_json)?;
+        serde_json::from_str::<IgnoredAny>(text).map_err(invalid_json)?;
         Ok(value::without_blanks(text))
     }
 

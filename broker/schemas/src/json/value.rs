@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde_json::{Number, Value};
 
+use crate::misfit::invalid_json;
 use crate::shown::Shown;
 use crate::{Effort, Misfit};
 
@@ -102,11 +103,7 @@ pub(super) fn parsed(payload: &[u8], effort: &mut Effort) -> Result<Value, Misfi
     if payload.iter().map(takes).sum::<usize>() > MAX_PARSED_BYTES {
         return Err(Misfit::TooCostly);
     }
-    serde_json::from_slice(payload).map_err(no_json)
-}
-
-pub(super) fn no_json(error: serde_json::Error) -> Misfit {
-    Misfit::wrong(format!("it is no JSON: {error}"))
+    serde_json::from_slice(payload).map_err(invalid_json)
 }
 
 /// A text that equal values share, and no others.

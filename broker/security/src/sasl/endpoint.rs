@@ -1,8 +1,7 @@
 //! The source of OAUTHBEARER keys and tokens: a file, or an identity provider's URL.
 
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use super::SaslError;
 use super::jaas::{JAAS, Jaas};
 use super::login::shown;
 use crate::http_client::{self, Client};
-use crate::{Properties, tls};
+use crate::{Properties, read_file, tls};
 
 const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 /// From connecting to the end of the response.
@@ -81,7 +80,10 @@ impl Endpoint {
     pub(super) async fn ask(&self, what: &'static str, form: Option<Form>) -> Result<Vec<u8>, SaslError> {
         let answer = async {
             match self {
-                Endpoint::File(path) => read(path.clone()).await,
+                Endpoint::File(path) => {
+                    let path = path.clone();
+                    spawn_blocking(move || read_file(path, MAX_RESPONSE_BYTES)).await?
+                }
                 Endpoint::Http(uri, client) => request(client, uri, form).await,
             }
         };
@@ -140,20 +142,4 @@ async fn request(client: &Client, uri: &Uri, form: Option<Form>) -> io::Result<V
     let said: Value = serde_json::from_slice(&body).unwrap_or_default();
     let code = said["error"].as_str().map(|code| format!(" ({})", shown(code)));
     Err(io::Error::other(format!("HTTP {status}{}", code.unwrap_or_default())))
-}
-
-async fn read(path: PathBuf) -> io::Result<Vec<u8>> {
-    let read = move || {
-        let mut bytes = Vec::new();
-        File::open(path)?
-            .take(MAX_RESPONSE_BYTES as u64 + 1)
-            .read_to_end(&mut bytes)?;
-        match bytes.len() <= MAX_RESPONSE_BYTES {
-            true => Ok(bytes),
-            false => Err(io::Error::other(format!(
-                "the file is larger than {MAX_RESPONSE_BYTES} bytes"
-            ))),
-        }
-    };
-    spawn_blocking(read).await?
 }

@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::{TlsError, name, stores};
-use crate::Properties;
+use super::stores::MAX_STORE_BYTES;
+use super::{TlsError, name};
+use crate::{Properties, read_file};
 
 const CRL: &str = "ssl.crl.location";
 
@@ -20,8 +21,8 @@ impl Revoked {
         let Some(path) = properties.get(CRL) else {
             return Ok(Revoked::default());
         };
-        let bytes =
-            stores::read(path).map_err(|error| TlsError::setting(CRL, format!("cannot read {path}: {error}")))?;
+        let bytes = read_file(path, MAX_STORE_BYTES);
+        let bytes = bytes.map_err(|error| TlsError::setting(CRL, format!("cannot read {path}: {error}")))?;
         let malformed = || TlsError::setting(CRL, format!("{path} must hold certificate revocation lists in PEM"));
         let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
         let mut revoked = HashSet::new();

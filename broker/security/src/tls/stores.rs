@@ -1,7 +1,5 @@
 //! The key store and the trust store that properties name. A store's type is told from its bytes, whatever `ssl.*.type` says.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
@@ -13,7 +11,7 @@ use zeroize::Zeroizing;
 use super::certificate::Facts;
 use super::trust::Trust;
 use super::{StoreError, TlsError, jks, pem, pkcs12};
-use crate::Properties;
+use crate::{Properties, read_file};
 
 pub(super) const KEY_STORE: &str = "ssl.keystore.location";
 pub(super) const TRUST_STORE: &str = "ssl.truststore.location";
@@ -23,7 +21,7 @@ const CHAIN: &str = "ssl.keystore.certificate.chain";
 const TRUSTED: &str = "ssl.truststore.certificates";
 
 /// The largest file that is taken for a store. All roots of a system are a fiftieth of it.
-const MAX_STORE_BYTES: u64 = 16 << 20;
+pub(super) const MAX_STORE_BYTES: usize = 16 << 20;
 const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 
 /// A password, and the property that is for it.
@@ -135,7 +133,7 @@ impl Source {
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => return Err(TlsError::setting(of_file, format!("{of_text} is set, too; keep one"))),
             (None, Some(text)) => (of_text.to_owned(), Ok(text.into_bytes())),
-            (Some(path), None) => (format!("{of_file} {path}"), read(path)),
+            (Some(path), None) => (format!("{of_file} {path}"), read_file(path, MAX_STORE_BYTES)),
         };
         match bytes.map(Zeroizing::new).map_err(StoreError::Unread) {
             Ok(bytes) => Ok(Some(Source { place, bytes })),
@@ -198,13 +196,4 @@ impl Own {
         let key = Arc::new(CertifiedKey::new(chain, key));
         Ok(Own { key, facts })
     }
-}
-
-pub(super) fn read(path: &str) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_STORE_BYTES + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MAX_STORE_BYTES {
-        return Err(io::Error::other("it is too large for a store"));
-    }
-    Ok(bytes)
 }

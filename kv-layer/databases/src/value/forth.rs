@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
+use model::json::EXACT;
 use serde_json::Value;
 
 use super::number::{self, Digits};
@@ -11,8 +12,6 @@ use crate::kind::Kind;
 
 /// MariaDB takes no deeper JSON.
 const DEEPEST: usize = 31;
-/// Floats count without gaps up to here.
-const EXACT_FLOATS: f64 = (1u64 << 53) as f64;
 
 /// How a value goes into a column.
 #[derive(Debug, PartialEq)]
@@ -88,7 +87,7 @@ fn of_number(text: &str, kind: Kind) -> Fit {
     };
     match kind {
         Kind::Bool if matches!(text, "0" | "1") => Fit::Near(Cell::Whole(float as i64)),
-        Kind::Whole if digits.scale() == 0 && float.abs() < EXACT_FLOATS => Fit::Near(Cell::Whole(float as i64)),
+        Kind::Whole if digits.scale() == 0 && float.abs() < EXACT as f64 => Fit::Near(Cell::Whole(float as i64)),
         Kind::Decimal { whole, scale } if digits.whole() <= whole => Fit::of(text.into(), digits.scale() <= scale),
         Kind::Float if float.is_finite() => Fit::of(Cell::Float(float), digits.is(float)),
         Kind::Single if (float as f32).is_finite() => {

@@ -1,5 +1,7 @@
 //! What a column would change of a value without raising an error. Pure.
 
+use model::json::Scanner;
+
 use super::number::{self, Digits};
 use super::{Cell, text_of, time};
 use crate::catalog::Column;
@@ -111,12 +113,14 @@ fn fraction_digits(text: &str) -> usize {
 
 /// The numbers in valid JSON, as they are written.
 fn numbers(json: &str) -> impl Iterator<Item = &str> {
-    let (mut is_quoted, mut is_escaped) = (false, false);
-    let pieces = json.split(move |letter: char| {
-        is_quoted ^= letter == '"' && !is_escaped;
-        is_escaped = letter == '\\' && !is_escaped;
-        is_quoted || !matches!(letter, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')
-    });
-    // `true` and `false` leave an `e`.
-    pieces.filter(|piece| !matches!(*piece, "" | "e"))
+    let mut scanner = Scanner::new(json.as_bytes());
+    std::iter::from_fn(move || {
+        loop {
+            match scanner.peek()? {
+                b'-' | b'0'..=b'9' => return str::from_utf8(scanner.value()?).ok(),
+                b'"' => _ = scanner.text()?,
+                byte => scanner.word(&[byte])?,
+            }
+        }
+    })
 }

@@ -8,17 +8,14 @@ use crate::csv::Head;
 use crate::error::SOURCE;
 use crate::pieces::{self, Objects, Rows};
 use crate::text_encoding::TextReader;
-use crate::{Error, Format, Result};
+use crate::{Error, Format, Result, scratch};
 
 /// This many bytes contain the header of a CSV file in any encoding.
 const PREFIX_BYTES: u64 = 2 << 20;
 
 /// Returns a copy of the stream. An oversized record of CSV or JSON ends the copying, so it cannot fill the temporary folder.
 pub fn copy_stream(source: impl Read, reading: &Reading) -> Result<File> {
-    let mut copy = tempfile::tempfile_in(&reading.folder).map_err(|source| Error::Temporary {
-        folder: reading.folder.clone(),
-        source,
-    })?;
+    let mut copy = scratch::temporary_file(&reading.folder)?;
     let (mut rest, mut prefix) = (Tee(source, copy.try_clone()?), Vec::new());
     if (rest.by_ref().take(PREFIX_BYTES).read_to_end(&mut prefix)? as u64) < PREFIX_BYTES {
         return Ok(copy);

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use model::json::EXACT;
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical};
 use parquet::schema::types::Type;
 
@@ -12,8 +13,6 @@ const DAY_SECONDS: i128 = 86_400;
 const NANOS: i128 = 1_000_000_000;
 /// The Julian day of 1970-01-01.
 const JULIAN_1970: i128 = 2_440_588;
-/// Up to here a float holds each whole number.
-const EXACT: f64 = (1u64 << 53) as f64;
 /// The most digits of a decimal, and the most bytes.
 const DECIMAL_DIGITS: usize = 100;
 const DECIMAL_BYTES: usize = 64;
@@ -94,7 +93,7 @@ impl Meaning {
         let mut put = |text: String| out.extend_from_slice(text.as_bytes());
         match (self, value) {
             (_, Stored::Bool(bool)) => put(bool.to_string()),
-            (Meaning::Whole, Stored::Double(float)) if float.fract() == 0.0 && float.abs() <= EXACT => {
+            (Meaning::Whole, Stored::Double(float)) if float.fract() == 0.0 && float.abs() <= EXACT as f64 => {
                 put(float.to_string())
             }
             (_, Stored::Double(float)) => put(finite(float, format!("{float:?}"))),

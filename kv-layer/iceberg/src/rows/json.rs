@@ -3,11 +3,8 @@
 use std::borrow::Cow;
 
 pub(super) use model::json::elements;
+use model::json::{EXACT, PRESERVED_DIGITS, has_digits_of};
 
-/// Up to here a float of 64 bits holds each whole number.
-const EXACT: u64 = 1 << 53;
-/// A float preserves every decimal number of so many digits.
-const PRESERVED_DIGITS: usize = 15;
 /// Milliseconds since 1970 of the years 1 to 9999, which all readers have.
 const TIMES: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
 
@@ -32,13 +29,7 @@ pub(super) fn double(value: &str) -> Option<f64> {
 
 /// Whether a float has all digits of the number that it was parsed from, in its shortest form or as `%.17g` prints it.
 pub(super) fn is_exact(value: &str, float: f64) -> bool {
-    fn digits(number: &str) -> String {
-        let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
-        mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
-    }
-    value.len() <= PRESERVED_DIGITS && float.is_normal()
-        || digits(value) == digits(&format!("{float:e}"))
-        || digits(value) == digits(&format!("{float:.16e}"))
+    value.len() <= PRESERVED_DIGITS && float.is_normal() || has_digits_of(value.as_bytes(), float)
 }
 
 /// Whether a time has digits beyond microseconds.

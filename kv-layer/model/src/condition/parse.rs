@@ -241,18 +241,10 @@ impl<'t> Parser<'t> {
             let value = self.argument(number)?;
             return self.given(number, value);
         }
-        let value = if let Some(text) = self.scanner.quoted('\'')? {
-            Value::Text(text)
-        } else if let Some(number) = self.scanner.number()? {
-            Value::Number(number)
-        } else if self.scanner.keyword("true") {
-            Value::Bool(true)
-        } else if self.scanner.keyword("false") {
-            Value::Bool(false)
-        } else if self.scanner.keyword("null") {
-            Value::Null
-        } else {
-            return Err(self.scanner.expected(A_VALUE));
+        let value = match self.scanner.literal()? {
+            Some(value) => value,
+            None if self.scanner.keyword("null") => Value::Null,
+            None => return Err(self.scanner.expected(A_VALUE)),
         };
         self.count()?;
         Ok(value)

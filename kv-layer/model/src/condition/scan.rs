@@ -3,7 +3,7 @@
 //! Every method first skips white space, and moves on only past what it returns.
 
 use super::field::{DEEPEST, begins_word, continues_word, is_reserved};
-use super::{FieldPath, Number};
+use super::{FieldPath, Number, Value};
 use crate::{Error, Result};
 
 /// The longest text of a condition or an order, in bytes.
@@ -89,7 +89,7 @@ impl<'t> Scanner<'t> {
         }
     }
 
-    pub(crate) fn number(&mut self) -> Result<Option<Number>> {
+    fn number(&mut self) -> Result<Option<Number>> {
         let rest = self.rest();
         if !rest.starts_with(|char: char| char == '-' || char.is_ascii_digit()) {
             return Ok(None);
@@ -105,6 +105,18 @@ impl<'t> Scanner<'t> {
         let number = Number::parse(&rest[..length]).ok_or_else(|| self.expected("a number"))?;
         self.at += length;
         Ok(Some(number))
+    }
+
+    /// A string, number or boolean, if one is next.
+    pub(crate) fn literal(&mut self) -> Result<Option<Value>> {
+        if let Some(text) = self.quoted('\'')? {
+            return Ok(Some(Value::Text(text)));
+        }
+        Ok(match self.number()? {
+            Some(number) => Some(Value::Number(number)),
+            None if self.keyword("true") => Some(Value::Bool(true)),
+            None => self.keyword("false").then_some(Value::Bool(false)),
+        })
     }
 
     /// The digits behind a `$`, if that is next.

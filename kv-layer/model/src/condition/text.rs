@@ -87,10 +87,8 @@ impl Writer<'_> {
         let not = if negated { "not " } else { "" };
         // `not` in front of the field is right for every test; the others are how people write it.
         match test {
-            Test::Eq(value) => {
-                write!(self.text, "{field} {} ", if negated { "!=" } else { "=" })?;
-                self.value(value)
-            }
+            Test::Eq(value) if negated => self.compared(format_args!("{field} !="), value),
+            Test::Eq(value) => self.compared(format_args!("{field} ="), value),
             Test::IsNull => write!(self.text, "{field} is {not}null"),
             Test::Lt(value) => self.compared(format_args!("{not}{field} <"), value),
             Test::Lte(value) => self.compared(format_args!("{not}{field} <="), value),
@@ -101,19 +99,15 @@ impl Writer<'_> {
                 write!(self.text, "{field} {not}in ")?;
                 self.values(values)
             }
-            Test::StartsWith(text) => {
-                write!(self.text, "{field} {not}starts with ")?;
-                self.quoted(text)
-            }
-            Test::Matches(words) => {
-                write!(self.text, "{field} {not}matches ")?;
-                self.quoted(words.text())
-            }
-            Test::Contains(text) => {
-                write!(self.text, "{field} {not}contains ")?;
-                self.quoted(text)
-            }
+            Test::StartsWith(text) => self.searched(format_args!("{field} {not}starts with"), text),
+            Test::Matches(words) => self.searched(format_args!("{field} {not}matches"), words.text()),
+            Test::Contains(text) => self.searched(format_args!("{field} {not}contains"), text),
         }
+    }
+
+    fn searched(&mut self, before: fmt::Arguments<'_>, text: &str) -> fmt::Result {
+        write!(self.text, "{before} ")?;
+        self.quoted(text)
     }
 
     fn compared(&mut self, before: fmt::Arguments<'_>, value: &Value) -> fmt::Result {

@@ -10,7 +10,7 @@ mod tests;
 
 use std::borrow::Cow;
 
-pub use number::{DECIMAL_DIGITS, Number};
+pub use number::{DECIMAL_DIGITS, EXACT, Number, PRESERVED_DIGITS, has_digits_of};
 pub use scanner::Scanner;
 use serde_json::value::RawValue;
 pub use text::{Text, push_text};

@@ -1,11 +1,11 @@
 //! JSON numbers, and the numeric types that represent them exactly.
 
 /// Up to here a float of 64 bits holds each whole number.
-const EXACT: u64 = 1 << 53;
+pub const EXACT: u64 = 1 << 53;
 /// So many digits tell such floats apart.
 const FLOAT_DIGITS: usize = 17;
 /// A float preserves every decimal number of so many digits.
-const PRESERVED_DIGITS: usize = 15;
+pub const PRESERVED_DIGITS: usize = 15;
 /// So many digits fit [`Number::digits`].
 const SAFE_DIGITS: usize = 19;
 /// The most digits of Parquet's decimals that others read.
@@ -101,21 +101,23 @@ impl<'a> Number<'a> {
         !self.has_exponent && self.count <= PRESERVED_DIGITS || self.is_printed_float()
     }
 
-    /// Whether its digits are those of a float, in the shortest form or as `%.17g` prints them. `99999999999999.99` is none: the
-    /// nearest float ends in `.98`.
     fn is_printed_float(&self) -> bool {
-        let (Some(float), digits) = (self.float(), significant_digits(self.text)) else {
-            return false;
-        };
-        let is_printed_as = |text: String| significant_digits(text.as_bytes()) == digits;
-        digits.is_empty()
-            || float.is_normal()
-                && (is_printed_as(format!("{float:e}")) || is_printed_as(format!("{float:.*e}", FLOAT_DIGITS - 1)))
+        let is_printed = |float: f64| float.is_normal() && has_digits_of(self.text, float);
+        self.float()
+            .is_some_and(|float| significant_digits(self.text).is_empty() || is_printed(float))
     }
 
     fn parsed<T: std::str::FromStr>(&self) -> Option<T> {
         str::from_utf8(self.text).ok()?.parse().ok()
     }
+}
+
+/// Whether `number` has the digits of `float`, in the shortest form or as `%.17g` prints them. `99999999999999.99` does not: the
+/// nearest float ends in `.98`.
+pub fn has_digits_of(number: &[u8], float: f64) -> bool {
+    let digits = significant_digits(number);
+    let is_printed_as = |text: String| significant_digits(text.as_bytes()) == digits;
+    is_printed_as(format!("{float:e}")) || is_printed_as(format!("{float:.*e}", FLOAT_DIGITS - 1))
 }
 
 /// The digits before the exponent, without leading and trailing zeros.

@@ -12,10 +12,7 @@ impl Comparison<'_> {
         let (reads, writes) = (reader.node(), writer.node());
         let untaken = types.without(reads.types);
         if untaken != Types::NONE {
-            return Err(narrower(
-                "TYPE_NARROWED",
-                &format!("the reader does not take {untaken}"),
-            ));
+            return Err(narrower("TYPE_NARROWED", format!("the reader does not take {untaken}")));
         }
         as_wide(reads.values.is_none(), "ENUM_ARRAY_NARROWED", "enum or const")?;
         if types.meets(Types::NUMBER) {
@@ -236,7 +233,7 @@ pub(super) fn as_wide(is_so: bool, kind: &str, keyword: &str) -> Result<(), Misf
     let refused = || {
         narrower(
             kind,
-            &format!("the reader's {keyword} may refuse what the writer allows"),
+            format!("the reader's {keyword} may refuse what the writer allows"),
         )
     };
     is_so.then_some(()).ok_or_else(refused)

@@ -145,17 +145,15 @@ impl Comparison<'_> {
 }
 
 fn rest(node: &Node, of: Types) -> Option<Id> {
-    if of == Types::ARRAY {
-        node.list.rest
-    } else {
-        node.object.rest
+    match of {
+        Types::ARRAY => node.list.rest,
+        _ => node.object.rest,
     }
 }
 
 fn unevaluated(node: &Node, of: Types) -> Option<Id> {
-    if of == Types::ARRAY {
-        node.list.unevaluated
-    } else {
-        node.object.unevaluated
+    match of {
+        Types::ARRAY => node.list.unevaluated,
+        _ => node.object.unevaluated,
     }
 }
