@@ -18,9 +18,12 @@ use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 
-/// A file or a folder, here or in an object store. It need not exist.
+// Released names.
+pub use self::{Location as Place, LocationError as PlaceError};
+
+/// A file or directory, local or in an object store. It need not exist.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct Location {
     /// What keeps it.
     pub store: Arc<dyn ObjectStore>,
     /// Where in that.
@@ -30,9 +33,9 @@ pub struct Place {
     name: String,
 }
 
-/// Why a name is no place.
+/// Why a path or URL cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum PlaceError {
+pub enum LocationError {
     /// An address of a kind that is not served.
     #[error(
         "{0}:// is not served: name a path, or s3://BUCKET/PATH (other stores that speak S3: set AWS_ENDPOINT_URL)"
@@ -54,9 +57,9 @@ pub enum PlaceError {
     },
 }
 
-impl Place {
+impl Location {
     /// The place of this name. S3 goes by the variables `AWS_…` of the environment. Nothing is asked or made yet.
-    pub fn named(name: &str) -> Result<Self, PlaceError> {
+    pub fn named(name: &str) -> Result<Self, LocationError> {
         let text = |(key, value): (std::ffi::OsString, std::ffi::OsString)| {
             key.into_string().ok().zip(value.into_string().ok())
         };
@@ -64,8 +67,11 @@ impl Place {
     }
 
     /// The same with other variables.
-    pub fn named_with(name: &str, variables: impl IntoIterator<Item = (String, String)>) -> Result<Self, PlaceError> {
-        let unusable = |reason: &dyn fmt::Display| PlaceError::Unusable {
+    pub fn named_with(
+        name: &str,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, LocationError> {
+        let unusable = |reason: &dyn fmt::Display| LocationError::Unusable {
             name: name.to_owned(),
             reason: reason.to_string(),
         };
@@ -75,7 +81,7 @@ impl Place {
                 Some(("s3" | "s3a", rest)) => {
                     // No bucket has a colon or an @. Messages would show the keys, which can have a slash.
                     if rest.split('/').next().is_some_and(|it| it.contains([':', '@'])) && rest.contains('@') {
-                        return Err(PlaceError::Unusable {
+                        return Err(LocationError::Unusable {
                             name: "an S3 address with a login".to_owned(),
                             reason: "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead".to_owned(),
                         });
@@ -88,14 +94,14 @@ impl Place {
                     let store = store.map_err(|error| unusable(&error))?;
                     (Arc::new(store), Path::parse(path), None)
                 }
-                Some((scheme, _)) if scheme != "file" => return Err(PlaceError::Scheme(scheme.to_owned())),
+                Some((scheme, _)) if scheme != "file" => return Err(LocationError::Scheme(scheme.to_owned())),
                 address => {
                     let local = resolved(address.map_or(name, |(_, path)| path)).map_err(|error| unusable(&error))?;
                     let store = LocalFileSystem::new().with_fsync(true);
                     (Arc::new(store), Path::from_absolute_path(&local), Some(local))
                 }
             };
-        Ok(Place {
+        Ok(Location {
             store,
             path: path.map_err(|error| unusable(&error))?,
             local,
@@ -110,7 +116,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }

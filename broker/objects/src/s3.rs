@@ -5,7 +5,7 @@ use std::time::Duration;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::{Certificate, ClientOptions, RetryConfig};
 
-use crate::PlaceError;
+use crate::LocationError;
 
 /// One of these says who asks.
 const KEYS: [&str; 5] = [
@@ -21,12 +21,12 @@ const ENCRYPTION: &str = "AWS_SERVER_SIDE_ENCRYPTION";
 /// The only CAs that are trusted, if it is set.
 const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
 /// So long a request is tried again.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The machine's metadata service is asked only by who wishes it: where there is none, that takes long and explains nothing.
-pub(crate) fn builder(variables: impl IntoIterator<Item = (String, String)>) -> Result<AmazonS3Builder, PlaceError> {
+pub(crate) fn builder(variables: impl IntoIterator<Item = (String, String)>) -> Result<AmazonS3Builder, LocationError> {
     let retry = RetryConfig {
-        retry_timeout: PATIENCE,
+        retry_timeout: RETRY_TIMEOUT,
         ..RetryConfig::default()
     };
     let mut variables: Vec<_> = variables.into_iter().collect();
@@ -41,7 +41,7 @@ pub(crate) fn builder(variables: impl IntoIterator<Item = (String, String)>) -> 
         ENCRYPTION_KEYS.iter().find(|it| variable(it).is_some()),
         variable(ENCRYPTION),
     ) {
-        return Err(PlaceError::Unusable {
+        return Err(LocationError::Unusable {
             name: (*key).to_owned(),
             reason: format!("it has no effect unless {ENCRYPTION} is set to aws:kms, aws:kms:dsse or sse-c"),
         });
@@ -62,11 +62,11 @@ pub(crate) fn builder(variables: impl IntoIterator<Item = (String, String)>) -> 
             builder = builder.with_config(key, value);
         }
     }
-    has_keys.then_some(builder).ok_or(PlaceError::NoKeys)
+    has_keys.then_some(builder).ok_or(LocationError::NoKeys)
 }
 
-fn trusting_only(path: &str) -> Result<ClientOptions, PlaceError> {
-    let unusable = |reason: String| PlaceError::Unusable {
+fn trusting_only(path: &str) -> Result<ClientOptions, LocationError> {
+    let unusable = |reason: String| LocationError::Unusable {
         name: format!("{CA_BUNDLE}={path}"),
         reason,
     };

@@ -2,8 +2,8 @@ use object_store::ObjectStoreExt;
 
 use super::*;
 
-fn named(name: &str, variables: &[(&str, &str)]) -> Result<Place, PlaceError> {
-    Place::named_with(name, variables.iter().map(|&(name, value)| (name.into(), value.into())))
+fn named(name: &str, variables: &[(&str, &str)]) -> Result<Location, LocationError> {
+    Location::named_with(name, variables.iter().map(|&(name, value)| (name.into(), value.into())))
 }
 
 #[tokio::test]
@@ -18,12 +18,12 @@ async fn a_folder_is_made_under_the_name_that_it_was_given() {
 #[test]
 fn a_bucket_needs_keys() {
     let endpoint = ("AWS_ENDPOINT_URL", "http://127.0.0.1:1");
-    assert!(matches!(named("s3://b/p", &[endpoint]), Err(PlaceError::NoKeys)));
+    assert!(matches!(named("s3://b/p", &[endpoint]), Err(LocationError::NoKeys)));
     let keys = [endpoint, ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
     let place = named("s3://b/p/q/", &keys).unwrap();
     assert_eq!((place.below("r").as_ref(), place.local), ("p/q/r", None));
-    assert!(matches!(named("s3:///p", &keys), Err(PlaceError::Unusable { .. })));
-    assert!(matches!(named("ftp://b/p", &keys), Err(PlaceError::Scheme(_))));
+    assert!(matches!(named("s3:///p", &keys), Err(LocationError::Unusable { .. })));
+    assert!(matches!(named("ftp://b/p", &keys), Err(LocationError::Scheme(_))));
 }
 
 #[test]

@@ -6,11 +6,12 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::avro::Avro;
-use crate::given::Given;
 use crate::json::Json;
+use crate::json_input::JsonInput;
+use crate::json_writer::JsonWriter;
 use crate::proto::Proto;
-use crate::shown::Shown;
-use crate::{Effort, Misfit};
+use crate::validation_error::mismatch;
+use crate::{ValidationError, WorkBudget};
 
 /// Bytes of the text of one schema.
 pub const MAX_SCHEMA_BYTES: usize = 2 << 20;
@@ -66,12 +67,12 @@ pub(crate) struct Forms {
     pub(crate) normal: String,
 }
 
-/// What schemas share that are the same: as they are written, and when they are normalized.
+/// Hashes of a schema as written, and normalized.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Prints([[u8; 32]; 2]);
+pub(crate) struct Fingerprints([[u8; 32]; 2]);
 
-impl Prints {
-    pub(crate) fn are_same(&self, other: &Prints, normalized: bool) -> bool {
+impl Fingerprints {
+    pub(crate) fn are_same(&self, other: &Fingerprints, normalized: bool) -> bool {
         self.0[usize::from(normalized)] == other.0[usize::from(normalized)]
     }
 }
@@ -80,7 +81,7 @@ impl Prints {
 pub struct Schema {
     inner: Inner,
     text: String,
-    prints: Prints,
+    fingerprints: Fingerprints,
 }
 
 enum Inner {
@@ -102,7 +103,9 @@ impl Schema {
         }?;
         Ok(Schema {
             inner,
-            prints: Prints([&forms.plain, &forms.normal].map(|form| Sha256::digest(form.as_bytes()).into())),
+            fingerprints: Fingerprints(
+                [&forms.plain, &forms.normal].map(|form| Sha256::digest(form.as_bytes()).into()),
+            ),
             text: forms.text,
         })
     }
@@ -122,23 +125,23 @@ impl Schema {
     }
 
     /// Whether a payload is a value of it.
-    pub fn check(&self, payload: &[u8], effort: &mut Effort) -> Result<(), Misfit> {
+    pub fn check(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<(), ValidationError> {
         match &self.inner {
-            Inner::Avro(avro) => avro.read(payload, effort, &mut Shown::nothing()),
-            Inner::Json(json) => json.check(payload, effort),
-            Inner::Protobuf(proto) => proto.check(payload, effort),
+            Inner::Avro(avro) => avro.read(payload, budget, &mut JsonWriter::nothing()),
+            Inner::Json(json) => json.check(payload, budget),
+            Inner::Protobuf(proto) => proto.check(payload, budget),
         }
     }
 
     /// A payload as JSON on one line. One that is JSON already is not checked beyond that.
-    pub fn to_json(&self, payload: &[u8], effort: &mut Effort) -> Result<String, Misfit> {
-        self.show(payload, effort, Shown::text())
+    pub fn to_json(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<String, ValidationError> {
+        self.show(payload, budget, JsonWriter::text())
     }
 
     /// The same as a row of a table: an object, whose moments sort as text.
-    pub fn to_row(&self, payload: &[u8], effort: &mut Effort) -> Result<String, Misfit> {
-        let row = Some(self.show(payload, effort, Shown::row())?).filter(|json| json.starts_with('{'));
-        row.ok_or_else(|| Misfit::wrong("it has no fields: a row is a record, a message or an object"))
+    pub fn to_row(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<String, ValidationError> {
+        let row = Some(self.show(payload, budget, JsonWriter::row())?).filter(|json| json.starts_with('{'));
+        row.ok_or_else(|| mismatch("it has no fields: a row is a record, a message or an object"))
     }
 
     /// The payload that [`Schema::to_row`] shows so. `before`: one that this is a change of, with its schema.
@@ -146,52 +149,52 @@ impl Schema {
         &self,
         row: &[u8],
         before: Option<(&Schema, &[u8])>,
-        effort: &mut Effort,
-    ) -> Result<Vec<u8>, Misfit> {
+        budget: &mut WorkBudget,
+    ) -> Result<Vec<u8>, ValidationError> {
         let payload = match &self.inner {
-            Inner::Avro(avro) => avro.write(Given::of(row, effort)?, effort)?,
-            Inner::Json(_) => Json::show(row, effort)?.into_bytes(),
+            Inner::Avro(avro) => avro.write(JsonInput::of(row, budget)?, budget)?,
+            Inner::Json(_) => Json::show(row, budget)?.into_bytes(),
             Inner::Protobuf(proto) => {
                 let before = before.and_then(|(schema, payload)| match &schema.inner {
                     Inner::Protobuf(proto) => Some((proto, payload)),
                     Inner::Avro(_) | Inner::Json(_) => None,
                 });
-                proto.write(Given::of(row, effort)?, before, effort)?
+                proto.write(JsonInput::of(row, budget)?, before, budget)?
             }
         };
         // Nothing is given out that a reader would refuse.
-        self.check(&payload, effort)?;
-        self.to_row(&payload, effort)?;
+        self.check(&payload, budget)?;
+        self.to_row(&payload, budget)?;
         Ok(payload)
     }
 
-    fn show(&self, payload: &[u8], effort: &mut Effort, mut shown: Shown) -> Result<String, Misfit> {
+    fn show(&self, payload: &[u8], budget: &mut WorkBudget, mut out: JsonWriter) -> Result<String, ValidationError> {
         match &self.inner {
-            Inner::Avro(avro) => avro.read(payload, effort, &mut shown)?,
-            Inner::Json(_) => return Json::show(payload, effort),
-            Inner::Protobuf(proto) => proto.show(payload, effort, &mut shown)?,
+            Inner::Avro(avro) => avro.read(payload, budget, &mut out)?,
+            Inner::Json(_) => return Json::show(payload, budget),
+            Inner::Protobuf(proto) => proto.show(payload, budget, &mut out)?,
         }
-        Ok(shown.finish())
+        Ok(out.finish())
     }
 
     /// Why a reader with this schema cannot read all that is written with another; nothing if he can.
     pub fn cannot_read(&self, writer: &Schema) -> Vec<String> {
-        let effort = &mut Effort::for_bytes(COMPARED_AS_BYTES);
+        let budget = &mut WorkBudget::for_bytes(COMPARED_AS_BYTES);
         let reasons = match (&self.inner, &writer.inner) {
-            (Inner::Avro(reader), Inner::Avro(writer)) => reader.cannot_read(writer, effort),
-            (Inner::Json(reader), Inner::Json(writer)) => reader.cannot_read(writer, effort),
-            (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.cannot_read(writer, effort),
+            (Inner::Avro(reader), Inner::Avro(writer)) => reader.cannot_read(writer, budget),
+            (Inner::Json(reader), Inner::Json(writer)) => reader.cannot_read(writer, budget),
+            (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.cannot_read(writer, budget),
             _ => Ok(vec![format!(
                 "SCHEMA_TYPE_CHANGED: the reader is {}, the writer {}",
                 self.format(),
                 writer.format()
             )]),
         };
-        reasons.unwrap_or_else(|misfit| vec![format!("TOO_COMPLEX: the two cannot be compared: {misfit}")])
+        reasons.unwrap_or_else(|error| vec![format!("TOO_COMPLEX: the two cannot be compared: {error}")])
     }
 
-    pub(crate) fn prints(&self) -> Prints {
-        self.prints
+    pub(crate) fn fingerprints(&self) -> Fingerprints {
+        self.fingerprints
     }
 
     /// Of Protobuf: its descriptor in base64.

@@ -1,6 +1,7 @@
 //! The wire format of a value: a zero, the id of its schema in four bytes, the most significant first, and the payload.
 
-use crate::Misfit;
+use crate::ValidationError;
+use crate::validation_error::{Result, mismatch};
 
 /// The id and the payload of a value; `None` where it is not in the wire format.
 pub fn framed(value: &[u8]) -> Option<(i32, &[u8])> {
@@ -11,18 +12,18 @@ pub fn framed(value: &[u8]) -> Option<(i32, &[u8])> {
 }
 
 /// Takes so many bytes.
-pub(crate) fn take<'b>(bytes: &mut &'b [u8], len: u64) -> Result<&'b [u8], Misfit> {
+pub(crate) fn take<'b>(bytes: &mut &'b [u8], len: u64) -> Result<&'b [u8]> {
     let taken = usize::try_from(len).ok().and_then(|len| bytes.split_off(..len));
-    taken.ok_or_else(|| Misfit::wrong("the bytes end too early"))
+    taken.ok_or_else(|| mismatch("the bytes end too early"))
 }
 
 /// Takes the bytes of a number.
-pub(crate) fn fixed<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], Misfit> {
+pub(crate) fn fixed<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], ValidationError> {
     Ok(take(bytes, N as u64)?.try_into().expect("as many as were asked for"))
 }
 
 /// Takes a number of seven bits a byte, as Avro and Protobuf write them.
-pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64, Misfit> {
+pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
         let [byte] = fixed(bytes)?;
@@ -31,7 +32,7 @@ pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64, Misfit> {
             return Ok(number);
         }
     }
-    Err(Misfit::wrong("a number has more than 64 bits"))
+    Err(mismatch("a number has more than 64 bits"))
 }
 
 /// The number whose sign stands in the lowest bit.
@@ -54,6 +55,6 @@ pub(crate) fn zigzag(number: i64) -> u64 {
 }
 
 /// These bytes as text.
-pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, Misfit> {
-    str::from_utf8(bytes).map_err(|_| Misfit::wrong("the text is no UTF-8"))
+pub(crate) fn utf8(bytes: &[u8]) -> Result<&str> {
+    str::from_utf8(bytes).map_err(|_| mismatch("the text is no UTF-8"))
 }

@@ -21,22 +21,23 @@ const ESCAPES: &str = "write @ / ? # & in a name or password as %40 %2F %3F %23 
 /// A database.
 #[derive(Clone)]
 pub struct Address {
-    pub(crate) way: Way,
+    pub(crate) connect_options: ConnectOptions,
     /// Overrides the TLS mode of `way`.
     pub(crate) verification: Option<Verification>,
     shown: String,
 }
 
+/// The driver's connection options.
 #[derive(Clone)]
-pub(crate) enum Way {
+pub(crate) enum ConnectOptions {
     Sqlite(PathBuf),
     Postgres(Box<PgConnectOptions>),
     MySql(Box<MySqlConnectOptions>),
 }
 
-/// A table of a database.
+/// A table in an external database.
 #[derive(Clone)]
-pub struct Theirs {
+pub struct TableAddress {
     pub(crate) address: Address,
     pub(crate) schema: Option<String>,
     pub(crate) name: String,
@@ -67,9 +68,9 @@ impl Address {
         if path.is_empty() || path == ":memory:" || path.starts_with("file:") || path.contains('?') {
             return Err(wrong("name a file and nothing else, as in sqlite:shop.db"));
         }
-        let (way, shown) = (Way::Sqlite(path.into()), format!("sqlite:{path}"));
+        let (connect_options, shown) = (ConnectOptions::Sqlite(path.into()), format!("sqlite:{path}"));
         Ok(Address {
-            way,
+            connect_options,
             verification: None,
             shown,
         })
@@ -98,11 +99,11 @@ impl Address {
         let password = password.filter(|_| !login.contains(':') && !names.contains(&"password"));
         let whole = format!("{scheme}://{rest}");
         let unread = |_| wrong(&format!("look at its host, port and sslmode; {ESCAPES}"));
-        let (way, verification) = if dialect == Dialect::Postgres {
+        let (connect_options, verification) = if dialect == Dialect::Postgres {
             let options: PgConnectOptions = whole.parse().map_err(unread)?;
             let options = password.into_iter().fold(options, PgConnectOptions::password);
             let verification = postgres_verification(&options, query, &variable)?;
-            (Way::Postgres(Box::new(options)), verification)
+            (ConnectOptions::Postgres(Box::new(options)), verification)
         } else {
             let options: MySqlConnectOptions = whole.parse().map_err(unread)?;
             if options.get_database().is_none() {
@@ -110,18 +111,18 @@ impl Address {
             }
             let options = password.into_iter().fold(options, MySqlConnectOptions::password);
             let verification = mysql_verification(&options, query);
-            (Way::MySql(Box::new(options)), verification)
+            (ConnectOptions::MySql(Box::new(options)), verification)
         };
         let shown = format!("{scheme}://{host}{path}");
         Ok(Address {
-            way,
+            connect_options,
             verification,
             shown,
         })
     }
 
     /// One of its tables. A dot is a part of the name.
-    pub fn table(self, schema: Option<&str>, name: &str) -> Result<Theirs> {
+    pub fn table(self, schema: Option<&str>, name: &str) -> Result<TableAddress> {
         let dialect = self.dialect();
         if schema.is_some() && dialect != Dialect::Postgres {
             return Err(Error::Wrong("--schema is for PostgreSQL: leave it out".to_owned()));
@@ -132,7 +133,7 @@ impl Address {
                 "{name} is too long for a name in {self}, or has what none can have: give another with --table or --schema"
             )));
         }
-        Ok(Theirs {
+        Ok(TableAddress {
             address: self,
             schema: schema.map(str::to_owned),
             name: name.to_owned(),
@@ -140,19 +141,19 @@ impl Address {
     }
 
     pub(crate) fn dialect(&self) -> Dialect {
-        match self.way {
-            Way::Sqlite(_) => Dialect::Sqlite,
-            Way::Postgres(_) => Dialect::Postgres,
-            Way::MySql(_) => Dialect::MySql,
+        match self.connect_options {
+            ConnectOptions::Sqlite(_) => Dialect::Sqlite,
+            ConnectOptions::Postgres(_) => Dialect::Postgres,
+            ConnectOptions::MySql(_) => Dialect::MySql,
         }
     }
 }
 
-impl Theirs {
+impl TableAddress {
     /// Another table in the same place.
     pub(crate) fn beside(&self, name: &str) -> Self {
         let name = name.to_owned();
-        Theirs { name, ..self.clone() }
+        TableAddress { name, ..self.clone() }
     }
 
     /// As a statement names it.
@@ -169,7 +170,7 @@ impl fmt::Display for Address {
     }
 }
 
-impl fmt::Display for Theirs {
+impl fmt::Display for TableAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} in {}", self.sql(), self.address)
     }

@@ -4,9 +4,9 @@ use files::{listed, quoted};
 
 use crate::dialect::Dialect;
 use crate::kind::Kind;
-use crate::link::Link;
+use crate::session::Session;
 use crate::value::Cell;
-use crate::{Error, Result, Theirs};
+use crate::{Error, Result, TableAddress};
 
 // For each column: its name, its type, the type that tells its kind, whether it has a default (2: one that never changes),
 // whether it is computed, and its place in the primary key.
@@ -90,15 +90,16 @@ pub(crate) struct Table {
 
 impl Table {
     /// Nothing if there is none.
-    pub(crate) async fn describe(link: &mut Link, theirs: &Theirs) -> Result<Option<Self>> {
-        let (dialect, name) = (link.dialect, parameter(theirs));
+    pub(crate) async fn describe(session: &mut Session, target: &TableAddress) -> Result<Option<Self>> {
+        let (dialect, name) = (session.dialect, parameter(target));
         let rows = match dialect {
-            Dialect::Sqlite => link.ask(SQLITE_COLUMNS, &[name]).await?,
-            Dialect::Postgres => link.ask(POSTGRES_COLUMNS, &[name]).await?,
+            Dialect::Sqlite => session.ask(SQLITE_COLUMNS, &[name]).await?,
+            Dialect::Postgres => session.ask(POSTGRES_COLUMNS, &[name]).await?,
             Dialect::MySql => {
-                link.change("SET @weir_table = CAST(? AS BINARY)", std::slice::from_ref(&name))
+                session
+                    .change("SET @weir_table = CAST(? AS BINARY)", std::slice::from_ref(&name))
                     .await?;
-                link.ask(MYSQL_COLUMNS, &[name.clone(), name]).await?
+                session.ask(MYSQL_COLUMNS, &[name.clone(), name]).await?
             }
         };
         let (mut columns, mut primary) = (Vec::new(), Vec::new());
@@ -118,11 +119,14 @@ impl Table {
             });
         }
         primary.sort_unstable();
-        let has_conflict_clause =
-            dialect == Dialect::Sqlite && !link.ask(SQLITE_CONFLICT_CLAUSE, &[parameter(theirs)]).await?.is_empty();
+        let has_conflict_clause = dialect == Dialect::Sqlite
+            && !session
+                .ask(SQLITE_CONFLICT_CLAUSE, &[parameter(target)])
+                .await?
+                .is_empty();
         Ok((!columns.is_empty()).then(|| Table {
             dialect,
-            sql: theirs.sql(),
+            sql: target.sql(),
             columns,
             has_conflict_clause,
             primary: primary.into_iter().map(|(_, at)| at).collect(),
@@ -160,40 +164,40 @@ impl Table {
 }
 
 /// The same table with the schema that it is in, or would be made in. Its position has to lie there too, whoever's `search_path` finds it.
-pub(crate) async fn located(link: &mut Link, theirs: &Theirs) -> Result<Theirs> {
-    let mut theirs = theirs.clone();
-    if link.dialect == Dialect::Postgres && theirs.schema.is_none() {
-        let rows = link.ask(POSTGRES_SCHEMA, &[parameter(&theirs)]).await?;
+pub(crate) async fn located(session: &mut Session, target: &TableAddress) -> Result<TableAddress> {
+    let mut target = target.clone();
+    if session.dialect == Dialect::Postgres && target.schema.is_none() {
+        let rows = session.ask(POSTGRES_SCHEMA, &[parameter(&target)]).await?;
         let schema = rows.iter().flatten().find(|cell| **cell != Cell::Null);
-        theirs.schema = schema.map(|cell| cell.text().to_owned());
+        target.schema = schema.map(|cell| cell.text().to_owned());
     }
-    Ok(theirs)
+    Ok(target)
 }
 
 /// The other tables that a foreign key changes when a row is deleted. MySQL shows only those that the user has privileges on.
-pub(crate) async fn dependents(link: &mut Link, theirs: &Theirs) -> Result<Vec<String>> {
-    let sql = match link.dialect {
+pub(crate) async fn dependents(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
+    let sql = match session.dialect {
         Dialect::Sqlite => SQLITE_DEPENDENTS,
         Dialect::Postgres => &format!("{POSTGRES_STORAGE} {POSTGRES_DEPENDENTS}"),
         Dialect::MySql => MYSQL_DEPENDENTS,
     };
-    let rows = link.ask(sql, &[parameter(theirs)]).await?;
+    let rows = session.ask(sql, &[parameter(target)]).await?;
     Ok(rows.iter().flatten().map(|name| name.text().to_owned()).collect())
 }
 
 /// Refuses what MySQL would take without a word: a table without transactions, and a key that it does not keep unique.
-pub(crate) async fn check_writing(link: &mut Link, theirs: &Theirs, key: &[&str]) -> Result<()> {
-    if link.dialect != Dialect::MySql {
+pub(crate) async fn check_writing(session: &mut Session, target: &TableAddress, key: &[&str]) -> Result<()> {
+    if session.dialect != Dialect::MySql {
         return Ok(());
     }
-    let name = [parameter(theirs)];
-    if link.ask(MYSQL_TRANSACTIONS, &name).await?.is_empty() {
+    let name = [parameter(target)];
+    if session.ask(MYSQL_TRANSACTIONS, &name).await?.is_empty() {
         return Err(Error::Wrong(format!(
             "{} has no transactions: it has to be a table with ENGINE=InnoDB",
-            theirs.sql()
+            target.sql()
         )));
     }
-    let rows = link.ask(MYSQL_UNIQUE, &name).await?;
+    let rows = session.ask(MYSQL_UNIQUE, &name).await?;
     let is_key = |index: &[Vec<Cell>]| {
         let mut columns = index.iter().filter_map(|row| row.get(1));
         index.len() == key.len() && columns.all(|column| key.contains(&column.text()))
@@ -208,9 +212,9 @@ pub(crate) async fn check_writing(link: &mut Link, theirs: &Theirs, key: &[&str]
 }
 
 /// How a catalog is asked for a table.
-pub(crate) fn parameter(theirs: &Theirs) -> Cell {
-    match theirs.address.dialect() {
-        Dialect::Postgres => Cell::Text(theirs.sql()),
-        _ => Cell::Text(theirs.name.clone()),
+pub(crate) fn parameter(target: &TableAddress) -> Cell {
+    match target.address.dialect() {
+        Dialect::Postgres => Cell::Text(target.sql()),
+        _ => Cell::Text(target.name.clone()),
     }
 }

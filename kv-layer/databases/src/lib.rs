@@ -14,14 +14,20 @@ mod error;
 mod export;
 mod import;
 mod kind;
-mod link;
+mod session;
 mod tls;
 mod value;
 
 #[cfg(test)]
 mod tests;
 
-pub use address::{Address, Theirs};
+pub use address::{Address, TableAddress};
 pub use error::{Error, Result};
-pub use export::{Extent, Position, Sink, Writing, Written};
-pub use import::{Mark, Marks, Reach, Source, changed, count_missing};
+pub use export::{Extent, Position, Sink, WriteOptions, WriteResult};
+pub use import::{PollRange, Source, Watermark, Watermarks, changed, count_missing};
+
+// Released names.
+pub use self::{
+    PollRange as Reach, TableAddress as Theirs, Watermark as Mark, Watermarks as Marks, WriteOptions as Writing,
+    WriteResult as Written,
+};

@@ -9,21 +9,21 @@
 
 pub mod columns;
 mod csv;
+mod dedup;
 mod error;
 mod field;
 mod field_types;
 mod format;
 mod import;
 mod json;
-mod latest;
+mod json_lines;
 mod layout;
-mod lines;
 mod origin;
 mod parquet;
 pub mod parquet_writer;
-pub mod pieces;
 mod scratch;
 pub mod snapshots;
+pub mod split;
 mod spool;
 pub mod text_encoding;
 
@@ -37,16 +37,19 @@ pub use error::{At, Error, Result, listed, quoted};
 pub use field::Field;
 pub use field_types::FieldTypes;
 pub use format::Format;
-pub use import::{Destination, Intake, Read, Reading, copy_stream, read, read_with_types, untyped_columns};
+pub use import::{Destination, ImportOptions, Importer, Read, copy_stream, read, read_with_types, untyped_columns};
 pub use layout::{Layout, Settings, has_schemas};
 pub use origin::Origin;
 pub use spool::{Row, Rows, Spool};
+
+// Released names.
+pub use self::{ImportOptions as Reading, Importer as Intake, split as pieces};
 
 /// Writes rows as a file. Records whose values are no rows of their table are left out. Says how many were written.
 pub fn write(rows: &mut Rows, origin: &Origin, format: Format, out: impl Write + Send) -> Result<u64> {
     let layout = Layout::of(&origin.settings, origin.partitions())?;
     match format {
-        Format::JsonLines => lines::write(rows, layout.values, out),
+        Format::JsonLines => json_lines::write(rows, layout.values, out),
         Format::Csv => csv::write(rows, layout.values, out),
         Format::Parquet => parquet::write(rows, &layout, origin, out),
     }?;

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use crate::Result;
-use crate::latest::{Chosen, Latest};
+use crate::dedup::{Deduplicator, RowSet};
 use crate::scratch::{Block, Scratch};
 
 /// Records go to the disk when they have so many bytes: few enough to stay in a processor's cache.
@@ -37,7 +37,7 @@ pub struct Spool {
     scratch: Scratch,
     blocks: Vec<Block>,
     newest: Vec<u8>,
-    latest: Latest,
+    latest: Deduplicator,
     now_ms: i64,
     keeps_deletions: bool,
     missing: u64,
@@ -48,7 +48,7 @@ pub struct Spool {
 pub struct Rows {
     scratch: Scratch,
     blocks: Vec<Block>,
-    chosen: Chosen,
+    chosen: RowSet,
     /// See [`Spool::set_missing`].
     pub(crate) missing: u64,
 }
@@ -60,7 +60,7 @@ impl Spool {
             scratch: Scratch::new(folder)?,
             blocks: Vec::new(),
             newest: Vec::new(),
-            latest: Latest::new(folder)?,
+            latest: Deduplicator::new(folder)?,
             now_ms: now_ms.max(0),
             keeps_deletions: false,
             missing: 0,

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use client::admin::{OffsetSpec, Topic};
 use client::consume::{Consumer, FetchOptions, Position};
 use client::{ClientError, Cluster};
-use objects::Place;
+use objects::Location;
 
-use crate::reached::Reached;
+use crate::checkpoint::Checkpoint;
 use crate::rows::{self, Declared, Row};
 use crate::table::{Commit, Table};
 use crate::values::{Decoder, Values};
@@ -66,14 +66,14 @@ pub struct Appended {
 pub struct Appender {
     cluster: Arc<Cluster>,
     topic: String,
-    place: Place,
+    place: Location,
     options: Options,
     decoder: Decoder,
 }
 
 impl Appender {
     /// Nothing is asked or made yet.
-    pub fn new(cluster: Arc<Cluster>, topic: &str, place: Place, options: Options) -> Self {
+    pub fn new(cluster: Arc<Cluster>, topic: &str, place: Location, options: Options) -> Self {
         Appender {
             cluster,
             topic: topic.to_owned(),
@@ -91,14 +91,14 @@ impl Appender {
             // The table first: then no other writer can have brought it beyond these ends.
             let mut table = Table::open(self.place.clone(), self.options.keep).await?;
             let topic = self.cluster.topic(&self.topic).await?;
-            let begins = Reached {
+            let begins = Checkpoint {
                 topic: topic.name.clone(),
                 topic_id: topic.log_id(),
                 offsets: offsets(&self.cluster, &topic, OffsetSpec::Earliest).await?,
             };
             let ends = offsets(&self.cluster, &topic, OffsetSpec::Latest).await?;
             self.decoder.age();
-            let mut had = table.reached()?;
+            let mut had = table.checkpoint()?;
             if let Some(had) = had.as_mut().filter(|had| topic.has_log_id(&had.topic_id)) {
                 if let Some(lost) = self.cluster.lost_records(&topic, &had.topic_id, &had.offsets).await? {
                     let advice = "roll the table back to a snapshot of before, or name another place";
@@ -118,8 +118,8 @@ impl Appender {
             gaps.into_iter().map(Event::Gap).for_each(&mut tell);
             lost = if offsets == before { lost + 1 } else { 0 };
             before.clone_from(&offsets);
-            let reached = Reached { offsets, ..begins };
-            if self.append(&mut table, reached, ends, &mut tell).await? {
+            let checkpoint = Checkpoint { offsets, ..begins };
+            if self.append(&mut table, checkpoint, ends, &mut tell).await? {
                 return Ok(table.address());
             }
         }
@@ -130,18 +130,18 @@ impl Appender {
     async fn append(
         &mut self,
         table: &mut Table,
-        mut reached: Reached,
+        mut checkpoint: Checkpoint,
         ends: Vec<i64>,
         tell: &mut impl FnMut(Event),
     ) -> Result<bool> {
-        let mut consumer = consume(&self.cluster, &self.topic, &reached.offsets, &ends);
+        let mut consumer = consume(&self.cluster, &self.topic, &checkpoint.offsets, &ends);
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while let Some(chunk) = consumer.next().await? {
             let partition = chunk.partition.1;
             for (record, _) in chunk.decoded.records {
                 if bytes >= self.options.commit_bytes {
                     bytes = 0;
-                    if !self.commit(table, std::mem::take(&mut rows), &reached, tell).await? {
+                    if !self.commit(table, std::mem::take(&mut rows), &checkpoint, tell).await? {
                         return Ok(false);
                     }
                 }
@@ -149,7 +149,7 @@ impl Appender {
                     Some(value) => self.decoder.json_of(&self.cluster, value).await?,
                     None => None,
                 };
-                reached.offsets[partition as usize] = record.offset + 1;
+                checkpoint.offsets[partition as usize] = record.offset + 1;
                 let row = Row {
                     partition,
                     record,
@@ -160,19 +160,19 @@ impl Appender {
             }
         }
         // Behind the last records may lie markers, and what was aborted.
-        reached.offsets = ends;
-        self.commit(table, rows, &reached, tell).await
+        checkpoint.offsets = ends;
+        self.commit(table, rows, &checkpoint, tell).await
     }
 
     async fn commit(
         &self,
         table: &mut Table,
         rows: Vec<Row>,
-        reached: &Reached,
+        checkpoint: &Checkpoint,
         tell: &mut impl FnMut(Event),
     ) -> Result<bool> {
         // Records are fetched by the topic's name.
-        if !self.cluster.topic(&self.topic).await?.has_log_id(&reached.topic_id) {
+        if !self.cluster.topic(&self.topic).await?.has_log_id(&checkpoint.topic_id) {
             let topic = &self.topic;
             return Err(Error::Refused(format!(
                 "{topic} was deleted and made anew while it was read"
@@ -181,7 +181,7 @@ impl Appender {
         let mut schema = table.schema()?;
         let known = schema.last_id;
         schema.declare(&self.options.columns)?;
-        schema.learn(rows.iter().filter_map(Row::object));
+        schema.infer(rows.iter().filter_map(Row::object));
         let file = rows::write(&schema, &rows)?;
         drop(rows);
         let appended = Appended {
@@ -194,7 +194,7 @@ impl Appender {
         let commit = Commit {
             schema: &schema,
             file: &file,
-            reached,
+            checkpoint,
             now_ms: jiff::Timestamp::now().as_millisecond(),
         };
         let is_newest = table.commit(&commit).await?;

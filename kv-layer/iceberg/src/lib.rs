@@ -9,8 +9,8 @@
 
 mod append;
 mod catalog;
+mod checkpoint;
 mod error;
-mod reached;
 mod rows;
 mod table;
 mod values;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
-use crate::condition::Scanner;
+use crate::condition::Lexer;
 use crate::{Condition, Error, FieldPath, Found, Picker, Result, Test, Value, encode};
 
 /// A row with more entries than this, for it has long lists, is to be looked at in every search.
@@ -85,11 +85,11 @@ impl Index {
 
     /// Reads a list such as `email:unique city+age address.zip`, the setting `kv.indexes`.
     pub fn list(text: &str) -> Result<Vec<Self>> {
-        let mut scanner = Scanner::new(text, "list of indexes")?;
+        let mut lexer = Lexer::new(text, "list of indexes")?;
         let mut list = Vec::new();
-        while !scanner.at_end() {
-            list.push(Self::read(&mut scanner)?);
-            scanner.symbol(",");
+        while !lexer.at_end() {
+            list.push(Self::read(&mut lexer)?);
+            lexer.symbol(",");
         }
         Ok(list)
     }
@@ -100,21 +100,21 @@ impl Index {
         list.join(" ")
     }
 
-    fn read(scanner: &mut Scanner<'_>) -> Result<Self> {
-        let mut fields = vec![scanner.field()?];
-        while scanner.symbol("+") {
-            fields.push(scanner.field()?);
+    fn read(lexer: &mut Lexer<'_>) -> Result<Self> {
+        let mut fields = vec![lexer.field()?];
+        while lexer.symbol("+") {
+            fields.push(lexer.field()?);
         }
-        let is_unique = scanner.symbol(":");
-        if is_unique && scanner.keyword("text") {
+        let is_unique = lexer.symbol(":");
+        if is_unique && lexer.keyword("text") {
             let several =
                 |_| Error::invalid("a text index has one field: give each its own, as in title:text body:text");
             return <[_; 1]>::try_from(fields)
                 .map(|[field]| Index::of_words(field))
                 .map_err(several);
         }
-        if is_unique && !scanner.keyword("unique") {
-            return Err(scanner.expected("'unique' or 'text'"));
+        if is_unique && !lexer.keyword("unique") {
+            return Err(lexer.expected("'unique' or 'text'"));
         }
         Ok(Index {
             is_unique,
@@ -264,9 +264,9 @@ impl FromStr for Index {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let mut scanner = Scanner::new(text, "index")?;
-        let index = Self::read(&mut scanner)?;
-        scanner.end("'+' and another field, ':unique', ':text' or the end")?;
+        let mut lexer = Lexer::new(text, "index")?;
+        let index = Self::read(&mut lexer)?;
+        lexer.end("'+' and another field, ':unique', ':text' or the end")?;
         Ok(index)
     }
 }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde_json::{Map, Value as Json};
 
-use crate::condition::Scanner;
+use crate::condition::Lexer;
 use crate::{
     Condition, Error, FieldPath, Found, KeyFormat, KvRow, Number, Order, Picker, Result, Shape, Test, Value, Values,
 };
@@ -141,19 +141,19 @@ impl FromStr for KeyFields {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let mut scanner = Scanner::new(text, "list of the key's fields")?;
+        let mut lexer = Lexer::new(text, "list of the key's fields")?;
         let mut fields = KeyFields::default();
         loop {
-            let field = scanner.field()?;
+            let field = lexer.field()?;
             if field.names().len() > 1 {
                 return Err(Error::invalid(format!(
                     "{field} lies in another field, and so in no key"
                 )));
             }
             fields.paths.push(field);
-            fields.are_text.push(!scanner.keyword("json"));
-            if !scanner.symbol(",") {
-                scanner.end("'json', ',' or the end")?;
+            fields.are_text.push(!lexer.keyword("json"));
+            if !lexer.symbol(",") {
+                lexer.end("'json', ',' or the end")?;
                 return Ok(fields);
             }
         }

@@ -3,13 +3,13 @@
 
 #![forbid(unsafe_code)]
 
-mod column;
+mod aggregate;
 mod condition;
 mod cursor;
 pub mod encode;
 mod error;
 mod error_json;
-mod group;
+mod full_text;
 mod index;
 #[doc(hidden)]
 pub mod json;
@@ -17,36 +17,42 @@ mod key;
 mod key_fields;
 mod merge;
 mod order;
-mod place;
+mod partitioner;
+mod projection;
+mod query;
 mod rank;
-mod reading;
+mod read_mode;
 mod revision;
 mod row;
-mod search;
-mod sieve;
-mod skip;
-mod summary;
+mod skip_reason;
 mod watch;
-mod words;
+mod watch_filter;
+mod watch_group;
 
-pub use column::{Column, RawFields, Select};
+pub use aggregate::{Groups, Measure, Sample, Summary};
 pub use condition::{Condition, FieldPath, Filter, Found, Number, Picker, Test, Value};
 pub use cursor::Cursor;
 pub use error::{Error, Result};
-pub use group::check_group;
+pub use full_text::{Counts, Relevance, SearchTerms, TermStatistics, WORDS_VERSION, Weights, Words, each_word};
 pub use index::{Index, Lookup};
 pub use key::{KEY_LIMIT, KeyFormat};
 pub use key_fields::{AsStored, KeyFields, by_key_at_last};
 pub use merge::{merge, with_unknown};
 pub use order::Order;
-pub use place::{KeyPartitioner, Partitioner};
+pub use partitioner::{KeyPartitioner, Partitioner};
+pub use projection::{Column, RawFields, Select};
+pub use query::{Find, Matcher, Page, PredicateRead, QuerySnapshot, Shape};
 pub use rank::{Rank, Ranking};
-pub use reading::{AsOf, Reading};
+pub use read_mode::{AsOf, Reading};
 pub use revision::{NotARevision, Revision};
 pub use row::{Commit, End, Entry, KvRow, Precondition, RowWrite, Values, sum, time};
-pub use search::{Find, Matcher, Page, Searched, Seen, Shape};
-pub use sieve::Sieve;
-pub use skip::{MIN_EXPIRY_MS, SkipReason, expiry_of_header};
-pub use summary::{Groups, Measure, Sample, Summary};
+pub use skip_reason::{MIN_EXPIRY_MS, SkipReason, expiry_of_header};
 pub use watch::{Change, From, WatchPlace};
-pub use words::{Census, Counts, Relevance, Sought, WORDS_VERSION, Weights, Words, each_word};
+pub use watch_filter::WatchFilter;
+pub use watch_group::check_group;
+
+// Released names.
+pub use self::{
+    PredicateRead as Searched, QuerySnapshot as Seen, SearchTerms as Sought, TermStatistics as Census,
+    WatchFilter as Sieve,
+};

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use crate::condition::Scanner;
+use crate::condition::Lexer;
 use crate::{Error, FieldPath, Found, Result};
 
 /// The most fields of an order.
@@ -22,16 +22,16 @@ impl Order {
     /// Reads a list such as `age desc, name`: where rows are equal in the first field, the next decides. A blank text
     /// is an empty list.
     pub fn parse(text: &str) -> Result<Vec<Self>> {
-        let mut scanner = Scanner::new(text, "order")?;
+        let mut lexer = Lexer::new(text, "order")?;
         let mut orders = Vec::new();
-        if scanner.at_end() {
+        if lexer.at_end() {
             return Ok(orders);
         }
         loop {
-            let field = scanner.field()?;
-            let descending = scanner.keyword("desc");
+            let field = lexer.field()?;
+            let descending = lexer.keyword("desc");
             if !descending {
-                scanner.keyword("asc");
+                lexer.keyword("asc");
             }
             if orders.iter().any(|order: &Order| order.field == field) {
                 return Err(Error::invalid(format!(
@@ -42,8 +42,8 @@ impl Order {
                 return Err(Error::invalid(format!("an order has {MAX_FIELDS} fields at most")));
             }
             orders.push(Order { field, descending });
-            if !scanner.symbol(",") {
-                scanner.end("'asc', 'desc', ',' or the end")?;
+            if !lexer.symbol(",") {
+                lexer.end("'asc', 'desc', ',' or the end")?;
                 return Ok(orders);
             }
         }

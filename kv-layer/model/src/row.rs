@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
-use crate::{Error, Result, Revision, Searched};
+use crate::{Error, PredicateRead, Result, Revision};
 
 /// What the values of a table are: `kv.value`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -147,7 +147,7 @@ pub struct Commit {
     /// Rows that were read and are not written: each has to be at this revision still, or still missing.
     pub reads: Vec<(Bytes, Option<Revision>)>,
     /// Searches that would still find what they have found.
-    pub searches: Vec<Searched>,
+    pub searches: Vec<PredicateRead>,
     /// Rows that are written, each once.
     pub writes: Vec<RowWrite>,
 }

@@ -1,10 +1,10 @@
-//! Avro: its schemas ([`parse`], [`form`]), its binary encoding ([`read`], [`write`]), and its rules of resolution ([`compare`]).
+//! Avro: its schemas ([`parse`], [`normalize`]), its binary encoding ([`decode`], [`encode`]), and its rules of resolution ([`compatibility`]).
 
-mod compare;
-mod form;
+mod compatibility;
+mod decode;
+mod encode;
+mod normalize;
 mod parse;
-mod read;
-mod write;
 
 use std::collections::HashMap;
 
@@ -21,11 +21,11 @@ pub(crate) struct Avro {
 enum Type {
     Null,
     Boolean,
-    Int(Meaning),
-    Long(Meaning),
+    Int(LogicalType),
+    Long(LogicalType),
     Float,
     Double,
-    Bytes(Meaning),
+    Bytes(LogicalType),
     String,
     Array(Id),
     Map(Id),
@@ -36,12 +36,12 @@ enum Type {
         symbols: Vec<String>,
         has_default: bool,
     },
-    Fixed(Name, u64, Meaning),
+    Fixed(Name, u64, LogicalType),
 }
 
-/// The logical types that are shown otherwise than the type that carries them.
+/// The logical types whose JSON differs from that of their underlying type.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Meaning {
+enum LogicalType {
     None,
     Date,
     /// With the nanoseconds of its unit.

@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::{Avro, Field, Id, Limit, Meaning, Name, Type, form, qualified, split};
-use crate::misfit::clipped;
+use super::{Avro, Field, Id, Limit, LogicalType, Name, Type, normalize, qualified, split};
 use crate::schema::Forms;
+use crate::validation_error::clipped;
 use crate::{Invalid, Source};
 
 /// Bytes of a name or a namespace.
@@ -33,7 +33,7 @@ impl Avro {
             read.map_err(|problem| Invalid(format!("the reference '{}': {problem}", clipped(name))))?;
         }
         let (root, json) = parser.text(text).map_err(Invalid)?;
-        let text = form::of(&json);
+        let text = normalize::of(&json);
         let forms = Forms {
             plain: text.clone(),
             normal: text.clone(),
@@ -53,7 +53,7 @@ impl Parser {
 
     fn of(&mut self, json: &Value, namespace: &str) -> Result<Id, String> {
         match json {
-            Value::String(name) => self.called(name, namespace, Meaning::None),
+            Value::String(name) => self.called(name, namespace, LogicalType::None),
             Value::Array(branches) => self.union(branches, namespace),
             Value::Object(object) => {
                 let id = self.object(object, namespace)?;
@@ -64,15 +64,15 @@ impl Parser {
         }
     }
 
-    fn called(&mut self, name: &str, namespace: &str, meaning: Meaning) -> Result<Id, String> {
+    fn called(&mut self, name: &str, namespace: &str, logical: LogicalType) -> Result<Id, String> {
         Ok(self.add(match name {
             "null" => Type::Null,
             "boolean" => Type::Boolean,
-            "int" => Type::Int(meaning),
-            "long" => Type::Long(meaning),
+            "int" => Type::Int(logical),
+            "long" => Type::Long(logical),
             "float" => Type::Float,
             "double" => Type::Double,
-            "bytes" => Type::Bytes(meaning),
+            "bytes" => Type::Bytes(logical),
             "string" => Type::String,
             _ => {
                 let known = self.named.get(&qualified(name, namespace)).or(self.named.get(name));
@@ -100,9 +100,9 @@ impl Parser {
             "enum" => enumeration(object, name(object, namespace)?)?,
             "fixed" => {
                 let size = member(object, "size")?.as_u64().ok_or("'size' is no number of bytes")?;
-                Type::Fixed(name(object, namespace)?, size, meaning(object))
+                Type::Fixed(name(object, namespace)?, size, logical(object))
             }
-            other => return self.called(other, namespace, meaning(object)),
+            other => return self.called(other, namespace, logical(object)),
         };
         self.define(made)
     }
@@ -190,15 +190,15 @@ fn name(object: &Object, around: &str) -> Result<Name, String> {
     Ok(Name { full, aliases })
 }
 
-fn meaning(object: &Object) -> Meaning {
+fn logical(object: &Object) -> LogicalType {
     let scale = object.get("scale").and_then(Value::as_u64).unwrap_or(0);
     match object.get("logicalType").and_then(Value::as_str) {
-        Some("date") => Meaning::Date,
-        Some("timestamp-millis") => Meaning::Timestamp(1_000_000),
-        Some("timestamp-micros") => Meaning::Timestamp(1_000),
-        Some("timestamp-nanos") => Meaning::Timestamp(1),
-        Some("decimal") if scale <= MAX_SCALE => Meaning::Decimal(scale as usize),
-        _ => Meaning::None,
+        Some("date") => LogicalType::Date,
+        Some("timestamp-millis") => LogicalType::Timestamp(1_000_000),
+        Some("timestamp-micros") => LogicalType::Timestamp(1_000),
+        Some("timestamp-nanos") => LogicalType::Timestamp(1),
+        Some("decimal") if scale <= MAX_SCALE => LogicalType::Decimal(scale as usize),
+        _ => LogicalType::None,
     }
 }
 

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::{Effort, Format, Misfit, Schema, Source};
+use crate::{Format, Schema, Source, ValidationError, WorkBudget};
 
 fn avro(json: Value) -> Schema {
     Schema::parse(Format::Avro, &json.to_string(), &[]).unwrap()
@@ -11,8 +11,8 @@ fn record(fields: Value) -> Value {
     json!({"type": "record", "name": "R", "fields": fields})
 }
 
-fn check(schema: &Schema, payload: &[u8]) -> Result<(), Misfit> {
-    schema.check(payload, &mut Effort::for_bytes(payload.len()))
+fn check(schema: &Schema, payload: &[u8]) -> Result<(), ValidationError> {
+    schema.check(payload, &mut WorkBudget::for_bytes(payload.len()))
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn spellings_come_to_one_text() {
 
 #[test]
 fn values_are_shown_as_people_read_them() {
-    let meaning = |kind: &str, meaning: &str| json!({"type": kind, "logicalType": meaning, "precision": 4, "scale": 2});
+    let logical = |kind: &str, logical: &str| json!({"type": kind, "logicalType": logical, "precision": 4, "scale": 2});
     for (json, payload, shown) in [
         (json!(["null", "string"]), &[2, 2, b'"'][..], r#""\"""#),
         (
@@ -127,18 +127,18 @@ fn values_are_shown_as_people_read_them() {
             r#"{"k":true}"#,
         ),
         (json!({"type": "array", "items": "null"}), &[4, 0], "[null,null]"),
-        (meaning("int", "date"), &[2], r#""1970-01-02""#),
+        (logical("int", "date"), &[2], r#""1970-01-02""#),
         (
-            meaning("long", "timestamp-millis"),
+            logical("long", "timestamp-millis"),
             &[1],
             r#""1969-12-31T23:59:59.999Z""#,
         ),
-        (meaning("bytes", "decimal"), &[2, 0xfb], "-0.05"),
+        (logical("bytes", "decimal"), &[2, 0xfb], "-0.05"),
         (json!("float"), &f32::NAN.to_le_bytes(), r#""NaN""#),
         (json!("bytes"), b"raw", r#""cmF3""#),
     ] {
         assert_eq!(
-            avro(json).to_json(payload, &mut Effort::little(1 << 20)).as_deref(),
+            avro(json).to_json(payload, &mut WorkBudget::little(1 << 20)).as_deref(),
             Ok(shown)
         );
     }
@@ -149,17 +149,17 @@ fn hostile_values_end_soon() {
     let huge = [0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
     assert_eq!(
         check(&avro(json!({"type": "array", "items": "null"})), &huge),
-        Err(Misfit::TooCostly)
+        Err(ValidationError::TooCostly)
     );
     assert!(matches!(
         check(&avro(json!("string")), &huge),
-        Err(Misfit::Wrong { .. })
+        Err(ValidationError::Wrong { .. })
     ));
     let list = avro(record(json!([{"name": "next", "type": ["null", "R"]}])));
-    assert_eq!(check(&list, &[2; 100_000]), Err(Misfit::TooDeep));
+    assert_eq!(check(&list, &[2; 100_000]), Err(ValidationError::TooDeep));
     assert_eq!(
         check(&avro(record(json!([{"name": "again", "type": "R"}]))), &[]),
-        Err(Misfit::TooDeep)
+        Err(ValidationError::TooDeep)
     );
 }
 
@@ -177,7 +177,7 @@ proptest! {
         for payload in (0..=payload.len()).map(|len| &payload[..len]).filter(|it| check(&ours, it).is_ok()) {
             let mut rest = payload;
             prop_assert!(reader.read_value(&mut rest).is_ok() && rest.is_empty());
-            let shown = ours.to_json(payload, &mut Effort::little(1 << 20)).unwrap();
+            let shown = ours.to_json(payload, &mut WorkBudget::little(1 << 20)).unwrap();
             prop_assert!(serde_json::from_str::<Value>(&shown).is_ok());
         }
     }
@@ -185,21 +185,21 @@ proptest! {
 
 /// What a field of this type is after it was written and read, or why it is refused.
 fn written(of: &Value, json: &str) -> String {
-    let (schema, effort) = (
+    let (schema, budget) = (
         avro(record(json!([{"name": "a", "type": of}]))),
-        &mut Effort::for_bytes(0),
+        &mut WorkBudget::for_bytes(0),
     );
-    match schema.payload_of(format!(r#"{{"a":{json}}}"#).as_bytes(), None, effort) {
-        Ok(payload) => schema.to_row(&payload, effort).unwrap(),
-        Err(misfit) => misfit.to_string(),
+    match schema.payload_of(format!(r#"{{"a":{json}}}"#).as_bytes(), None, budget) {
+        Ok(payload) => schema.to_row(&payload, budget).unwrap(),
+        Err(error) => error.to_string(),
     }
 }
 
 #[test]
 fn rows_are_written_whole_or_refused() {
-    let meaning =
-        |kind: &str, meaning: &str| json!({"type": kind, "logicalType": meaning, "precision": 22, "scale": 2});
-    let (decimal, millis) = (meaning("bytes", "decimal"), meaning("long", "timestamp-millis"));
+    let logical =
+        |kind: &str, logical: &str| json!({"type": kind, "logicalType": logical, "precision": 22, "scale": 2});
+    let (decimal, millis) = (logical("bytes", "decimal"), logical("long", "timestamp-millis"));
     let money = json!({"type": "fixed", "name": "M", "size": 2, "logicalType": "decimal", "precision": 4, "scale": 1});
     let defaults = json!({"type": "record", "name": "D", "fields": [
         {"name": "b", "type": "bytes", "default": "\u{ff}"},
@@ -230,9 +230,9 @@ fn rows_are_written_whole_or_refused() {
             r#":"1970-01-01T00:00:01.000Z"}"#,
         ),
         (&millis, r#""1970-01-01T00:00:00.0001Z""#, "whole units"),
-        (&meaning("int", "date"), r#""1969-12-31""#, r#":"1969-12-31"}"#),
-        (&meaning("int", "time-millis"), "86400000", "within a day"),
-        (&meaning("string", "uuid"), r#""7""#, "is not a UUID"),
+        (&logical("int", "date"), r#""1969-12-31""#, r#":"1969-12-31"}"#),
+        (&logical("int", "time-millis"), "86400000", "within a day"),
+        (&logical("string", "uuid"), r#""7""#, "is not a UUID"),
         (&defaults, r#"{"old":1}"#, r#"{"b":"/w==","c":null,"d":0.01,"e":1}"#),
         (&defaults, "{}", "at a.e: it is missing"),
         (&defaults, r#"{"e":1,"f":2}"#, "at a.f: the schema has no such field"),
@@ -283,10 +283,10 @@ proptest! {
             {"name": "c", "type": {"type": "map", "values": "boolean"}},
         ]));
         let (ours, theirs) = (avro(json.clone()), apache_avro::Schema::parse(json).unwrap());
-        let (row, effort) = (json!({"a": a, "b": b, "c": c}), &mut Effort::for_bytes(0));
-        let payload = ours.payload_of(row.to_string().as_bytes(), None, effort).unwrap();
+        let (row, budget) = (json!({"a": a, "b": b, "c": c}), &mut WorkBudget::for_bytes(0));
+        let payload = ours.payload_of(row.to_string().as_bytes(), None, budget).unwrap();
         let reader = apache_avro::reader::datum::GenericDatumReader::builder(&theirs).build().unwrap();
         prop_assert_eq!(&Value::try_from(reader.read_value(&mut &payload[..]).unwrap()).unwrap(), &row);
-        prop_assert_eq!(serde_json::from_str::<Value>(&ours.to_row(&payload, effort).unwrap()).unwrap(), row);
+        prop_assert_eq!(serde_json::from_str::<Value>(&ours.to_row(&payload, budget).unwrap()).unwrap(), row);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use serde_json::Value;
 
 use super::keywords::Keywords;
-use super::resolve::{Places, Scope};
+use super::resolve::{Resolver, Scope};
 use super::{ANY, Id, Json, NEVER, Node, Pattern, Types};
 
 /// Nodes of one schema with its references.
@@ -14,7 +14,7 @@ const MAX_NODES: usize = 100_000;
 const PATTERNS_BYTES: usize = 128 << 20;
 
 pub(super) struct Compiler<'v> {
-    pub(super) places: Places<'v>,
+    pub(super) resolver: Resolver<'v>,
     nodes: Vec<Node>,
     known: HashMap<*const Value, Id>,
     waiting: Vec<(Id, &'v Value, Scope)>,
@@ -24,17 +24,17 @@ pub(super) struct Compiler<'v> {
 
 /// `others`: its references, each with its name.
 pub(super) fn compile(root: &Value, others: &[(&str, Value)]) -> Result<Json, String> {
-    let mut places = Places::default();
-    let scope = places.add("", root)?;
+    let mut resolver = Resolver::default();
+    let scope = resolver.add("", root)?;
     for (name, document) in others.iter().filter(|(name, _)| !name.is_empty()) {
-        places.add(name, document)?;
+        resolver.add(name, document)?;
     }
     let never = Node {
         types: Types::NONE,
         ..Node::default()
     };
     let mut compiler = Compiler {
-        places,
+        resolver,
         nodes: vec![Node::default(), never],
         known: HashMap::new(),
         waiting: Vec::new(),
@@ -65,7 +65,7 @@ impl<'v> Compiler<'v> {
         }
         let id = self.add(Node::default())?;
         self.known.insert(std::ptr::from_ref(json), id);
-        self.waiting.push((id, json, self.places.scope(json, from)));
+        self.waiting.push((id, json, self.resolver.scope(json, from)));
         Ok(id)
     }
 

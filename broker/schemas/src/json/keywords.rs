@@ -23,7 +23,7 @@ impl<'v> Keywords<'_, 'v> {
         let mut all_of = Vec::new();
         for keyword in REFERENCES {
             if let Some(reference) = self.get(keyword, "text", Value::as_str)? {
-                let target = self.compiler.places.find(reference, &self.scope)?;
+                let target = self.compiler.resolver.find(reference, &self.scope)?;
                 all_of.push(self.id_of(target)?);
             }
         }

@@ -1,13 +1,13 @@
-//! JSON Schema, drafts 4 to 2020-12: [`compile`] makes nodes of it, [`check`] looks at a value, [`compare`] at another schema.
+//! JSON Schema, drafts 4 to 2020-12: [`compile`] makes nodes of it, [`validate`] looks at a value, [`compatibility`] at another schema.
 //!
 //! `format` and the keywords of contents assert nothing, as the drafts have it by default. Dynamic references lead where they point.
 
-mod check;
-mod compare;
+mod compatibility;
 mod compile;
 mod keywords;
 mod pattern;
 mod resolve;
+mod validate;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::IgnoredAny;
 use serde_json::{Number, Value};
 
-use crate::misfit::invalid_json;
 use crate::schema::Forms;
+use crate::validation_error::{Result, invalid_json};
 use crate::wire::utf8;
-use crate::{Effort, Invalid, Misfit, Source};
+use crate::{Invalid, Source, WorkBudget};
 use pattern::Pattern;
 use value::Types;
 
@@ -123,8 +123,8 @@ impl Json {
         Ok((json, forms))
     }
 
-    pub(crate) fn show(payload: &[u8], effort: &mut Effort) -> Result<String, Misfit> {
-        effort.spend(payload.len() as u64)?;
+    pub(crate) fn show(payload: &[u8], budget: &mut WorkBudget) -> Result<String> {
+        budget.spend(payload.len() as u64)?;
         let text = utf8(payload)?;
         serde_json::from_str::<IgnoredAny>(text).map_err(invalid_json)?;
         Ok(value::without_blanks(text))

@@ -1,7 +1,7 @@
 //! The regular expressions of a schema. A match cannot be broken off, so it is paid for before: by the most that it can take.
 
-use crate::misfit::clipped;
-use crate::{Effort, Misfit};
+use crate::validation_error::{Result, clipped};
+use crate::{ValidationError, WorkBudget};
 
 /// Bytes of a pattern's text.
 const MAX_PATTERN_BYTES: usize = 4 << 10;
@@ -57,16 +57,16 @@ impl Pattern {
         })
     }
 
-    pub(super) fn matches(&self, text: &str, effort: &mut Effort) -> Result<bool, Misfit> {
+    pub(super) fn matches(&self, text: &str, budget: &mut WorkBudget) -> Result<bool> {
         let len = text.len() as u64 + 1;
         let once = len.saturating_mul(self.states) / PAIRS_PER_STEP + 1;
         match &self.engine {
-            Engine::Linear(regex) => effort.spend(once).map(|()| regex.is_match(text)),
+            Engine::Linear(regex) => budget.spend(once).map(|()| regex.is_match(text)),
             Engine::Backtracking(regex) => {
                 // It may read the rest from each place on.
                 let again = once.saturating_mul(len / PAIRS_PER_STEP + 1);
-                effort.spend(again.saturating_add(MAX_BACKTRACKS as u64 / PAIRS_PER_STEP))?;
-                regex.is_match(text).map_err(|_| Misfit::TooCostly)
+                budget.spend(again.saturating_add(MAX_BACKTRACKS as u64 / PAIRS_PER_STEP))?;
+                regex.is_match(text).map_err(|_| ValidationError::TooCostly)
             }
         }
     }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use crate::misfit::clipped;
+use crate::validation_error::clipped;
 
 /// Bytes of an address.
 const MAX_ADDRESS_BYTES: usize = 1 << 10;
@@ -29,15 +29,15 @@ pub(super) struct Scope {
     pub(super) is_old: bool,
 }
 
-/// All that can be referred to.
+/// Everything that a `$ref` can point to.
 #[derive(Default)]
-pub(super) struct Places<'v> {
+pub(super) struct Resolver<'v> {
     /// Documents, what has an `$id`, and anchors.
     named: HashMap<String, &'v Value>,
     scopes: HashMap<*const Value, Scope>,
 }
 
-impl<'v> Places<'v> {
+impl<'v> Resolver<'v> {
     /// Adds a document, and answers what holds in it.
     pub(super) fn add(&mut self, name: &str, document: &'v Value) -> Result<Scope, String> {
         let draft = document.get("$schema").and_then(Value::as_str);

@@ -2,15 +2,15 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::{Value, json};
 
-use crate::{Effort, Format, Misfit, Schema, Source};
+use crate::{Format, Schema, Source, ValidationError, WorkBudget};
 
 fn schema(json: &Value) -> Schema {
     Schema::parse(Format::Json, &json.to_string(), &[]).unwrap()
 }
 
-fn check(schema: &Schema, value: &Value) -> Result<(), Misfit> {
+fn check(schema: &Schema, value: &Value) -> Result<(), ValidationError> {
     let payload = value.to_string();
-    schema.check(payload.as_bytes(), &mut Effort::for_bytes(payload.len()))
+    schema.check(payload.as_bytes(), &mut WorkBudget::for_bytes(payload.len()))
 }
 
 #[test]
@@ -117,7 +117,10 @@ fn patterns_are_those_of_javascript() {
     ] {
         let schema = schema(&json!({"pattern": pattern}));
         assert_eq!(check(&schema, &json!(good)), Ok(()));
-        assert!(matches!(check(&schema, &json!(bad)), Err(Misfit::Wrong { .. })));
+        assert!(matches!(
+            check(&schema, &json!(bad)),
+            Err(ValidationError::Wrong { .. })
+        ));
     }
     assert_eq!(check(&schema(&json!({"multipleOf": 0.01})), &json!(0.07)), Ok(()));
 }
@@ -137,24 +140,24 @@ fn hostile_schemas_and_values_end_soon() {
         .collect();
     let doubling = json!({"not": {"$ref": "#/$defs/0"}, "$defs": doubling});
     assert_eq!(
-        schema(&doubling).check(b"1", &mut Effort::little(1 << 20)),
-        Err(Misfit::TooCostly)
+        schema(&doubling).check(b"1", &mut WorkBudget::little(1 << 20)),
+        Err(ValidationError::TooCostly)
     );
     assert_eq!(
         check(&schema(&json!({"not": {"$ref": "#"}})), &json!(1)),
-        Err(Misfit::TooDeep)
+        Err(ValidationError::TooDeep)
     );
     assert!(matches!(
         check(&schema(&json!({"pattern": "^(a+)+$"})), &long(10_000)),
-        Err(Misfit::Wrong { .. })
+        Err(ValidationError::Wrong { .. })
     ));
     assert_eq!(
         check(&schema(&json!({"pattern": r"^(a*)*\1b"})), &long(100)),
-        Err(Misfit::TooCostly)
+        Err(ValidationError::TooCostly)
     );
     assert_eq!(
         check(&schema(&json!({"pattern": "(a{1,100}){1,50}b"})), &long(100_000)),
-        Err(Misfit::TooCostly)
+        Err(ValidationError::TooCostly)
     );
     let large = json!({"pattern": "((a{1000}){1000}){1000}"}).to_string();
     assert!(
@@ -165,7 +168,7 @@ fn hostile_schemas_and_values_end_soon() {
     );
     let any = schema(&json!({}));
     assert!(
-        any.check("[".repeat(50_000).as_bytes(), &mut Effort::little(1 << 20))
+        any.check("[".repeat(50_000).as_bytes(), &mut WorkBudget::little(1 << 20))
             .is_err()
     );
     let endless = schema(&json!({"allOf": [{"$ref": "#"}]}));

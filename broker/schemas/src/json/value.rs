@@ -5,9 +5,9 @@ use std::fmt;
 
 use serde_json::{Number, Value};
 
-use crate::misfit::invalid_json;
-use crate::shown::Shown;
-use crate::{Effort, Misfit};
+use crate::json_writer::JsonWriter;
+use crate::validation_error::{Result, invalid_json};
+use crate::{ValidationError, WorkBudget};
 
 /// What a parsed value may take in memory, as far as its brackets and commas tell.
 const MAX_PARSED_BYTES: usize = 128 << 20;
@@ -93,51 +93,51 @@ impl fmt::Display for Types {
 }
 
 /// The value that a payload is.
-pub(super) fn parsed(payload: &[u8], effort: &mut Effort) -> Result<Value, Misfit> {
-    effort.spend(payload.len() as u64)?;
+pub(super) fn parsed(payload: &[u8], budget: &mut WorkBudget) -> Result<Value> {
+    budget.spend(payload.len() as u64)?;
     let takes = |byte: &u8| match byte {
         b'{' => OBJECT_BYTES,
         b'[' | b',' => ELEMENT_BYTES,
         _ => 0,
     };
     if payload.iter().map(takes).sum::<usize>() > MAX_PARSED_BYTES {
-        return Err(Misfit::TooCostly);
+        return Err(ValidationError::TooCostly);
     }
     serde_json::from_slice(payload).map_err(invalid_json)
 }
 
 /// A text that equal values share, and no others.
 pub(super) fn key(value: &Value) -> String {
-    let mut shown = Shown::text();
-    write_key(value, &mut shown);
-    shown.finish()
+    let mut out = JsonWriter::text();
+    write_key(value, &mut out);
+    out.finish()
 }
 
-fn write_key(value: &Value, shown: &mut Shown) {
+fn write_key(value: &Value, out: &mut JsonWriter) {
     match value {
         Value::Number(number) => match whole(number) {
-            Some(whole) => shown.raw(whole),
-            None => shown.raw(number),
+            Some(whole) => out.raw(whole),
+            None => out.raw(number),
         },
         Value::Array(elements) => {
-            shown.raw('[');
+            out.raw('[');
             for element in elements {
-                shown.element();
-                write_key(element, shown);
+                out.element();
+                write_key(element, out);
             }
-            shown.raw(']');
+            out.raw(']');
         }
         Value::Object(members) => {
             let mut members: Vec<_> = members.iter().collect();
             members.sort_by_key(|(name, _)| *name);
-            shown.raw('{');
+            out.raw('{');
             for (name, member) in members {
-                shown.member(name);
-                write_key(member, shown);
+                out.member(name);
+                write_key(member, out);
             }
-            shown.raw('}');
+            out.raw('}');
         }
-        other => shown.raw(other),
+        other => out.raw(other),
     }
 }
 

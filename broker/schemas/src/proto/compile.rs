@@ -1,4 +1,4 @@
-//! From a file and its references to a descriptor. Imports are found among the references and the [known](super::known) files alone.
+//! From a file and its references to a descriptor. Imports are found among the references and the [known](super::well_known) files alone.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, Value};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
-use super::known;
+use super::well_known;
 use crate::Source;
 
 /// What the file itself is called.
@@ -22,7 +22,7 @@ struct Files {
 
 impl FileResolver for Files {
     fn open_file(&self, name: &str) -> Result<File, Error> {
-        match (self.others.get(name), known::file(name)) {
+        match (self.others.get(name), well_known::file(name)) {
             _ if name == NAME => Ok(self.own.clone()),
             (Some(file), _) => Ok(file.clone()),
             (None, Some(text)) => File::from_source(name, &text),

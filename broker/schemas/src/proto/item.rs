@@ -2,8 +2,7 @@
 
 use prost_reflect::prost::encoding::WireType;
 
-use crate::Misfit;
-use crate::misfit::deeper;
+use crate::validation_error::{Result, deeper, mismatch};
 use crate::wire::{fixed, take, varint};
 
 const MAX_NUMBER: u64 = (1 << 29) - 1;
@@ -19,7 +18,7 @@ pub(super) struct Item<'b> {
 }
 
 /// Takes a field's number and its item.
-pub(super) fn next<'b>(bytes: &mut &'b [u8], depth: usize) -> Result<(u32, Item<'b>), Misfit> {
+pub(super) fn next<'b>(bytes: &mut &'b [u8], depth: usize) -> Result<(u32, Item<'b>)> {
     let (number, wire) = tag(bytes)?;
     let item = match wire {
         WireType::StartGroup => Item {
@@ -33,27 +32,27 @@ pub(super) fn next<'b>(bytes: &mut &'b [u8], depth: usize) -> Result<(u32, Item<
 }
 
 /// Takes an item that has no number before it, as those of a packed list.
-pub(super) fn untagged<'b>(bytes: &mut &'b [u8], wire: WireType) -> Result<Item<'b>, Misfit> {
+pub(super) fn untagged<'b>(bytes: &mut &'b [u8], wire: WireType) -> Result<Item<'b>> {
     let (bits, bytes): (u64, &[u8]) = match wire {
         WireType::Varint => (varint(bytes)?, &[]),
         WireType::SixtyFourBit => (u64::from_le_bytes(fixed(bytes)?), &[]),
         WireType::ThirtyTwoBit => (u32::from_le_bytes(fixed(bytes)?).into(), &[]),
         WireType::LengthDelimited => (0, varint(bytes).and_then(|len| take(bytes, len))?),
-        WireType::StartGroup | WireType::EndGroup => return Err(Misfit::wrong("a group ends that has not begun")),
+        WireType::StartGroup | WireType::EndGroup => return Err(mismatch("a group ends that has not begun")),
     };
     Ok(Item { wire, bits, bytes })
 }
 
-fn tag(bytes: &mut &[u8]) -> Result<(u32, WireType), Misfit> {
+fn tag(bytes: &mut &[u8]) -> Result<(u32, WireType)> {
     let tag = varint(bytes)?;
     match (tag >> 3, WireType::try_from(tag & 7)) {
         (number @ 1..=MAX_NUMBER, Ok(wire)) => Ok((number as u32, wire)),
-        _ => Err(Misfit::wrong(format!("{tag} is no tag of a field"))),
+        _ => Err(mismatch(format!("{tag} is no tag of a field"))),
     }
 }
 
 /// Takes what a group has, and its end.
-fn group<'b>(bytes: &mut &'b [u8], number: u32, depth: usize) -> Result<&'b [u8], Misfit> {
+fn group<'b>(bytes: &mut &'b [u8], number: u32, depth: usize) -> Result<&'b [u8]> {
     let whole = *bytes;
     loop {
         let mut behind = *bytes;

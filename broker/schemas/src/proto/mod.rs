@@ -1,16 +1,16 @@
 //! Protobuf, `proto2` and `proto3`: a schema is a `.proto` file, or its descriptor in base64, of which [`print`] makes one.
 //!
-//! A payload begins with the place of its message in the file. [`check`] and [`show`] read it, [`write`] makes it, [`compare`] looks at two files.
+//! A payload begins with the place of its message in the file. [`validate`] and [`decode`] read it, [`encode`] makes it, [`compatibility`] looks at two files.
 
-mod check;
-mod compare;
+mod compatibility;
 mod compile;
+mod decode;
+mod encode;
 mod item;
-mod known;
 mod options;
 mod print;
-mod show;
-mod write;
+mod validate;
+mod well_known;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

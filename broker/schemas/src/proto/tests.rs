@@ -2,7 +2,7 @@ use proptest::prelude::*;
 use prost_reflect::DynamicMessage;
 
 use super::Proto;
-use crate::{Effort, Format, Misfit, Schema, Source};
+use crate::{Format, Schema, Source, ValidationError, WorkBudget};
 
 const WIDE: &str = r#"
     syntax = "proto3";
@@ -42,8 +42,8 @@ fn proto(text: &str) -> Schema {
     Schema::parse(Format::Protobuf, text, &[]).unwrap()
 }
 
-fn shown(schema: &Schema, payload: &[u8]) -> Result<String, Misfit> {
-    schema.to_json(payload, &mut Effort::for_bytes(payload.len()))
+fn shown(schema: &Schema, payload: &[u8]) -> Result<String, ValidationError> {
+    schema.to_json(payload, &mut WorkBudget::for_bytes(payload.len()))
 }
 
 #[test]
@@ -51,7 +51,10 @@ fn a_descriptor_comes_back_as_the_same_file() {
     for text in [WIDE, OLD] {
         let schema = proto(text);
         let again = proto(&schema.serialized().unwrap());
-        assert!(schema.prints().are_same(&again.prints(), false), "{again:?}");
+        assert!(
+            schema.fingerprints().are_same(&again.fingerprints(), false),
+            "{again:?}"
+        );
         let [one, other] = [text, again.text()].map(|text| {
             let mut file = Proto::parse(text, &[]).unwrap().0.0.file_descriptor_proto().clone();
             file.source_code_info = None;
@@ -64,7 +67,7 @@ fn a_descriptor_comes_back_as_the_same_file() {
         assert_eq!(one, other, "{again:?}");
     }
     let [one, other] =
-        ["int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"].map(|fields| message(fields).prints());
+        ["int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"].map(|fields| message(fields).fingerprints());
     assert!(one.are_same(&other, true) && !one.are_same(&other, false));
 }
 
@@ -181,7 +184,7 @@ fn hostile_schemas_and_values_end_soon() {
     let wide = proto(WIDE);
     assert_eq!(
         shown(&wide, &[&[0][..], &[0x7b; 100_000]].concat()),
-        Err(Misfit::TooDeep)
+        Err(ValidationError::TooDeep)
     );
     let mut nested = Vec::new();
     for _ in 0..300 {
@@ -189,7 +192,7 @@ fn hostile_schemas_and_values_end_soon() {
         prost_reflect::prost::encoding::encode_varint(nested.len() as u64, &mut outer);
         nested = [outer, nested].concat();
     }
-    assert_eq!(shown(&wide, &[vec![0], nested].concat()), Err(Misfit::TooDeep));
+    assert_eq!(shown(&wide, &[vec![0], nested].concat()), Err(ValidationError::TooDeep));
     for text in [
         format!("option (a) = {};", "{a:".repeat(100_000)),
         format!("option (a){} = 1;", ".a".repeat(100_000)),
@@ -238,11 +241,11 @@ fn rows_are_written_whole_or_refused() {
         proto("message A {} message B { optional A a = 1; }"),
     );
     let write = |schema: &Schema, json: &str, before: Option<&[u8]>| {
-        let effort = &mut Effort::for_bytes(0);
-        let payload = schema.payload_of(json.as_bytes(), before.map(|it| (schema, it)), effort);
+        let budget = &mut WorkBudget::for_bytes(0);
+        let payload = schema.payload_of(json.as_bytes(), before.map(|it| (schema, it)), budget);
         payload.map_or_else(
-            |misfit| misfit.to_string(),
-            |payload| schema.to_row(&payload, effort).unwrap(),
+            |error| error.to_string(),
+            |payload| schema.to_row(&payload, budget).unwrap(),
         )
     };
     for (schema, json) in [

@@ -3,9 +3,9 @@
 use serde::Deserialize;
 use serde_json::json;
 
-use super::register::Offer;
+use super::register::Submission;
 use super::state::Version;
-use super::{Case, Code, Outcome, Refusal, told};
+use super::{ApiError, Code, Context, Outcome, told};
 use crate::Schema;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
@@ -40,8 +40,8 @@ impl Level {
     }
 }
 
-impl Case<'_> {
-    pub(super) fn check_compatible(&self, subject: &str, schema: &Schema) -> Result<(), Refusal> {
+impl Context<'_> {
+    pub(super) fn check_compatible(&self, subject: &str, schema: &Schema) -> Result<(), ApiError> {
         match self.conflicts(subject, schema, self.state.versions(subject, false).rev()) {
             reasons if reasons.is_empty() => Ok(()),
             reasons => Err(Code::Incompatible.because(format!(
@@ -65,7 +65,7 @@ impl Case<'_> {
     }
 
     fn verdict<'v>(&self, subject: &str, earlier: impl Iterator<Item = (i32, &'v Version)>) -> Outcome {
-        let messages = self.conflicts(subject, &Offer::of(self, subject)?.schema, earlier);
+        let messages = self.conflicts(subject, &Submission::of(self, subject)?.schema, earlier);
         match self.request.says("verbose") {
             true => told(json!({"is_compatible": messages.is_empty(), "messages": messages})),
             false => told(json!({"is_compatible": messages.is_empty()})),

@@ -4,9 +4,9 @@ use serde_json::json;
 
 use super::record::{Key, Kind, LAST_ID, Record};
 use super::state::Version;
-use super::{Case, Code, Outcome, Refusal, changed};
+use super::{ApiError, Code, Context, Outcome, changed};
 
-impl Case<'_> {
+impl Context<'_> {
     pub(super) fn delete_subject(&self, subject: &str) -> Outcome {
         let (last, _) = self.find(subject, None, true)?;
         self.writable(Some(subject))?;
@@ -71,7 +71,7 @@ impl Case<'_> {
     }
 
     /// What is deleted softly is still read by its id, and needs what it refers to. No number: all versions go.
-    fn check_unreferenced(&self, subject: &str, number: Option<i32>, is_permanent: bool) -> Result<(), Refusal> {
+    fn check_unreferenced(&self, subject: &str, number: Option<i32>, is_permanent: bool) -> Result<(), ApiError> {
         let referring = self
             .state
             .referring(subject, |to| number.is_none_or(|number| number == to));

@@ -3,12 +3,12 @@
 //! Invariant: the state is nothing but its topic's records in their order, and the same whichever of them compaction has removed.
 //! A decision holds if its records are appended, as one batch, right behind those of the state that it was made on.
 
+mod cache;
 mod compatibility;
 mod delete;
-mod parsed;
+mod error;
 mod read;
 mod record;
-mod refusal;
 mod register;
 mod request;
 mod route;
@@ -16,13 +16,16 @@ mod settings;
 mod state;
 mod values;
 
-pub use parsed::Parsed;
+pub use cache::SchemaCache;
+pub use error::{ApiError, Code};
 pub use record::Record;
-pub use refusal::{Code, Refusal};
 pub use request::{MAX_BODY_BYTES, ROOTS, Request, is_path};
 pub use route::decide;
 pub use state::State;
-pub use values::{Unfit, Values};
+pub use values::{ValueError, Values};
+
+// Released names.
+pub use self::{ApiError as Refusal, Permissions as Rights, SchemaCache as Parsed, ValueError as Unfit};
 
 /// What somebody wants to do with a subject, or with the registry as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,13 +40,13 @@ pub enum Need {
     Configure,
 }
 
-/// What he may who asks.
-pub trait Rights {
+/// The caller's permissions.
+pub trait Permissions {
     /// Whether he is shown a subject in a list.
     fn sees(&self, subject: &str) -> bool;
 
     /// An error says why he may not. No subject: the registry as a whole.
-    fn demand(&self, need: Need, subject: Option<&str>) -> Result<(), Refusal>;
+    fn demand(&self, need: Need, subject: Option<&str>) -> Result<(), ApiError>;
 }
 
 /// What comes of a request.
@@ -66,15 +69,15 @@ pub struct Change {
     pub records: Vec<Record>,
 }
 
-/// A request, with all that it is decided by.
-struct Case<'c> {
+/// A request, with the state that it is evaluated against.
+struct Context<'c> {
     request: &'c Request,
     state: &'c State,
-    parsed: &'c Parsed,
-    rights: &'c dyn Rights,
+    parsed: &'c SchemaCache,
+    permissions: &'c dyn Permissions,
 }
 
-type Outcome = Result<Decision, Refusal>;
+type Outcome = Result<Decision, ApiError>;
 
 /// An answer that changes nothing.
 fn told(answer: impl serde::Serialize) -> Outcome {

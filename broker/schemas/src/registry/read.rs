@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::record::{Definition, Registered};
-use super::register::Offer;
+use super::register::Submission;
 use super::route::no_such_path;
 use super::state::Version;
-use super::{Case, Code, Decision, Need, Outcome, Refusal, told};
+use super::{ApiError, Code, Context, Decision, Need, Outcome, told};
 use crate::Format;
 
-impl<'c> Case<'c> {
+impl<'c> Context<'c> {
     pub(super) fn subjects(&self) -> Outcome {
         let has = |subject: &str, deleted| self.state.versions(subject, deleted).next().is_some();
         let is_listed = |subject: &&str| match self.request.says("deletedOnly") {
@@ -44,22 +44,22 @@ impl<'c> Case<'c> {
             .map(|it| it.0)
             .collect();
         match numbers.is_empty() {
-            true => Err(Refusal::no_subject(subject)),
+            true => Err(ApiError::no_subject(subject)),
             false => told(self.request.page(numbers)),
         }
     }
 
     /// An id is known also while all of its versions are deleted softly: records have it.
     pub(super) fn by_id(&self, id: &str, rest: &[&str]) -> Outcome {
-        let unknown = || Code::NoSchema.because(format!("Schema {} not found", crate::misfit::clipped(id)));
+        let unknown = || Code::NoSchema.because(format!("Schema {} not found", crate::validation_error::clipped(id)));
         let mut uses: Vec<_> = self.state.uses(id.parse().map_err(|_| unknown())?).collect();
         let (subject, _, version) = *uses.first().ok_or_else(unknown)?;
-        uses.retain(|(subject, ..)| self.rights.sees(subject));
+        uses.retain(|(subject, ..)| self.permissions.sees(subject));
         let version = match uses.first() {
             Some((.., seen)) => seen,
             // He is not told which subject that is.
             None => self
-                .rights
+                .permissions
                 .demand(Need::Read, Some(subject))
                 .map(|()| version)
                 .map_err(|_| {
@@ -98,7 +98,7 @@ impl<'c> Case<'c> {
         self.find(subject, None, self.with_deleted())?;
         let has_all = |version: &Version| {
             let mut asked = self.request.values("key").zip(self.request.values("value"));
-            let metadata = version.kept.definition.metadata.as_ref();
+            let metadata = version.stored.definition.metadata.as_ref();
             metadata.is_some_and(|metadata| asked.all(|(key, value)| metadata["properties"][key] == value))
         };
         let found = self
@@ -111,11 +111,11 @@ impl<'c> Case<'c> {
 
     pub(super) fn look_up(&self, subject: &str) -> Outcome {
         self.find(subject, None, self.with_deleted())?;
-        let offer = Offer::of(self, subject)?;
+        let submitted = Submission::of(self, subject)?;
         let found = self
             .state
             .versions(subject, self.with_deleted())
-            .rfind(|(_, it)| offer.is(self, it));
+            .rfind(|(_, it)| submitted.is(self, it));
         let (number, version) = found.ok_or_else(|| Code::NoSchema.because("Schema not found"))?;
         self.registered(subject, number, version)
     }
@@ -126,9 +126,9 @@ impl<'c> Case<'c> {
         subject: &str,
         number: Option<i32>,
         deleted: bool,
-    ) -> Result<(i32, &'c Version), Refusal> {
+    ) -> Result<(i32, &'c Version), ApiError> {
         let latest = self.state.versions(subject, deleted).next_back();
-        let latest = latest.ok_or_else(|| Refusal::no_subject(subject))?;
+        let latest = latest.ok_or_else(|| ApiError::no_subject(subject))?;
         let Some(number) = number else { return Ok(latest) };
         let found = self
             .state
@@ -152,19 +152,19 @@ impl<'c> Case<'c> {
         Ok(Decision { answer, change: None })
     }
 
-    fn formatted<'v>(&self, version: &'v Version) -> Result<Cow<'v, Definition>, Refusal> {
-        let mut definition = Cow::Borrowed(&version.kept.definition);
+    fn formatted<'v>(&self, version: &'v Version) -> Result<Cow<'v, Definition>, ApiError> {
+        let mut definition = Cow::Borrowed(&version.stored.definition);
         if definition.schema_type == Format::Protobuf && self.request.values("format").any(|it| it == "serialized") {
-            let schema = self.parsed.of(self.state, version).map_err(Refusal::invalid)?;
+            let schema = self.parsed.of(self.state, version).map_err(ApiError::invalid)?;
             definition.to_mut().schema = schema.serialized().unwrap_or_default();
         }
         Ok(definition)
     }
 
     fn visible(&self) -> impl Iterator<Item = &'c str> + use<'c> {
-        let (prefix, rights) = (self.request.prefix(), self.rights);
+        let (prefix, permissions) = (self.request.prefix(), self.permissions);
         let subjects = self.state.subjects.keys().map(|subject| &**subject);
-        subjects.filter(move |subject| subject.starts_with(prefix) && rights.sees(subject))
+        subjects.filter(move |subject| subject.starts_with(prefix) && permissions.sees(subject))
     }
 
     fn with_deleted(&self) -> bool {

@@ -2,11 +2,11 @@
 
 use serde::Deserialize;
 
-use super::parsed::parse;
+use super::cache::parse;
 use super::record::{Definition, Reference, Registered};
 use super::settings::Mode;
 use super::state::Version;
-use super::{Case, Code, Need, Outcome, Refusal, changed, request, told};
+use super::{ApiError, Code, Context, Need, Outcome, changed, request, told};
 use crate::{MAX_SCHEMA_BYTES, Schema};
 
 /// Versions of one subject, and of all; and the bytes of their records.
@@ -19,8 +19,8 @@ const MAX_BESIDE_BYTES: usize = 256 << 10;
 /// The version of a reference that is to be its subject's latest.
 const LATEST: i32 = -1;
 
-/// A schema that a request brings.
-pub(super) struct Offer {
+/// The schema in a request body.
+pub(super) struct Submission {
     pub(super) schema: Schema,
     definition: Definition,
     id: Option<i32>,
@@ -36,13 +36,13 @@ struct Body {
     definition: Definition,
 }
 
-impl Offer {
-    pub(super) fn of(case: &Case<'_>, subject: &str) -> Result<Self, Refusal> {
+impl Submission {
+    pub(super) fn of(context: &Context<'_>, subject: &str) -> Result<Self, ApiError> {
         let Body {
             id,
             version,
             mut definition,
-        } = case.request.body(Code::InvalidSchema)?;
+        } = context.request.body(Code::InvalidSchema)?;
         if definition.schema.len() > MAX_SCHEMA_BYTES || definition.bytes_beside() > MAX_BESIDE_BYTES {
             return Err(Code::SchemaTooLarge.because(format!(
                 "A schema has {MAX_SCHEMA_BYTES} bytes at most, its references, metadata and rules {MAX_BESIDE_BYTES}"
@@ -50,28 +50,28 @@ impl Offer {
         }
         for reference in &mut definition.references {
             reference.subject = request::subject(&reference.subject)?.to_owned();
-            case.rights.demand(Need::Read, Some(&reference.subject))?;
+            context.permissions.demand(Need::Read, Some(&reference.subject))?;
             if reference.version == LATEST
-                && let Ok((latest, _)) = case.find(&reference.subject, None, false)
+                && let Ok((latest, _)) = context.find(&reference.subject, None, false)
             {
                 reference.version = latest;
             }
         }
-        let (schema, _) = parse(case.state, &definition).map_err(Refusal::invalid)?;
+        let (schema, _) = parse(context.state, &definition).map_err(ApiError::invalid)?;
         schema.text().clone_into(&mut definition.schema);
-        Ok(Offer {
+        Ok(Submission {
             schema,
             definition,
             id: id.filter(|id| *id > 0),
             version: version.filter(|version| *version > 0),
-            normalizes: case.request.says("normalize")
-                || case.config(subject, "normalize").is_some_and(|it| *it == true),
+            normalizes: context.request.says("normalize")
+                || context.config(subject, "normalize").is_some_and(|it| *it == true),
         })
     }
 
     /// Whether a version has this schema. Metadata and rules count where the request has some.
-    pub(super) fn is(&self, case: &Case<'_>, version: &Version) -> bool {
-        let (own, other) = (&self.definition, &version.kept.definition);
+    pub(super) fn is(&self, context: &Context<'_>, version: &Version) -> bool {
+        let (own, other) = (&self.definition, &version.stored.definition);
         let references = |of: &'_ Definition| {
             let mut references = of.references.clone();
             if self.normalizes {
@@ -79,29 +79,34 @@ impl Offer {
             }
             references
         };
-        let is_alike = |prints| self.schema.prints().are_same(&prints, self.normalizes);
+        let is_alike = |fingerprints| self.schema.fingerprints().are_same(&fingerprints, self.normalizes);
         own.schema_type == other.schema_type
             && (own.metadata.is_none() || own.metadata == other.metadata)
             && (own.rule_set.is_none() || own.rule_set == other.rule_set)
             && references(own) == references(other)
-            && (own.schema == other.schema || case.parsed.prints(case.state, version).is_some_and(is_alike))
+            && (own.schema == other.schema
+                || context
+                    .parsed
+                    .fingerprints(context.state, version)
+                    .is_some_and(is_alike))
     }
 }
 
-impl Case<'_> {
+impl Context<'_> {
     pub(super) fn register(&self, subject: &str) -> Outcome {
-        let mut offer = Offer::of(self, subject)?;
-        let is_meant = |number, id| offer.id.is_none_or(|it| it == id) && offer.version.is_none_or(|it| it == number);
+        let mut submitted = Submission::of(self, subject)?;
+        let is_meant =
+            |number, id| submitted.id.is_none_or(|it| it == id) && submitted.version.is_none_or(|it| it == number);
         let known = self
             .state
             .versions(subject, false)
-            .rfind(|(number, it)| is_meant(*number, it.id) && offer.is(self, it));
+            .rfind(|(number, it)| is_meant(*number, it.id) && submitted.is(self, it));
         if let Some((number, version)) = known {
             return told(version.told(subject, number));
         }
         let imports = self.writable(Some(subject))? == Mode::Import;
         self.check_room(subject)?;
-        self.check_references(&offer.definition.references, imports)?;
+        self.check_references(&submitted.definition.references, imports)?;
         let last = self
             .state
             .versions(subject, true)
@@ -110,22 +115,22 @@ impl Case<'_> {
         let next = last
             .checked_add(1)
             .ok_or_else(|| Code::NotPermitted.because("The subject's versions are used up"));
-        let version = offer.version.map_or(next.clone(), Ok)?;
-        let (id, definition) = match (imports, offer.id) {
-            (true, Some(id)) => (id, self.imported(subject, version, id, &offer)?),
+        let version = submitted.version.map_or(next.clone(), Ok)?;
+        let (id, definition) = match (imports, submitted.id) {
+            (true, Some(id)) => (id, self.imported(subject, version, id, &submitted)?),
             (true, None) => {
                 return Err(
                     Code::NotPermitted.because(format!("Subject '{subject}' is in the mode IMPORT: name an id"))
                 );
             }
             (false, None) if next == Ok(version) => {
-                self.check_compatible(subject, &offer.schema)?;
+                self.check_compatible(subject, &submitted.schema)?;
                 if let Some((_, latest)) = self.state.versions(subject, false).next_back() {
-                    let (own, before) = (&mut offer.definition, &latest.kept.definition);
+                    let (own, before) = (&mut submitted.definition, &latest.stored.definition);
                     own.metadata = own.metadata.take().or_else(|| before.metadata.clone());
                     own.rule_set = own.rule_set.take().or_else(|| before.rule_set.clone());
                 }
-                self.id_of(subject, &offer)?
+                self.id_of(subject, &submitted)?
             }
             (false, _) => {
                 let reason =
@@ -149,20 +154,20 @@ impl Case<'_> {
     }
 
     /// The id that the schema has already, with its text there; or a new one.
-    fn id_of<'o>(&'o self, subject: &str, offer: &'o Offer) -> Result<(i32, &'o Definition), Refusal> {
+    fn id_of<'o>(&'o self, subject: &str, submitted: &'o Submission) -> Result<(i32, &'o Definition), ApiError> {
         let anywhere = self
             .state
             .all()
             .map(|(.., it)| it)
-            .find(|it| it.kept.definition == offer.definition);
+            .find(|it| it.stored.definition == submitted.definition);
         let mut own = self.state.versions(subject, true).map(|(_, it)| it);
-        if let Some(same) = anywhere.or_else(|| own.rfind(|it| it.is_deleted && offer.is(self, it))) {
-            return Ok((same.id, &same.kept.definition));
+        if let Some(same) = anywhere.or_else(|| own.rfind(|it| it.is_deleted && submitted.is(self, it))) {
+            return Ok((same.id, &same.stored.definition));
         }
         let id = self.state.last_id.checked_add(1);
         Ok((
             id.ok_or_else(|| Code::NotPermitted.because("The ids are used up"))?,
-            &offer.definition,
+            &submitted.definition,
         ))
     }
 
@@ -172,28 +177,28 @@ impl Case<'_> {
         subject: &str,
         number: i32,
         id: i32,
-        offer: &'o Offer,
-    ) -> Result<&'o Definition, Refusal> {
+        submitted: &'o Submission,
+    ) -> Result<&'o Definition, ApiError> {
         // An id that is below the last may be one of another's, whose records would be read by this schema.
-        self.rights.demand(Need::Configure, None)?;
+        self.permissions.demand(Need::Configure, None)?;
         if self.state.version(subject, number).is_some_and(|it| it.id != id) {
             return Err(Code::NotPermitted.because(format!("Version {number} of '{subject}' has another id")));
         }
         match self.state.uses(id).next() {
-            None => Ok(&offer.definition),
-            Some((.., known)) if offer.is(self, known) => Ok(&known.kept.definition),
+            None => Ok(&submitted.definition),
+            Some((.., known)) if submitted.is(self, known) => Ok(&known.stored.definition),
             Some(_) => Err(Code::NotPermitted.because(format!("The id {id} is another schema's"))),
         }
     }
 
-    fn check_references(&self, references: &[Reference], imports: bool) -> Result<(), Refusal> {
+    fn check_references(&self, references: &[Reference], imports: bool) -> Result<(), ApiError> {
         let is_deleted = |to: &&Reference| {
             self.state
                 .version(&to.subject, to.version)
                 .is_some_and(|it| it.is_deleted)
         };
         match references.iter().find(is_deleted).filter(|_| !imports) {
-            Some(to) => Err(Refusal::invalid(format!(
+            Some(to) => Err(ApiError::invalid(format!(
                 "it refers to version {} of '{}', which is deleted",
                 to.version, to.subject
             ))),
@@ -201,8 +206,8 @@ impl Case<'_> {
         }
     }
 
-    fn check_room(&self, subject: &str) -> Result<(), Refusal> {
-        let sizes = self.state.all().map(|(subject, _, it)| subject.len() + it.kept.bytes);
+    fn check_room(&self, subject: &str) -> Result<(), ApiError> {
+        let sizes = self.state.all().map(|(subject, _, it)| subject.len() + it.stored.bytes);
         let (count, bytes) = sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
         match count < MAX_ALL_VERSIONS && bytes < MAX_ALL_BYTES && self.state.versions(subject, true).count() < MAX_VERSIONS {
             true => Ok(()),

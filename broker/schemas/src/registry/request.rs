@@ -4,7 +4,7 @@ use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
 use super::state::IN_CONTEXT;
-use super::{Code, Refusal};
+use super::{ApiError, Code};
 use crate::MAX_SCHEMA_BYTES;
 
 /// Bytes of a request's body: a schema's quotes and lines are escaped there.
@@ -43,7 +43,7 @@ pub struct Request {
 
 impl Request {
     /// `target`: the path with its query, as they were sent.
-    pub fn new(method: &str, target: &str, body: Vec<u8>) -> Result<Self, Refusal> {
+    pub fn new(method: &str, target: &str, body: Vec<u8>) -> Result<Self, ApiError> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let pair = |pair: &str| {
             let pair = pair.replace('+', " ");
@@ -57,7 +57,7 @@ impl Request {
                 .filter(|it| !it.is_empty())
                 .map(decoded)
                 .collect::<Result<_, _>>()?,
-            query: query.split('&').map(pair).collect::<Result<_, Refusal>>()?,
+            query: query.split('&').map(pair).collect::<Result<_, ApiError>>()?,
             body,
         })
     }
@@ -89,7 +89,7 @@ impl Request {
         behind.take(number("limit").unwrap_or(usize::MAX)).collect()
     }
 
-    pub(super) fn body<T: DeserializeOwned>(&self, unfitting: Code) -> Result<T, Refusal> {
+    pub(super) fn body<T: DeserializeOwned>(&self, unfitting: Code) -> Result<T, ApiError> {
         serde_json::from_slice(&self.body).map_err(|error| {
             let code = if error.is_data() { unfitting } else { Code::BadRequest };
             code.because(format!("The request's body does not read: {error}"))
@@ -98,7 +98,7 @@ impl Request {
 }
 
 /// The subject that a path names so.
-pub(super) fn subject(segment: &str) -> Result<&str, Refusal> {
+pub(super) fn subject(segment: &str) -> Result<&str, ApiError> {
     let name = segment.strip_prefix(DEFAULT_CONTEXT).unwrap_or(segment);
     if name.starts_with(IN_CONTEXT) || name.starts_with(ANY_CONTEXT) {
         return Err(Code::InvalidSubject.because("Contexts are not served: name the subject without one"));
@@ -112,16 +112,16 @@ pub(super) fn subject(segment: &str) -> Result<&str, Refusal> {
 }
 
 /// The version that a path names so; `None` is the latest.
-pub(super) fn version(segment: &str) -> Result<Option<i32>, Refusal> {
+pub(super) fn version(segment: &str) -> Result<Option<i32>, ApiError> {
     match segment.trim().parse() {
         Ok(number @ 1..) => Ok(Some(number)),
         Ok(-1) => Ok(None),
         _ if segment.eq_ignore_ascii_case("latest") => Ok(None),
-        _ => Err(Refusal::invalid_version(segment)),
+        _ => Err(ApiError::invalid_version(segment)),
     }
 }
 
-fn decoded(text: &str) -> Result<String, Refusal> {
+fn decoded(text: &str) -> Result<String, ApiError> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded
         .map(Into::into)

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::compatibility::Level;
 use super::record::{Key, Kind};
 use super::state::Settings;
-use super::{Case, Code, Outcome, Refusal, changed, told};
+use super::{ApiError, Code, Context, Outcome, changed, told};
 
 /// Configs and modes together.
 const MAX_SETTINGS: usize = 200_000;
@@ -23,7 +23,7 @@ pub(super) enum Mode {
     Import,
 }
 
-impl Case<'_> {
+impl Context<'_> {
     /// What holds for a subject.
     pub(super) fn config(&self, subject: &str, name: &str) -> Option<&Value> {
         [Some(subject), None]
@@ -32,7 +32,7 @@ impl Case<'_> {
     }
 
     /// The mode, unless that lets nothing be changed.
-    pub(super) fn writable(&self, subject: Option<&str>) -> Result<Mode, Refusal> {
+    pub(super) fn writable(&self, subject: Option<&str>) -> Result<Mode, ApiError> {
         // One that is not known here allows nothing.
         let mode = |of| Some(Mode::deserialize(self.said(Kind::Mode, of, "mode")?).unwrap_or(Mode::Readonly));
         let overriding = mode(None).filter(|mode| *mode == Mode::ReadonlyOverride);
@@ -102,7 +102,7 @@ impl Case<'_> {
     pub(super) fn delete_settings(&self, kind: Kind, subject: Option<&str>) -> Outcome {
         let before = self
             .own(kind, subject)
-            .map_err(|_| Refusal::no_subject(subject.unwrap_or_default()))?;
+            .map_err(|_| ApiError::no_subject(subject.unwrap_or_default()))?;
         let what = match kind {
             Kind::Mode => "DeleteSchemaMode",
             _ => self.writable(subject).map(|_| "DeleteSchemaConfig")?,
@@ -122,7 +122,7 @@ impl Case<'_> {
     }
 
     /// What is in force, where a subject has settings of this kind.
-    fn own(&self, kind: Kind, subject: Option<&str>) -> Result<Settings, Refusal> {
+    fn own(&self, kind: Kind, subject: Option<&str>) -> Result<Settings, ApiError> {
         match subject.filter(|_| self.state.settings(kind, subject).is_none()) {
             None => Ok(self.in_force(kind, subject)),
             Some(subject) if kind == Kind::Mode => {

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::record::{Definition, Key, Kind, LAST_ID, Record, Registered};
-use crate::schema::Prints;
+use crate::schema::Fingerprints;
 
 /// So the names of subjects begin that lie in a context, where ids are counted apart. They are not served.
 pub(super) const IN_CONTEXT: &str = ":.";
@@ -34,20 +34,20 @@ pub struct State {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Version {
     pub(super) id: i32,
-    pub(super) kept: Arc<Kept>,
+    pub(super) stored: Arc<StoredSchema>,
     pub(super) is_deleted: bool,
 }
 
-/// A schema, which versions with the same id share.
+/// A schema, shared by all versions with its ID.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct StoredSchema {
     pub(super) definition: Definition,
     pub(super) bytes: usize,
     /// Known once it was parsed.
-    pub(super) prints: OnceLock<Prints>,
+    pub(super) fingerprints: OnceLock<Fingerprints>,
 }
 
-impl PartialEq for Kept {
+impl PartialEq for StoredSchema {
     fn eq(&self, other: &Self) -> bool {
         self.definition == other.definition
     }
@@ -59,7 +59,7 @@ impl Version {
             subject,
             version,
             id: self.id,
-            definition: &self.kept.definition,
+            definition: &self.stored.definition,
             deleted: self.is_deleted.then_some(true),
         }
     }
@@ -133,20 +133,20 @@ impl State {
         let shared = self
             .uses(id)
             .next()
-            .map(|(.., it)| &it.kept)
-            .filter(|kept| kept.definition == definition);
-        let (bytes, prints) = (definition.schema.len() + definition.bytes_beside(), OnceLock::new());
-        let kept = shared.cloned().unwrap_or_else(|| {
-            Arc::new(Kept {
+            .map(|(.., it)| &it.stored)
+            .filter(|stored| stored.definition == definition);
+        let (bytes, fingerprints) = (definition.schema.len() + definition.bytes_beside(), OnceLock::new());
+        let stored = shared.cloned().unwrap_or_else(|| {
+            Arc::new(StoredSchema {
                 definition,
                 bytes,
-                prints,
+                fingerprints,
             })
         });
         let is_deleted = value["deleted"] == true;
         let name: Arc<str> = subject.into();
         self.uses.insert((id, name.clone(), version));
-        Arc::make_mut(self.subjects.entry(name).or_default()).insert(version, Version { id, kept, is_deleted });
+        Arc::make_mut(self.subjects.entry(name).or_default()).insert(version, Version { id, stored, is_deleted });
     }
 
     fn remove(&mut self, subject: &str, version: i32) {
@@ -211,7 +211,7 @@ impl State {
     /// Those that refer to a version of a subject that is meant.
     pub(super) fn referring(&self, subject: &str, is_meant: impl Fn(i32) -> bool) -> Vec<(&str, i32, &Version)> {
         let refers = |it: &Version| {
-            it.kept
+            it.stored
                 .definition
                 .references
                 .iter()

@@ -5,17 +5,17 @@ mod replay;
 
 use serde_json::{Value, json};
 
-use super::{Code, Need, Parsed, Record, Refusal, Request, Rights, State, decide};
+use super::{ApiError, Code, Need, Permissions, Record, Request, SchemaCache, State, decide};
 
 /// Allows all but the subjects that begin with `secret`.
 struct Most;
 
-impl Rights for Most {
+impl Permissions for Most {
     fn sees(&self, subject: &str) -> bool {
         !subject.starts_with("secret")
     }
 
-    fn demand(&self, _: Need, subject: Option<&str>) -> Result<(), Refusal> {
+    fn demand(&self, _: Need, subject: Option<&str>) -> Result<(), ApiError> {
         subject
             .is_none_or(|it| self.sees(it))
             .then_some(())
@@ -28,7 +28,7 @@ impl Rights for Most {
 struct Registry {
     log: Vec<Record>,
     state: State,
-    parsed: Parsed,
+    parsed: SchemaCache,
 }
 
 impl Registry {

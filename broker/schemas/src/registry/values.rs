@@ -4,16 +4,16 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::state::Version;
-use super::{Parsed, State};
-use crate::{Effort, Invalid, Misfit, Schema, framed};
+use super::{SchemaCache, State};
+use crate::{Invalid, Schema, ValidationError, WorkBudget, framed};
 
 /// What it costs to have another schema than the value before, and to parse one again that had to make room for others.
 const CHANGE_STEPS: u64 = 16;
 const REPARSE_STEPS: u64 = 1 << 20;
 
-/// Why a value is not taken, or not shown.
+/// Why a record value cannot be validated, decoded or encoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unfit {
+pub enum ValueError {
     /// It is not in the wire format.
     #[error("its value does not begin with a zero and the four bytes of a schema's id")]
     NotFramed,
@@ -30,7 +30,7 @@ pub enum Unfit {
     Unparsed(i32, Invalid),
     /// It is no value of its schema.
     #[error("its value does not fit the schema {0}: {1}")]
-    Misfit(i32, Misfit),
+    Misfit(i32, ValidationError),
     /// There is no schema to write it with.
     #[error("the subject {0} has no schema to write it with")]
     NoVersion(String),
@@ -46,8 +46,8 @@ pub enum Unfit {
 #[derive(Debug)]
 pub struct Values<'v> {
     state: &'v State,
-    parsed: &'v Parsed,
-    effort: Effort,
+    parsed: &'v SchemaCache,
+    budget: WorkBudget,
     is_in_passing: bool,
     last: Option<(i32, Arc<Schema>)>,
     met: HashSet<i32>,
@@ -55,30 +55,30 @@ pub struct Values<'v> {
 
 impl<'v> Values<'v> {
     /// For values of so many bytes together, on a thread that nobody waits for.
-    pub fn new(state: &'v State, parsed: &'v Parsed, bytes: usize) -> Self {
+    pub fn new(state: &'v State, parsed: &'v SchemaCache, bytes: usize) -> Self {
         Values {
             state,
             parsed,
-            effort: Effort::for_bytes(bytes),
+            budget: WorkBudget::for_bytes(bytes),
             is_in_passing: false,
             last: None,
             met: HashSet::new(),
         }
     }
 
-    /// On any thread: what takes more than a moment ends with [`Unfit::TakesLonger`].
-    pub fn in_passing(state: &'v State, parsed: &'v Parsed, bytes: usize) -> Self {
+    /// On any thread: what takes more than a moment ends with [`ValueError::TakesLonger`].
+    pub fn in_passing(state: &'v State, parsed: &'v SchemaCache, bytes: usize) -> Self {
         Values {
-            effort: Effort::little(bytes),
+            budget: WorkBudget::little(bytes),
             is_in_passing: true,
             ..Values::new(state, parsed, 0)
         }
     }
 
     /// The same where what takes more than a moment is done without. A schema is parsed for it.
-    pub fn briefly(state: &'v State, parsed: &'v Parsed) -> Self {
+    pub fn briefly(state: &'v State, parsed: &'v SchemaCache) -> Self {
         Values {
-            effort: Effort::little(usize::MAX),
+            budget: WorkBudget::little(usize::MAX),
             ..Values::new(state, parsed, 0)
         }
     }
@@ -88,42 +88,45 @@ impl<'v> Values<'v> {
         mut self,
         subject: &str,
         values: impl Iterator<Item = Option<B>>,
-    ) -> Result<(), (usize, Unfit)> {
+    ) -> Result<(), (usize, ValueError)> {
         for (place, value) in values.enumerate() {
             let Some(value) = value else { continue };
             self.with(value.as_ref(), Some(subject), Schema::check)
-                .map_err(|unfit| (place, unfit))?;
+                .map_err(|error| (place, error))?;
         }
         Ok(())
     }
 
     /// A value as JSON, whichever subject has its schema.
-    pub fn json_of(mut self, value: &[u8]) -> Result<String, Unfit> {
+    pub fn json_of(mut self, value: &[u8]) -> Result<String, ValueError> {
         self.with(value, None, Schema::to_json)
     }
 
     /// A value as a row of a table, whichever subject has its schema.
-    pub fn row_of(&mut self, value: &[u8]) -> Result<String, Unfit> {
+    pub fn row_of(&mut self, value: &[u8]) -> Result<String, ValueError> {
         self.with(value, None, Schema::to_row)
     }
 
     /// Whether each is one. An error has the place of the first that is none.
-    pub fn check_rows<B: AsRef<[u8]>>(mut self, values: impl Iterator<Item = Option<B>>) -> Result<(), (usize, Unfit)> {
+    pub fn check_rows<B: AsRef<[u8]>>(
+        mut self,
+        values: impl Iterator<Item = Option<B>>,
+    ) -> Result<(), (usize, ValueError)> {
         for (place, value) in values.enumerate() {
             let Some(value) = value else { continue };
-            self.row_of(value.as_ref()).map_err(|unfit| (place, unfit))?;
+            self.row_of(value.as_ref()).map_err(|error| (place, error))?;
         }
         Ok(())
     }
 
     /// A row as a value of the latest version of a subject. `before`: the value that it is a change of.
-    pub fn value_of(mut self, subject: &str, row: &[u8], before: Option<&[u8]>) -> Result<Vec<u8>, Unfit> {
+    pub fn value_of(mut self, subject: &str, row: &[u8], before: Option<&[u8]>) -> Result<Vec<u8>, ValueError> {
         let latest = self.state.versions(subject, false).next_back();
-        let (_, latest) = latest.ok_or_else(|| Unfit::NoVersion(subject.to_owned()))?;
-        let (id, rules) = (latest.id, latest.kept.definition.rule_set.as_ref());
+        let (_, latest) = latest.ok_or_else(|| ValueError::NoVersion(subject.to_owned()))?;
+        let (id, rules) = (latest.id, latest.stored.definition.rule_set.as_ref());
         let has = |kind: &str| rules.is_some_and(|rules| rules[kind].get(0).is_some());
         if has("domainRules") || has("encodingRules") {
-            return Err(Unfit::HasRules(id));
+            return Err(ValueError::HasRules(id));
         }
         let schema = self.schema(id, None)?;
         let before = match before.and_then(framed) {
@@ -131,8 +134,8 @@ impl<'v> Values<'v> {
             None => None,
         };
         let before = before.as_ref().map(|(schema, payload)| (&**schema, *payload));
-        let payload = schema.payload_of(row, before, &mut self.effort);
-        let payload = payload.map_err(|misfit| self.told(id, misfit))?;
+        let payload = schema.payload_of(row, before, &mut self.budget);
+        let payload = payload.map_err(|error| self.told(id, error))?;
         Ok([&[0][..], &id.to_be_bytes(), &payload].concat())
     }
 
@@ -140,19 +143,19 @@ impl<'v> Values<'v> {
         &mut self,
         value: &[u8],
         subject: Option<&str>,
-        read: impl FnOnce(&Schema, &[u8], &mut Effort) -> Result<T, Misfit>,
-    ) -> Result<T, Unfit> {
-        let (id, payload) = framed(value).ok_or(Unfit::NotFramed)?;
+        read: impl FnOnce(&Schema, &[u8], &mut WorkBudget) -> Result<T, ValidationError>,
+    ) -> Result<T, ValueError> {
+        let (id, payload) = framed(value).ok_or(ValueError::NotFramed)?;
         let schema = match self.last.take() {
             Some((last, schema)) if last == id => schema,
             _ => self.schema(id, subject)?,
         };
-        let outcome = read(&schema, payload, &mut self.effort).map_err(|misfit| self.told(id, misfit));
+        let outcome = read(&schema, payload, &mut self.budget).map_err(|error| self.told(id, error));
         self.last = Some((id, schema));
         outcome
     }
 
-    fn schema(&mut self, id: i32, subject: Option<&str>) -> Result<Arc<Schema>, Unfit> {
+    fn schema(&mut self, id: i32, subject: Option<&str>) -> Result<Arc<Schema>, ValueError> {
         let (state, mut steps) = (self.state, CHANGE_STEPS);
         let found: Option<&Version> = match subject {
             Some(subject) => state
@@ -163,24 +166,24 @@ impl<'v> Values<'v> {
             None => state.uses(id).next().map(|(.., it)| it),
         };
         let subject = || subject.map(str::to_owned);
-        let version = found.ok_or_else(|| Unfit::Unknown { id, subject: subject() })?;
+        let version = found.ok_or_else(|| ValueError::Unknown { id, subject: subject() })?;
         let at_hand = self.parsed.at_hand(version);
         if at_hand.is_none() && (self.is_in_passing || !self.met.insert(id)) {
             steps += REPARSE_STEPS;
         }
-        self.effort.spend(steps).map_err(|misfit| self.told(id, misfit))?;
+        self.budget.spend(steps).map_err(|error| self.told(id, error))?;
         let parse = || {
             self.parsed
                 .of(state, version)
-                .map_err(|invalid| Unfit::Unparsed(id, invalid))
+                .map_err(|invalid| ValueError::Unparsed(id, invalid))
         };
         at_hand.map_or_else(parse, Ok)
     }
 
-    fn told(&self, id: i32, misfit: Misfit) -> Unfit {
-        match misfit {
-            Misfit::TooCostly if self.is_in_passing => Unfit::TakesLonger,
-            misfit => Unfit::Misfit(id, misfit),
+    fn told(&self, id: i32, error: ValidationError) -> ValueError {
+        match error {
+            ValidationError::TooCostly if self.is_in_passing => ValueError::TakesLonger,
+            error => ValueError::Misfit(id, error),
         }
     }
 }

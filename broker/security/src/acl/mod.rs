@@ -9,7 +9,7 @@ mod filter;
 mod hosts;
 mod index;
 mod rule;
-mod words;
+mod types;
 
 #[cfg(test)]
 mod tests;
@@ -18,4 +18,4 @@ pub use authorizer::{Authorizer, Caller, Policy, PolicyError, Verdict};
 pub use filter::{Filter, Names};
 pub use hosts::Hosts;
 pub use rule::{ALL, CLUSTER, Rule, RuleError};
-pub use words::{Operation, Pattern, Permission, ResourceType};
+pub use types::{Operation, Pattern, Permission, ResourceType};

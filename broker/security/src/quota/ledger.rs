@@ -8,9 +8,9 @@ use std::hash::{BuildHasher, RandomState};
 
 use parking_lot::Mutex;
 
-use super::bucket::Bucket;
 use super::rate::{Rate, Windows};
 use super::rules::{Allowance, Kind};
+use super::token_bucket::Bucket;
 
 /// The most accounts under defaults. Those whom a quota names have theirs in any case.
 pub const MAX_ACCOUNTS: usize = 1 << 16;

@@ -4,10 +4,10 @@
 //! an account for each, of a [`Rate`] or a bucket of tokens. Invariant: whatever ids clients choose, the ledger has a bounded size, and
 //! nobody is without an account for that.
 
-mod bucket;
 mod ledger;
 mod rate;
 mod rules;
+mod token_bucket;
 
 #[cfg(test)]
 mod tests;

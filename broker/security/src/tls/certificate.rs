@@ -10,9 +10,9 @@ use x509_parser::time::ASN1Time;
 
 use super::{TlsError, name};
 
-/// A certificate that was read. Nothing of it is verified.
+/// A certificate's subject, issuer, hosts, validity and public key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Facts {
+pub(super) struct CertificateInfo {
     pub subject: String,
     pub issuer: String,
     /// The most specific one of the subject.
@@ -32,7 +32,7 @@ pub(super) struct Facts {
     pub constrains_names: bool,
 }
 
-impl Facts {
+impl CertificateInfo {
     pub(super) fn of(der: &[u8]) -> Option<Self> {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
         let (mut hosts, mut addresses) = (Vec::new(), Vec::new());
@@ -49,7 +49,7 @@ impl Facts {
         }
         let common_name = parsed.subject().iter_common_name().last();
         let is_version_1 = parsed.version().0 == 0 && parsed.extensions().is_empty();
-        Some(Facts {
+        Some(CertificateInfo {
             subject: name::written(parsed.subject().as_raw())?,
             issuer: name::written(parsed.issuer().as_raw())?,
             common_name: common_name.and_then(|it| it.as_str().ok()).map(str::to_ascii_lowercase),

@@ -8,10 +8,10 @@ use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 
-use super::revoked::Revoked;
-use super::stores::{Own, Stores, TRUST_STORE};
+use super::crl::Revoked;
+use super::stores::{LocalIdentity, Stores, TRUST_STORE};
 use super::trust::Trust;
-use super::{TlsError, choices};
+use super::{TlsError, cipher_suites};
 use crate::Properties;
 
 const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
@@ -33,7 +33,7 @@ pub fn server_name(host: &str) -> io::Result<ServerName<'static>> {
 
 pub(super) fn configure(
     properties: &Properties,
-    own: Option<&Own>,
+    own: Option<&LocalIdentity>,
     mut trust: Trust,
 ) -> Result<Arc<ClientConfig>, TlsError> {
     let algorithm = properties.exact(IDENTIFICATION).unwrap_or("https");
@@ -48,7 +48,7 @@ pub(super) fn configure(
             ));
         }
     };
-    let builder = choices::begin(properties, ClientConfig::builder_with_provider)?;
+    let builder = cipher_suites::begin(properties, ClientConfig::builder_with_provider)?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
     let mut config = match own {
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))),

@@ -3,17 +3,17 @@
 //! Invariant: what is in force is always whole. Stores that cannot be read, or that do not fit, change nothing.
 
 mod certificate;
-mod choices;
+mod cipher_suites;
 mod client;
+mod crl;
 mod der;
+mod diagnostics;
 mod error;
-mod explain;
 mod jks;
 mod name;
 mod pem;
 mod pkcs12;
-mod revoked;
-mod rules;
+mod principal_mapping;
 mod server;
 mod stores;
 #[cfg(test)]
@@ -21,6 +21,6 @@ pub(crate) mod tests;
 mod trust;
 
 pub use client::{client_config, server_name};
+pub use diagnostics::{begins_a_record, explain, refusal};
 pub use error::{StoreError, TlsError};
-pub use explain::{begins_a_record, explain, refusal};
 pub use server::Server;

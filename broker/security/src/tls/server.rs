@@ -13,11 +13,11 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 
-use super::certificate::Facts;
-use super::rules::{RULES, Rules};
-use super::stores::{KEY_STORE, Own, Stores, TRUST_STORE};
+use super::certificate::CertificateInfo;
+use super::principal_mapping::{RULES, Rules};
+use super::stores::{KEY_STORE, LocalIdentity, Stores, TRUST_STORE};
 use super::trust::Trust;
-use super::{TlsError, choices, client, explain};
+use super::{TlsError, cipher_suites, client, diagnostics};
 use crate::{Identity, Principal, Proof, Properties};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
@@ -31,7 +31,7 @@ pub struct Server {
 
 struct State {
     properties: Properties,
-    own: Own,
+    own: LocalIdentity,
     trust: Option<Trust>,
     rules: Rules,
     config: Arc<ServerConfig>,
@@ -65,7 +65,7 @@ impl Server {
         let Some(certificate) = chain.and_then(<[_]>::first) else {
             return Ok(Identity::anonymous());
         };
-        let subject = Facts::of(certificate).ok_or(TlsError::Unreadable)?.subject;
+        let subject = CertificateInfo::of(certificate).ok_or(TlsError::Unreadable)?.subject;
         let name = self.in_force.load().rules.apply(&subject);
         Ok(Identity {
             principal: Principal::user(name.ok_or(TlsError::NoRule(subject))?),
@@ -123,7 +123,7 @@ impl Server {
     pub fn begin_anew(&self, properties: &Properties) -> Result<(), TlsError> {
         let mut seen = self.seen.lock();
         let new = Self::open(properties, self.dialling().is_some())?;
-        let in_time = |server: &Self| server.in_force.load().own.facts.check_own_time(UnixTime::now());
+        let in_time = |server: &Self| server.in_force.load().own.info.check_own_time(UnixTime::now());
         if in_time(self).is_ok() {
             in_time(&new)?;
         }
@@ -134,13 +134,13 @@ impl Server {
 
     /// When the certificate in force ends, in milliseconds since 1970.
     pub fn expires_at(&self) -> i64 {
-        self.in_force.load().own.facts.not_after.saturating_mul(1000)
+        self.in_force.load().own.info.not_after.saturating_mul(1000)
     }
 
     fn open(properties: &Properties, between_nodes: bool) -> Result<Self, TlsError> {
         let stores = Stores::read(properties)?;
         let state = State::new(properties, &stores, between_nodes)?;
-        match state.own.facts.check_own_time(UnixTime::now()) {
+        match state.own.info.check_own_time(UnixTime::now()) {
             Ok(()) => state.check_accepts(&state)?,
             Err(error) => tracing::warn!("{error}"),
         }
@@ -154,7 +154,7 @@ impl Server {
 impl fmt::Debug for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Server")
-            .field(&self.in_force.load().own.facts.subject)
+            .field(&self.in_force.load().own.info.subject)
             .finish()
     }
 }
@@ -178,7 +178,12 @@ impl State {
         next.check_accepts(&next).is_ok().then_some(next)
     }
 
-    fn of(properties: &Properties, own: Own, trust: Option<Trust>, between_nodes: bool) -> Result<Self, TlsError> {
+    fn of(
+        properties: &Properties,
+        own: LocalIdentity,
+        trust: Option<Trust>,
+        between_nodes: bool,
+    ) -> Result<Self, TlsError> {
         let insists = match properties.get(CLIENT_AUTH).map(str::to_ascii_lowercase).as_deref() {
             _ if between_nodes => Some(true),
             None | Some("none") => None,
@@ -186,7 +191,7 @@ impl State {
             Some("required") => Some(true),
             Some(_) => return Err(TlsError::setting(CLIENT_AUTH, "it is required, requested or none")),
         };
-        let builder = choices::begin(properties, ServerConfig::builder_with_provider)?;
+        let builder = cipher_suites::begin(properties, ServerConfig::builder_with_provider)?;
         let builder = match (insists, trust.clone()) {
             (None, _) => builder.with_no_client_auth(),
             (Some(insists), Some(mut trust)) => {
@@ -220,7 +225,7 @@ impl State {
     /// What may take its place without locking out those who connect today.
     fn successor(&self, properties: &Properties, stores: &Stores) -> Result<Self, TlsError> {
         let next = State::new(properties, stores, self.dialling.is_some())?;
-        let (old, new) = (&self.own.facts, &next.own.facts);
+        let (old, new) = (&self.own.info, &next.own.info);
         let allows = |name| {
             self.properties
                 .get(name)
@@ -256,6 +261,6 @@ impl State {
         let as_both = as_server.and_then(|_| trust.verify_client_cert(certificate, issuers, now));
         as_both
             .map(drop)
-            .map_err(|error| TlsError::NotMutual(explain::in_words(&error)))
+            .map_err(|error| TlsError::NotMutual(diagnostics::in_words(&error)))
     }
 }

@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use zeroize::Zeroizing;
 
-use super::certificate::Facts;
+use super::certificate::CertificateInfo;
 use super::trust::Trust;
 use super::{StoreError, TlsError, jks, pem, pkcs12};
 use crate::{Properties, read_file};
@@ -37,11 +37,11 @@ pub(super) struct Entry {
     pub certificates: Vec<Vec<u8>>,
 }
 
-/// What one end shows of itself.
+/// This side's private key and certificate chain.
 #[derive(Clone)]
-pub(super) struct Own {
+pub(super) struct LocalIdentity {
     pub key: Arc<CertifiedKey>,
-    pub facts: Facts,
+    pub info: CertificateInfo,
 }
 
 /// The bytes of both stores, as they were at one time.
@@ -91,10 +91,10 @@ impl<'a> Stores<'a> {
     }
 
     /// The key with its chain, if a key store is named.
-    pub(super) fn own(&self) -> Result<Option<Own>, TlsError> {
+    pub(super) fn own(&self) -> Result<Option<LocalIdentity>, TlsError> {
         let (of_store, of_key) = (self.password("ssl.keystore.password"), self.password(KEY_PASSWORD));
         Source::open(self.keys.as_ref(), |kind, bytes| {
-            Own::of(match kind {
+            LocalIdentity::of(match kind {
                 Type::Pem => pem::entry(bytes, of_key.text)?,
                 Type::Pkcs12 => pkcs12::entry(bytes, of_store)?,
                 Type::Jks => jks::entry(bytes, of_store, of_key)?,
@@ -169,20 +169,20 @@ impl Type {
     }
 }
 
-impl Own {
+impl LocalIdentity {
     /// Finds the key's certificate, and then issuer after issuer: a store has them in any order, and others beside them.
     fn of(entry: Entry) -> Result<Self, StoreError> {
         let key = any_supported_type(&Zeroizing::new(entry.key)).map_err(|_| StoreError::KindOfKey)?;
         let public = key.public_key().ok_or(StoreError::KindOfKey)?.to_vec();
-        let read = |der: Vec<u8>| Some((Facts::of(&der)?, CertificateDer::from(der)));
+        let read = |der: Vec<u8>| Some((CertificateInfo::of(&der)?, CertificateDer::from(der)));
         let rest: Option<Vec<_>> = entry.certificates.into_iter().map(read).collect();
         let mut rest = rest.ok_or(StoreError::Damaged("a certificate"))?;
-        let Some(own) = rest.iter().position(|(facts, _)| facts.key == public) else {
+        let Some(own) = rest.iter().position(|(info, _)| info.key == public) else {
             let (first, _) = rest.first().ok_or(StoreError::NoCertificate)?;
             return Err(StoreError::KeyDoesNotFit(first.subject.clone()));
         };
-        let (facts, der) = rest.remove(own);
-        let (mut chain, mut last) = (vec![der], facts.clone());
+        let (info, der) = rest.remove(own);
+        let (mut chain, mut last) = (vec![der], info.clone());
         while let Some(issuer) = rest
             .iter()
             .position(|it| it.0.subject.eq_ignore_ascii_case(&last.issuer))
@@ -194,6 +194,6 @@ impl Own {
             last = issuer;
         }
         let key = Arc::new(CertifiedKey::new(chain, key));
-        Ok(Own { key, facts })
+        Ok(LocalIdentity { key, info })
     }
 }

@@ -16,9 +16,9 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
 };
 
-use super::certificate::Facts;
+use super::certificate::CertificateInfo;
+use super::crl::Revoked;
 use super::der;
-use super::revoked::Revoked;
 
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
     LazyLock::new(|| crypto::aws_lc_rs::default_provider().signature_verification_algorithms);
@@ -46,7 +46,8 @@ pub(super) struct Trust {
 #[error(
     "its certificate ({subject}) is from an issuer that is not trusted here ({issuer}); put the issuer's certificate into ssl.truststore.location"
 )]
-pub(super) struct Stranger {
+/// The peer's certificate has an issuer that is not trusted.
+pub(super) struct UntrustedIssuer {
     subject: String,
     issuer: String,
 }
@@ -55,7 +56,7 @@ impl Trust {
     /// `None` where there is none. One that is no issuer's stands for itself alone: else its owner could sign any name.
     pub(super) fn of_store(listed: Vec<Vec<u8>>) -> Option<Self> {
         let certificates = || listed.iter().map(|it| CertificateDer::from(&it[..]));
-        let issuers = certificates().filter(|it| Facts::of(it).is_some_and(|facts| facts.may_issue));
+        let issuers = certificates().filter(|it| CertificateInfo::of(it).is_some_and(|info| info.may_issue));
         let (trust, hints) = (Self::of_roots(roots(issuers)), roots(certificates()).subjects());
         (!hints.is_empty()).then_some(Trust { listed, hints, ..trust })
     }
@@ -81,8 +82,8 @@ impl Trust {
     }
 
     /// Whether the store vouches for it in one of Java's ways.
-    fn vouches(&self, certificate: &[u8], facts: &Facts) -> bool {
-        let is_of_version_1 = facts.is_version_1 && !self.listed.is_empty();
+    fn vouches(&self, certificate: &[u8], info: &CertificateInfo) -> bool {
+        let is_of_version_1 = info.is_version_1 && !self.listed.is_empty();
         self.listed.iter().any(|it| it == certificate) || (is_of_version_1 && self.has_signed(certificate).is_some())
     }
 
@@ -107,7 +108,7 @@ impl Trust {
             && self.roots.roots.iter().all(|root| root.name_constraints.is_none())
             && issuers
                 .iter()
-                .all(|it| Facts::of(it).is_some_and(|it| !it.constrains_names))
+                .all(|it| CertificateInfo::of(it).is_some_and(|it| !it.constrains_names))
     }
 }
 
@@ -120,31 +121,31 @@ impl ServerCertVerifier for Trust {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let facts = Facts::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        let info = CertificateInfo::of(certificate).ok_or(CertificateError::BadEncoding)?;
         if self.revoked.has(certificate) || issuers.iter().any(|it| self.revoked.has(it)) {
             return Err(CertificateError::Revoked.into());
         }
         let stranger = || {
-            let (subject, issuer) = (facts.subject.clone(), facts.issuer.clone());
-            Error::from(CertificateError::Other(OtherError(Arc::new(Stranger {
+            let (subject, issuer) = (info.subject.clone(), info.issuer.clone());
+            Error::from(CertificateError::Other(OtherError(Arc::new(UntrustedIssuer {
                 subject,
                 issuer,
             }))))
         };
-        if self.vouches(certificate, &facts) {
-            facts.check_time(now)?;
-        } else if facts.is_version_1 {
+        if self.vouches(certificate, &info) {
+            info.check_time(now)?;
+        } else if info.is_version_1 {
             return Err(stranger());
         } else {
             let parsed = ParsedCertificate::try_from(certificate)?;
             match verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, issuers, now, ALGORITHMS.all) {
                 Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => return Err(stranger()),
-                Err(_) if facts.subject == facts.issuer => return Err(stranger()),
+                Err(_) if info.subject == info.issuer => return Err(stranger()),
                 verified => verified?,
             }
         }
         if self.checks_host {
-            facts.check_host(host, self.allows_common_name(issuers))?;
+            info.check_host(host, self.allows_common_name(issuers))?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -177,16 +178,14 @@ impl ClientCertVerifier for Trust {
         issuers: &[CertificateDer],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let facts = Facts::of(certificate).ok_or(CertificateError::BadEncoding)?;
-        if self.vouches(certificate, &facts) {
-            facts.check_time(now)?;
+        let info = CertificateInfo::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        if self.vouches(certificate, &info) {
+            info.check_time(now)?;
             return Ok(ClientCertVerified::assertion());
         }
         let by_roots = self.of_clients.as_ref().ok_or(CertificateError::UnknownIssuer)?;
         match by_roots.verify_client_cert(certificate, issuers, now) {
-            Err(_) if facts.is_version_1 || facts.subject == facts.issuer => {
-                Err(CertificateError::UnknownIssuer.into())
-            }
+            Err(_) if info.is_version_1 || info.subject == info.issuer => Err(CertificateError::UnknownIssuer.into()),
             verified => verified,
         }
     }
@@ -214,16 +213,16 @@ type Signed = Result<HandshakeSignatureValid, Error>;
 
 // Both go by the certificate's key alone, for webpki does not read one of version 1.
 fn signed_in_1_3(message: &[u8], by: &CertificateDer, signed: &DigitallySignedStruct) -> Signed {
-    let key = Facts::of(by).ok_or(CertificateError::BadEncoding)?.key;
+    let key = CertificateInfo::of(by).ok_or(CertificateError::BadEncoding)?.key;
     crypto::verify_tls13_signature_with_raw_key(message, &key.into(), signed, &ALGORITHMS)
 }
 
 fn signed_in_1_2(message: &[u8], by: &CertificateDer, signed: &DigitallySignedStruct) -> Signed {
-    let Some(facts) = Facts::of(by).filter(|facts| facts.is_version_1) else {
+    let Some(info) = CertificateInfo::of(by).filter(|info| info.is_version_1) else {
         return crypto::verify_tls12_signature(message, by, signed, &ALGORITHMS);
     };
     let scheme = ALGORITHMS.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
-    let both = der::first(&facts.key).zip(scheme);
+    let both = der::first(&info.key).zip(scheme);
     both.and_then(|(key, (_, algorithms))| verify(key.content, algorithms, message, signed.signature()))
         .map(|()| HandshakeSignatureValid::assertion())
         .ok_or(CertificateError::BadSignature.into())

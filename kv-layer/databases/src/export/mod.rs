@@ -1,10 +1,10 @@
 //! Rows into a table of theirs, in one transaction.
 
-mod emptying;
+mod create_table;
 mod plan;
 mod position;
 mod statement;
-mod survey;
+mod truncate;
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ use tokio::sync::mpsc;
 
 use crate::catalog::{self, Table};
 use crate::dialect::Dialect;
-use crate::link::{Access, Link};
-use crate::{Error, Result, Theirs};
+use crate::session::{Access, Session};
+use crate::{Error, Result, TableAddress};
 use plan::Plan;
 pub use position::Position;
 use position::Positions;
@@ -27,8 +27,8 @@ const SAME_KEY: &str = "its key column takes two different keys for the same, su
 
 /// A table of theirs that is written to. After an error it is of no more use.
 pub struct Sink {
-    link: Link,
-    theirs: Theirs,
+    session: Session,
+    target: TableAddress,
     /// Whether the foreign keys that deletions act on were looked up.
     knows_dependents: bool,
 }
@@ -46,7 +46,7 @@ pub enum Extent {
 
 /// How rows are written.
 #[derive(Debug, Clone)]
-pub struct Writing {
+pub struct WriteOptions {
     /// Of the table that they come from.
     pub layout: Layout,
     /// The columns of the key; else the primary key, or `_key` in a new table.
@@ -59,9 +59,9 @@ pub struct Writing {
     pub after: Option<Position>,
 }
 
-/// What was written.
+/// The outcome of a write.
 #[derive(Debug, Default)]
-pub struct Written {
+pub struct WriteResult {
     /// How many rows.
     pub rows: u64,
     /// Keys that have none, since it was deleted or their value is no JSON object.
@@ -74,44 +74,44 @@ pub struct Written {
 
 impl Sink {
     /// Connects.
-    pub async fn open(theirs: &Theirs) -> Result<Self> {
-        if theirs.name.eq_ignore_ascii_case(position::TABLE) {
+    pub async fn open(target: &TableAddress) -> Result<Self> {
+        if target.name.eq_ignore_ascii_case(position::TABLE) {
             let advice = "followers keep their offsets under that name: give another with --table";
             return Err(Error::Wrong(advice.to_owned()));
         }
-        let mut link = Link::open(&theirs.address, Access::Write).await?;
-        let theirs = catalog::located(&mut link, theirs).await?;
+        let mut session = Session::open(&target.address, Access::Write).await?;
+        let target = catalog::located(&mut session, target).await?;
         Ok(Sink {
-            link,
-            theirs,
+            session,
+            target,
             knows_dependents: false,
         })
     }
 
     /// How far a follower has brought the table.
     pub async fn position(&mut self) -> Result<Option<Position>> {
-        Positions::of(&self.theirs).read(&mut self.link).await
+        Positions::of(&self.target).read(&mut self.session).await
     }
 
     /// Whether the table has rows; nothing if it is not there.
     pub async fn has_rows(&mut self) -> Result<Option<bool>> {
-        let Some(table) = Table::describe(&mut self.link, &self.theirs).await? else {
+        let Some(table) = Table::describe(&mut self.session, &self.target).await? else {
             return Ok(None);
         };
         let sql = format!("SELECT 'yes' FROM {} LIMIT 1", table.sql);
-        Ok(Some(!self.link.ask(&sql, &[]).await?.is_empty()))
+        Ok(Some(!self.session.ask(&sql, &[]).await?.is_empty()))
     }
 
     /// Writes all of these rows and their position, or nothing. A table that is not there is made.
-    pub async fn write(&mut self, mut rows: Rows, mut writing: Writing) -> Result<Written> {
+    pub async fn write(&mut self, mut rows: Rows, mut writing: WriteOptions) -> Result<WriteResult> {
         let Sink {
-            link,
-            theirs,
+            session,
+            target,
             knows_dependents,
         } = self;
-        let positions = Positions::of(theirs);
-        link.refresh(&theirs.address, Access::Write).await?;
-        let (plan, creation) = match Table::describe(link, theirs).await? {
+        let positions = Positions::of(target);
+        session.refresh(&target.address, Access::Write).await?;
+        let (plan, creation) = match Table::describe(session, target).await? {
             Some(table) => {
                 let plan = Plan::new(table, &writing)?;
                 let checked = beside(move || Ok((plan.check(&mut rows)?, rows))).await?;
@@ -120,64 +120,66 @@ impl Sink {
             }
             None if writing.extent == Extent::Changes => return Err(Error::Away("it was dropped".to_owned())),
             None => {
-                let (theirs, writing) = (theirs.clone(), writing.clone());
-                let surveyed = beside(move || Ok((survey::creation(&mut rows, &theirs, &writing)?, rows))).await?;
+                let (target, writing) = (target.clone(), writing.clone());
+                let surveyed =
+                    beside(move || Ok((create_table::creation(&mut rows, &target, &writing)?, rows))).await?;
                 rows = surveyed.1;
                 (None, Some(surveyed.0))
             }
         };
-        link.refresh(&theirs.address, Access::Write).await?;
+        session.refresh(&target.address, Access::Write).await?;
         if writing.after.is_some() && writing.before.is_none() {
-            positions.make(link).await?;
+            positions.make(session).await?;
         }
         // MySQL commits when it makes a table. So the position of one that was dropped has to be gone before.
-        if let (Dialect::MySql, Some(creation)) = (link.dialect, &creation) {
-            positions.forget(link, writing.before.take()).await?;
-            link.command(creation).await?;
+        if let (Dialect::MySql, Some(creation)) = (session.dialect, &creation) {
+            positions.forget(session, writing.before.take()).await?;
+            session.command(creation).await?;
         }
         // Row-level security makes an upsert fail, but a deletion would skip hidden rows.
         if writing.extent != Extent::Rows || writing.after.is_some() {
-            link.require_all_rows().await?;
+            session.require_all_rows().await?;
         }
-        let is_sqlite = link.dialect == Dialect::Sqlite;
-        link.command(if is_sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" })
+        let is_sqlite = session.dialect == Dialect::Sqlite;
+        session
+            .command(if is_sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" })
             .await?;
         // From here on others wait for this row, and then find that they were overtaken.
-        let claim = positions.claim(link, &writing).await?;
-        if let Some(creation) = creation.filter(|_| link.dialect != Dialect::MySql) {
-            link.command(&creation).await?;
+        let claim = positions.claim(session, &writing).await?;
+        if let Some(creation) = creation.filter(|_| session.dialect != Dialect::MySql) {
+            session.command(&creation).await?;
         }
         let plan = match plan {
             Some(plan) => plan,
             None => {
-                let table = Table::describe(link, theirs).await?;
+                let table = Table::describe(session, target).await?;
                 Plan::new(table.ok_or(Error::Overtaken)?, &writing)?.feeding_all()
             }
         };
-        catalog::check_writing(link, theirs, &plan.key_names()).await?;
+        catalog::check_writing(session, target, &plan.key_names()).await?;
         let mut notes = BTreeSet::new();
         if writing.extent == Extent::Whole {
-            notes = emptying::empty(link, theirs, &plan.table).await?;
+            notes = truncate::empty(session, target, &plan.table).await?;
         } else if writing.after.is_some() && !std::mem::replace(knows_dependents, true) {
-            let dependents = catalog::dependents(link, theirs).await?;
+            let dependents = catalog::dependents(session, target).await?;
             notes.extend(dependents.iter().map(|name| {
                 let name = files::quoted(name);
                 format!("each deletion will also delete or change rows of {name}, by a foreign key")
             }));
         }
         let position = claim.map(|position| position.feeding(plan.fed_names()));
-        let mut written = fill(link, plan, rows, writing.extent).await?;
+        let mut written = fill(session, plan, rows, writing.extent).await?;
         written.notes.append(&mut notes);
         if let Some(position) = &position {
-            positions.write(link, position).await?;
+            positions.write(session, position).await?;
         }
-        link.command("COMMIT").await?;
-        Ok(Written { position, ..written })
+        session.command("COMMIT").await?;
+        Ok(WriteResult { position, ..written })
     }
 }
 
 /// Runs the statements for some rows, which another thread makes meanwhile.
-async fn fill(link: &mut Link, plan: Plan, mut rows: Rows, extent: Extent) -> Result<Written> {
+async fn fill(session: &mut Session, plan: Plan, mut rows: Rows, extent: Extent) -> Result<WriteResult> {
     let (sender, mut statements) = mpsc::channel(WAITING);
     let made = tokio::task::spawn_blocking(move || {
         let ended = |_| files::Error::File("the database has failed".to_owned());
@@ -186,7 +188,7 @@ async fn fill(link: &mut Link, plan: Plan, mut rows: Rows, extent: Extent) -> Re
         })
     });
     while let Some((sql, cells)) = statements.recv().await {
-        link.change(&sql, &cells).await.map_err(|problem| match problem {
+        session.change(&sql, &cells).await.map_err(|problem| match problem {
             Error::Wrong(said) if said.contains(statement::MET_ANOTHER) => Error::Wrong(
                 format!("two rows with different keys have the same value in one of its unique indexes: change one, or drop the index\n  or {SAME_KEY}"),
             ),

@@ -7,7 +7,7 @@ use files::columns::{self, EXPIRES, KEY, REST, VALUE};
 use files::{Field, Row, Rows, quoted};
 use model::{KeyFormat, Values};
 
-use super::Writing;
+use super::WriteOptions;
 use crate::catalog::Table;
 use crate::kind::Kind;
 use crate::value::number::{self, Digits};
@@ -36,7 +36,7 @@ pub(super) struct Plan {
 pub(super) type Cells = Vec<Option<Cell>>;
 
 impl Plan {
-    pub(super) fn new(table: Table, writing: &Writing) -> Result<Self> {
+    pub(super) fn new(table: Table, writing: &WriteOptions) -> Result<Self> {
         let key = table.key(&writing.keys)?;
         let parts = vec!["string"; key.len()].join("/").parse();
         let parts = parts.map_err(|problem| Error::Wrong(format!("its key has too many columns: {problem}")))?;
@@ -149,7 +149,7 @@ impl Plan {
         if let Some(at) = self.value {
             cells[at] = Some(
                 self.of_bytes(row.value, at)
-                    .ok_or_else(|| wrong(self.misfit(row.value, at)))?,
+                    .ok_or_else(|| wrong(self.mismatch(row.value, at)))?,
             );
         }
         if let (Some(at), Some(end)) = (self.expires, row.expires) {
@@ -157,7 +157,7 @@ impl Plan {
             cells[at] = Some(
                 self.fit(&end, at)
                     .cell()
-                    .ok_or_else(|| wrong(self.misfit(end.as_bytes(), at)))?,
+                    .ok_or_else(|| wrong(self.mismatch(end.as_bytes(), at)))?,
             );
         }
         Ok(Some(cells))
@@ -189,7 +189,7 @@ impl Plan {
                 (Fit::Near(cell), Loss::None) if matches!(kind, Kind::Instant(_) | Kind::Local(_) | Kind::Uuid) => {
                     Ok(cell)
                 }
-                _ => Err(self.misfit(part.as_bytes(), *at)),
+                _ => Err(self.mismatch(part.as_bytes(), *at)),
             }
         };
         parts.iter().zip(&self.key).map(cell).collect()
@@ -237,7 +237,7 @@ impl Plan {
                         "it has {value} in {name}, and its key says otherwise: name other columns with --key"
                     ));
                 }
-                (None, None) if self.rest.is_none() => return Err(self.misfit(field.value.as_bytes(), at)),
+                (None, None) if self.rest.is_none() => return Err(self.mismatch(field.value.as_bytes(), at)),
                 (None, None) => {
                     note(&name, "has values that its column does not take; they stand in _rest");
                     Some(Cell::Null)
@@ -282,7 +282,7 @@ impl Plan {
         }
     }
 
-    fn misfit(&self, value: &[u8], at: usize) -> String {
+    fn mismatch(&self, value: &[u8], at: usize) -> String {
         let column = &self.table.columns[at];
         let (value, name, wants) = (quoted(value), quoted(&column.name), column.kind.wants());
         let declared = &column.declared;

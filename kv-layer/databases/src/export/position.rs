@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use super::Writing;
+use super::WriteOptions;
 use crate::catalog::{self, Table};
 use crate::dialect::Dialect;
 use crate::kind::Kind;
-use crate::link::Link;
+use crate::session::Session;
 use crate::value::Cell;
-use crate::{Error, Result, Theirs};
+use crate::{Error, Result, TableAddress};
 
 pub(super) const TABLE: &str = "weir_offsets";
 const NAME: &str = "table_name";
@@ -44,7 +44,7 @@ pub struct Position {
 
 /// The table of positions, for one table.
 pub(super) struct Positions {
-    table: Theirs,
+    table: TableAddress,
     name: Cell,
 }
 
@@ -93,46 +93,50 @@ impl Position {
 }
 
 impl Positions {
-    pub(super) fn of(theirs: &Theirs) -> Self {
-        let name = match theirs.address.dialect() {
-            Dialect::Sqlite => theirs.name.to_ascii_lowercase(),
-            _ => theirs.name.clone(),
+    pub(super) fn of(target: &TableAddress) -> Self {
+        let name = match target.address.dialect() {
+            Dialect::Sqlite => target.name.to_ascii_lowercase(),
+            _ => target.name.clone(),
         };
-        let (table, name) = (theirs.beside(TABLE), Cell::Text(name));
+        let (table, name) = (target.beside(TABLE), Cell::Text(name));
         Positions { table, name }
     }
 
-    pub(super) async fn read(&self, link: &mut Link) -> Result<Option<Position>> {
-        if Table::describe(link, &self.table).await?.is_none() {
+    pub(super) async fn read(&self, session: &mut Session) -> Result<Option<Position>> {
+        if Table::describe(session, &self.table).await?.is_none() {
             return Ok(None);
         }
-        let text = if link.dialect == Dialect::MySql { "CHAR" } else { "TEXT" };
+        let text = if session.dialect == Dialect::MySql {
+            "CHAR"
+        } else {
+            "TEXT"
+        };
         let columns = COLUMNS.map(|(name, _)| format!("CAST({name} AS {text})")).join(", ");
         let sql = self.sql(&format!("SELECT {columns} FROM"), &format!("WHERE {NAME} = ?"));
-        let rows = link.ask(&sql, std::slice::from_ref(&self.name)).await?;
+        let rows = session.ask(&sql, std::slice::from_ref(&self.name)).await?;
         let unread = || Error::Wrong(format!("its row in {TABLE} is damaged: delete that, and add --replace"));
         let position = rows.first().map(|row| Position::of_cells(row).ok_or_else(unread));
         position.transpose()
     }
 
     /// Makes the table, unless it is there: who has not the right to can have another make it.
-    pub(super) async fn make(&self, link: &mut Link) -> Result<()> {
-        let dialect = link.dialect;
-        if Table::describe(link, &self.table).await?.is_none() {
+    pub(super) async fn make(&self, session: &mut Session) -> Result<()> {
+        let dialect = session.dialect;
+        if Table::describe(session, &self.table).await?.is_none() {
             let columns = COLUMNS.map(|(name, kind)| format!("{name} {} NOT NULL", dialect.type_of(kind)));
             let (key, options) = (dialect.type_of_key(Kind::Text, 1), dialect.table_options());
             let columns = format!("({NAME} {key} NOT NULL PRIMARY KEY, {}){options}", columns.join(", "));
-            let made = link.command(&self.sql("CREATE TABLE", &columns)).await;
+            let made = session.command(&self.sql("CREATE TABLE", &columns)).await;
             // Another one may have made it just now.
-            if Table::describe(link, &self.table).await?.is_none() {
+            if Table::describe(session, &self.table).await?.is_none() {
                 return made;
             }
         }
-        catalog::check_writing(link, &self.table, &[NAME]).await
+        catalog::check_writing(session, &self.table, &[NAME]).await
     }
 
     /// Takes the row for this transaction, and gives the position that it is to write at its end.
-    pub(super) async fn claim(&self, link: &mut Link, writing: &Writing) -> Result<Option<Position>> {
+    pub(super) async fn claim(&self, session: &mut Session, writing: &WriteOptions) -> Result<Option<Position>> {
         let Some(mut after) = writing.after.clone() else {
             return Ok(None);
         };
@@ -141,10 +145,10 @@ impl Positions {
                 after.turn = after.turn.max(before.turn.saturating_add(1));
                 let sql = self.sql("UPDATE", &format!("SET turn = ? WHERE {NAME} = ? AND turn = ?"));
                 let cells = [Cell::Whole(after.turn), self.name.clone(), Cell::Whole(before.turn)];
-                link.change(&sql, &cells).await?
+                session.change(&sql, &cells).await?
             }
             None => {
-                let (verb, otherwise) = match link.dialect {
+                let (verb, otherwise) = match session.dialect {
                     Dialect::MySql => ("INSERT IGNORE INTO", ""),
                     _ => ("INSERT INTO", "ON CONFLICT DO NOTHING"),
                 };
@@ -153,7 +157,7 @@ impl Positions {
                     verb,
                     &format!("({names}, {NAME}) VALUES (?, ?, ?, ?, ?, ?, ?) {otherwise}"),
                 );
-                link.change(&sql, &self.cells(&after)).await?
+                session.change(&sql, &self.cells(&after)).await?
             }
         };
         if changed == 1 {
@@ -164,17 +168,17 @@ impl Positions {
     }
 
     /// Within the transaction that has claimed it.
-    pub(super) async fn write(&self, link: &mut Link, position: &Position) -> Result<()> {
+    pub(super) async fn write(&self, session: &mut Session, position: &Position) -> Result<()> {
         let columns = COLUMNS.map(|(name, _)| format!("{name} = ?")).join(", ");
         let sql = self.sql("UPDATE", &format!("SET {columns} WHERE {NAME} = ?"));
-        link.change(&sql, &self.cells(position)).await.map(drop)
+        session.change(&sql, &self.cells(position)).await.map(drop)
     }
 
     /// Deletes the row, if it still is this one.
-    pub(super) async fn forget(&self, link: &mut Link, position: Option<Position>) -> Result<()> {
+    pub(super) async fn forget(&self, session: &mut Session, position: Option<Position>) -> Result<()> {
         let Some(position) = position else { return Ok(()) };
         let sql = self.sql("DELETE FROM", &format!("WHERE {NAME} = ? AND turn = ?"));
-        match link
+        match session
             .change(&sql, &[self.name.clone(), Cell::Whole(position.turn)])
             .await?
         {

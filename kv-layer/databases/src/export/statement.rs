@@ -9,7 +9,7 @@ use std::fmt::Write;
 use files::Rows;
 
 use super::plan::{Cells, Plan};
-use super::{Extent, Written};
+use super::{Extent, WriteResult};
 use crate::catalog::Column;
 use crate::dialect::Dialect;
 use crate::kind::Kind;
@@ -46,7 +46,7 @@ impl<'b> Batches<'b> {
         rows: &mut Rows,
         extent: Extent,
         send: &'b mut dyn FnMut(Statement) -> files::Result<()>,
-    ) -> files::Result<Written> {
+    ) -> files::Result<WriteResult> {
         let mut batches = Batches {
             plan,
             send,
@@ -64,7 +64,7 @@ impl<'b> Batches<'b> {
             batches.flush()?;
         }
         batches.make = upsert;
-        let mut written = Written::default();
+        let mut written = WriteResult::default();
         rows.each(|row| match plan.cells(row, &mut written.notes)? {
             Some(cells) => batches.push_row(cells).map(|()| written.rows += 1),
             None => Ok(()),

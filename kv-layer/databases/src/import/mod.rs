@@ -1,65 +1,79 @@
 //! Rows out of a table of theirs. Nothing is ever written there.
 
 mod difference;
-mod marks;
 mod object;
 mod query;
+mod watermarks;
 
 use files::columns::{EXPIRES, KEY, VALUE};
-use files::pieces::RecordLimit;
-use files::{At, Destination, Intake, Read, Reading, quoted};
+use files::split::RecordLimit;
+use files::{At, Destination, ImportOptions, Importer, Read, quoted};
 
 use crate::catalog::Table;
 use crate::kind::Kind;
-use crate::link::{Access, Link};
+use crate::session::{Access, Session};
 use crate::value::Cell;
-use crate::{Error, Result, Theirs};
+use crate::{Error, Result, TableAddress};
 pub use difference::{changed, count_missing};
-pub use marks::{Mark, Marks, Reach};
+pub use watermarks::{PollRange, Watermark, Watermarks};
 
 /// A table or view of theirs that is read. After an error it is of no more use.
 pub struct Source {
-    link: Link,
-    theirs: Theirs,
+    session: Session,
+    origin: TableAddress,
 }
 
 impl Source {
     /// Connects.
-    pub async fn open(theirs: &Theirs) -> Result<Self> {
-        let link = Link::open(&theirs.address, Access::Read).await?;
-        let theirs = theirs.clone();
-        Ok(Source { link, theirs })
+    pub async fn open(origin: &TableAddress) -> Result<Self> {
+        let session = Session::open(&origin.address, Access::Read).await?;
+        let origin = origin.clone();
+        Ok(Source { session, origin })
     }
 
     /// Reads and checks all rows, as they are at one moment.
-    pub async fn read(&mut self, reading: Reading) -> Result<Read> {
+    pub async fn read(&mut self, reading: ImportOptions) -> Result<Read> {
         let table = self.describe().await?;
         self.select(&table, "", &[], reading).await
     }
 
     /// The same for those within reach by a column; and how far that column was before they were read.
-    pub async fn poll(&mut self, column: &str, reach: &Reach, reading: Reading) -> Result<(Option<Mark>, Read)> {
+    pub async fn poll(
+        &mut self,
+        column: &str,
+        reach: &PollRange,
+        reading: ImportOptions,
+    ) -> Result<(Option<Watermark>, Read)> {
         let table = self.describe().await?;
         let at = table.named(column, "--changed")?;
-        let highest = self.link.ask(&query::highest(&table, at)?, &[]).await?;
+        let highest = self.session.ask(&query::highest(&table, at)?, &[]).await?;
         let highest = highest.into_iter().flatten().find(|cell| *cell != Cell::Null);
         let (filter, cells) = query::within(&table, at, reach);
-        Ok((highest.map(Mark), self.select(&table, &filter, &cells, reading).await?))
+        Ok((
+            highest.map(Watermark),
+            self.select(&table, &filter, &cells, reading).await?,
+        ))
     }
 
     async fn describe(&mut self) -> Result<Table> {
-        self.link.refresh(&self.theirs.address, Access::Read).await?;
-        let table = Table::describe(&mut self.link, &self.theirs).await?;
+        self.session.refresh(&self.origin.address, Access::Read).await?;
+        let table = Table::describe(&mut self.session, &self.origin).await?;
         let advice = "there is no such table that this user may see: name it with --table";
         table.ok_or_else(|| Error::Wrong(advice.to_owned()))
     }
 
-    async fn select(&mut self, table: &Table, filter: &str, cells: &[Cell], mut reading: Reading) -> Result<Read> {
+    async fn select(
+        &mut self,
+        table: &Table,
+        filter: &str,
+        cells: &[Cell],
+        mut reading: ImportOptions,
+    ) -> Result<Read> {
         let key = table.key(&reading.keys)?;
         complete(&mut reading, table, &key);
         let limit = record_limit(&reading);
         let sql = format!("{} {filter}", query::all(table, &key, limit.bytes()));
-        let (mut intake, mut number) = (Intake::new(&reading)?, 0);
+        let (mut importer, mut number) = (Importer::new(&reading)?, 0);
         let are_bytes: Vec<_> = table.columns.iter().map(|it| it.kind == Kind::Bytes).collect();
         let mut take = |mut row: Vec<Cell>| {
             number += 1;
@@ -73,7 +87,7 @@ impl Source {
                 let advice = "shorten it, or import a view without it";
                 return Err(Error::Wrong(limit.exceeded(&name, advice)));
             };
-            let taken = intake.take(At::Row(number), object.as_bytes());
+            let taken = importer.take(At::Row(number), object.as_bytes());
             taken.map_err(|problem| match problem {
                 files::Error::Row { problem, .. } => {
                     Error::Wrong(format!("{}: {problem}", row_name(table, &row, &key)))
@@ -81,13 +95,13 @@ impl Source {
                 other => other.into(),
             })
         };
-        self.link.each(&sql, cells, &are_bytes, &mut take).await?;
-        Ok(intake.finish())
+        self.session.each(&sql, cells, &are_bytes, &mut take).await?;
+        Ok(importer.finish())
     }
 }
 
 /// The same limit as for a record in a file.
-fn record_limit(reading: &Reading) -> RecordLimit {
+fn record_limit(reading: &ImportOptions) -> RecordLimit {
     let (Destination::Existing(settings) | Destination::New(settings)) = &reading.destination;
     let max_message_bytes = settings.get("max.message.bytes").and_then(|it| it.parse().ok());
     RecordLimit::for_topic(max_message_bytes.unwrap_or(0))
@@ -100,7 +114,7 @@ fn row_name(table: &Table, row: &[Cell], key: &[usize]) -> String {
 }
 
 /// Adds what the table says of itself: its key, and for a new table what keys and values are.
-fn complete(reading: &mut Reading, table: &Table, key: &[usize]) {
+fn complete(reading: &mut ImportOptions, table: &Table, key: &[usize]) {
     let names = key.iter().map(|at| table.columns[*at].name.clone());
     reading.keys = names.filter(|name| key.len() > 1 || name != KEY).collect();
     let Destination::New(settings) = &mut reading.destination else {

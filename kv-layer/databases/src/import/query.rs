@@ -2,7 +2,7 @@
 
 use files::quoted;
 
-use super::Reach;
+use super::PollRange;
 use crate::catalog::Table;
 use crate::dialect::Dialect;
 use crate::kind::Kind;
@@ -36,11 +36,11 @@ pub(super) fn all(table: &Table, key: &[usize], limit: usize) -> String {
 }
 
 /// The WHERE clause for the rows within reach by a column, and those that have NULL there.
-pub(super) fn within(table: &Table, at: usize, reach: &Reach) -> (String, Vec<Cell>) {
+pub(super) fn within(table: &Table, at: usize, reach: &PollRange) -> (String, Vec<Cell>) {
     let (sign, mark) = match reach {
-        Reach::All => return (String::new(), Vec::new()),
-        Reach::From(mark) => (">=", mark),
-        Reach::After(mark) => (">", mark),
+        PollRange::All => return (String::new(), Vec::new()),
+        PollRange::From(mark) => (">=", mark),
+        PollRange::After(mark) => (">", mark),
     };
     let (name, column) = (table.quoted(at), &table.columns[at]);
     let bound = match (table.dialect, column.kind) {

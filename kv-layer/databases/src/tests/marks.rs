@@ -3,7 +3,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use crate::value::Cell;
-use crate::{Mark, Marks, Reach};
+use crate::{PollRange, Watermark, Watermarks};
 
 const OVERLAP_MS: u64 = 5000;
 
@@ -14,7 +14,7 @@ proptest! {
         rows in prop::collection::vec((0..30_000u64, 0..=OVERLAP_MS), 1..20),
         polls in prop::collection::vec((1..4000u64, prop::bool::weighted(0.8)), 0..30),
     ) {
-        let (mut marks, mut now) = (Marks::new(Duration::from_millis(OVERLAP_MS)), 0);
+        let (mut marks, mut now) = (Watermarks::new(Duration::from_millis(OVERLAP_MS)), 0);
         let mut are_read = vec![false; rows.len()];
         let stamp = |at: usize| (rows[at].0 / 1000) as i64;
         for (pause, succeeds) in polls.into_iter().chain([(50_000, true); 2]) {
@@ -23,16 +23,16 @@ proptest! {
             let visible = (0..rows.len()).filter(|at| rows[*at].0 + rows[*at].1 <= now);
             let least = match marks.reach(time) {
                 _ if !succeeds => continue,
-                Reach::All => 0,
-                Reach::From(mark) => mark.0.whole(),
-                Reach::After(mark) => mark.0.whole() + 1,
+                PollRange::All => 0,
+                PollRange::From(mark) => mark.0.whole(),
+                PollRange::After(mark) => mark.0.whole() + 1,
             };
             visible.clone().for_each(|at| are_read[at] |= stamp(at) >= least);
-            marks.polled(time, time, visible.map(stamp).max().map(|it| Mark(Cell::Whole(it))));
+            marks.polled(time, time, visible.map(stamp).max().map(|it| Watermark(Cell::Whole(it))));
         }
         prop_assert!(are_read.iter().all(|it| *it), "{are_read:?}");
         // And nothing is read for ever.
         let highest = (0..rows.len()).map(stamp).max().unwrap();
-        prop_assert_eq!(marks.reach(Duration::from_millis(now)), Reach::After(Mark(Cell::Whole(highest))));
+        prop_assert_eq!(marks.reach(Duration::from_millis(now)), PollRange::After(Watermark(Cell::Whole(highest))));
     }
 }

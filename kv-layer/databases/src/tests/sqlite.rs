@@ -1,18 +1,18 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use files::{Destination, Layout, Reading, Row, Rows, Settings, Spool};
+use files::{Destination, ImportOptions, Layout, Row, Rows, Settings, Spool};
 use proptest::prelude::*;
 use serde_json::Value;
 
-use crate::link::{Access, Link};
-use crate::{Address, Error, Extent, Position, Sink, Source, Theirs, Writing, changed, count_missing};
+use crate::session::{Access, Session};
+use crate::{Address, Error, Extent, Position, Sink, Source, TableAddress, WriteOptions, changed, count_missing};
 
 /// A key, and its value unless it is deleted.
 type Record = (String, Option<String>);
 type Table = BTreeMap<String, Value>;
 
-fn theirs(folder: &Path) -> Theirs {
+fn target(folder: &Path) -> TableAddress {
     let address = Address::named(&format!("sqlite:{}/test.db", folder.display()), None);
     address.unwrap().unwrap().table(None, "a \"b\".c?").unwrap()
 }
@@ -47,8 +47,8 @@ fn loosely(value: Value) -> Value {
     }
 }
 
-async fn read(theirs: &Theirs, folder: &Path) -> Table {
-    let reading = Reading {
+async fn read(target: &TableAddress, folder: &Path) -> Table {
+    let reading = ImportOptions {
         format: None,
         keys: Vec::new(),
         texts: Vec::new(),
@@ -57,7 +57,7 @@ async fn read(theirs: &Theirs, folder: &Path) -> Table {
         folder: folder.to_owned(),
         now_ms: 0,
     };
-    let read = Source::open(theirs).await.unwrap().read(reading).await.unwrap();
+    let read = Source::open(target).await.unwrap().read(reading).await.unwrap();
     table_of(&mut read.spool.finish().unwrap())
 }
 
@@ -71,14 +71,14 @@ async fn follow(folder: &Path, log: &[Record], before: Option<Position>, end: us
         ),
         None => (Spool::new(folder, 0), Extent::Rows, 0),
     };
-    let writing = Writing {
+    let writing = WriteOptions {
         layout: Layout::of(&Settings::new(), 1).unwrap(),
         keys: Vec::new(),
         extent,
         before,
         after: Some(Position::new("t".into(), "id".into(), vec![end as i64], 0)),
     };
-    let mut sink = Sink::open(&theirs(folder)).await?;
+    let mut sink = Sink::open(&target(folder)).await?;
     let written = sink.write(spooled(spool.unwrap(), &log[from..end]), writing).await?;
     Ok(written.position.unwrap())
 }
@@ -131,14 +131,14 @@ proptest! {
                     }
                     Err(Error::Overtaken) => {
                         assert_ne!(known[who], stored);
-                        known[who] = Sink::open(&theirs(folder)).await.unwrap().position().await.unwrap();
+                        known[who] = Sink::open(&target(folder)).await.unwrap().position().await.unwrap();
                         assert_eq!(known[who], stored);
                     }
                     Err(other) => panic!("{other}"),
                 }
                 let end = stored.as_ref().unwrap().offsets[0] as usize;
                 let expected = table_of(&mut spooled(Spool::new(folder, 0).unwrap(), &log[..end]));
-                assert_eq!(read(&theirs(folder), folder).await, expected);
+                assert_eq!(read(&target(folder), folder).await, expected);
             }
         });
     }
@@ -159,16 +159,18 @@ proptest! {
 #[tokio::test]
 async fn a_reader_may_try_again_after_a_writer_has_died() {
     let (folder, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut link = Link::open(&theirs(folder.path()).address, Access::Write).await.unwrap();
+    let mut session = Session::open(&target(folder.path()).address, Access::Write)
+        .await
+        .unwrap();
     // More than the cache holds, so the file is written before the commit.
     let half = "CREATE TABLE t (b); PRAGMA cache_size = 1; BEGIN; INSERT INTO t VALUES (randomblob(1000000))";
-    link.command(half).await.unwrap();
+    session.command(half).await.unwrap();
     for name in ["test.db", "test.db-journal"] {
         std::fs::copy(folder.path().join(name), copy.path().join(name)).unwrap();
     }
     let ask = async |access| {
-        let mut link = Link::open(&theirs(copy.path()).address, access).await?;
-        link.ask("SELECT b FROM t", &[]).await
+        let mut session = Session::open(&target(copy.path()).address, access).await?;
+        session.ask("SELECT b FROM t", &[]).await
     };
     assert!(matches!(ask(Access::Read).await, Err(Error::Away(said)) if said.contains("a writer has died")));
     assert!(ask(Access::Write).await.unwrap().is_empty());

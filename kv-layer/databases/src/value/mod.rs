@@ -1,14 +1,14 @@
 //! Between a field's JSON and a column's cell. Pure.
 
-mod back;
-mod forth;
 mod loss;
 pub(crate) mod number;
 pub(crate) mod time;
+mod to_cell;
+mod to_json;
 
-pub(crate) use back::to_json;
-pub(crate) use forth::{Fit, to_cell};
 pub(crate) use loss::{Loss, in_mysql_json, loss};
+pub(crate) use to_cell::{Fit, to_cell};
+pub(crate) use to_json::to_json;
 
 /// A parameter of a statement, or what a row has in a column.
 #[derive(Debug, Clone, PartialEq)]

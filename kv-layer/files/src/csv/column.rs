@@ -9,9 +9,9 @@ use crate::{At, Result};
 /// A quoted cell and its position.
 type Example = Option<(At, String)>;
 
-/// What the cells of a column have looked like.
+/// What a column's cells look like.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Seen {
+pub(super) struct ColumnProfile {
     pub(super) guess: Guess,
     /// The first cells that are not a number, not a boolean, and not an object or list.
     not_number: Example,
@@ -61,7 +61,7 @@ impl Dialect {
     }
 }
 
-impl Seen {
+impl ColumnProfile {
     pub(super) fn note(&mut self, at: At, cell: &str, decimal: Option<Decimal>) {
         let declared = decimal.and_then(|decimal| decimal.to_json(cell.trim_ascii()));
         let (mut alone, trimmed) = (
@@ -110,7 +110,7 @@ impl Seen {
     ) -> Result<Kind> {
         let name = quoted(name);
         let (kind, reason) = self.inferred(dialect, in_table == Some(FieldType::Number));
-        let misfit = match (in_table, kind) {
+        let mismatch = match (in_table, kind) {
             (Some(FieldType::Text), Kind::Text) => return Ok(Kind::Text),
             (Some(FieldType::Text), _) => {
                 notes.push(format!("the column {name} was read as text, as in the table's rows"));
@@ -123,7 +123,7 @@ impl Seen {
             (Some(FieldType::Bool), _) => self.not_bool.as_ref(),
             (Some(FieldType::Nested), _) => self.not_nested.as_ref(),
         };
-        if let (Some((at, cell)), Some(expected)) = (misfit, in_table) {
+        if let (Some((at, cell)), Some(expected)) = (mismatch, in_table) {
             let hint = match expected {
                 FieldType::Number => format!(" ({})", dialect.notation()),
                 _ => String::new(),

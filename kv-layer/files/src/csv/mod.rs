@@ -6,14 +6,14 @@
 mod cell;
 mod column;
 mod decimal;
-mod head;
+mod header;
 mod read;
 mod write;
 
 pub use cell::needs_guard;
 pub use decimal::Decimal;
-pub(crate) use head::Head;
-pub(crate) use read::Sheet;
+pub(crate) use header::Header;
+pub(crate) use read::CsvReader;
 pub(crate) use write::write;
 
 /// Behind the name of a column whose cells are text, whatever they look like.

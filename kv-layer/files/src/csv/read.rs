@@ -5,36 +5,36 @@ use std::fs::File;
 use bytes::Bytes;
 
 use super::cell::{Kind, decoded, unguarded};
-use super::column::{Dialect, Seen};
+use super::column::{ColumnProfile, Dialect};
 use super::decimal::Decimal;
-use super::head::{Column, Head, is_blank};
+use super::header::{Column, Header, is_blank};
 use crate::columns::{KEY, KEY_BASE64, VALUE, VALUE_BASE64, is_own};
 use crate::error::SOURCE;
 use crate::json::{Object, push_text};
-use crate::pieces::{self, RecordLimit, Rows};
-use crate::{At, Error, FieldTypes, Reading, Result};
+use crate::split::{self, RecordLimit, Rows};
+use crate::{At, Error, FieldTypes, ImportOptions, Result};
 
-/// A file whose columns are known.
+/// A CSV file whose column types are known.
 #[derive(Debug)]
-pub(crate) struct Sheet<'f> {
+pub(crate) struct CsvReader<'f> {
     file: &'f File,
-    head: Head,
+    head: Header,
     kinds: Vec<Kind>,
     decimal: Option<Decimal>,
     limit: RecordLimit,
 }
 
-impl<'f> Sheet<'f> {
+impl<'f> CsvReader<'f> {
     /// Reads a file through. Nothing if it is empty. What its user should know is added to `notes`.
     pub(crate) fn survey(
         file: &'f File,
-        reading: &Reading,
+        reading: &ImportOptions,
         in_table: &FieldTypes,
         decimal: Option<Decimal>,
         notes: &mut Vec<String>,
     ) -> Result<Option<Self>> {
         let limit = reading.limit(None)?;
-        let Some(head) = Head::read(file, reading)? else {
+        let Some(head) = Header::read(file, reading)? else {
             return Ok(None);
         };
         if head.has_title {
@@ -43,7 +43,7 @@ impl<'f> Sheet<'f> {
                 head.line
             ));
         }
-        let mut seen = vec![Seen::default(); head.columns.len()];
+        let mut profile = vec![ColumnProfile::default(); head.columns.len()];
         let (mut in_utf_8, mut in_other) = (None, None);
         let mut note_encoding = |at: At, cell: &[u8]| match str::from_utf8(cell) {
             Ok(text) if text.is_ascii() => {}
@@ -56,9 +56,9 @@ impl<'f> Sheet<'f> {
         let mut sums = None;
         each_row(file, &head, limit, |at, cells| {
             sums = Some(at).filter(|_| !head.is_export && is_of_sums(cells));
-            for (cell, seen) in cells.iter().zip(&mut seen) {
+            for (cell, profile) in cells.iter().zip(&mut profile) {
                 note_encoding(at, cell);
-                seen.note(at, &decoded(cell), decimal);
+                profile.note(at, &decoded(cell), decimal);
             }
             Ok(())
         })?;
@@ -72,8 +72,8 @@ impl<'f> Sheet<'f> {
             (None, _) => {}
         }
         notes.extend(sums.map(|at| format!("{at} looks like a line of sums, and is a row like the others")));
-        let kinds = kinds(&head, &seen, in_table, decimal, notes)?;
-        Ok(Some(Sheet {
+        let kinds = kinds(&head, &profile, in_table, decimal, notes)?;
+        Ok(Some(CsvReader {
             file,
             head,
             kinds,
@@ -118,28 +118,28 @@ impl<'f> Sheet<'f> {
 }
 
 fn kinds(
-    head: &Head,
-    seen: &[Seen],
+    head: &Header,
+    profile: &[ColumnProfile],
     in_table: &FieldTypes,
     decimal: Option<Decimal>,
     notes: &mut Vec<String>,
 ) -> Result<Vec<Kind>> {
     // In an export, `1,5` is text and `1.200` a number, unless a spreadsheet has saved it again with other separators.
-    let shows_commas = |(column, seen): (&Column, &Seen)| {
-        seen.has_decimal_comma && !(head.is_export && (head.separator == b',' || column.is_text))
+    let shows_commas = |(column, profile): (&Column, &ColumnProfile)| {
+        profile.has_decimal_comma && !(head.is_export && (head.separator == b',' || column.is_text))
     };
     let dialect = Dialect {
         separator: head.separator,
         decimal,
-        has_decimal_commas: head.columns.iter().zip(seen).any(shows_commas),
+        has_decimal_commas: head.columns.iter().zip(profile).any(shows_commas),
         is_export: head.is_export,
     };
-    let kinds = head.columns.iter().zip(seen).map(|(column, seen)| {
+    let kinds = head.columns.iter().zip(profile).map(|(column, profile)| {
         let name = column.name.as_str();
         if column.is_text || head.is_export && [KEY, KEY_BASE64, VALUE, VALUE_BASE64].contains(&name) {
             return Ok(Kind::Text);
         }
-        seen.kind(name, dialect, in_table.get(name).filter(|_| !is_own(name)), notes)
+        profile.kind(name, dialect, in_table.get(name).filter(|_| !is_own(name)), notes)
     });
     kinds.collect()
 }
@@ -154,7 +154,7 @@ fn is_of_sums(cells: &[Bytes]) -> bool {
 /// Shows the rows below the names, each with a cell for every column.
 fn each_row(
     file: &File,
-    head: &Head,
+    head: &Header,
     limit: RecordLimit,
     mut take: impl FnMut(At, &[Bytes]) -> Result<()>,
 ) -> Result<()> {
@@ -163,7 +163,7 @@ fn each_row(
     // Separators behind the last name stand for no cells that a row must have.
     let needed = head.cells.iter().rposition(|cell| !cell.trim_ascii().is_empty());
     let (needed, count) = (needed.map_or(0, |last| last + 1), head.columns.len());
-    pieces::each(file, |chunk| {
+    split::each(file, |chunk| {
         let outcome = rows.push(chunk, &mut whole);
         for (line, cells) in whole.drain(..) {
             let is_empty = match head.is_export {

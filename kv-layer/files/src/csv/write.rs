@@ -22,23 +22,24 @@ const IS_SPECIAL: [bool; 256] = {
 };
 
 pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<()> {
-    let mut sheet = Sheet::default();
-    rows.retain(|row| Ok(sheet.note(row, values).is_some()))?;
-    sheet.settle();
+    let mut writer = CsvWriter::default();
+    rows.retain(|row| Ok(writer.note(row, values).is_some()))?;
+    writer.settle();
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
     let mut line = Vec::new();
-    sheet.head(values, &mut line);
+    writer.head(values, &mut line);
     out.write_all(&line)?;
     rows.each(|row| {
         line.clear();
-        sheet.line(row, values, &mut line)?;
+        writer.line(row, values, &mut line)?;
         Ok(out.write_all(&line)?)
     })?;
     Ok(out.flush()?)
 }
 
+/// The columns of an export, and buffers for one row.
 #[derive(Default)]
-struct Sheet {
+struct CsvWriter {
     names: Names,
     columns: Vec<Column>,
     has_binary_keys: bool,
@@ -88,7 +89,7 @@ impl<'a> Cell<'a> {
     }
 }
 
-impl Sheet {
+impl CsvWriter {
     /// Nothing where it is no row.
     fn note(&mut self, row: Row<'_>, values: Values) -> Option<()> {
         if values == Values::Json {

@@ -1,6 +1,6 @@
-//! From a file to rows. Each format gives its rows as JSON objects with a field for each column; [`keyed`] finds key and value in them.
+//! From a file to rows. Each format gives its rows as JSON objects with a field for each column; [`row_builder`] finds key and value in them.
 
-mod keyed;
+mod row_builder;
 mod settings;
 mod stream;
 
@@ -8,19 +8,19 @@ use std::fs::File;
 use std::io::{Read as _, Seek};
 use std::path::PathBuf;
 
-use keyed::Keyed;
+use row_builder::RowBuilder;
 pub use stream::copy_stream;
 
-use crate::csv::{Head, Sheet};
-use crate::pieces::RecordLimit;
-use crate::{At, Decimal, Error, FieldTypes, Format, Layout, Origin, Result, Settings, Spool, lines, parquet};
+use crate::csv::{CsvReader, Header};
+use crate::split::RecordLimit;
+use crate::{At, Decimal, Error, FieldTypes, Format, Layout, Origin, Result, Settings, Spool, json_lines, parquet};
 
 /// So many bytes tell the format of a file.
 const BEGINNING_BYTES: u64 = 4096;
 
-/// How a file is read.
+/// How a file is imported.
 #[derive(Debug, Clone)]
-pub struct Reading {
+pub struct ImportOptions {
     /// Its format; else its first bytes say it.
     pub format: Option<Format>,
     /// The columns that make the key; else it has those of an export.
@@ -37,7 +37,7 @@ pub struct Reading {
     pub now_ms: i64,
 }
 
-impl Reading {
+impl ImportOptions {
     /// The maximum size of a record in the file.
     pub(crate) fn limit(&self, origin: Option<&Origin>) -> Result<RecordLimit> {
         let layout = Layout::of(&settings::of_table(self, origin, false), 1)?;
@@ -74,13 +74,18 @@ pub struct Read {
 }
 
 /// Reads and checks all rows of a file.
-pub fn read(file: File, reading: &Reading) -> Result<Read> {
+pub fn read(file: File, reading: &ImportOptions) -> Result<Read> {
     read_with_types(file, reading, FieldTypes::default(), None)
 }
 
 /// The same for a table whose rows have these types. CSV columns take them or are refused. JSON and Parquet have types of their own,
 /// so a difference is only noted. Without `decimal`, the cells of CSV show their decimal separator.
-pub fn read_with_types(file: File, reading: &Reading, in_table: FieldTypes, decimal: Option<Decimal>) -> Result<Read> {
+pub fn read_with_types(
+    file: File,
+    reading: &ImportOptions,
+    in_table: FieldTypes,
+    decimal: Option<Decimal>,
+) -> Result<Read> {
     let format = format_of(&file, reading)?;
     if format != Format::Csv && (!reading.texts.is_empty() || reading.separator.is_some() || decimal.is_some()) {
         return Err(Error::File(
@@ -98,14 +103,14 @@ pub fn read_with_types(file: File, reading: &Reading, in_table: FieldTypes, deci
 }
 
 /// The columns for which a file gives no type: those of CSV that are not declared as text.
-pub fn untyped_columns(file: &File, reading: &Reading) -> Result<Vec<String>> {
+pub fn untyped_columns(file: &File, reading: &ImportOptions) -> Result<Vec<String>> {
     Ok(match format_of(file, reading)? {
-        Format::Csv => Head::read(file, reading)?.map_or_else(Vec::new, Head::untyped_columns),
+        Format::Csv => Header::read(file, reading)?.map_or_else(Vec::new, Header::untyped_columns),
         Format::JsonLines | Format::Parquet => Vec::new(),
     })
 }
 
-fn format_of(mut file: &File, reading: &Reading) -> Result<Format> {
+fn format_of(mut file: &File, reading: &ImportOptions) -> Result<Format> {
     let mut beginning = Vec::new();
     file.rewind()?;
     file.take(BEGINNING_BYTES).read_to_end(&mut beginning)?;
@@ -115,52 +120,52 @@ fn format_of(mut file: &File, reading: &Reading) -> Result<Format> {
 fn read_as(
     format: Format,
     file: File,
-    reading: &Reading,
+    reading: &ImportOptions,
     in_table: FieldTypes,
     decimal: Option<Decimal>,
 ) -> Result<Read> {
-    let mut intake = Intake::new(reading)?;
+    let mut importer = Importer::new(reading)?;
     match format {
         Format::JsonLines => {
-            intake.in_table = in_table;
-            lines::read(&file, reading.limit(None)?, |at, object| intake.take(at, object))?;
+            importer.in_table = in_table;
+            json_lines::read(&file, reading.limit(None)?, |at, object| importer.take(at, object))?;
         }
         Format::Csv => {
-            if let Some(sheet) = Sheet::survey(&file, reading, &in_table, decimal, &mut intake.read.notes)? {
-                intake.keys = sheet.keys().to_vec();
-                sheet.read(|at, object| intake.take(at, object))?;
+            if let Some(csv) = CsvReader::survey(&file, reading, &in_table, decimal, &mut importer.read.notes)? {
+                importer.keys = csv.keys().to_vec();
+                csv.read(|at, object| importer.take(at, object))?;
             }
         }
         Format::Parquet => {
             let file = parquet::Reader::open(file)?;
-            (intake.read.origin, intake.in_table) = (file.origin()?, in_table);
-            intake.read.missing = file.missing()?;
-            let limit = reading.limit(intake.read.origin.as_ref())?;
-            let notes = file.read(limit, |at, object| intake.take(at, object))?;
-            intake.read.notes.extend(notes);
+            (importer.read.origin, importer.in_table) = (file.origin()?, in_table);
+            importer.read.missing = file.missing()?;
+            let limit = reading.limit(importer.read.origin.as_ref())?;
+            let notes = file.read(limit, |at, object| importer.take(at, object))?;
+            importer.read.notes.extend(notes);
         }
     }
-    Ok(intake.finish())
+    Ok(importer.finish())
 }
 
-/// Takes the objects of a file, or of whatever else has columns.
-pub struct Intake<'r> {
-    reading: &'r Reading,
+/// Validates and spools the rows of a file or a database table.
+pub struct Importer<'r> {
+    reading: &'r ImportOptions,
     keys: Vec<String>,
     /// From the first object on, which tells a table of bytes.
-    keyed: Option<Keyed>,
+    builder: Option<RowBuilder>,
     /// Rows that differ from these types are noted.
     in_table: FieldTypes,
     read: Read,
 }
 
-impl<'r> Intake<'r> {
+impl<'r> Importer<'r> {
     /// One without rows.
-    pub fn new(reading: &'r Reading) -> Result<Self> {
-        Ok(Intake {
+    pub fn new(reading: &'r ImportOptions) -> Result<Self> {
+        Ok(Importer {
             reading,
             keys: reading.keys.clone(),
-            keyed: None,
+            builder: None,
             in_table: FieldTypes::default(),
             read: Read {
                 spool: Spool::new(&reading.folder, reading.now_ms)?,
@@ -176,7 +181,7 @@ impl<'r> Intake<'r> {
 
     /// There are no more objects.
     pub fn finish(mut self) -> Read {
-        if self.keyed.is_none() {
+        if self.builder.is_none() {
             self.read.settings = settings::of_table(self.reading, self.read.origin.as_ref(), false);
         }
         self.read
@@ -185,17 +190,17 @@ impl<'r> Intake<'r> {
     /// Checks and keeps a row: an object with a field for each column.
     pub fn take(&mut self, at: At, object: &[u8]) -> Result<()> {
         let read = &mut self.read;
-        let keyed = match &mut self.keyed {
-            Some(keyed) => keyed,
+        let builder = match &mut self.builder {
+            Some(builder) => builder,
             None => {
-                let is_bytes = self.keys.is_empty() && keyed::is_of_bytes(object);
+                let is_bytes = self.keys.is_empty() && row_builder::is_of_bytes(object);
                 read.settings = settings::of_table(self.reading, read.origin.as_ref(), is_bytes);
                 let layout = Layout::of(&read.settings, 1)?;
                 settings::check_values(&layout, read.origin.as_ref(), is_bytes)?;
-                self.keyed.insert(Keyed::new(layout, self.keys.clone()))
+                self.builder.insert(RowBuilder::new(layout, self.keys.clone()))
             }
         };
-        let row = keyed.row(object).map_err(|problem| at.wrong(problem))?;
+        let row = builder.row(object).map_err(|problem| at.wrong(problem))?;
         if !self.in_table.is_empty() {
             let conflicts = self.in_table.take_conflicts(row.value).into_iter();
             read.notes

@@ -4,7 +4,7 @@ use model::Values;
 
 use crate::columns::VALUE;
 use crate::layout::{KEYS, VALUES, has_schemas};
-use crate::{Destination, Error, Layout, Origin, Reading, Result, Settings};
+use crate::{Destination, Error, ImportOptions, Layout, Origin, Result, Settings};
 
 /// What a broker gives a table that is made by a write to it.
 const NEW_TABLE: [(&str, &str); 4] = [
@@ -22,7 +22,7 @@ const OF_THE_CLUSTER: [&str; 3] = [
 
 /// `is_bytes`: the file has the columns of a table of bytes. Rows for a table with schemas are JSON, which a broker has to encode, unless
 /// they are of a snapshot of such a table.
-pub(super) fn of_table(reading: &Reading, origin: Option<&Origin>, is_bytes: bool) -> Settings {
+pub(super) fn of_table(reading: &ImportOptions, origin: Option<&Origin>, is_bytes: bool) -> Settings {
     let mut settings = as_given(reading, origin, is_bytes);
     if has_schemas(&settings) && !origin.is_some_and(|origin| has_schemas(&origin.settings)) {
         settings.remove(VALUES);
@@ -50,7 +50,7 @@ pub(super) fn check_values(table: &Layout, origin: Option<&Origin>, is_bytes: bo
     }))
 }
 
-fn as_given(reading: &Reading, origin: Option<&Origin>, is_bytes: bool) -> Settings {
+fn as_given(reading: &ImportOptions, origin: Option<&Origin>, is_bytes: bool) -> Settings {
     let given = match &reading.destination {
         Destination::Existing(settings) => return settings.clone(),
         Destination::New(given) => given,

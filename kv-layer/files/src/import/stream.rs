@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 
-use super::{Reading, format_of};
-use crate::csv::Head;
+use super::{ImportOptions, format_of};
+use crate::csv::Header;
 use crate::error::SOURCE;
-use crate::pieces::{self, Objects, Rows};
+use crate::split::{self, Objects, Rows};
 use crate::text_encoding::TextReader;
 use crate::{Error, Format, Result, scratch};
 
@@ -14,7 +14,7 @@ use crate::{Error, Format, Result, scratch};
 const PREFIX_BYTES: u64 = 2 << 20;
 
 /// Returns a copy of the stream. An oversized record of CSV or JSON ends the copying, so it cannot fill the temporary folder.
-pub fn copy_stream(source: impl Read, reading: &Reading) -> Result<File> {
+pub fn copy_stream(source: impl Read, reading: &ImportOptions) -> Result<File> {
     let mut copy = scratch::temporary_file(&reading.folder)?;
     let (mut rest, mut prefix) = (Tee(source, copy.try_clone()?), Vec::new());
     if (rest.by_ref().take(PREFIX_BYTES).read_to_end(&mut prefix)? as u64) < PREFIX_BYTES {
@@ -22,7 +22,7 @@ pub fn copy_stream(source: impl Read, reading: &Reading) -> Result<File> {
     }
     let format = format_of(&copy, reading)?;
     let head = match format {
-        Format::Csv => Head::read(&copy, reading)?,
+        Format::Csv => Header::read(&copy, reading)?,
         _ => None,
     };
     // Both handles share one position, which reading the prefix has moved.
@@ -31,12 +31,12 @@ pub fn copy_stream(source: impl Read, reading: &Reading) -> Result<File> {
     if let Some(head) = head {
         let rows = Rows::new(head.separator, SOURCE).with_limit(limit);
         let mut rows = rows.with_unchecked_lines(u64::MAX);
-        pieces::each_of(TextReader::new(all), |chunk| {
+        split::each_of(TextReader::new(all), |chunk| {
             rows.push(chunk, &mut Vec::new()).map_err(Error::File)
         })?;
     } else if format == Format::JsonLines {
         let mut objects = Objects::new(SOURCE).with_limit(limit);
-        pieces::each_of(TextReader::new(all), |chunk| {
+        split::each_of(TextReader::new(all), |chunk| {
             objects.push(chunk).map(drop).map_err(Error::File)
         })?;
     } else {

@@ -7,12 +7,12 @@ use parquet::basic::{ConvertedType, LogicalType, Repetition};
 use parquet::schema::types::{Type, TypePtr};
 
 use super::Spelling;
-use super::leaf::{Leaf, Stored};
-use super::meaning::Meaning;
+use super::column_reader::{Leaf, Stored};
+use super::logical_type::ValueType;
 use crate::columns::{EXPIRES, KEY, KEY_BASE64, VALUE, VALUE_BASE64};
 use crate::error::quoted;
 use crate::json::push_text;
-use crate::pieces::RecordLimit;
+use crate::split::RecordLimit;
 use crate::{Error, Result};
 
 /// The most groups that lie within each other.
@@ -30,7 +30,7 @@ pub(super) struct Node {
 #[derive(Debug)]
 enum Form {
     /// With its name.
-    Leaf(Meaning, String),
+    Leaf(ValueType, String),
     Struct(Vec<Field>),
     /// With the level of repetition of all elements but the first. It is empty at the level of its own definition.
     List(Box<Node>, i16),
@@ -106,14 +106,14 @@ impl Planner<'_> {
             }
             Type::PrimitiveType { .. } => {
                 self.columns += 1;
-                let meaning = match Meaning::of(field) {
-                    Meaning::Plain if self.spelling.whole.contains(&self.path) => Meaning::Whole,
-                    Meaning::Moment { per_second, .. } if self.path == [EXPIRES] => {
-                        Meaning::Milliseconds { per_second }
+                let value_type = match ValueType::of(field) {
+                    ValueType::Plain if self.spelling.whole.contains(&self.path) => ValueType::Whole,
+                    ValueType::Moment { per_second, .. } if self.path == [EXPIRES] => {
+                        ValueType::Milliseconds { per_second }
                     }
-                    meaning => meaning,
+                    value_type => value_type,
                 };
-                Form::Leaf(meaning, name())
+                Form::Leaf(value_type, name())
             }
             Type::GroupType { fields, .. } if fields.is_empty() => return Err(refused("has no fields")),
             Type::GroupType { fields, .. } => match (&fields[..], info.converted_type()) {
@@ -154,7 +154,7 @@ impl Planner<'_> {
         self.path.push(field.name().to_owned());
         let (node, is_left_out) = (self.field(field, levels)?, self.spelling.absent.contains(&self.path));
         self.path.pop();
-        let is_binary = matches!(node.form, Form::Leaf(Meaning::Binary, _)) && self.path.is_empty();
+        let is_binary = matches!(node.form, Form::Leaf(ValueType::Binary, _)) && self.path.is_empty();
         let mut name = Vec::new();
         match field.name() {
             KEY if is_binary => push_text(KEY_BASE64, &mut name),
@@ -210,12 +210,12 @@ impl Node {
             return Ok(());
         }
         match &self.form {
-            Form::Leaf(meaning, name) => {
+            Form::Leaf(value_type, name) => {
                 let value = leaves[self.columns.start].take()?;
                 if let Stored::Bytes(bytes) = value {
                     check(out.len() + bytes.len())?;
                 }
-                let written = meaning.write(value, out);
+                let written = value_type.write(value, out);
                 written.map_err(|what| format!("its value in the column {name} {what}"))
             }
             Form::Struct(fields) => {

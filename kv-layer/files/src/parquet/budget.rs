@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parquet::errors::Result;
 use parquet::file::reader::{ChunkReader, Length};
 
-use crate::pieces::RecordLimit;
+use crate::split::RecordLimit;
 
 /// A page may be this many times the limit for a record: DuckDB writes pages of 100 MiB, and pyarrow of at least 1,024 values.
 const PAGE_FACTOR: usize = 16;

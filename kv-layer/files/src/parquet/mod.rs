@@ -1,18 +1,18 @@
-//! Parquet: typed columns, with structs and lists.
+//! Parquet export and import: typed columns, with structs and lists.
 //!
-//! Out: [`shape`] finds the types that all rows fit, [`plan`] gives them columns and takes rows apart, [`column`] holds what is not
-//! written yet. In: [`assemble`] puts rows together again, of values that [`leaf`] reads and [`meaning`] writes as JSON.
-//! [`seal`] and [`pages`] refuse what is damaged, [`budget`] what is too large.
+//! Export: [`infer`] finds the types that fit all rows, and [`shred`] splits rows into columns for [`crate::parquet_writer`].
+//! Import: [`assemble`] rebuilds rows from values that [`column_reader`] reads and [`logical_type`] converts to JSON.
+//! [`checksum`] and [`pages`] reject corrupt files, and [`budget`] oversized pages.
 
 mod assemble;
 mod budget;
-mod leaf;
-mod meaning;
+mod checksum;
+mod column_reader;
+mod infer;
+mod logical_type;
 mod pages;
-mod plan;
 mod read;
-mod seal;
-mod shape;
+mod shred;
 mod write;
 
 use std::collections::BTreeSet;

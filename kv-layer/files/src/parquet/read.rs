@@ -11,10 +11,10 @@ use serde::de::DeserializeOwned;
 
 use super::assemble::Node;
 use super::budget::{Budget, CheckedFile, varint};
-use super::leaf::Leaf;
-use super::{MISSING, ORIGIN, SPELLING, seal};
+use super::column_reader::Leaf;
+use super::{MISSING, ORIGIN, SPELLING, checksum};
 use crate::error::listed;
-use crate::pieces::RecordLimit;
+use crate::split::RecordLimit;
 use crate::{At, Error, Origin, Result};
 
 /// The most columns and groups of a schema, and so the most that lie within each other.
@@ -36,7 +36,7 @@ impl Reader {
                 "it has more than {MAX_ELEMENTS} columns: write it anew with those that you need"
             ))),
             Some(_) => {
-                seal::check(&file)?;
+                checksum::check(&file)?;
                 let budget = Budget::new();
                 Ok(Reader(
                     SerializedFileReader::new(CheckedFile(file, budget.clone()))?,

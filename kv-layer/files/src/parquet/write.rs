@@ -8,9 +8,9 @@ use parquet::file::metadata::KeyValue;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{ColumnPath, TypePtr};
 
-use super::plan::{Group, Struct, Within, without_twins};
-use super::seal::{Sealing, WRITER};
-use super::shape::Survey;
+use super::checksum::{ChecksumWriter, WRITER};
+use super::infer::Survey;
+use super::shred::{Group, Nesting, Struct, without_twins};
 use super::{MISSING, ORIGIN, SPELLING};
 use crate::columns::{EXPIRES, KEY, REST, VALUE};
 use crate::json::{Number, Object, Scanner, is_utf_8};
@@ -24,7 +24,7 @@ const LEVEL_BYTES: usize = 4;
 
 pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl Write + Send) -> Result<()> {
     let keys = rows.count();
-    let (mut table, schema) = Table::plan(&Seen::of(rows, layout)?, layout)?;
+    let (mut table, schema) = Table::plan(&RowProfile::of(rows, layout)?, layout)?;
     let json = |key: &str, value: serde_json::Result<String>| KeyValue::new(key.to_owned(), value.ok());
     let mut metadata = vec![
         json(ORIGIN, serde_json::to_string(origin)),
@@ -37,10 +37,10 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
         .set_created_by(WRITER.to_owned())
         .set_column_dictionary_enabled(ColumnPath::from(KEY), false)
         .set_key_value_metadata(Some(metadata));
-    let mut file = parquet_writer::create(Sealing::new(out), "row", schema, properties)?;
+    let mut file = parquet_writer::create(ChecksumWriter::new(out), "row", schema, properties)?;
     rows.each(|row| {
-        let misfit = || Error::File("a row does not fit the types that were found of all rows".to_owned());
-        table.take(row).ok_or_else(misfit)?;
+        let mismatch = || Error::File("a row does not fit the types that were found of all rows".to_owned());
+        table.take(row).ok_or_else(mismatch)?;
         match table.rows >= GROUP_ROWS || table.bytes + table.group.blanks * LEVEL_BYTES >= ROW_GROUP_BYTES {
             true => table.write(&mut file),
             false => Ok(()),
@@ -53,9 +53,9 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
     file.into_inner()?.finish()
 }
 
-/// What all rows have.
+/// What the first pass found in all rows.
 #[derive(Default)]
-struct Seen {
+struct RowProfile {
     survey: Survey,
     has_other_keys_than_ints: bool,
     has_binary_keys: bool,
@@ -63,14 +63,14 @@ struct Seen {
     has_ends: bool,
 }
 
-impl Seen {
+impl RowProfile {
     fn of(rows: &mut Rows, layout: &Layout) -> Result<Self> {
         loop {
-            let (count, mut seen) = (rows.count(), Seen::default());
-            rows.retain(|row| Ok(seen.note(row, layout).is_some()))?;
+            let (count, mut profile) = (rows.count(), RowProfile::default());
+            rows.retain(|row| Ok(profile.note(row, layout).is_some()))?;
             // What is no row has left its traces, and is not there the second time.
             if rows.count() == count {
-                return Ok(seen);
+                return Ok(profile);
             }
         }
     }
@@ -104,7 +104,7 @@ struct Table {
 }
 
 impl Table {
-    fn plan(seen: &Seen, layout: &Layout) -> Result<(Self, Vec<TypePtr>)> {
+    fn plan(profile: &RowProfile, layout: &Layout) -> Result<(Self, Vec<TypePtr>)> {
         fn add(leaf: ColumnType, name: &str, group: &mut Group, schema: &mut Vec<TypePtr>) -> Result<usize> {
             schema.push(leaf.node(name, None)?);
             group.columns.push(ColumnBuffer::new(false));
@@ -117,22 +117,22 @@ impl Table {
                 ColumnType::String
             }
         };
-        let key = match layout.has_numbers() && !seen.has_other_keys_than_ints {
+        let key = match layout.has_numbers() && !profile.has_other_keys_than_ints {
             true => ColumnType::Int64,
-            false => bytes(seen.has_binary_keys),
+            false => bytes(profile.has_binary_keys),
         };
         let (mut group, mut schema) = (Group::default(), Vec::new());
         add(key, KEY, &mut group, &mut schema)?;
         let fields = match layout.values {
-            Values::Bytes => add(bytes(seen.has_binary_values), VALUE, &mut group, &mut schema).map(|_| None)?,
+            Values::Bytes => add(bytes(profile.has_binary_values), VALUE, &mut group, &mut schema).map(|_| None)?,
             Values::Json => {
-                let (fields, of_fields) = Struct::plan(&seen.survey.root, &Within::default(), &mut group)?;
+                let (fields, of_fields) = Struct::plan(&profile.survey.root, &Nesting::default(), &mut group)?;
                 schema.extend(of_fields);
                 Some(fields)
             }
         };
-        let has_rest = std::mem::take(&mut group.loses_null) || seen.survey.met.stray;
-        let end = seen
+        let has_rest = std::mem::take(&mut group.loses_null) || profile.survey.findings.stray;
+        let end = profile
             .has_ends
             .then(|| add(ColumnType::TimestampMillis, EXPIRES, &mut group, &mut schema));
         let rest = has_rest.then(|| add(ColumnType::Json, REST, &mut group, &mut schema));
@@ -142,7 +142,7 @@ impl Table {
             fields,
             end: end.transpose()?,
             rest: rest.transpose()?,
-            single: seen.survey.met.twins.then(Object::default),
+            single: profile.survey.findings.twins.then(Object::default),
             rows: 0,
             bytes: 0,
         };

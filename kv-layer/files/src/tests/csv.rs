@@ -1,7 +1,7 @@
 //! CSV as people save it, and as sheets open it.
 
 use super::{exported, file_of, lines, lines_of, reading};
-use crate::{Decimal, FieldTypes, Format, Reading, Settings, read_with_types};
+use crate::{Decimal, FieldTypes, Format, ImportOptions, Settings, read_with_types};
 
 const PLAIN: &str = "id,name,zip,price,vip\n1,Zoë €,01234,1.5,TRUE\n2,\"B, \"\"o\"\"\",12345,,false\n";
 const ROWS: [&str; 2] = [
@@ -64,7 +64,7 @@ fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
     let told =
         ["\"a\"", "\"b\"", "\"c\"", "\"d\"", "line 3 looks like a line of sums"].map(|part| notes.contains(part));
     assert_eq!(told, [true, true, false, false, true], "{notes}");
-    let as_text = Reading {
+    let as_text = ImportOptions {
         texts: vec!["id".to_owned()],
         ..reading(&["id"])
     };

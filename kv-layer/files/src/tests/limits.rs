@@ -3,7 +3,7 @@
 use std::io::{self, Read, Seek};
 
 use super::{lines, reading, settings};
-use crate::{Destination, Reading, copy_stream};
+use crate::{Destination, ImportOptions, copy_stream};
 
 const LIMIT: usize = 16 << 20;
 /// The beginning of a file whose last record goes on for ever, and what the error starts with.
@@ -55,7 +55,7 @@ fn a_long_stream_is_copied_unchanged() {
 
 #[test]
 fn the_limit_follows_max_message_bytes() {
-    let reading = Reading {
+    let reading = ImportOptions {
         destination: Destination::New(settings(&[("max.message.bytes", "20000000")])),
         ..reading(&["id"])
     };

@@ -10,7 +10,7 @@ mod spool;
 
 use std::io::Write;
 
-use crate::{Destination, Format, Origin, Read, Reading, Result, Row, Settings, Spool};
+use crate::{Destination, Format, ImportOptions, Origin, Read, Result, Row, Settings, Spool};
 
 const NOW_MS: i64 = 1_000;
 
@@ -24,8 +24,8 @@ fn settings(settings: &[(&str, &str)]) -> Settings {
     owned.collect()
 }
 
-fn reading(keys: &[&str]) -> Reading {
-    Reading {
+fn reading(keys: &[&str]) -> ImportOptions {
+    ImportOptions {
         format: None,
         keys: keys.iter().map(ToString::to_string).collect(),
         texts: Vec::new(),
@@ -61,7 +61,7 @@ fn exported(rows: &[Owned], settings: Settings, format: Format) -> Vec<u8> {
     file
 }
 
-fn imported(bytes: &[u8], reading: &Reading) -> Result<Read> {
+fn imported(bytes: &[u8], reading: &ImportOptions) -> Result<Read> {
     crate::read(file_of(bytes), reading)
 }
 
@@ -82,7 +82,7 @@ fn rows_of(spool: Spool) -> Vec<Owned> {
 }
 
 /// The rows of a file, each as `KEY VALUE`, and the notes; or what is wrong with it.
-fn lines(bytes: impl AsRef<[u8]>, reading: &Reading) -> Result<(Vec<String>, String), String> {
+fn lines(bytes: impl AsRef<[u8]>, reading: &ImportOptions) -> Result<(Vec<String>, String), String> {
     lines_of(imported(bytes.as_ref(), reading))
 }
 

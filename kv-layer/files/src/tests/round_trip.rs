@@ -7,7 +7,7 @@ use proptest::sample::select;
 use serde_json::value::RawValue;
 
 use super::{NOW_MS, Owned, exported, imported, origin, reading, rows_of, settings};
-use crate::{Destination, Format, Reading, Settings};
+use crate::{Destination, Format, ImportOptions, Settings};
 
 const FORMATS: [Format; 3] = [Format::Parquet, Format::Csv, Format::JsonLines];
 
@@ -326,7 +326,7 @@ fn values_that_are_bytes_do_not_become_a_field_of_json() {
     let rows = numbered(["{\"a\":1}".to_owned()]);
     let of = |values: &str| settings(&[("kv.value", values)]);
     let import = |from: &str, format, destination, keys: &[&str]| {
-        let reading = Reading {
+        let reading = ImportOptions {
             destination,
             ..reading(keys)
         };

@@ -1,13 +1,13 @@
-//! Records as a Parquet file: `schema` has the columns, `learn` adds those that values need, `shred` fills them. Pure.
+//! Records as a Parquet file: `schema` has the columns, `infer` adds those that values need, `shred` fills them. Pure.
 //!
 //! Invariant: a record is in the file with its key and value as they are, whatever becomes of its fields. A field that no column gives
 //! back stands in `_rest`.
 
+mod infer;
 mod json;
-mod leaf;
-mod learn;
 mod schema;
 mod shred;
+mod statistics;
 mod write;
 
 #[cfg(test)]
@@ -16,9 +16,9 @@ mod tests;
 use bytes::Bytes;
 use storage::record_batch::{Record, RecordHeader};
 
-pub(crate) use leaf::Statistics;
-pub use learn::Declared;
+pub use infer::Declared;
 pub(crate) use schema::Schema;
+pub(crate) use statistics::Statistics;
 pub(crate) use write::{DataFile, write};
 
 /// A record on its way into a file.

@@ -1,10 +1,10 @@
 //! A row is taken apart into the columns of a file.
 
 use super::Row;
+use super::infer::MAX_DEPTH;
 use super::json::{self, Members};
-use super::leaf::{Leaf, Level};
-use super::learn::MAX_DEPTH;
 use super::schema::{self, Kind, Schema, Struct};
+use super::statistics::{Leaf, Level};
 
 /// The lists of one row take no more cells. Each element takes one in each column within it, however little it has.
 const MAX_ROW_CELLS: usize = 4 << 20;

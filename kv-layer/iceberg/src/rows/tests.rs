@@ -25,7 +25,7 @@ fn commit(commits: &[&[&str]]) -> (Vec<String>, DataFile) {
     let (mut schema, mut file) = (Schema::of(&Schema::first(), Schema::FIRST_IDS).unwrap(), None);
     for values in commits {
         let rows = rows(values);
-        schema.learn(rows.iter().filter_map(Row::object));
+        schema.infer(rows.iter().filter_map(Row::object));
         file = Some(write(&schema, &rows).unwrap());
         schema = Schema::of(&schema.to_json(), schema.last_id).unwrap();
     }

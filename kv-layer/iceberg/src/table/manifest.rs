@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::json;
 
 use super::avro::{self, Fields, optional, record, record_of, required, some};
-use super::list::Listed;
+use super::manifest_list::ManifestFile;
 use super::metadata::{Metadata, Snapshot};
 use crate::rows::{DataFile, Statistics};
 use crate::{Error, Result};
@@ -22,8 +22,8 @@ pub(super) fn write(
     snapshot: &Snapshot,
     path: String,
     (file_path, file): (String, &DataFile),
-    merged: &[(Listed, Bytes)],
-) -> Result<(Listed, Vec<u8>)> {
+    merged: &[(ManifestFile, Bytes)],
+) -> Result<(ManifestFile, Vec<u8>)> {
     let spec = table.plain_spec()?;
     let notes = [
         ("format-version", "2".to_owned()),
@@ -47,7 +47,7 @@ pub(super) fn write(
     let rows = lists()
         .flat_map(|it| &it.rows[..2])
         .fold(0, |sum: i64, rows| sum.saturating_add(*rows));
-    let listed = Listed {
+    let listed = ManifestFile {
         path,
         length: bytes.len() as i64,
         spec,

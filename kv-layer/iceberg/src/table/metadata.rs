@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use crate::reached::Reached;
+use crate::checkpoint::Checkpoint;
 use crate::rows::Schema;
 use crate::{Error, Result};
 
@@ -100,24 +100,24 @@ impl Metadata {
 
     /// What the newest of our snapshots says that the current one comes from: so a table that was rolled back is filled again. Where
     /// others have expired all of ours, what the properties say.
-    pub(super) fn reached(&self) -> Result<Option<Reached>> {
+    pub(super) fn checkpoint(&self) -> Result<Option<Checkpoint>> {
         let line = std::iter::successors(self.current(), |it| self.snapshot(it.parent_snapshot_id?));
         let summaries = line.take(self.snapshots.len()).map(|it| &it.summary);
         let mut notes = summaries.chain([&self.properties]);
-        notes.find_map(|notes| Reached::of(notes).transpose()).transpose()
+        notes.find_map(|notes| Checkpoint::of(notes).transpose()).transpose()
     }
 
     /// Writes the offsets into the snapshots that others have made since our last. The table can be rolled back to one of those when
     /// ours have expired, and the properties say too much then.
     pub(super) fn note_offsets(&mut self) -> Result<()> {
-        let Some(reached) = self.reached()? else {
+        let Some(checkpoint) = self.checkpoint()? else {
             return Ok(());
         };
         let mut id = self.current_snapshot_id;
         while let Some(snapshot) = self.snapshots.iter_mut().rfind(|it| Some(it.snapshot_id) == id)
-            && Reached::of(&snapshot.summary)?.is_none()
+            && Checkpoint::of(&snapshot.summary)?.is_none()
         {
-            snapshot.summary.extend(reached.notes());
+            snapshot.summary.extend(checkpoint.notes());
             id = snapshot.parent_snapshot_id;
         }
         Ok(())
@@ -172,9 +172,9 @@ impl Metadata {
     }
 
     /// Makes this the current snapshot.
-    pub(super) fn add(&mut self, snapshot: Snapshot, reached: &Reached) {
+    pub(super) fn add(&mut self, snapshot: Snapshot, checkpoint: &Checkpoint) {
         let id = snapshot.snapshot_id;
-        self.properties.extend(reached.notes());
+        self.properties.extend(checkpoint.notes());
         let main = self.refs.entry(MAIN.to_owned()).or_default();
         main.extend([
             ("snapshot-id".to_owned(), json!(id)),
@@ -214,10 +214,10 @@ impl Metadata {
 pub(super) fn summary(
     parent: Option<&Snapshot>,
     added: Option<(u64, u64)>,
-    reached: &Reached,
+    checkpoint: &Checkpoint,
 ) -> BTreeMap<String, String> {
     let (records, bytes) = added.unwrap_or_default();
-    let mut summary = BTreeMap::from(reached.notes());
+    let mut summary = BTreeMap::from(checkpoint.notes());
     summary.insert("operation".to_owned(), "append".to_owned());
     for (name, count) in [
         ("data-files", u64::from(added.is_some())),

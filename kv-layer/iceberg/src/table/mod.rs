@@ -4,10 +4,10 @@
 //! is made only if it is not there, and decides; then the hint. Only after that is anything deleted.
 
 mod avro;
-mod changes;
+mod catalog_updates;
 mod columns;
-mod list;
 mod manifest;
+mod manifest_list;
 mod metadata;
 mod names;
 mod sweep;
@@ -18,16 +18,16 @@ mod tests;
 use std::num::NonZeroUsize;
 
 use bytes::Bytes;
-use objects::Place;
+use objects::Location;
 use objects::object_store::path::Path;
 use objects::object_store::{self, ObjectStoreExt, PutMode};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::reached::Reached;
+use crate::checkpoint::Checkpoint;
 use crate::rows::{DataFile, Schema};
 use crate::{Error, Result};
-use list::Listed;
+use manifest_list::ManifestFile;
 use metadata::{Metadata, Snapshot};
 use names::{Attempt, DATA, HINT, HINT_CHECKSUM, METADATA};
 
@@ -39,7 +39,7 @@ const MAX_LOOKS: usize = 20;
 /// A version of a table.
 #[derive(Debug)]
 pub(crate) struct Table {
-    place: Place,
+    place: Location,
     keep: NonZeroUsize,
     /// 0 where there is no table yet.
     version: u64,
@@ -51,13 +51,13 @@ pub(crate) struct Commit<'c> {
     pub(crate) schema: &'c Schema,
     /// Without records it is left out.
     pub(crate) file: &'c DataFile,
-    pub(crate) reached: &'c Reached,
+    pub(crate) checkpoint: &'c Checkpoint,
     pub(crate) now_ms: i64,
 }
 
 impl Table {
     /// The newest version. Nothing is written.
-    pub(crate) async fn open(place: Place, keep: NonZeroUsize) -> Result<Self> {
+    pub(crate) async fn open(place: Location, keep: NonZeroUsize) -> Result<Self> {
         let location = match &place.local {
             Some(path) => format!("file://{}", path.display()),
             None => place.to_string().trim_end_matches('/').to_owned(),
@@ -99,7 +99,7 @@ impl Table {
             )
         } else if !names::is_same_place(&found.location, &self.metadata.location) {
             format!("was made as {}, and all its files are named so", found.location)
-        } else if found.reached()?.is_none() {
+        } else if found.checkpoint()?.is_none() {
             "was not made by Weir".to_owned()
         } else {
             return Ok(());
@@ -121,8 +121,8 @@ impl Table {
     }
 
     /// Nothing where there is no table yet.
-    pub(crate) fn reached(&self) -> Result<Option<Reached>> {
-        self.metadata.reached()
+    pub(crate) fn checkpoint(&self) -> Result<Option<Checkpoint>> {
+        self.metadata.checkpoint()
     }
 
     pub(crate) fn schema(&self) -> Result<Schema> {
@@ -172,7 +172,7 @@ impl Table {
             // Readers refuse a history that goes back, and clocks differ.
             timestamp_ms: commit.now_ms.max(next.last_updated_ms.saturating_add(1)),
             manifest_list: self.address_of(METADATA, &list),
-            summary: metadata::summary(parent, (file.records > 0).then_some(added), commit.reached),
+            summary: metadata::summary(parent, (file.records > 0).then_some(added), commit.checkpoint),
             schema_id: Some(next.current_schema_id),
             more: serde_json::Map::new(),
         };
@@ -183,7 +183,7 @@ impl Table {
         manifests.retain(|it| it.live_files() > 0);
         if file.records > 0 {
             let mut merged = Vec::new();
-            for listed in list::take_merged(&mut manifests) {
+            for listed in manifest_list::take_merged(&mut manifests) {
                 let file = self.get(&listed.path).await?;
                 merged.push((listed, file));
             }
@@ -194,13 +194,13 @@ impl Table {
             self.put(METADATA, &name, manifest.into()).await?;
             manifests.insert(0, listed);
         }
-        self.put(METADATA, &list, list::write(&snapshot, &manifests)?.into())
+        self.put(METADATA, &list, manifest_list::write(&snapshot, &manifests)?.into())
             .await?;
         if self.version > 0 {
             let before = json!({"metadata-file": self.address(), "timestamp-ms": next.last_updated_ms});
             next.metadata_log.push(before);
         }
-        next.add(snapshot, commit.reached);
+        next.add(snapshot, commit.checkpoint);
         next.expire(self.keep.get());
         Ok(next)
     }
@@ -249,8 +249,8 @@ impl Table {
         Ok(names.map(str::to_owned).collect())
     }
 
-    async fn manifests(&self, snapshot: &Snapshot) -> Result<Vec<Listed>> {
-        list::read(&snapshot.manifest_list, &self.get(&snapshot.manifest_list).await?)
+    async fn manifests(&self, snapshot: &Snapshot) -> Result<Vec<ManifestFile>> {
+        manifest_list::read(&snapshot.manifest_list, &self.get(&snapshot.manifest_list).await?)
     }
 
     /// A file of the folder of metadata, whatever else its address says.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::Scanner;
+use super::Lexer;
 use crate::{Error, Result};
 
 /// The most names that a path may have when it is read from text.
@@ -71,9 +71,9 @@ impl FromStr for FieldPath {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let mut scanner = Scanner::new(text, "field")?;
-        let field = scanner.field()?;
-        scanner.end("nothing more")?;
+        let mut lexer = Lexer::new(text, "field")?;
+        let field = lexer.field()?;
+        lexer.end("nothing more")?;
         Ok(field)
     }
 }

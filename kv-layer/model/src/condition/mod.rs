@@ -10,13 +10,13 @@
 //!   another kind, they are false, as they find no row in SQL either.
 //! - `not` finds exactly the rows that the condition behind it does not find.
 
+mod display;
+mod extract;
 mod field;
 mod filter;
+mod lexer;
 mod number;
 mod parse;
-mod pick;
-mod scan;
-mod text;
 mod value;
 
 #[cfg(test)]
@@ -24,12 +24,12 @@ mod tests;
 
 use std::ops::{BitAnd, BitOr, Not};
 
+pub(crate) use extract::read;
+pub use extract::{Found, Picker};
 pub use field::FieldPath;
 pub use filter::Filter;
+pub(crate) use lexer::Lexer;
 pub use number::Number;
-pub(crate) use pick::read;
-pub use pick::{Found, Picker};
-pub(crate) use scan::Scanner;
 pub use value::Value;
 
 use crate::{Result, Words};

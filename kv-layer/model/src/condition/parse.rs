@@ -16,8 +16,8 @@
 
 use std::str::FromStr;
 
-use super::{Condition, Scanner, Test, Value};
-use crate::words::{MAX_MATCHES, MAX_SOUGHT_BYTES};
+use super::{Condition, Lexer, Test, Value};
+use crate::full_text::{MAX_MATCHES, MAX_SOUGHT_BYTES};
 use crate::{Error, Result, Words};
 
 /// So many brackets and `not` may stand one inside the other. This bounds the stack, too.
@@ -36,7 +36,7 @@ impl Condition {
     /// The text can have 64 KiB, 10,000 values, and 100 brackets one inside the other.
     pub fn parse(text: &str, arguments: &[serde_json::Value]) -> Result<Self> {
         let mut parser = Parser {
-            scanner: Scanner::new(text, "condition")?,
+            lexer: Lexer::new(text, "condition")?,
             arguments,
             depth: 0,
             values: 0,
@@ -44,11 +44,11 @@ impl Condition {
             sought_bytes: 0,
             given_bytes: 0,
         };
-        if parser.scanner.at_end() {
+        if parser.lexer.at_end() {
             return Ok(Condition::All);
         }
         let condition = parser.any()?;
-        parser.scanner.end("'and', 'or' or the end")?;
+        parser.lexer.end("'and', 'or' or the end")?;
         Ok(condition)
     }
 }
@@ -62,7 +62,7 @@ impl FromStr for Condition {
 }
 
 struct Parser<'t> {
-    scanner: Scanner<'t>,
+    lexer: Lexer<'t>,
     arguments: &'t [serde_json::Value],
     /// Open brackets and `not`s.
     depth: usize,
@@ -89,38 +89,38 @@ impl<'t> Parser<'t> {
         part: fn(&mut Self) -> Result<Condition>,
     ) -> Result<Condition> {
         let first = part(self)?;
-        if !self.scanner.keyword(word) {
+        if !self.lexer.keyword(word) {
             return Ok(first);
         }
         let mut parts = vec![first, part(self)?];
-        while self.scanner.keyword(word) {
+        while self.lexer.keyword(word) {
             parts.push(part(self)?);
         }
         Ok(join(parts))
     }
 
     fn one(&mut self) -> Result<Condition> {
-        if self.scanner.keyword("not") {
+        if self.lexer.keyword("not") {
             return Ok(Condition::Not(Box::new(self.inside(Self::one)?)));
         }
-        if self.scanner.symbol("(") {
+        if self.lexer.symbol("(") {
             let inner = self.inside(Self::any)?;
             self.close()?;
             return Ok(inner);
         }
-        if self.scanner.keyword("true") {
+        if self.lexer.keyword("true") {
             return Ok(Condition::All);
         }
-        if self.scanner.keyword("false") {
+        if self.lexer.keyword("false") {
             return Ok(Condition::Not(Box::new(Condition::All)));
         }
-        if self.scanner.keyword("and") {
+        if self.lexer.keyword("and") {
             return Ok(Condition::And(self.short_list()?));
         }
-        if self.scanner.keyword("or") {
+        if self.lexer.keyword("or") {
             return Ok(Condition::Or(self.short_list()?));
         }
-        let field = self.scanner.field()?;
+        let field = self.lexer.field()?;
         let (test, negated) = self.test()?;
         let condition = Condition::Test { field, test };
         Ok(if negated {
@@ -132,10 +132,10 @@ impl<'t> Parser<'t> {
 
     /// What `and` and `or` have in brackets where they stand in front.
     fn short_list(&mut self) -> Result<Vec<Condition>> {
-        if !self.scanner.symbol("(") {
-            return Err(self.scanner.expected("a condition"));
+        if !self.lexer.symbol("(") {
+            return Err(self.lexer.expected("a condition"));
         }
-        if self.scanner.symbol(")") {
+        if self.lexer.symbol(")") {
             return Ok(Vec::new());
         }
         let inner = self.inside(Self::any)?;
@@ -146,7 +146,7 @@ impl<'t> Parser<'t> {
     fn inside(&mut self, part: fn(&mut Self) -> Result<Condition>) -> Result<Condition> {
         if self.depth == DEEPEST {
             return Err(self
-                .scanner
+                .lexer
                 .expected(&format!("no more than {DEEPEST} brackets and 'not' inside each other")));
         }
         self.depth += 1;
@@ -156,10 +156,10 @@ impl<'t> Parser<'t> {
     }
 
     fn close(&mut self) -> Result<()> {
-        if self.scanner.symbol(")") {
+        if self.lexer.symbol(")") {
             return Ok(());
         }
-        Err(self.scanner.expected("'and', 'or' or ')'"))
+        Err(self.lexer.expected("'and', 'or' or ')'"))
     }
 
     /// The test, and whether its opposite is meant.
@@ -174,43 +174,43 @@ impl<'t> Parser<'t> {
             (">=", Test::Gte, false),
             (">", Test::Gt, false),
         ] {
-            if self.scanner.symbol(symbol) {
+            if self.lexer.symbol(symbol) {
                 return Ok((test(self.value()?), negated));
             }
         }
-        if self.scanner.keyword("is") {
-            let negated = self.scanner.keyword("not");
-            if self.scanner.keyword("null") {
+        if self.lexer.keyword("is") {
+            let negated = self.lexer.keyword("not");
+            if self.lexer.keyword("null") {
                 return Ok((Test::IsNull, negated));
             }
-            return Err(self.scanner.expected("'null'"));
+            return Err(self.lexer.expected("'null'"));
         }
-        let negated = self.scanner.keyword("not");
-        if self.scanner.keyword("in") {
+        let negated = self.lexer.keyword("not");
+        if self.lexer.keyword("in") {
             return Ok((Test::OneOf(self.values()?), negated));
         }
-        if self.scanner.keyword("has") {
+        if self.lexer.keyword("has") {
             return Ok((Test::Has(self.value()?), negated));
         }
-        if self.scanner.keyword("contains") {
+        if self.lexer.keyword("contains") {
             return Ok((Test::Contains(self.text()?), negated));
         }
-        if self.scanner.keyword("matches") {
+        if self.lexer.keyword("matches") {
             return Ok((Test::Matches(self.words()?), negated));
         }
-        if self.scanner.keyword("starts") {
-            if self.scanner.keyword("with") {
+        if self.lexer.keyword("starts") {
+            if self.lexer.keyword("with") {
                 return Ok((Test::StartsWith(self.text()?), negated));
             }
-            return Err(self.scanner.expected("'with'"));
+            return Err(self.lexer.expected("'with'"));
         }
         Err(self
-            .scanner
+            .lexer
             .expected("one of = != < <= > >= in has contains matches 'starts with' 'is null'"))
     }
 
     fn values(&mut self) -> Result<Vec<Value>> {
-        if let Some(number) = self.scanner.placeholder()? {
+        if let Some(number) = self.lexer.placeholder()? {
             let serde_json::Value::Array(list) = self.argument(number)? else {
                 return Err(Error::invalid(format!(
                     "argument ${number} must be a list, for it stands behind 'in'"
@@ -218,49 +218,49 @@ impl<'t> Parser<'t> {
             };
             return list.iter().map(|value| self.given(number, value)).collect();
         }
-        if !self.scanner.symbol("(") {
-            return Err(self.scanner.expected("values in brackets, such as ('Oslo', 'Bergen'),"));
+        if !self.lexer.symbol("(") {
+            return Err(self.lexer.expected("values in brackets, such as ('Oslo', 'Bergen'),"));
         }
         let mut values = Vec::new();
-        if self.scanner.symbol(")") {
+        if self.lexer.symbol(")") {
             return Ok(values);
         }
         loop {
             values.push(self.value()?);
-            if self.scanner.symbol(")") {
+            if self.lexer.symbol(")") {
                 return Ok(values);
             }
-            if !self.scanner.symbol(",") {
-                return Err(self.scanner.expected("',' or ')'"));
+            if !self.lexer.symbol(",") {
+                return Err(self.lexer.expected("',' or ')'"));
             }
         }
     }
 
     fn value(&mut self) -> Result<Value> {
-        if let Some(number) = self.scanner.placeholder()? {
+        if let Some(number) = self.lexer.placeholder()? {
             let value = self.argument(number)?;
             return self.given(number, value);
         }
-        let value = match self.scanner.literal()? {
+        let value = match self.lexer.literal()? {
             Some(value) => value,
-            None if self.scanner.keyword("null") => Value::Null,
-            None => return Err(self.scanner.expected(A_VALUE)),
+            None if self.lexer.keyword("null") => Value::Null,
+            None => return Err(self.lexer.expected(A_VALUE)),
         };
         self.count()?;
         Ok(value)
     }
 
     fn text(&mut self) -> Result<String> {
-        if let Some(number) = self.scanner.placeholder()? {
+        if let Some(number) = self.lexer.placeholder()? {
             let value = self.argument(number)?;
             return match self.given(number, value)? {
                 Value::Text(text) => Ok(text),
                 _ => Err(Error::invalid(format!("argument ${number} must be a text"))),
             };
         }
-        match self.scanner.quoted('\'')? {
+        match self.lexer.quoted('\'')? {
             Some(text) => self.count().map(|()| text),
-            None => Err(self.scanner.expected("a text in single quotes")),
+            None => Err(self.lexer.expected("a text in single quotes")),
         }
     }
 

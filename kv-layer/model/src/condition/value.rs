@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::pick::read;
+use super::extract::read;
 use super::{Found, Number};
 use crate::{Error, Result};
 

@@ -6,8 +6,8 @@
 //! - [`KeyFormat::order`] gives bytes that are in the order of the fields' types, and that do not begin with another
 //!   key's.
 
+mod display;
 mod part;
-mod shown;
 
 #[cfg(test)]
 mod tests;
@@ -86,7 +86,7 @@ impl KeyFormat {
             }
             Kind::Text(_) | Kind::Bytes => Some(first.as_bytes().to_vec()),
         };
-        let key = key.ok_or_else(|| self.misfit(first.as_bytes(), "a whole number such as 42"))?;
+        let key = key.ok_or_else(|| self.invalid_key(first.as_bytes(), "a whole number such as 42"))?;
         self.check(&key)?;
         Ok(key)
     }
@@ -155,24 +155,24 @@ impl KeyFormat {
             vec![Cow::Borrowed(text)]
         } else {
             let fields: Option<_> = text.split('/').map(unescape).collect();
-            fields.ok_or_else(|| self.misfit(key, "'%' written as %25"))?
+            fields.ok_or_else(|| self.invalid_key(key, "'%' written as %25"))?
         };
         if fields.len() != parts.len() {
-            return Err(self.misfit(key, &format!("{} fields with '/' between them", parts.len())));
+            return Err(self.invalid_key(key, &format!("{} fields with '/' between them", parts.len())));
         }
         match parts.iter().zip(&fields).find(|(part, field)| !part.fits(field)) {
-            Some((part, _)) => Err(self.misfit(key, part.example())),
+            Some((part, _)) => Err(self.invalid_key(key, part.example())),
             None => Ok(fields),
         }
     }
 
     fn text<'k>(&self, key: &'k [u8]) -> Result<&'k str> {
-        std::str::from_utf8(key).map_err(|_| self.misfit(key, "text in UTF-8"))
+        std::str::from_utf8(key).map_err(|_| self.invalid_key(key, "text in UTF-8"))
     }
 
     fn number(&self, key: &[u8], length: usize) -> Result<i64> {
         if key.len() != length {
-            return Err(self.misfit(key, &format!("{length} bytes, the highest first")));
+            return Err(self.invalid_key(key, &format!("{length} bytes, the highest first")));
         }
         let negative = key[0] >= 0x80;
         Ok(key.iter().fold(if negative { -1 } else { 0 }, |number, byte| {
@@ -180,7 +180,7 @@ impl KeyFormat {
         }))
     }
 
-    fn misfit(&self, key: &[u8], expected: &str) -> Error {
+    fn invalid_key(&self, key: &[u8], expected: &str) -> Error {
         let text = String::from_utf8_lossy(&key[..key.len().min(4 * SHOWN)]);
         let shown: String = text.chars().take(SHOWN).collect();
         let more = if shown.len() < key.len() { "…" } else { "" };

@@ -41,7 +41,7 @@ fn formats_are_read_as_they_are_written() {
 #[test]
 fn a_value_is_written_in_one_way() {
     let uuid = "0f8fad5b-d9cb-469f-a165-70867728950e";
-    for (kind, fit, misfit) in [
+    for (kind, fit, invalid_key) in [
         ("string", vec!["", "a/b%", "größe"], vec![]),
         (
             "int",
@@ -101,7 +101,7 @@ fn a_value_is_written_in_one_way() {
     ] {
         fit.iter()
             .for_each(|key| assert_eq!(format(kind).check(key.as_bytes()), Ok(()), "{kind} {key}"));
-        for key in misfit {
+        for key in invalid_key {
             assert!(
                 matches!(format(kind).check(key.as_bytes()), Err(Error::Invalid { .. })),
                 "{kind} {key}"

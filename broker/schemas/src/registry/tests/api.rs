@@ -1,8 +1,8 @@
 use serde_json::{Value, json};
 
 use super::{Registry, record};
-use crate::Misfit;
-use crate::registry::{Record, Unfit, Values};
+use crate::ValidationError;
+use crate::registry::{Record, ValueError, Values};
 
 fn with(mut body: Value, more: Value) -> Value {
     body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -208,24 +208,24 @@ fn values_need_a_version_of_their_subject() {
         values.check_all("t-value", [None, Some(value)].into_iter())
     };
     let good = [0, 0, 0, 0, 1, 2];
-    assert_eq!(check(&registry, true, &good), Err((1, Unfit::TakesLonger)));
+    assert_eq!(check(&registry, true, &good), Err((1, ValueError::TakesLonger)));
     assert_eq!(
         (check(&registry, false, &good), check(&registry, true, &good)),
         (Ok(()), Ok(()))
     );
-    assert_eq!(check(&registry, true, b"{}"), Err((1, Unfit::NotFramed)));
+    assert_eq!(check(&registry, true, b"{}"), Err((1, ValueError::NotFramed)));
     assert!(matches!(
         check(&registry, true, &[0, 0, 0, 0, 2, 2]),
-        Err((1, Unfit::Unknown { id: 2, .. }))
+        Err((1, ValueError::Unknown { id: 2, .. }))
     ));
     assert!(matches!(
         check(&registry, true, &good[..5]),
-        Err((1, Unfit::Misfit(1, Misfit::Wrong { .. })))
+        Err((1, ValueError::Misfit(1, ValidationError::Wrong { .. })))
     ));
     registry.bare("DELETE /subjects/t-value").unwrap();
     assert!(matches!(
         check(&registry, true, &good),
-        Err((1, Unfit::Unknown { id: 1, .. }))
+        Err((1, ValueError::Unknown { id: 1, .. }))
     ));
     let shown = Values::new(&registry.state, &registry.parsed, 0).json_of(&good);
     assert_eq!(shown.as_deref(), Ok(r#"{"a":1}"#));

@@ -31,14 +31,14 @@ proptest! {
     fn compaction_changes_nothing_and_no_id_is_given_twice(
         steps in prop::collection::vec((0..10u8, 0..2u8, 1..5usize, 0..40usize, any::<bool>()), 1..60),
     ) {
-        let (mut registry, mut given) = (Registry::default(), HashMap::new());
+        let (mut registry, mut input) = (Registry::default(), HashMap::new());
         for (kind, subject, number, cleaned, keeps_removals) in steps {
             let path = format!("/subjects/s{subject}");
             let outcome = match kind {
                 0..4 => {
                     let schema = record(&[&format!("f{number}?")]);
                     let id = registry.register(&format!("s{subject}"), schema.clone()).unwrap();
-                    prop_assert_eq!(given.entry(id).or_insert(schema.clone()).clone(), schema, "the id {}", id);
+                    prop_assert_eq!(input.entry(id).or_insert(schema.clone()).clone(), schema, "the id {}", id);
                     Ok(json!(id))
                 }
                 4 => registry.bare(&format!("DELETE {path}")),

@@ -8,8 +8,9 @@ use crate::Proof;
 use crate::sasl::Login;
 use crate::sasl::login::shown;
 
+/// The claims that a token must have.
 #[derive(Debug)]
-pub(super) struct Expected {
+pub(super) struct ExpectedClaims {
     pub(super) issuer: Option<String>,
     /// One of them has to be named. Where there are none, the token may name none.
     pub(super) audiences: Vec<String>,
@@ -19,7 +20,7 @@ pub(super) struct Expected {
     pub(super) subject: String,
 }
 
-impl Expected {
+impl ExpectedClaims {
     pub(super) fn user<'a>(&self, claims: &'a Value) -> Option<&'a str> {
         claims[&self.subject].as_str().filter(|user| !user.trim().is_empty())
     }

@@ -27,7 +27,7 @@ const MIN_WAIT: Duration = Duration::from_millis(10);
 pub(in crate::sasl) struct KeySource {
     endpoint: Endpoint,
     keys: ArcSwap<KeySet>,
-    doubted: Notify,
+    refresh_requested: Notify,
     interval: Duration,
     /// After a failure; it doubles up to `longest_backoff`.
     first_backoff: Duration,
@@ -58,7 +58,7 @@ impl KeySource {
         Ok(KeySource {
             endpoint,
             keys: ArcSwap::from_pointee(keys),
-            doubted: Notify::new(),
+            refresh_requested: Notify::new(),
             interval,
             first_backoff,
             longest_backoff,
@@ -70,15 +70,15 @@ impl KeySource {
     }
 
     /// The provider may have keys that we lack.
-    pub(super) fn doubt(&self) {
-        self.doubted.notify_one();
+    pub(super) fn request_refresh(&self) {
+        self.refresh_requested.notify_one();
     }
 
     pub(in crate::sasl) async fn keep_fresh(&self) {
         loop {
-            let is_doubted = timeout(self.interval, self.doubted.notified()).await.is_ok();
+            let is_requested = timeout(self.interval, self.refresh_requested.notified()).await.is_ok();
             self.refresh().await;
-            if is_doubted {
+            if is_requested {
                 sleep(REST.min(self.interval)).await;
             }
         }
@@ -112,12 +112,12 @@ async fn get(endpoint: &Endpoint) -> Result<KeySet, SaslError> {
 }
 
 /// On a thread of its own, since the caller may be on a runtime or on none.
-fn wait_for_keys(endpoint: &Endpoint, mut backoff: Duration, patience: Duration) -> Result<KeySet, SaslError> {
+fn wait_for_keys(endpoint: &Endpoint, mut backoff: Duration, max_wait: Duration) -> Result<KeySet, SaslError> {
     let attempts = async {
         let began = Instant::now();
         loop {
             match get(endpoint).await {
-                Err(_) if !endpoint.is_file() && began.elapsed() + backoff < patience => sleep(backoff).await,
+                Err(_) if !endpoint.is_file() && began.elapsed() + backoff < max_wait => sleep(backoff).await,
                 result => return result,
             }
             backoff = backoff.saturating_mul(2);

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::claims::Expected;
+use super::claims::ExpectedClaims;
 use super::key_source::KeySource;
 use super::keys::Unverified;
 use crate::Properties;
@@ -23,7 +23,7 @@ const MAX_TOKEN_BYTES: usize = 64 * 1024;
 
 pub(in crate::sasl) struct Validator {
     pub(in crate::sasl) keys: KeySource,
-    expected: Expected,
+    expected: ExpectedClaims,
 }
 
 impl Validator {
@@ -34,7 +34,7 @@ impl Validator {
                            https://HOST/PATH or file:/PATH";
             SaslError::setting(KEYS, problem)
         })?;
-        let expected = Expected {
+        let expected = ExpectedClaims {
             issuer: settings.get(ISSUER).map(str::to_owned),
             audiences: settings.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
             skew_ms: i64::from(number(settings, "sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
@@ -68,7 +68,7 @@ impl Validator {
         let payload = self.keys.current().verify(token).map_err(|unverified| {
             // A token that names no key may be of a new one too.
             if matches!(unverified, Unverified::UnknownKey(_) | Unverified::Signature) {
-                self.keys.doubt();
+                self.keys.request_refresh();
             }
             refused(unverified.to_string())
         })?;

@@ -3,16 +3,16 @@
 use std::fs;
 
 use super::*;
-use crate::tls::certificate::Facts;
+use crate::tls::certificate::CertificateInfo;
 use crate::tls::pem;
-use crate::tls::rules::Rules;
+use crate::tls::principal_mapping::Rules;
 
 #[test]
 fn a_subject_is_written_as_java_does() {
     let certificate = pem::certificates(&fs::read(made("odd-name.pem")).unwrap()).unwrap();
     // What `getSubjectX500Principal().getName()` of OpenJDK 17 gives.
     let java = r#"1.2.840.113549.1.9.1=#16077a40782e6f7267,CN=Zoë,2.5.4.5=#130137,OU=x\+y+UID=u\\v,O=A\, \"B\" \<C\>\;,STREET=\#1,L=\ Köln\ ,ST=a\=b,C=DE,DC=org"#;
-    assert_eq!(Facts::of(&certificate[0]).unwrap().subject, java);
+    assert_eq!(CertificateInfo::of(&certificate[0]).unwrap().subject, java);
 }
 
 #[test]

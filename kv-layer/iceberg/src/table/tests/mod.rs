@@ -22,8 +22,8 @@ use super::*;
 /// The offsets of the log. A commit takes one.
 const END: i64 = 24;
 
-fn place(store: Arc<dyn ObjectStore>) -> Place {
-    let mut place = Place::named("/lake/events").unwrap();
+fn place(store: Arc<dyn ObjectStore>) -> Location {
+    let mut place = Location::named("/lake/events").unwrap();
     place.store = store;
     place
 }
@@ -33,11 +33,11 @@ fn at_once<T>(work: impl Future<Output = Result<T>>) -> T {
 }
 
 /// What an appender does. A file has only its offset.
-async fn write(place: Place, keep: NonZeroUsize) -> Result<()> {
+async fn write(place: Location, keep: NonZeroUsize) -> Result<()> {
     loop {
         let mut table = Table::open(place.clone(), keep).await?;
         table.announce().await?;
-        let mut next = table.reached()?.map_or(0, |it| it.offsets[0]);
+        let mut next = table.checkpoint()?.map_or(0, |it| it.offsets[0]);
         loop {
             if next == END {
                 return Ok(());
@@ -50,7 +50,7 @@ async fn write(place: Place, keep: NonZeroUsize) -> Result<()> {
                 opaque: 0,
             };
             next += 1;
-            let reached = Reached {
+            let checkpoint = Checkpoint {
                 topic: "events".to_owned(),
                 topic_id: "1".to_owned(),
                 offsets: vec![next],
@@ -58,7 +58,7 @@ async fn write(place: Place, keep: NonZeroUsize) -> Result<()> {
             let commit = Commit {
                 schema: &table.schema()?,
                 file: &file,
-                reached: &reached,
+                checkpoint: &checkpoint,
                 now_ms: 0,
             };
             if !table.commit(&commit).await? {
@@ -91,10 +91,10 @@ async fn offsets(table: &Table, snapshot: &Snapshot) -> Result<Vec<i64>> {
 }
 
 /// Each snapshot of the newest version has the offsets that it names, once.
-fn check(place: &Place, keep: NonZeroUsize) -> Table {
+fn check(place: &Location, keep: NonZeroUsize) -> Table {
     let table = at_once(Table::open(place.clone(), keep));
     for snapshot in &table.metadata.snapshots {
-        let end = Reached::of(&snapshot.summary).unwrap().unwrap().offsets[0];
+        let end = Checkpoint::of(&snapshot.summary).unwrap().unwrap().offsets[0];
         assert_eq!(at_once(offsets(&table, snapshot)), Vec::from_iter(0..end));
     }
     table
@@ -164,7 +164,7 @@ fn a_writer_that_stood_still_does_not_count_a_version_that_was_deleted() {
     let commit = Commit {
         schema: &schema,
         file: &crate::rows::write(&schema, &[]).unwrap(),
-        reached: &check(&place, keep).reached().unwrap().unwrap(),
+        checkpoint: &check(&place, keep).checkpoint().unwrap().unwrap(),
         now_ms: 0,
     };
     assert!(!at_once(late.commit(&commit)));
@@ -177,9 +177,12 @@ fn a_writer_that_stood_still_does_not_count_a_version_that_was_deleted() {
 fn a_year_of_commits_has_few_manifests() {
     let (mut manifests, mut written, commits) = (Vec::new(), 0, 365 * 24);
     for _ in 0..commits {
-        let existing: i32 = list::take_merged(&mut manifests).iter().map(Listed::live_files).sum();
+        let existing: i32 = manifest_list::take_merged(&mut manifests)
+            .iter()
+            .map(ManifestFile::live_files)
+            .sum();
         written += 1 + existing;
-        manifests.push(Listed {
+        manifests.push(ManifestFile {
             path: Attempt {
                 version: 1,
                 id: Uuid::nil(),
@@ -196,7 +199,7 @@ fn a_year_of_commits_has_few_manifests() {
             partitions: avro::none(),
         });
     }
-    assert_eq!(manifests.iter().map(Listed::live_files).sum::<i32>(), 8760);
+    assert_eq!(manifests.iter().map(ManifestFile::live_files).sum::<i32>(), 8760);
     assert_eq!(manifests.len(), 8 + 7 + 6);
     assert!(written <= 4 * commits);
 }

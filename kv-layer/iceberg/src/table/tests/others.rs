@@ -45,14 +45,14 @@ fn only_our_own_files_are_swept_and_only_where_the_table_lets_them_go() {
 #[test]
 fn a_rollback_to_a_snapshot_of_others_goes_back_to_its_offsets() {
     let mut table = written();
-    let before = table.reached().unwrap().unwrap();
+    let before = table.checkpoint().unwrap().unwrap();
     table.metadata.add(foreign(&table), &before);
     table.keep = NonZeroUsize::new(2).unwrap();
     let schema = table.schema().unwrap();
     let commit = Commit {
         schema: &schema,
         file: &crate::rows::write(&schema, &[]).unwrap(),
-        reached: &Reached {
+        checkpoint: &Checkpoint {
             offsets: vec![END + 1],
             ..before.clone()
         },
@@ -62,7 +62,7 @@ fn a_rollback_to_a_snapshot_of_others_goes_back_to_its_offsets() {
     let mut rolled_back = json!(table.metadata);
     rolled_back["current-snapshot-id"] = json!(7);
     table.metadata = serde_json::from_value(rolled_back).unwrap();
-    assert_eq!(table.reached().unwrap(), Some(before));
+    assert_eq!(table.checkpoint().unwrap(), Some(before));
 }
 
 #[test]

@@ -1,0 +1,154 @@
+//! Checks that a reader's schema can resolve all values of a writer's, by the rules of the Avro specification.
+
+use std::collections::{HashMap, HashSet};
+
+use super::{Avro, Field, Id, Name, Type, split};
+use crate::WorkBudget;
+use crate::schema::MAX_REASONS;
+use crate::validation_error::{Result, deeper};
+
+/// What a pair of types costs, which is remembered.
+const PAIR_STEPS: u64 = 16;
+
+struct Comparison<'c> {
+    reader: &'c [Type],
+    writer: &'c [Type],
+    seen: HashSet<(Id, Id)>,
+    path: Vec<&'c str>,
+    reasons: Vec<String>,
+    budget: &'c mut WorkBudget,
+}
+
+impl Avro {
+    pub(crate) fn cannot_read(&self, writer: &Avro, budget: &mut WorkBudget) -> Result<Vec<String>> {
+        let mut comparison = Comparison {
+            reader: &self.types,
+            writer: &writer.types,
+            seen: HashSet::new(),
+            path: Vec::new(),
+            reasons: Vec::new(),
+            budget,
+        };
+        comparison.types(self.root, writer.root, 0)?;
+        Ok(comparison.reasons)
+    }
+}
+
+impl<'c> Comparison<'c> {
+    fn types(&mut self, reader: Id, writer: Id, depth: usize) -> Result<()> {
+        self.budget.spend(PAIR_STEPS)?;
+        if !self.seen.insert((reader, writer)) {
+            return Ok(());
+        }
+        let (depth, readers, writers) = (deeper(depth)?, self.reader, self.writer);
+        let (reads, writes) = (&readers[reader], &writers[writer]);
+        match (reads, writes) {
+            (_, Type::Union(branches)) => {
+                for branch in branches {
+                    self.types(reader, *branch, depth)?;
+                }
+            }
+            (Type::Union(branches), _) => match self.branch_for(branches, writes)? {
+                Some(branch) => self.types(branch, writer, depth)?,
+                None => self.note(
+                    "MISSING_UNION_BRANCH",
+                    format!("the reader's union lacks {}", writes.word()),
+                ),
+            },
+            _ if !is_read_as(writes, reads) => {
+                let is_name = std::mem::discriminant(reads) == std::mem::discriminant(writes);
+                let kind = if is_name { "NAME_MISMATCH" } else { "TYPE_MISMATCH" };
+                self.note(kind, format!("{} cannot be read as {}", writes.word(), reads.word()));
+            }
+            (Type::Array(reader), Type::Array(writer)) | (Type::Map(reader), Type::Map(writer)) => {
+                self.types(*reader, *writer, depth)?;
+            }
+            (Type::Record(_, wanted), Type::Record(_, written)) => self.fields(wanted, written, depth)?,
+            (Type::Fixed(_, wanted, _), Type::Fixed(_, size, _)) if wanted != size => {
+                self.note(
+                    "FIXED_SIZE_MISMATCH",
+                    format!("{size} bytes cannot be read as {wanted}"),
+                );
+            }
+            (
+                Type::Enum {
+                    symbols: known,
+                    has_default: false,
+                    ..
+                },
+                Type::Enum { symbols, .. },
+            ) => {
+                self.budget.spend((known.len() + symbols.len()) as u64)?;
+                let known: HashSet<_> = known.iter().collect();
+                for symbol in symbols.iter().filter(|symbol| !known.contains(symbol)) {
+                    let reason = format!("the reader's enum lacks {symbol}, and has no default");
+                    self.note("MISSING_ENUM_SYMBOLS", reason);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The branch of the same kind and name, else the first that the value can become.
+    fn branch_for(&mut self, branches: &[Id], writes: &Type) -> Result<Option<Id>> {
+        let aliases = |id: &Id| self.reader[*id].name().map_or(0, |name| name.aliases.len());
+        self.budget
+            .spend(branches.iter().map(|id| 1 + aliases(id) as u64).sum())?;
+        let mut fitting = branches
+            .iter()
+            .copied()
+            .filter(|id| is_read_as(writes, &self.reader[*id]));
+        let same = fitting.clone().find(|id| self.reader[*id].word() == writes.word());
+        Ok(same.or_else(|| fitting.next()))
+    }
+
+    fn fields(&mut self, wanted: &'c [Field], written: &[Field], depth: usize) -> Result<()> {
+        self.budget.spend(written.len() as u64)?;
+        let written: HashMap<_, _> = written.iter().map(|field| (&field.name, field.of)).collect();
+        for field in wanted {
+            self.budget.spend(1 + field.aliases.len() as u64)?;
+            self.path.push(&field.name);
+            let mut names = std::iter::once(&field.name).chain(&field.aliases);
+            match names.find_map(|name| written.get(name)) {
+                Some(of) => self.types(field.of, *of, depth)?,
+                None if field.has_default => {}
+                None => self.note(
+                    "READER_FIELD_MISSING_DEFAULT_VALUE",
+                    "the writer lacks this field, and the reader has no default of its type".to_owned(),
+                ),
+            }
+            self.path.pop();
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, kind: &str, reason: String) {
+        if self.reasons.len() < MAX_REASONS {
+            self.reasons
+                .push(format!("{kind} at /{}: {reason}", self.path.join("/")));
+        }
+    }
+}
+
+/// Whether the one is read as the other, whatever they have in them.
+fn is_read_as(writes: &Type, reads: &Type) -> bool {
+    match (writes, reads) {
+        (Type::Int(_), Type::Long(_))
+        | (Type::Int(_) | Type::Long(_), Type::Float)
+        | (Type::Int(_) | Type::Long(_) | Type::Float, Type::Double)
+        | (Type::String, Type::Bytes(_))
+        | (Type::Bytes(_), Type::String) => true,
+        _ if std::mem::discriminant(writes) != std::mem::discriminant(reads) => false,
+        _ => writes
+            .name()
+            .zip(reads.name())
+            .is_none_or(|(written, read)| is_called(read, written)),
+    }
+}
+
+/// Namespaces do not count.
+fn is_called(read: &Name, written: &Name) -> bool {
+    let mut names = std::iter::once(&read.full).chain(&read.aliases);
+    names.any(|name| split(name).1 == split(&written.full).1)
+}

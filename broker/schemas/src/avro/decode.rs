@@ -1,0 +1,174 @@
+//! Decodes Avro's binary encoding. Counts are not trusted: nothing is preallocated, and even an empty element costs a step.
+//!
+//! As JSON a union is its branch alone, bytes are base64, dates and timestamps are text, decimals are numbers.
+
+use super::{Avro, Id, LogicalType, Type};
+use crate::WorkBudget;
+use crate::json_writer::{JsonWriter, moment};
+use crate::validation_error::{Result, deeper, mismatch};
+use crate::wire::{fixed, take, unzigzag, utf8, varint};
+
+pub(super) const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
+
+struct Reader<'r> {
+    types: &'r [Type],
+    bytes: &'r [u8],
+    budget: &'r mut WorkBudget,
+    out: &'r mut JsonWriter,
+}
+
+impl Avro {
+    pub(crate) fn read(&self, payload: &[u8], budget: &mut WorkBudget, out: &mut JsonWriter) -> Result<()> {
+        // Serializers send what is nothing but bytes without their length.
+        if let Type::Bytes(LogicalType::None) = self.types[self.root] {
+            budget.spend_on(payload.len())?;
+            out.bytes(payload);
+            return Ok(());
+        }
+        let mut reader = Reader {
+            types: &self.types,
+            bytes: payload,
+            budget,
+            out,
+        };
+        reader.value(self.root, 0)?;
+        match reader.bytes.len() {
+            0 => Ok(()),
+            left => Err(mismatch(format!("{left} bytes are left behind its end"))),
+        }
+    }
+}
+
+impl<'r> Reader<'r> {
+    fn value(&mut self, id: Id, depth: usize) -> Result<()> {
+        self.budget.spend(1)?;
+        self.out.check_size()?;
+        let types = self.types;
+        match &types[id] {
+            Type::Union(branches) => {
+                let branch = self.one_of(branches, "branch of the union")?;
+                self.value(*branch, depth)
+            }
+            Type::Record(_, fields) => {
+                let depth = deeper(depth)?;
+                self.out.raw('{');
+                for field in fields {
+                    self.out.member(&field.name);
+                    self.value(field.of, depth).map_err(|it| it.inside(&field.name))?;
+                }
+                self.out.raw('}');
+                Ok(())
+            }
+            Type::Array(of) => self.blocks(*of, false, deeper(depth)?),
+            Type::Map(of) => self.blocks(*of, true, deeper(depth)?),
+            simple => self.simple(simple),
+        }
+    }
+
+    fn blocks(&mut self, of: Id, has_keys: bool, depth: usize) -> Result<()> {
+        self.out.raw(if has_keys { '{' } else { '[' });
+        let mut index = 0u64;
+        loop {
+            let count = self.long()?;
+            if count == 0 {
+                self.out.raw(if has_keys { '}' } else { ']' });
+                return Ok(());
+            }
+            // A negative count has the block's size behind it, by which readers skip it.
+            let size = (count < 0).then(|| self.long()).transpose()?;
+            let before = self.bytes.len();
+            for _ in 0..count.unsigned_abs() {
+                if has_keys {
+                    let key = utf8(self.sized()?)?;
+                    self.out.member(key);
+                    self.value(of, depth).map_err(|it| it.inside(key))?;
+                } else {
+                    self.out.element();
+                    self.value(of, depth).map_err(|it| it.inside(&index.to_string()))?;
+                }
+                index += 1;
+            }
+            if size.is_some_and(|size| size != (before - self.bytes.len()) as i64) {
+                return Err(mismatch("a block has another size than it says"));
+            }
+        }
+    }
+
+    fn simple(&mut self, simple: &Type) -> Result<()> {
+        match simple {
+            Type::Boolean => match fixed(&mut self.bytes)? {
+                [byte @ (0 | 1)] => self.out.raw(byte == 1),
+                [byte] => return Err(mismatch(format!("{byte} is no boolean"))),
+            },
+            Type::Int(logical) | Type::Long(logical) => {
+                let number = self.long()?;
+                if matches!(simple, Type::Int(_)) && i32::try_from(number).is_err() {
+                    return Err(mismatch(format!("{number} is too large for an int")));
+                }
+                show_number(number, *logical, self.out);
+            }
+            Type::Float => self.out.float(f32::from_le_bytes(fixed(&mut self.bytes)?)),
+            Type::Double => self.out.float(f64::from_le_bytes(fixed(&mut self.bytes)?)),
+            Type::Bytes(logical) => show_bytes(self.sized()?, *logical, self.out),
+            Type::Fixed(_, size, logical) => show_bytes(self.taken(*size)?, *logical, self.out),
+            Type::String => {
+                let text = utf8(self.sized()?)?;
+                self.out.string(text);
+            }
+            Type::Enum { symbols, .. } => {
+                let symbol = self.one_of(symbols, "symbol of the enum")?;
+                self.out.string(symbol);
+            }
+            _ => self.out.raw("null"),
+        }
+        Ok(())
+    }
+
+    fn one_of<'l, T>(&mut self, list: &'l [T], what: &str) -> Result<&'l T> {
+        let index = self.long()?;
+        let found = usize::try_from(index).ok().and_then(|index| list.get(index));
+        found.ok_or_else(|| mismatch(format!("{index} is no {what}")))
+    }
+
+    fn sized(&mut self) -> Result<&'r [u8]> {
+        let len = u64::try_from(self.long()?).map_err(|_| mismatch("a length is negative"))?;
+        self.taken(len)
+    }
+
+    fn taken(&mut self, len: u64) -> Result<&'r [u8]> {
+        let bytes = take(&mut self.bytes, len)?;
+        self.budget.spend_on(bytes.len())?;
+        Ok(bytes)
+    }
+
+    fn long(&mut self) -> Result<i64> {
+        varint(&mut self.bytes).map(unzigzag)
+    }
+}
+
+fn show_number(number: i64, logical: LogicalType, out: &mut JsonWriter) {
+    let at = |unit| moment(i128::from(number) * unit);
+    let text = match logical {
+        _ if !out.is_wanted() => return,
+        LogicalType::Date => at(DAY_NANOSECONDS).map(|at| jiff::tz::Offset::UTC.to_datetime(at).date().to_string()),
+        LogicalType::Timestamp(unit) => at(unit).map(|at| out.time(at, unit)),
+        LogicalType::None | LogicalType::Decimal(_) => None,
+    };
+    match text {
+        Some(text) => out.string(&text),
+        None => out.raw(number),
+    }
+}
+
+fn show_bytes(bytes: &[u8], logical: LogicalType, out: &mut JsonWriter) {
+    let (LogicalType::Decimal(scale), 1..=16, true) = (logical, bytes.len(), out.is_wanted()) else {
+        return out.bytes(bytes);
+    };
+    let mut wide = [if bytes[0] < 0x80 { 0 } else { 0xff }; 16];
+    wide[16 - bytes.len()..].copy_from_slice(bytes);
+    let unscaled = i128::from_be_bytes(wide);
+    let digits = format!("{:0>width$}", unscaled.unsigned_abs(), width = scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let (sign, point) = (if unscaled < 0 { "-" } else { "" }, if scale > 0 { "." } else { "" });
+    out.raw(format_args!("{sign}{whole}{point}{fraction}"));
+}

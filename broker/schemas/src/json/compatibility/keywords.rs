@@ -1,0 +1,241 @@
+//! Compares the keywords of one reader node with those of one writer node.
+
+use std::cmp::Ordering;
+
+use super::{Comparison, NodeRef, is_so, narrower};
+use crate::ValidationError;
+use crate::json::value::{is_multiple, order};
+use crate::json::{ANY, Bound, Id, NEVER, Node, Types};
+use crate::validation_error::Result;
+
+impl Comparison<'_> {
+    pub(super) fn own(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
+        let (reads, writes) = (reader.node(), writer.node());
+        let untaken = types.without(reads.types);
+        if untaken != Types::NONE {
+            return Err(narrower("TYPE_NARROWED", format!("the reader does not take {untaken}")));
+        }
+        as_wide(reads.values.is_none(), "ENUM_ARRAY_NARROWED", "enum or const")?;
+        if types.meets(Types::NUMBER) {
+            numbers(reads, writes, types)?;
+        }
+        if types.meets(Types::STRING) {
+            as_wide(
+                reads.length.includes(writes.length),
+                "LENGTH_NARROWED",
+                "minLength or maxLength",
+            )?;
+            let written = writes.pattern.map(|place| writer.pattern(place));
+            let is_same = reads.pattern.is_none_or(|place| Some(reader.pattern(place)) == written);
+            as_wide(is_same, "PATTERN_CHANGED", "pattern")?;
+        }
+        if types.meets(Types::ARRAY) {
+            self.list(reader, writer)?;
+        }
+        if types.meets(Types::OBJECT) {
+            self.object(reader, writer)?;
+            self.properties(reader, writer)?;
+        }
+        if let Some(ruled_out) = reads.not {
+            let shown = self.takes_of(writer.to(writes.not.unwrap_or(NEVER)), reader.to(ruled_out), types);
+            as_wide(is_so(&shown)?, "NOT_TYPE_EXTENDED", "not")?;
+        }
+        if let Some([test, then, otherwise]) = reads.condition {
+            let [asked, written, else_written] = writes.condition.unwrap_or([ANY; 3]).map(|id| writer.to(id));
+            let test = reader.to(test);
+            let is_same = is_so(&self.takes(test, asked))? && is_so(&self.takes(asked, test))?;
+            as_wide(is_same, "CONDITION_CHANGED", "if")?;
+            self.takes(reader.to(then), written)?;
+            self.takes(reader.to(otherwise), else_written)?;
+        }
+        self.unevaluated(reader, writer, types)
+    }
+
+    fn list(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+        let (reads, writes) = (&reader.node().list, &writer.node().list);
+        as_wide(
+            reads.count.includes(writes.count),
+            "ITEMS_NARROWED",
+            "minItems or maxItems",
+        )?;
+        as_wide(
+            writes.is_unique || !reads.is_unique,
+            "UNIQUE_ITEMS_ADDED",
+            "uniqueItems",
+        )?;
+        // The place behind those that are listed stands for all the rest.
+        for place in 0..=reads.first.len().max(writes.first.len()) {
+            let [wanted, written] =
+                [reads, writes].map(|list| list.first.get(place).copied().or(list.rest).unwrap_or(ANY));
+            if writes.count.most.is_none_or(|most| (place as u64) < most) {
+                self.takes(reader.to(wanted), writer.to(written))
+                    .map_err(|it| it.inside("items"))?;
+            }
+        }
+        let Some((wanted, count)) = reads.contains else {
+            return Ok(());
+        };
+        let written = writes.contains.filter(|(_, written)| count.includes(*written));
+        as_wide(written.is_some(), "CONTAINS_NARROWED", "contains")?;
+        let (wanted, written) = (reader.to(wanted), writer.to(written.unwrap_or_default().0));
+        self.takes(wanted, written)?;
+        count.most.map_or(Ok(()), |_| self.takes(written, wanted))
+    }
+
+    fn object(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+        let (reads, writes) = (&reader.node().object, &writer.node().object);
+        as_wide(
+            reads.count.includes(writes.count),
+            "PROPERTIES_NARROWED",
+            "minProperties or maxProperties",
+        )?;
+        self.budget
+            .spend((reads.required.len() + writes.required.len()) as u64)?;
+        let has_default = |name: &&String| {
+            reads
+                .properties
+                .get(*name)
+                .is_some_and(|id| reader.to(*id).node().has_default)
+        };
+        if let Some(name) = reads
+            .required
+            .difference(&writes.required)
+            .find(|name| !has_default(name))
+        {
+            let reason = "the reader requires it, has no default, and the writer may leave it out";
+            return Err(narrower("REQUIRED_ATTRIBUTE_ADDED", reason).inside(name));
+        }
+        let [wanted, written] = [reads, writes].map(|object| object.names.unwrap_or(ANY));
+        let names = self.takes_of(reader.to(wanted), writer.to(written), Types::STRING);
+        names.map_err(|it| it.inside("propertyNames"))?;
+        for (name, wanted) in &reads.dependent {
+            self.budget.spend(writes.dependent.len() as u64)?;
+            let written = writes.dependent.iter().filter(|(of, _)| of == name).map(|(_, id)| *id);
+            let shown = self.takes_some(reader.to(*wanted), writer, written.collect(), Types::OBJECT);
+            shown.map_err(|it| it.inside(name).inside("dependencies"))?;
+        }
+        Ok(())
+    }
+
+    fn properties(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+        let (reads, writes) = (&reader.node().object, &writer.node().object);
+        if reads.properties.is_empty() && reads.by_pattern.is_empty() && reads.rest.is_none() {
+            return Ok(());
+        }
+        let only_written = writes
+            .properties
+            .keys()
+            .filter(|name| !reads.properties.contains_key(*name));
+        for name in reads.properties.keys().chain(only_written) {
+            self.budget.spend_on(name.len())?;
+            let written = self.checker(writer).schemas_of(writes, name)?;
+            let is_open = written.iter().all(|id| *id == ANY);
+            for wanted in self.checker(reader).schemas_of(reads, name)? {
+                let shown = self.takes_some(reader.to(wanted), writer, written.clone(), Types::default());
+                is_so(&shown)?;
+                shown.map_err(|error| explained(wanted, is_open).unwrap_or(error).inside(name))?;
+            }
+        }
+        // What no side has a name for.
+        let rest = writes.rest.unwrap_or(ANY);
+        let patterns = |at: NodeRef<'_>| {
+            Vec::from_iter(
+                at.node()
+                    .object
+                    .by_pattern
+                    .iter()
+                    .map(|it| (at.pattern(it.0).to_owned(), it.1)),
+            )
+        };
+        let (wanted, written) = (patterns(reader), patterns(writer));
+        self.budget.spend(((wanted.len() + 1) * (written.len() + 1)) as u64)?;
+        for (pattern, id) in &wanted {
+            let shown = match written.iter().find(|(same, _)| same == pattern) {
+                Some((_, same)) => self.takes(reader.to(*id), writer.to(*same)),
+                None => self.takes_all(reader.to(*id), writer, written.iter().map(|it| it.1).chain([rest])),
+            };
+            shown.map_err(|it| it.inside(pattern))?;
+        }
+        let others = written
+            .iter()
+            .filter(|(pattern, _)| !wanted.iter().any(|(same, _)| same == pattern));
+        let shown = self.takes_all(
+            reader.to(reads.rest.unwrap_or(ANY)),
+            writer,
+            others.map(|it| it.1).chain([rest]),
+        );
+        as_wide(is_so(&shown)?, "ADDITIONAL_PROPERTIES_NARROWED", "additionalProperties")
+    }
+
+    /// The writer's value is of all these: it is enough that those of one are taken.
+    fn takes_some(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, mut ids: Vec<Id>, types: Types) -> Result<()> {
+        let mut shown = self.takes_of(reader, writer.to(ids.pop().unwrap_or(ANY)), types);
+        while let Some(id) = ids.pop()
+            && !is_so(&shown)?
+        {
+            shown = self.takes_of(reader, writer.to(id), types);
+        }
+        shown
+    }
+
+    fn takes_all(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, mut ids: impl Iterator<Item = Id>) -> Result<()> {
+        ids.try_for_each(|id| self.takes(reader, writer.to(id)))
+    }
+}
+
+/// The two surprises of JSON Schema's evolution, in words of their own.
+fn explained(wanted: Id, is_open: bool) -> Option<ValidationError> {
+    if wanted == NEVER {
+        let reason = "the writer may have this property, and the reader allows no such one";
+        return Some(narrower("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", reason));
+    }
+    let reason =
+        "the writer allows anything under this name: properties can be added where additionalProperties was false";
+    is_open.then(|| narrower("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", reason))
+}
+
+fn numbers(reads: &Node, writes: &Node, types: Types) -> Result<()> {
+    as_wide(
+        includes(&reads.minimum, &writes.minimum, Ordering::Greater),
+        "MINIMUM_INCREASED",
+        "minimum",
+    )?;
+    as_wide(
+        includes(&reads.maximum, &writes.maximum, Ordering::Less),
+        "MAXIMUM_DECREASED",
+        "maximum",
+    )?;
+    let whole = (types.and(Types::NUMBER) == Types::INTEGER).then(|| 1.into());
+    let divides = |of| {
+        writes
+            .multiple_of
+            .iter()
+            .chain(&whole)
+            .any(|step| is_multiple(step, of))
+    };
+    as_wide(
+        reads.multiple_of.as_ref().is_none_or(divides),
+        "MULTIPLE_OF_CHANGED",
+        "multipleOf",
+    )
+}
+
+fn includes(wanted: &Option<Bound>, written: &Option<Bound>, inwards: Ordering) -> bool {
+    let Some(wanted) = wanted else { return true };
+    written
+        .as_ref()
+        .is_some_and(|written| match order(&written.at, &wanted.at) {
+            Ordering::Equal => written.is_exclusive || !wanted.is_exclusive,
+            side => side == inwards,
+        })
+}
+
+pub(super) fn as_wide(is_so: bool, kind: &str, keyword: &str) -> Result<()> {
+    let refused = || {
+        narrower(
+            kind,
+            format!("the reader's {keyword} may refuse what the writer allows"),
+        )
+    };
+    is_so.then_some(()).ok_or_else(refused)
+}

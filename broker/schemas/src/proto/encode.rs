@@ -1,0 +1,266 @@
+//! Encodes JSON, as [`decode`](super::decode) produces it, as a payload. JSON field names are accepted too, and `null` omits a field.
+//!
+//! A file can have many messages, and consumers read one. It is that of `@type`, else that of the value before, else the only one
+//! that is no part of another.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost_reflect::prost::encoding::WireType;
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, Syntax};
+
+use super::Proto;
+use crate::WorkBudget;
+use crate::json_input::{JsonInput, no_such_field};
+use crate::json_writer::quoted;
+use crate::validation_error::{Result, clipped, deeper, mismatch};
+use crate::wire::{put_varint, zigzag};
+
+/// The member that names the message.
+const TYPE: &str = "@type";
+const BILLION: i128 = 1_000_000_000;
+
+type Members<'j> = BTreeMap<String, JsonInput<'j>>;
+
+struct Writer<'w>(&'w mut WorkBudget);
+
+impl Proto {
+    pub(crate) fn write(
+        &self,
+        input: JsonInput<'_>,
+        before: Option<(&Proto, &[u8])>,
+        budget: &mut WorkBudget,
+    ) -> Result<Vec<u8>> {
+        let mut members = input.members(budget)?;
+        let message = match (members.remove(TYPE), before) {
+            (Some(name), _) => self.called(&name.text().map_err(|it| it.inside(TYPE))?)?,
+            (None, Some((schema, payload))) => self.called(schema.checked(payload, budget)?.0.full_name())?,
+            (None, None) => self.outermost(budget)?,
+        };
+        let mut out = Vec::new();
+        match &self.places_of(&message)[..] {
+            [0] => out.push(0),
+            places => {
+                let numbers = std::iter::once(places.len()).chain(places.iter().copied());
+                numbers.for_each(|number| put_varint(zigzag(number as i64), &mut out));
+            }
+        }
+        Writer(budget).fields(&message, members, &mut out, 1)?;
+        Ok(out)
+    }
+
+    fn called(&self, name: &str) -> Result<MessageDescriptor> {
+        let found = self.0.parent_pool().get_message_by_name(name);
+        let found = found.filter(|message| message.parent_file() == self.0 && !message.is_map_entry());
+        found.ok_or_else(|| {
+            mismatch(format!(
+                "the schema has no message with the full name '{}'",
+                clipped(name)
+            ))
+        })
+    }
+
+    fn outermost(&self, budget: &mut WorkBudget) -> Result<MessageDescriptor> {
+        let mut parts = BTreeSet::new();
+        for outer in self.0.messages() {
+            let mut within = vec![outer.clone()];
+            while let Some(message) = within.pop() {
+                budget.spend(1 + message.fields().len() as u64)?;
+                let used = message.fields().filter_map(|field| field.kind().as_message().cloned());
+                parts.extend(used.filter(|it| *it != outer).map(|it| it.full_name().to_owned()));
+                within.extend(message.child_messages());
+            }
+        }
+        let mut whole = self.0.messages().filter(|it| !parts.contains(it.full_name()));
+        match (whole.next(), whole.next()) {
+            (Some(only), None) => Ok(only),
+            _ => Err(mismatch(format!(
+                "the schema has several messages: give the full name of one in \"{TYPE}\""
+            ))),
+        }
+    }
+
+    /// Its place in the file, and in each message around it.
+    fn places_of(&self, message: &MessageDescriptor) -> Vec<usize> {
+        let mut places = Vec::new();
+        for inner in std::iter::successors(Some(message.clone()), MessageDescriptor::parent_message) {
+            places.extend(match inner.parent_message() {
+                Some(outer) => outer.child_messages().position(|it| it == inner),
+                None => self.0.messages().position(|it| it == inner),
+            });
+        }
+        places.reverse();
+        places
+    }
+}
+
+impl Writer<'_> {
+    fn message(&mut self, of: &MessageDescriptor, input: JsonInput<'_>, depth: usize) -> Result<Vec<u8>> {
+        let (mut out, depth) = (Vec::new(), deeper(depth)?);
+        let known = of.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
+        if known == "Timestamp" && input.is_text() {
+            let at = input.moment()?;
+            for (number, part) in [(1, at.div_euclid(BILLION)), (2, at.rem_euclid(BILLION))] {
+                tag(number, WireType::Varint, &mut out);
+                put_varint(part as u64, &mut out);
+            }
+            return Ok(out);
+        }
+        let wrapped = match (known, input.json().bytes().next()) {
+            ("Value", Some(b'n')) => Some(1),
+            ("Value", Some(b'"')) => Some(3),
+            ("Value", Some(b't' | b'f')) => Some(4),
+            ("Value", Some(b'{')) => Some(5),
+            ("Value", Some(b'[')) => Some(6),
+            ("Value", _) => Some(2),
+            ("EnumValue", _) => None,
+            _ => (known == "Struct" || known.ends_with("Value")).then_some(1),
+        };
+        match wrapped.and_then(|number| of.get_field(number)) {
+            Some(field) => self.field(&field, input, &mut out, depth)?,
+            None => {
+                let members = input.members(self.0)?;
+                self.fields(of, members, &mut out, depth)?;
+            }
+        }
+        Ok(out)
+    }
+
+    fn fields(&mut self, of: &MessageDescriptor, members: Members<'_>, out: &mut Vec<u8>, depth: usize) -> Result<()> {
+        let (mut fields, mut chosen) = (BTreeMap::new(), BTreeMap::new());
+        for (name, member) in members {
+            let field = of.get_field_by_name(&name).or_else(|| of.get_field_by_json_name(&name));
+            let field = field.ok_or_else(|| no_such_field(&name))?;
+            if member.is_null() && !has_null(&field) {
+                continue;
+            }
+            let oneof = field.field_descriptor_proto().oneof_index;
+            let other = oneof.and_then(|oneof| chosen.insert(oneof, name.clone()));
+            let twice = fields.insert(field.number(), (field, member));
+            if let Some(other) = other.or(twice.map(|(field, _)| field.json_name().to_owned())) {
+                let why = format!(
+                    "it cannot stand beside {}: leave one out, or set it to null",
+                    clipped(&other)
+                );
+                return Err(mismatch(why).inside(&name));
+            }
+        }
+        for (field, member) in fields.into_values() {
+            self.field(&field, member, out, depth)
+                .map_err(|it| it.inside(field.name()))?;
+        }
+        Ok(())
+    }
+
+    fn field(&mut self, field: &FieldDescriptor, input: JsonInput<'_>, out: &mut Vec<u8>, depth: usize) -> Result<()> {
+        let kind = field.kind();
+        if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
+            let (of_keys, of_values) = (entry.map_entry_key_field(), entry.map_entry_value_field());
+            for (name, member) in input.members(self.0)? {
+                let json = if of_keys.kind() == Kind::String {
+                    quoted(&name)
+                } else {
+                    name.clone()
+                };
+                let mut both = Vec::new();
+                let key = JsonInput::of(json.as_bytes(), self.0);
+                key.and_then(|key| self.item(&of_keys, key, &mut both, depth))
+                    .and_then(|()| self.item(&of_values, member, &mut both, depth))
+                    .map_err(|it| it.inside(&name))?;
+                tag(field.number(), WireType::LengthDelimited, out);
+                sized(&both, out);
+            }
+            return Ok(());
+        }
+        if !field.is_list() {
+            return self.item(field, input, out, depth);
+        }
+        let mut packed = Vec::new();
+        for (index, element) in input.elements(self.0)?.into_iter().enumerate() {
+            let written = match field.is_packed() {
+                true => scalar(&kind, element, &mut packed),
+                false => self.item(field, element, out, depth),
+            };
+            written.map_err(|it| it.inside(&index.to_string()))?;
+        }
+        if !packed.is_empty() {
+            tag(field.number(), WireType::LengthDelimited, out);
+            sized(&packed, out);
+        }
+        Ok(())
+    }
+
+    /// One value with the number of its field.
+    fn item(&mut self, field: &FieldDescriptor, input: JsonInput<'_>, out: &mut Vec<u8>, depth: usize) -> Result<()> {
+        self.0.spend_on(input.json().len())?;
+        match field.kind() {
+            Kind::Message(of) if field.is_group() => {
+                tag(field.number(), WireType::StartGroup, out);
+                out.extend(self.message(&of, input, depth)?);
+                tag(field.number(), WireType::EndGroup, out);
+            }
+            Kind::Message(of) => {
+                tag(field.number(), WireType::LengthDelimited, out);
+                sized(&self.message(&of, input, depth)?, out);
+            }
+            kind => {
+                tag(field.number(), kind.wire_type(), out);
+                scalar(&kind, input, out)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether `null` is a value of the field.
+fn has_null(field: &FieldDescriptor) -> bool {
+    match field.kind() {
+        _ if field.is_list() => false,
+        Kind::Message(of) => of.full_name() == "google.protobuf.Value",
+        Kind::Enum(of) => of.full_name() == "google.protobuf.NullValue",
+        _ => false,
+    }
+}
+
+fn scalar(kind: &Kind, input: JsonInput<'_>, out: &mut Vec<u8>) -> Result<()> {
+    match kind {
+        Kind::Double => out.extend(input.double()?.to_le_bytes()),
+        Kind::Float => out.extend(input.float()?.to_le_bytes()),
+        Kind::Int32 => put_varint(i64::from(input.whole::<i32>()?) as u64, out),
+        Kind::Int64 => put_varint(input.whole::<i64>()? as u64, out),
+        Kind::Uint32 => put_varint(input.whole::<u32>()?.into(), out),
+        Kind::Uint64 => put_varint(input.whole()?, out),
+        Kind::Sint32 => put_varint(zigzag(input.whole::<i32>()?.into()), out),
+        Kind::Sint64 => put_varint(zigzag(input.whole()?), out),
+        Kind::Fixed32 => out.extend(input.whole::<u32>()?.to_le_bytes()),
+        Kind::Fixed64 => out.extend(input.whole::<u64>()?.to_le_bytes()),
+        Kind::Sfixed32 => out.extend(input.whole::<i32>()?.to_le_bytes()),
+        Kind::Sfixed64 => out.extend(input.whole::<i64>()?.to_le_bytes()),
+        Kind::Bool => out.push(input.boolean()?.into()),
+        Kind::String => sized(input.text()?.as_bytes(), out),
+        Kind::Bytes | Kind::Message(_) => sized(&input.bytes()?, out),
+        Kind::Enum(of) if of.full_name() == "google.protobuf.NullValue" && input.is_null() => out.push(0),
+        Kind::Enum(of) => {
+            // Those of proto3 may have numbers without a name.
+            let is_open = of.parent_file().syntax() == Syntax::Proto3;
+            let number = match input.text() {
+                Ok(name) => of.get_value_by_name(&name).map(|value| value.number()),
+                Err(_) => input
+                    .whole::<i32>()
+                    .ok()
+                    .filter(|it| is_open || of.get_value(*it).is_some()),
+            };
+            let number = number.ok_or_else(|| input.is_not("a value of the enum"))?;
+            put_varint(i64::from(number) as u64, out);
+        }
+    }
+    Ok(())
+}
+
+fn tag(number: u32, wire: WireType, out: &mut Vec<u8>) {
+    put_varint(u64::from(number) << 3 | wire as u64, out);
+}
+
+fn sized(bytes: &[u8], out: &mut Vec<u8>) {
+    put_varint(bytes.len() as u64, out);
+    out.extend_from_slice(bytes);
+}

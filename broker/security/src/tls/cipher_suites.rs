@@ -1,0 +1,80 @@
+//! Selects the TLS versions and cipher suites to offer.
+
+use std::sync::Arc;
+
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ConfigBuilder, ConfigSide, SupportedCipherSuite, WantsVerifier, WantsVersions};
+
+use super::TlsError;
+use crate::Properties;
+
+const PROTOCOLS: &str = "ssl.enabled.protocols";
+const FACTORY: &str = "ssl.engine.factory.class";
+const SUITES: &str = "ssl.cipher.suites";
+
+/// Begins an end's configuration. Lists that were written for Java may name more than there is here, such as TLSv1.1 or suites with
+/// CBC: that is left out, as long as something remains.
+pub(super) fn begin<S: ConfigSide>(
+    properties: &Properties,
+    builder: fn(Arc<CryptoProvider>) -> ConfigBuilder<S, WantsVersions>,
+) -> Result<ConfigBuilder<S, WantsVerifier>, TlsError> {
+    if properties
+        .get(FACTORY)
+        .is_some_and(|class| !class.starts_with("org.apache.kafka."))
+    {
+        return Err(TlsError::setting(
+            FACTORY,
+            "Java classes cannot be loaded, so its checks would not be made; remove it",
+        ));
+    }
+    let named = properties.list(PROTOCOLS);
+    let versions = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)].into_iter();
+    let versions = versions.filter(|(name, _)| named.is_empty() || named.contains(name));
+    let versions: Vec<_> = versions.map(|(_, version)| version).collect();
+    if versions.is_empty() {
+        return Err(TlsError::setting(PROTOCOLS, "it has to name TLSv1.2 or TLSv1.3"));
+    }
+
+    let mut provider = aws_lc_rs::default_provider();
+    let mut served = provider.cipher_suites;
+    served.retain(|suite| versions.contains(&suite.version()));
+    served.sort_by_key(|suite| cost(&name(suite)));
+    let find = |wanted: &str| served.iter().find(|suite| name(suite) == wanted).copied();
+    provider.cipher_suites = match properties.list(SUITES) {
+        named if named.is_empty() => served.clone(),
+        named => named.into_iter().filter_map(find).collect(),
+    };
+    // A version without a suite must not be offered: the other end would choose it.
+    let has_suite = |version: &_| provider.cipher_suites.iter().any(|suite| suite.version() == *version);
+    let versions: Vec<_> = versions.into_iter().filter(has_suite).collect();
+    builder(Arc::new(provider))
+        .with_protocol_versions(&versions)
+        .map_err(|_| {
+            let served: Vec<_> = served.iter().map(name).collect();
+            TlsError::setting(SUITES, format!("it has to name one of {}", served.join(", ")))
+        })
+}
+
+/// As IANA and Java write it.
+fn name(suite: &SupportedCipherSuite) -> String {
+    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
+}
+
+/// AES-GCM is the fastest by far where the processor has instructions for it, and with the shorter key; ChaCha20 elsewhere.
+fn cost(suite: &str) -> u8 {
+    match suite {
+        _ if suite.contains("AES_128") => 1,
+        _ if suite.contains("AES_256") => 2,
+        _ if has_aes() => 3,
+        _ => 0,
+    }
+}
+
+fn has_aes() -> bool {
+    std::cfg_select! {
+        target_arch = "x86_64" => std::arch::is_x86_feature_detected!("aes"),
+        target_arch = "aarch64" => std::arch::is_aarch64_feature_detected!("aes"),
+        _ => false,
+    }
+}

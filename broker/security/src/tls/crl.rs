@@ -1,0 +1,45 @@
+//! The certificates that `ssl.crl.location` revokes. The operator provides the file, so its signatures are not verified.
+
+use std::collections::HashSet;
+
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::pki_types::pem::PemObject;
+
+use super::stores::MAX_STORE_BYTES;
+use super::{TlsError, name};
+use crate::{Properties, read_file};
+
+const CRL: &str = "ssl.crl.location";
+
+/// Issuers and serial numbers.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Revoked(HashSet<(Option<String>, Vec<u8>)>);
+
+impl Revoked {
+    /// Reads the file, if one is named.
+    pub(super) fn read(properties: &Properties) -> Result<Self, TlsError> {
+        let Some(path) = properties.get(CRL) else {
+            return Ok(Revoked::default());
+        };
+        let bytes = read_file(path, MAX_STORE_BYTES);
+        let bytes = bytes.map_err(|error| TlsError::setting(CRL, format!("cannot read {path}: {error}")))?;
+        let malformed = || TlsError::setting(CRL, format!("{path} must hold certificate revocation lists in PEM"));
+        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
+        let mut revoked = HashSet::new();
+        for list in lists.ok().filter(|lists| !lists.is_empty()).ok_or_else(malformed)? {
+            let (_, list) = x509_parser::parse_x509_crl(&list).map_err(|_| malformed())?;
+            let issuer = name::written(list.issuer().as_raw());
+            let serials = list.iter_revoked_certificates().map(|it| it.serial().to_bytes_be());
+            revoked.extend(serials.map(|serial| (issuer.clone(), serial)));
+        }
+        Ok(Revoked(revoked))
+    }
+
+    pub(super) fn has(&self, certificate: &[u8]) -> bool {
+        !self.0.is_empty()
+            && x509_parser::parse_x509_certificate(certificate).is_ok_and(|(_, it)| {
+                let issuer = name::written(it.issuer().as_raw());
+                self.0.contains(&(issuer, it.serial.to_bytes_be()))
+            })
+    }
+}

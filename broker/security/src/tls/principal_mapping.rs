@@ -1,0 +1,151 @@
+//! `ssl.principal.mapping.rules`: maps a certificate's subject to a user name.
+//!
+//! Rules are separated by commas, and the first that applies counts. `DEFAULT` takes the subject as it is.
+//! `RULE:pattern/replacement/` applies where the pattern matches all of it, and `L` or `U` behind it changes the case.
+
+use regex::{Captures, Regex};
+
+use super::TlsError;
+
+pub(super) const RULES: &str = "ssl.principal.mapping.rules";
+
+pub(super) struct Rules(Vec<Rule>);
+
+enum Rule {
+    Default,
+    Replace {
+        whole: Regex,
+        pattern: Regex,
+        replacement: String,
+        case: fn(&str) -> String,
+    },
+}
+
+impl Rules {
+    pub(super) fn parse(text: &str) -> Result<Self, TlsError> {
+        let (mut rules, mut rest) = (Vec::new(), text);
+        loop {
+            let from = rest.trim_start_matches(|it: char| it == ',' || it.is_whitespace());
+            if from.is_empty() {
+                return Ok(Rules(rules));
+            }
+            let invalid = |why: String| TlsError::setting(RULES, format!("at `{from}`: {why}"));
+            let (rule, after) = Rule::parse(from).map_err(invalid)?;
+            rules.push(rule);
+            rest = after;
+        }
+    }
+
+    /// `None` where no rule applies.
+    pub(super) fn apply(&self, subject: &str) -> Option<String> {
+        self.0.iter().find_map(|rule| match rule {
+            Rule::Default => Some(subject.to_owned()),
+            Rule::Replace {
+                whole,
+                pattern,
+                replacement,
+                case,
+            } => (whole.is_match(subject)).then(|| case(&replace_all(pattern, subject, replacement))),
+        })
+    }
+}
+
+impl Rule {
+    /// The rule that `text` begins with, and what follows it.
+    fn parse(text: &str) -> Result<(Self, &str), String> {
+        let form = || "a rule is DEFAULT or RULE:pattern/replacement/, perhaps with L or U behind it".to_owned();
+        let end = |rest: &str| rest.find(',').unwrap_or(rest.len());
+        if text[..end(text)].trim_end() == "DEFAULT" {
+            return Ok((Rule::Default, &text[end(text)..]));
+        }
+        let (pattern, rest) = text.strip_prefix("RULE:").and_then(until_slash).ok_or_else(form)?;
+        let (replacement, rest) = until_slash(rest).ok_or_else(form)?;
+        let (flag, rest) = rest.split_at(end(rest));
+        let case: fn(&str) -> String = match flag.trim_end() {
+            "" => str::to_owned,
+            "L" => str::to_lowercase,
+            "U" => str::to_uppercase,
+            _ => return Err(form()),
+        };
+        let pattern = as_java_means_it(pattern);
+        let compile = |pattern: &str| Regex::new(pattern).map_err(|error| error.to_string());
+        let rule = Rule::Replace {
+            pattern: compile(&pattern)?,
+            whole: compile(&format!(r"\A(?:{pattern})\z"))?,
+            replacement: replacement.to_owned(),
+            case,
+        };
+        Ok((rule, rest))
+    }
+}
+
+/// Splits at the first slash that has no backslash before it.
+fn until_slash(text: &str) -> Option<(&str, &str)> {
+    let mut letters = text.char_indices();
+    loop {
+        match letters.next()? {
+            (at, '/') => return Some((&text[..at], &text[at + 1..])),
+            (_, '\\') => drop(letters.next()),
+            _ => {}
+        }
+    }
+}
+
+/// Java's classes of letters are ASCII's, and `\<` is no edge of a word there.
+fn as_java_means_it(pattern: &str) -> String {
+    let (mut out, mut letters) = (String::new(), pattern.chars());
+    while let Some(letter) = letters.next() {
+        if letter != '\\' {
+            out.push(letter);
+            continue;
+        }
+        match letters.next() {
+            Some('d') => out.push_str("[[:digit:]]"),
+            Some('D') => out.push_str("[[:^digit:]]"),
+            Some('s') => out.push_str("[[:space:]]"),
+            Some('S') => out.push_str("[[:^space:]]"),
+            Some('w') => out.push_str("[[:word:]]"),
+            Some('W') => out.push_str("[[:^word:]]"),
+            Some(bracket @ ('<' | '>')) => out.push(bracket),
+            other => out.extend(['\\'].into_iter().chain(other)),
+        }
+    }
+    out
+}
+
+/// As Java's `replaceAll`, which also replaces an empty match right behind another.
+fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
+    let (mut out, mut copied, mut from) = (String::new(), 0, Some(0));
+    while let Some(groups) = from.and_then(|from| pattern.captures_at(text, from)) {
+        let found = groups.get_match();
+        out.push_str(&text[copied..found.start()]);
+        expand(&groups, replacement, &mut out);
+        copied = found.end();
+        from = match found.is_empty() {
+            true => text[copied..].chars().next().map(|next| copied + next.len_utf8()),
+            false => Some(copied),
+        };
+    }
+    out + &text[copied..]
+}
+
+/// `$` takes as many digits as name a group, or `{name}`; where there is no such group it stands for itself.
+fn expand(groups: &Captures, replacement: &str, out: &mut String) {
+    let mut letters = replacement.chars();
+    while let Some(letter) = letters.next() {
+        let rest = letters.as_str();
+        let numbered = (1..=rest.bytes().take_while(u8::is_ascii_digit).count())
+            .map_while(|digits| Some((rest[..digits].parse().ok().filter(|it| *it < groups.len())?, digits)))
+            .last()
+            .map(|(number, digits)| (groups.get(number), &rest[digits..]));
+        let named = rest.strip_prefix('{').and_then(|it| it.split_once('}'));
+        match (letter, numbered.or(named.map(|(name, rest)| (groups.name(name), rest)))) {
+            ('\\', _) => out.extend(letters.next()),
+            ('$', Some((group, rest))) => {
+                out.push_str(group.map_or("", |it| it.as_str()));
+                letters = rest.chars();
+            }
+            _ => out.push(letter),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Empties a table for `--replace`, inside the export's transaction.
+//!
+//! Invariant: no row of another table is deleted, and none is changed by a foreign key. The catalog shows foreign keys; what triggers,
+//! rules and inheritance do is measured. After an error the transaction is rolled back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use files::listed;
+
+use crate::catalog::{self, POSTGRES_STORAGE, Table};
+use crate::dialect::Dialect;
+use crate::session::Session;
+use crate::value::Cell;
+use crate::{Error, Result, TableAddress};
+
+const POSTGRES_COUNTERS: &str = "SELECT oid::regclass::text, pg_stat_get_xact_tuples_deleted(oid)::text, \
+    pg_stat_get_xact_tuples_updated(oid)::text FROM pg_class WHERE relkind = 'r' AND oid NOT IN (SELECT oid FROM storage) \
+    AND pg_stat_get_xact_tuples_deleted(oid) + pg_stat_get_xact_tuples_updated(oid) > 0";
+/// The data file of each other table. TRUNCATE counts no deletions, but it replaces that file.
+const POSTGRES_FILES: &str = "SELECT oid::regclass::text, relfilenode::text FROM pg_class \
+    WHERE relkind = 'r' AND oid NOT IN (SELECT oid FROM storage)";
+/// Excludes the files that other sessions have replaced meanwhile.
+const POSTGRES_LOCKED: &str =
+    "AND oid IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock')";
+/// The tables that a trigger could delete from, each with the table that stores its rows: for a full-text table or an R-tree, a shadow
+/// table. A full-text index with external or no content stores no rows.
+const SQLITE_OTHERS: &str = "SELECT iif(type = 'shadow', substr(name, 1, length(name) - iif(name GLOB '*_rowid', 6, 8)), name), name \
+    FROM pragma_table_list WHERE schema = 'main' \
+    AND (type = 'table' OR type = 'shadow' AND (name GLOB '*_content' OR name GLOB '*_rowid')) \
+    AND name <> ?1 COLLATE NOCASE AND EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?1 COLLATE NOCASE)";
+const MYSQL_COUNTERS: &str =
+    "SHOW SESSION STATUS WHERE variable_name IN ('Handler_delete', 'Handler_update', 'Handler_write')";
+/// Visible reasons for REPLACE to delete a row instead of updating it.
+const MYSQL_REASONS: &str = "SELECT 'yes' FROM information_schema.statistics WHERE table_schema = DATABASE() AND table_name = ? \
+    AND non_unique = 0 HAVING COUNT(DISTINCT index_name) > 1 \
+    UNION ALL SELECT 'yes' FROM information_schema.referential_constraints \
+    WHERE unique_constraint_schema = DATABASE() AND referenced_table_name = ? \
+    UNION ALL SELECT 'yes' FROM information_schema.triggers \
+    WHERE event_object_schema = DATABASE() AND event_object_table = ? AND event_manipulation = 'DELETE'";
+
+/// Rows that were written. Only the difference between two readings has a meaning.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Counters {
+    deleted: i64,
+    updated: i64,
+    inserted: i64,
+}
+
+/// Deletes all rows. Returns what the user should know.
+pub(super) async fn empty(session: &mut Session, target: &TableAddress, table: &Table) -> Result<BTreeSet<String>> {
+    let dependents = catalog::dependents(session, target).await?;
+    if !dependents.is_empty() {
+        let dependents = listed(&dependents);
+        return Err(refusal(&format!(
+            "would delete or change rows of {dependents}, by a foreign key"
+        )));
+    }
+    let notes = match session.dialect {
+        Dialect::MySql => empty_mysql(session, target, table).await?,
+        _ => empty_measured(session, target).await?,
+    };
+    let any_row = format!("SELECT 'yes' FROM {} LIMIT 1", table.sql);
+    // MySQL's triggers cannot skip a deletion.
+    match session.dialect == Dialect::MySql || session.ask(&any_row, &[]).await?.is_empty() {
+        true => Ok(notes),
+        false => Err(refusal("leaves rows behind, by a trigger, a rule or another writer")),
+    }
+}
+
+async fn empty_measured(session: &mut Session, target: &TableAddress) -> Result<BTreeSet<String>> {
+    let before = of_other_tables(session, target).await?;
+    let files = data_files(session, target, "").await?;
+    session.command(&format!("DELETE FROM {}", target.sql())).await?;
+    for (name, file) in data_files(session, target, POSTGRES_LOCKED).await? {
+        if files.get(&name).is_some_and(|before| *before != file) {
+            let name = listed([name]);
+            return Err(refusal(&format!("would truncate {name}, by a trigger or a rule")));
+        }
+    }
+    let mut notes = BTreeSet::new();
+    for (name, after) in of_other_tables(session, target).await? {
+        let written = after.since(before.get(&name).copied().unwrap_or_default());
+        let name = listed([name]);
+        if written.deleted > 0 {
+            return Err(refusal(&format!(
+                "would delete rows of {name}, by a trigger, a rule or inheritance"
+            )));
+        }
+        if written.updated > 0 {
+            notes.insert(format!(
+                "emptying it has updated rows of {name}, by a trigger or a rule"
+            ));
+        }
+    }
+    Ok(notes)
+}
+
+/// The data files of PostgreSQL's other tables, by table name. SQLite has no TRUNCATE.
+async fn data_files(session: &mut Session, target: &TableAddress, filter: &str) -> Result<BTreeMap<String, i64>> {
+    if session.dialect != Dialect::Postgres {
+        return Ok(BTreeMap::new());
+    }
+    let sql = format!("{POSTGRES_STORAGE} {POSTGRES_FILES} {filter}");
+    let rows = session.ask(&sql, &[catalog::parameter(target)]).await?;
+    let file = |row: &Vec<Cell>| Some((row.first()?.text().to_owned(), row.get(1)?.whole()));
+    Ok(rows.iter().filter_map(file).collect())
+}
+
+async fn of_other_tables(session: &mut Session, target: &TableAddress) -> Result<BTreeMap<String, Counters>> {
+    let (name, mut tables) = ([catalog::parameter(target)], BTreeMap::new());
+    if session.dialect == Dialect::Postgres {
+        for row in session
+            .ask(&format!("{POSTGRES_STORAGE} {POSTGRES_COUNTERS}"), &name)
+            .await?
+        {
+            if let [name, deleted, updated] = &row[..] {
+                let counters: &mut Counters = tables.entry(name.text().to_owned()).or_default();
+                (counters.deleted, counters.updated) = (deleted.whole(), updated.whole());
+            }
+        }
+        return Ok(tables);
+    }
+    for row in session.ask(SQLITE_OTHERS, &name).await? {
+        let [name, storage] = &row[..] else { continue };
+        let count = format!("SELECT count(*) FROM {}", session.dialect.quote(storage.text()));
+        let count: i64 = session.ask(&count, &[]).await?.iter().flatten().map(Cell::whole).sum();
+        tables.entry(name.text().to_owned()).or_default().deleted = -count;
+    }
+    Ok(tables)
+}
+
+/// MySQL's catalog hides the foreign keys of tables that the user has no privilege on, and InnoDB does not count what they delete.
+/// But REPLACE updates a row in place only if no foreign key references its table, so a trial in a savepoint finds them.
+async fn empty_mysql(session: &mut Session, target: &TableAddress, table: &Table) -> Result<BTreeSet<String>> {
+    let (name, delete) = (&table.sql, format!("DELETE FROM {}", table.sql));
+    let stored = (0..table.columns.len()).filter(|at| !table.columns[*at].is_computed);
+    let columns = stored.map(|at| table.quoted(at)).collect::<Vec<_>>().join(", ");
+    let replace = format!("REPLACE INTO {name} ({columns}) SELECT {columns} FROM {name} LIMIT 1");
+    let (is_unreferenced, has_deleted) = match trial(session, &replace).await {
+        Ok((rows, written)) => (
+            rows == 0 || (written.deleted == 0 && written.updated > 0),
+            written.deleted > 0,
+        ),
+        // A constraint or a trigger has refused the trial.
+        Err(Error::Wrong(_)) => (false, false),
+        Err(error) => return Err(error),
+    };
+    let mut notes = BTreeSet::new();
+    if is_unreferenced {
+        return session.command(&delete).await.map(|()| notes);
+    }
+    // This also fails if a foreign key restricts the deletion.
+    let (rows, written) = trial(session, &delete).await?;
+    if written.deleted > rows {
+        return Err(refusal(
+            "would delete rows of other tables, by a trigger or by a foreign key that this user cannot see",
+        ));
+    }
+    let reasons = vec![catalog::parameter(target); 3];
+    let has_trigger = written.updated + written.inserted > 0;
+    if has_deleted && !has_trigger && session.ask(MYSQL_REASONS, &reasons).await?.is_empty() {
+        return Err(refusal(
+            "could delete or change rows of other tables, by a trigger or by a foreign key that this user cannot see",
+        ));
+    }
+    if written.updated > 0 {
+        notes.insert("emptying it has updated rows of other tables, by a trigger".to_owned());
+    }
+    // The trial was inconclusive, so no hidden foreign key may act.
+    let unchecked = format!("SET foreign_key_checks = 0; {delete}; SET foreign_key_checks = 1");
+    session.command(&unchecked).await?;
+    let kept = "if a table that this user cannot see references it, that table keeps all its rows, also those whose parent row is gone";
+    notes.insert(kept.to_owned());
+    Ok(notes)
+}
+
+/// Runs a statement in MySQL and rolls it back. Returns its affected rows, and what it wrote in all tables.
+async fn trial(session: &mut Session, sql: &str) -> Result<(i64, Counters)> {
+    session.command("SAVEPOINT weir_trial").await?;
+    let before = of_mysql_session(session).await?;
+    let rows = match session.change(sql, &[]).await {
+        Err(error @ Error::Away(_)) => return Err(error),
+        rows => rows,
+    };
+    let written = of_mysql_session(session).await?.since(before);
+    session.command("ROLLBACK TO SAVEPOINT weir_trial").await?;
+    Ok((rows?.cast_signed(), written))
+}
+
+async fn of_mysql_session(session: &mut Session) -> Result<Counters> {
+    let rows = session.ask(MYSQL_COUNTERS, &[]).await?;
+    let value = |name: &str| {
+        let row = rows.iter().find(|row| row.first().is_some_and(|it| it.text() == name));
+        row.and_then(|row| row.get(1)).map_or(0, Cell::whole)
+    };
+    Ok(Counters {
+        deleted: value("Handler_delete"),
+        updated: value("Handler_update"),
+        inserted: value("Handler_write"),
+    })
+}
+
+impl Counters {
+    fn since(self, before: Self) -> Self {
+        Counters {
+            deleted: self.deleted - before.deleted,
+            updated: self.updated - before.updated,
+            inserted: self.inserted - before.inserted,
+        }
+    }
+}
+
+fn refusal(effect: &str) -> Error {
+    Error::Wrong(format!(
+        "to empty it {effect}: leave --replace out, or empty it yourself"
+    ))
+}

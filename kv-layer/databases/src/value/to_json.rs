@@ -1,0 +1,39 @@
+//! Converts a cell to JSON. A value whose type differs from its column's, as SQLite allows, keeps its own type.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::value::RawValue;
+
+use super::number::Digits;
+use super::{Cell, json_text, time};
+use crate::kind::Kind;
+
+/// The value of a cell, as JSON.
+pub(crate) fn to_json(cell: &Cell, kind: Kind) -> String {
+    match cell {
+        Cell::Null => "null".to_owned(),
+        Cell::Whole(number @ (0 | 1)) if kind == Kind::Bool => (*number == 1).to_string(),
+        Cell::Whole(number) => number.to_string(),
+        Cell::Float(float) if float.is_finite() => format!("{float:?}"),
+        Cell::Float(float) => json_text(if *float > 0.0 { "Infinity" } else { "-Infinity" }),
+        Cell::Bytes(bytes) => json_text(&BASE64_STANDARD.encode(bytes)),
+        Cell::Text(text) => of_text(text, kind).unwrap_or_else(|| json_text(text)),
+    }
+}
+
+/// Nothing where it is a text in JSON, too.
+fn of_text(text: &str, kind: Kind) -> Option<String> {
+    let number = || Digits::of(text).map(|_| text.to_owned());
+    match kind {
+        Kind::Bool if matches!(text, "1" | "true") => Some("true".to_owned()),
+        Kind::Bool if matches!(text, "0" | "false") => Some("false".to_owned()),
+        Kind::Bool | Kind::Whole | Kind::Decimal { .. } | Kind::Float => number(),
+        Kind::Single => Some(format!(
+            "{:?}",
+            number()?.parse::<f32>().ok().filter(|it| it.is_finite())?
+        )),
+        Kind::Json | Kind::Other => Some(serde_json::from_str::<&RawValue>(text).ok()?.get().to_owned()),
+        Kind::Instant(_) | Kind::Local(_) => Some(json_text(&time::shown(time::read(text)?.0, kind))),
+        Kind::Text | Kind::Bytes | Kind::Uuid | Kind::Date | Kind::Any => None,
+    }
+}

@@ -1,0 +1,272 @@
+//! Builds a row (key, value and expiry) from an object with one field per column.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use model::{KEY_LIMIT, Values};
+use serde_json::Value;
+
+use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
+use crate::error::{listed, quoted};
+use crate::json::{self, Number, Object, Text};
+use crate::{Layout, Row};
+
+/// Bytes of a batch beside the key and value of its only record, at least.
+const FRAME_BYTES: usize = 68;
+
+type Field<'a> = (Text<'a>, &'a [u8]);
+
+/// Builds rows for one table.
+pub(super) struct RowBuilder {
+    layout: Layout,
+    /// The columns that make the key, which stay in the value.
+    keys: Vec<String>,
+    key: Vec<u8>,
+    object: Object,
+    bytes: Vec<u8>,
+}
+
+/// The fields of an object by what they are for. One that is `null` counts only as a field of the value.
+#[derive(Default)]
+struct Parts<'a> {
+    own: Vec<(Cow<'a, str>, &'a [u8])>,
+    fields: Vec<Field<'a>>,
+}
+
+/// Whether an object has no other columns than the export of a table of bytes.
+pub(super) fn is_of_bytes(object: &[u8]) -> bool {
+    let mut names = Vec::new();
+    json::each_field(object, |name, _| names.push(name.to_str().unwrap_or_default()));
+    names.iter().all(|name| columns::is_own(name)) && names.iter().any(|name| name == VALUE || name == VALUE_BASE64)
+}
+
+impl RowBuilder {
+    pub(super) fn new(layout: Layout, keys: Vec<String>) -> Self {
+        RowBuilder {
+            layout,
+            keys,
+            key: Vec::new(),
+            object: Object::default(),
+            bytes: Vec::new(),
+        }
+    }
+
+    /// The row, or what is wrong and what to do.
+    pub(super) fn row(&mut self, object: &[u8]) -> Result<Row<'_>, String> {
+        let parts = self.parts(object)?;
+        self.key = match self.keys.is_empty() {
+            true => parts.bytes([KEY, KEY_BASE64])?.ok_or_else(|| parts.without_key())?,
+            false => self.joined(&parts)?,
+        };
+        self.layout
+            .keys
+            .stored(&self.key)
+            .map_err(|problem| problem.to_string())?;
+        if self.key.len() > KEY_LIMIT {
+            return Err(format!(
+                "its key has more than {KEY_LIMIT} bytes: take another column for --key"
+            ));
+        }
+        let value: &[u8] = match self.layout.values {
+            Values::Json => {
+                self.object.clear();
+                parts.merge(&mut self.object)?;
+                self.object.close()
+            }
+            Values::Bytes => {
+                self.bytes = parts.value(&self.keys)?;
+                &self.bytes
+            }
+        };
+        let (size, most) = (self.key.len() + value.len() + FRAME_BYTES, self.layout.most_bytes);
+        if size > most {
+            return Err(format!(
+                "it takes {size} bytes, and the table's max.message.bytes is {most}: raise that, for a new table with --config"
+            ));
+        }
+        Ok(Row {
+            key: &self.key,
+            value,
+            expires: parts.get(EXPIRES).map(end).transpose()?,
+        })
+    }
+
+    fn parts<'a>(&self, object: &'a [u8]) -> Result<Parts<'a>, String> {
+        let text = str::from_utf8(object).map_err(|_| "it is no UTF-8: convert the file, as with iconv")?;
+        let is_own = |name: &str| match name {
+            KEY | KEY_BASE64 => self.keys.is_empty(),
+            VALUE | VALUE_BASE64 => self.layout.values == Values::Bytes,
+            _ => columns::is_own(name),
+        };
+        let mut parts = Parts::default();
+        let read = json::each_field(object, |name, value| match name.to_str() {
+            Some(name) if is_own(&name) => parts.own.extend((value != b"null").then_some((name, value))),
+            _ => parts.fields.push((name, value)),
+        });
+        read.map(|()| parts).ok_or_else(|| no_object(text))
+    }
+
+    /// The key of the columns that were named. Several are joined as Rust types join theirs.
+    fn joined(&self, parts: &Parts<'_>) -> Result<Vec<u8>, String> {
+        let mut fields = Vec::new();
+        for key in &self.keys {
+            let mut named = parts
+                .fields
+                .iter()
+                .filter(|(name, _)| name.to_str().as_deref() == Some(key));
+            let field = named.next_back().and_then(|(_, value)| plain(value));
+            let field = field.filter(|field| !field.is_empty()).ok_or_else(|| {
+                let (key, names) = (quoted(key), parts.names());
+                format!("it has no text or number in {key}, the column of --key: give it one, or take it out; it has {names}")
+            })?;
+            fields.push(match self.keys.len() {
+                1 => field.into_owned(),
+                _ => field.replace('%', "%25").replace('/', "%2F"),
+            });
+        }
+        Ok(fields.join("/").into_bytes())
+    }
+}
+
+impl<'a> Parts<'a> {
+    fn get(&self, name: &str) -> Option<&'a [u8]> {
+        self.own.iter().rfind(|(own, _)| own == name).map(|(_, value)| *value)
+    }
+
+    fn bytes(&self, [as_text, as_base64]: [&str; 2]) -> Result<Option<Vec<u8>>, String> {
+        let wrong = |name: &str, value: &[u8], what: &str| format!("{name} has {}, which is no {what}", quoted(value));
+        match (self.get(as_text), self.get(as_base64)) {
+            (Some(value), _) => match plain(value) {
+                Some(text) => Ok(Some(text.into_owned().into_bytes())),
+                None => Err(wrong(as_text, value, "text or number")),
+            },
+            (None, Some(value)) => match plain(value).and_then(|text| columns::from_base64(&text)) {
+                Some(bytes) => Ok(Some(bytes)),
+                None => Err(wrong(as_base64, value, "base64")),
+            },
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// The value for a table of bytes.
+    fn value(&self, keys: &[String]) -> Result<Vec<u8>, String> {
+        let is_key = |name: &Text<'_>| name.to_str().is_some_and(|name| keys.iter().any(|key| *key == name));
+        match self.fields.iter().all(|(name, _)| is_key(name)) {
+            true => Ok(self.bytes([VALUE, VALUE_BASE64])?.unwrap_or_default()),
+            false => Err(format!(
+                "the table's values are bytes, which stand in a column {VALUE} or {VALUE_BASE64}, and it has {}: import it into \
+                 another table",
+                self.names()
+            )),
+        }
+    }
+
+    /// Writes the fields of the value. One of the rest stands for its column, unless that was changed since the export.
+    fn merge(&self, out: &mut Object) -> Result<(), String> {
+        let Some(rest) = self.get(REST) else {
+            self.fields.iter().for_each(|(name, value)| out.push(*name, value));
+            return Ok(());
+        };
+        // A program that knows no JSON has made a text of it.
+        let as_text = Text::of(rest).and_then(Text::to_str);
+        let rest = as_text.as_deref().map_or(rest, str::as_bytes);
+        let mut others: Vec<Option<Field<'_>>> = Vec::new();
+        json::each_field(rest, |name, value| others.push(Some((name, value)))).ok_or_else(|| {
+            format!(
+                "{REST} has {}, which is no JSON object: rename that column",
+                quoted(rest)
+            )
+        })?;
+        let places = others.iter().flatten().enumerate();
+        let places: HashMap<_, _> = places
+            .filter_map(|(place, (name, _))| Some((name.to_str()?, place)))
+            .collect();
+        for (name, value) in &self.fields {
+            let place = name.to_str().and_then(|name| places.get(&*name).copied());
+            match place.and_then(|place| others[place].take()) {
+                Some((_, exact)) if shows(value, exact) => out.push(*name, exact),
+                _ => out.push(*name, value),
+            }
+        }
+        others
+            .into_iter()
+            .flatten()
+            .for_each(|(name, value)| out.push(name, value));
+        Ok(())
+    }
+
+    fn without_key(&self) -> String {
+        format!(
+            "it has no {KEY}: name the column of the keys with --key COLUMN; it has {}",
+            self.names()
+        )
+    }
+
+    fn names(&self) -> String {
+        match self.fields.is_empty() {
+            true => "no fields".to_owned(),
+            false => listed(
+                self.fields
+                    .iter()
+                    .map(|(name, _)| name.to_str().unwrap_or_default().into_owned()),
+            ),
+        }
+    }
+}
+
+/// What a text or a number says.
+fn plain(value: &[u8]) -> Option<Cow<'_, str>> {
+    match Number::of(value) {
+        Some(_) => str::from_utf8(value).ok().map(Cow::Borrowed),
+        None => Text::of(value)?.to_str(),
+    }
+}
+
+fn end(value: &[u8]) -> Result<i64, String> {
+    let ms = plain(value).and_then(|text| {
+        let time = || text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond);
+        text.parse().ok().or_else(time)
+    });
+    ms.ok_or_else(|| {
+        let value = quoted(value);
+        format!("{EXPIRES} has {value}: write milliseconds since 1970, or a time such as 2030-01-31T08:00:00Z")
+    })
+}
+
+/// Whether a column has what an export writes for this value: the same but for `null`s, or the value as a text.
+fn shows(column: &[u8], exact: &[u8]) -> bool {
+    fn loosely(value: Value) -> Value {
+        match value {
+            Value::Number(number) => number.as_f64().into(),
+            Value::Array(elements) => elements.into_iter().map(loosely).collect(),
+            Value::Object(fields) => {
+                let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
+                Value::Object(fields.map(|(name, value)| (name, loosely(value))).collect())
+            }
+            other => other,
+        }
+    }
+    let read = |json: &[u8]| serde_json::from_slice(json).ok().map(loosely);
+    let as_text = Text::of(column).and_then(Text::to_str);
+    // What is too deep or too odd to be read stood in its column as it is.
+    column == b"null" || as_text.is_some_and(|text| text.as_bytes() == exact) || read(column) == read(exact)
+}
+
+fn no_object(text: &str) -> String {
+    let why = match serde_json::from_str::<serde::de::IgnoredAny>(text) {
+        Ok(_) => String::new(),
+        Err(problem) => {
+            let said = problem.to_string();
+            let what = said.split(" at line ").next().unwrap_or_default();
+            match problem.line() {
+                0 | 1 => format!(" ({what}, at column {})", problem.column()),
+                line => format!(" ({what}, {} further down)", line - 1),
+            }
+        }
+    };
+    format!(
+        "{} is no JSON object{why}: mend it, or take it out",
+        quoted(text.trim_end())
+    )
+}

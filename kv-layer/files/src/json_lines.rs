@@ -1,0 +1,82 @@
+//! JSON Lines: one object per row, with the key as its first field.
+
+use std::fs::File;
+use std::io::{BufWriter, Write};
+
+use model::Values;
+
+use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
+use crate::error::SOURCE;
+use crate::json::{self, Object, push_text};
+use crate::split::{self, Objects, RecordLimit};
+use crate::{At, Error, Result, Rows};
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<()> {
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    let (mut line, mut rest) = (Object::default(), Object::default());
+    rows.retain(|row| {
+        line.clear();
+        push_bytes(&mut line, [KEY, KEY_BASE64], row.key);
+        match values {
+            Values::Bytes => push_bytes(&mut line, [VALUE, VALUE_BASE64], row.value),
+            Values::Json if push_fields(&mut line, &mut rest, row.value).is_none() => return Ok(false),
+            Values::Json => {}
+        }
+        if let Some(end) = row.expires {
+            write!(line.named(EXPIRES), "{end}")?;
+        }
+        let text = line.close();
+        // Ends of lines stand between the parts of JSON alone, never in a text.
+        for byte in text.iter_mut() {
+            *byte = if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
+        }
+        out.write_all(text)?;
+        out.write_all(b"\n")?;
+        Ok(true)
+    })?;
+    Ok(out.flush()?)
+}
+
+fn push_bytes(line: &mut Object, [as_text, as_base64]: [&str; 2], bytes: &[u8]) {
+    match str::from_utf8(bytes) {
+        Ok(text) if !text.is_empty() => push_text(text, line.named(as_text)),
+        _ => push_text(&columns::to_base64(bytes), line.named(as_base64)),
+    }
+}
+
+/// Nothing where the value is no row.
+fn push_fields(line: &mut Object, rest: &mut Object, object: &[u8]) -> Option<()> {
+    json::is_utf_8(object).then_some(())?;
+    let mut is_usual = true;
+    json::each_field(object, |name, _| {
+        is_usual &= name.is_plain() && !name.may_start_with_underscore()
+    })?;
+    if is_usual {
+        line.push_all(object);
+        return Some(());
+    }
+    rest.clear();
+    json::each_field(object, |name, value| {
+        match name.may_start_with_underscore() && name.to_str().is_some_and(|name| columns::is_own(&name)) {
+            true => rest.push(name, value),
+            false => line.push(name, value),
+        }
+    })?;
+    if !rest.is_empty() {
+        line.named(REST).extend_from_slice(rest.close());
+    }
+    Some(())
+}
+
+/// Shows what should be the objects of a file, however they are laid out.
+pub(crate) fn read(file: &File, limit: RecordLimit, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
+    let mut objects = Objects::new(SOURCE).with_limit(limit);
+    split::each(file, |chunk| {
+        let whole = objects.push(chunk).map_err(Error::File)?;
+        whole
+            .iter()
+            .try_for_each(|(line, object)| take(At::Line(*line), object))
+    })
+}

@@ -1,0 +1,268 @@
+//! The logical types of Parquet columns, and their conversion to JSON.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use model::json::EXACT;
+use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical};
+use parquet::schema::types::Type;
+
+use super::column_reader::Stored;
+use crate::json::{self, push_text};
+
+const DAY_SECONDS: i128 = 86_400;
+const NANOS: i128 = 1_000_000_000;
+/// The Julian day of 1970-01-01.
+const JULIAN_1970: i128 = 2_440_588;
+/// The most digits of a decimal, and the most bytes.
+const DECIMAL_DIGITS: usize = 100;
+const DECIMAL_BYTES: usize = 64;
+
+/// The logical type of a column, as far as it affects the JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ValueType {
+    /// Numbers, or yes and no.
+    Plain,
+    /// Floats, of which whole ones are written so.
+    Whole,
+    Unsigned,
+    Half,
+    Decimal {
+        scale: usize,
+    },
+    Date,
+    /// Of a day.
+    Time {
+        per_second: i128,
+    },
+    Moment {
+        per_second: i128,
+        is_utc: bool,
+    },
+    /// A moment that is written as a number.
+    Milliseconds {
+        per_second: i128,
+    },
+    Interval,
+    Uuid,
+    Text,
+    Json,
+    Binary,
+}
+
+impl ValueType {
+    /// That of a column. Older writers have converted types alone.
+    pub(super) fn of(column: &Type) -> Self {
+        use ConvertedType as Old;
+        let per_second = |unit: &TimeUnit| match unit {
+            TimeUnit::MILLIS => 1_000,
+            TimeUnit::MICROS => 1_000_000,
+            TimeUnit::NANOS => NANOS,
+        };
+        let moment = |per_second, is_utc| ValueType::Moment { per_second, is_utc };
+        let time = |per_second| ValueType::Time { per_second };
+        let info = column.get_basic_info();
+        match (
+            info.logical_type_ref(),
+            info.converted_type(),
+            column.get_physical_type(),
+        ) {
+            (Some(LogicalType::Timestamp(it)), ..) => moment(per_second(&it.unit), it.is_adjusted_to_u_t_c),
+            (Some(LogicalType::Time(it)), ..) => time(per_second(&it.unit)),
+            (Some(LogicalType::Uuid), ..) => ValueType::Uuid,
+            (Some(LogicalType::Float16), ..) => ValueType::Half,
+            (_, Old::TIMESTAMP_MILLIS, _) => moment(1_000, true),
+            (_, Old::TIMESTAMP_MICROS, _) => moment(1_000_000, true),
+            (_, Old::TIME_MILLIS, _) => time(1_000),
+            (_, Old::TIME_MICROS, _) => time(1_000_000),
+            (_, Old::DATE, _) => ValueType::Date,
+            (_, Old::DECIMAL, _) => ValueType::Decimal {
+                scale: column.get_scale().try_into().unwrap_or(0),
+            },
+            (_, Old::UINT_8 | Old::UINT_16 | Old::UINT_32 | Old::UINT_64, _) => ValueType::Unsigned,
+            (_, Old::UTF8 | Old::ENUM, _) => ValueType::Text,
+            (_, Old::JSON, _) => ValueType::Json,
+            (_, Old::INTERVAL, _) => ValueType::Interval,
+            (.., Physical::INT96) => moment(NANOS, true),
+            (.., Physical::BYTE_ARRAY | Physical::FIXED_LEN_BYTE_ARRAY) => ValueType::Binary,
+            _ => ValueType::Plain,
+        }
+    }
+
+    /// Writes a value, or says what is wrong with it.
+    pub(super) fn write(self, value: Stored<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
+        let mut put = |text: String| out.extend_from_slice(text.as_bytes());
+        match (self, value) {
+            (_, Stored::Bool(bool)) => put(bool.to_string()),
+            (ValueType::Whole, Stored::Double(float)) if float.fract() == 0.0 && float.abs() <= EXACT as f64 => {
+                put(float.to_string())
+            }
+            (_, Stored::Double(float)) => put(finite(float, format!("{float:?}"))),
+            (_, Stored::Float(float)) => put(finite(float.into(), format!("{float:?}"))),
+            (ValueType::Unsigned, Stored::Int32(int)) => put(int.cast_unsigned().to_string()),
+            (ValueType::Unsigned, Stored::Int64(int)) => put(int.cast_unsigned().to_string()),
+            (_, Stored::Int32(int)) => put(self.of_int(int.into())?),
+            (_, Stored::Int64(int)) => put(self.of_int(int.into())?),
+            (_, Stored::Int96(int)) => {
+                let part = |place: usize| i128::from(int.data()[place]);
+                put(self.of_int((part(2) - JULIAN_1970) * DAY_SECONDS * NANOS + (part(1) << 32 | part(0)))?);
+            }
+            (ValueType::Text, Stored::Bytes(bytes)) => {
+                push_text(
+                    str::from_utf8(bytes).map_err(|_| "is no UTF-8: write the column as binary")?,
+                    out,
+                );
+            }
+            (ValueType::Json, Stored::Bytes(bytes)) if json::is_value(bytes) => out.extend_from_slice(bytes),
+            (ValueType::Json, Stored::Bytes(_)) => return Err("is no JSON: write the column as text"),
+            (_, Stored::Bytes(bytes)) => put(self.of_bytes(bytes)?),
+        }
+        Ok(())
+    }
+
+    fn of_int(self, int: i128) -> Result<String, &'static str> {
+        Ok(match self {
+            ValueType::Decimal { scale } => decimal(&int.to_be_bytes(), scale)?,
+            ValueType::Date => format!("\"{}\"", date(int)),
+            ValueType::Time { per_second } => format!("\"{}\"", clock(int, per_second)),
+            ValueType::Moment { per_second, is_utc } => {
+                let (day, zone) = (DAY_SECONDS * per_second, if is_utc { "Z" } else { "" });
+                format!(
+                    "\"{}T{}{zone}\"",
+                    date(int.div_euclid(day)),
+                    clock(int.rem_euclid(day), per_second)
+                )
+            }
+            ValueType::Milliseconds { per_second } => (int * 1000 / per_second).to_string(),
+            _ => int.to_string(),
+        })
+    }
+
+    fn of_bytes(self, bytes: &[u8]) -> Result<String, &'static str> {
+        Ok(match (self, bytes, bytes.as_chunks::<4>()) {
+            (ValueType::Decimal { scale }, ..) => decimal(bytes, scale)?,
+            (ValueType::Half, [low, high], _) => {
+                let float = half(u16::from_le_bytes([*low, *high]));
+                finite(float.into(), format!("{float:?}"))
+            }
+            (ValueType::Interval, _, ([months, days, ms], [])) => {
+                let [months, days, ms] = [months, days, ms].map(|part| u32::from_le_bytes(*part));
+                format!("{{\"months\":{months},\"days\":{days},\"milliseconds\":{ms}}}")
+            }
+            (ValueType::Uuid, _, ([_, _, _, _], [])) => {
+                let hex = |part: &[u8]| {
+                    part.iter()
+                        .map(|byte| format!("{byte:02x}"))
+                        .collect::<Vec<_>>()
+                        .concat()
+                };
+                let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex(&bytes[part]));
+                format!("\"{}\"", parts.join("-"))
+            }
+            _ => format!("\"{}\"", BASE64_STANDARD.encode(bytes)),
+        })
+    }
+}
+
+/// JSON has no other numbers. NaN is what pandas writes for a missing one.
+fn finite(float: f64, text: String) -> String {
+    match float {
+        f64::INFINITY => "\"Infinity\"".to_owned(),
+        f64::NEG_INFINITY => "\"-Infinity\"".to_owned(),
+        _ if float.is_nan() => "null".to_owned(),
+        _ => text,
+    }
+}
+
+/// A float of 16 bits: a sign, 5 bits of exponent, 10 of fraction.
+fn half(bits: u16) -> f32 {
+    let (exponent, fraction) = (i32::from(bits >> 10 & 0x1f), f32::from(bits & 0x3ff));
+    let size = match exponent {
+        0 => fraction * 2f32.powi(-24),
+        0x1f if fraction == 0.0 => f32::INFINITY,
+        0x1f => f32::NAN,
+        _ => (1024.0 + fraction) * 2f32.powi(exponent - 25),
+    };
+    if bits >> 15 == 1 { -size } else { size }
+}
+
+/// All digits of a number in two's complement, the highest byte first, of which `scale` stand behind the point.
+fn decimal(bytes: &[u8], scale: usize) -> Result<String, &'static str> {
+    if bytes.len() > DECIMAL_BYTES || scale > DECIMAL_DIGITS {
+        return Err("is a decimal of too many digits: write the column as text");
+    }
+    let is_negative = bytes.first().is_some_and(|first| *first >= 0x80);
+    // The lowest first. The size of a negative one is one more than its bits turned over.
+    let mut digits = vec![0u8; scale + 1];
+    let steps = bytes
+        .iter()
+        .map(|byte| (256, u32::from(if is_negative { !byte } else { *byte })));
+    for (factor, mut carry) in steps.chain([(1, u32::from(is_negative))]) {
+        for digit in &mut digits {
+            carry += u32::from(*digit) * factor;
+            (*digit, carry) = ((carry % 10) as u8, carry / 10);
+        }
+        while carry > 0 {
+            digits.push((carry % 10) as u8);
+            carry /= 10;
+        }
+    }
+    let mut text: String = digits.iter().rev().map(|digit| char::from(b'0' + digit)).collect();
+    if scale > 0 {
+        text.insert(text.len() - scale, '.');
+    }
+    Ok(if is_negative { format!("-{text}") } else { text })
+}
+
+/// The date so many days after 1970-01-01. The calendar repeats itself every 400 years, so any year can be told.
+fn date(days: i128) -> String {
+    const CYCLE_DAYS: i128 = 146_097;
+    let within = jiff::SignedDuration::from_hours(24 * days.rem_euclid(CYCLE_DAYS) as i64);
+    let date = jiff::civil::date(1970, 1, 1).saturating_add(within);
+    let year = i128::from(date.year()) + 400 * days.div_euclid(CYCLE_DAYS);
+    format!("{year:04}-{:02}-{:02}", date.month(), date.day())
+}
+
+/// A time of day, always with as many digits, so that times sort as texts.
+fn clock(time: i128, per_second: i128) -> String {
+    let (seconds, fraction, digits) = (time / per_second, time % per_second, per_second.ilog10() as usize);
+    format!(
+        "{:02}:{:02}:{:02}.{fraction:0digits$}",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn times_before_1970_and_far_ahead_are_told() {
+        let moment = |int| {
+            ValueType::Moment {
+                per_second: 1000,
+                is_utc: true,
+            }
+            .of_int(int)
+            .unwrap()
+        };
+        assert_eq!(moment(-1), "\"1969-12-31T23:59:59.999Z\"");
+        assert_eq!(moment(1_709_210_096_007), "\"2024-02-29T12:34:56.007Z\"");
+        assert_eq!(moment(253_402_300_799_000), "\"9999-12-31T23:59:59.000Z\"");
+        assert_eq!(date(-719_162), "0001-01-01");
+        assert_eq!([0x3c00, 0xc100, 0x7c00].map(half), [1.0, -2.5, f32::INFINITY]);
+    }
+
+    proptest! {
+        #[test]
+        fn decimals_have_all_their_digits(int in any::<i128>(), less in 0u32..128) {
+            let int = int >> less;
+            prop_assert_eq!(decimal(&int.to_be_bytes(), 0).unwrap(), int.to_string());
+            let (sign, size) = (if int < 0 { "-" } else { "" }, int.unsigned_abs());
+            prop_assert_eq!(decimal(&int.to_be_bytes(), 3).unwrap(), format!("{sign}{}.{:03}", size / 1000, size % 1000));
+        }
+    }
+}

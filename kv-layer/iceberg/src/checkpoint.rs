@@ -1,0 +1,113 @@
+//! The topic offsets that a table contains, and where reading resumes.
+
+use std::collections::BTreeMap;
+
+use crate::{Error, Result};
+
+const TOPIC: &str = "weir.topic";
+const TOPIC_ID: &str = "weir.topic-id";
+const OFFSETS: &str = "weir.offsets";
+
+/// A topic, and for each partition the first offset that is not in the table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Checkpoint {
+    pub(crate) topic: String,
+    pub(crate) topic_id: String,
+    pub(crate) offsets: Vec<i64>,
+}
+
+impl Checkpoint {
+    /// What a snapshot's summary says, or a table's properties.
+    pub(crate) fn of(notes: &BTreeMap<String, String>) -> Result<Option<Self>> {
+        let (Some(topic), Some(topic_id), Some(offsets)) = (notes.get(TOPIC), notes.get(TOPIC_ID), notes.get(OFFSETS))
+        else {
+            return Ok(None);
+        };
+        Ok(Some(Checkpoint {
+            topic: topic.clone(),
+            topic_id: topic_id.clone(),
+            offsets: serde_json::from_str(offsets).map_err(|problem| Error::damaged(OFFSETS, problem))?,
+        }))
+    }
+
+    pub(crate) fn notes(&self) -> [(String, String); 3] {
+        [
+            (TOPIC.to_owned(), self.topic.clone()),
+            (TOPIC_ID.to_owned(), self.topic_id.clone()),
+            (OFFSETS.to_owned(), format!("{:?}", self.offsets)),
+        ]
+    }
+
+    /// Where a table that has come so far goes on in a log with these beginnings and ends. With it the offsets that it misses for
+    /// good, in words: those are an error unless they are accepted.
+    pub(crate) fn resume(
+        &self,
+        begins: &Checkpoint,
+        ends: &[i64],
+        accepts_gaps: bool,
+    ) -> Result<(Vec<i64>, Vec<String>)> {
+        let topic = &begins.topic;
+        if self.topic != *topic {
+            return Err(Error::Refused(format!(
+                "that table has the records of {}, not of {topic}\n  name another place",
+                self.topic
+            )));
+        }
+        if self.topic_id != begins.topic_id {
+            return Err(Error::Refused(format!(
+                "that table has the records of another {topic}, with the id {}: it was deleted and made anew, or this is \
+                 another cluster\n  name another place",
+                self.topic_id
+            )));
+        }
+        let mut offsets = self.offsets.clone();
+        // Partitions that were added begin at 0.
+        offsets.resize(offsets.len().max(ends.len()), 0);
+        let mut gaps = Vec::new();
+        for (partition, next) in offsets.iter_mut().enumerate() {
+            let (begin, end) = (begins.offsets.get(partition), ends.get(partition));
+            let Some((&begin, _)) = begin.zip(end).filter(|(_, end)| **end >= *next) else {
+                return Err(Error::Refused(format!(
+                    "the table has {topic}-{partition} up to the offset {next}, and the log ends before that: it has lost \
+                     records, or was restored\n  roll the table back to a snapshot of before, or name another place"
+                )));
+            };
+            if *next < begin {
+                gaps.push(format!("the offsets {next} to {} of {topic}-{partition}", begin - 1));
+                *next = begin;
+            }
+        }
+        match gaps.first().filter(|_| !accepts_gaps) {
+            Some(gap) => Err(Error::Refused(format!(
+                "{gap} have left the log before the table had them\n  go on without them with --accept-gaps; a longer \
+                 retention.ms keeps it from happening again"
+            ))),
+            None => Ok((offsets, gaps)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(offsets: &[i64]) -> Checkpoint {
+        Checkpoint {
+            topic: "t".to_owned(),
+            topic_id: "1".to_owned(),
+            offsets: offsets.to_vec(),
+        }
+    }
+
+    #[test]
+    fn reading_goes_on_only_where_nothing_is_missed_unsaid() {
+        let resume = |begins: &[i64], ends: &[i64], accepts| at(&[5]).resume(&at(begins), ends, accepts);
+        assert_eq!(resume(&[5, 0], &[5, 3], false).unwrap(), (vec![5, 0], vec![]));
+        let refusal = |begins, ends| resume(begins, ends, false).unwrap_err().to_string();
+        assert!(refusal(&[6], &[9]).starts_with("the offsets 5 to 5 of t-0 have left the log"));
+        assert!(refusal(&[0, 2], &[9, 9]).starts_with("the offsets 0 to 1 of t-1"));
+        assert!(refusal(&[0], &[4]).contains("the log ends before that"));
+        assert_eq!(resume(&[7], &[9], true).unwrap().0, [7]);
+        assert!(resume(&[0], &[4], true).is_err());
+    }
+}

@@ -1,0 +1,198 @@
+//! Infers columns from values.
+//!
+//! Invariant: an existing column keeps its ID and type, because data files depend on them. A field that appears with another type gets
+//! another column.
+
+use std::str::FromStr;
+
+use super::json::{self, Members};
+use super::schema::{Kind, Schema, Struct};
+use crate::{Error, Result};
+
+/// Columns are added while a table has fewer, and a struct within it.
+const MAX_COLUMNS: usize = 1000;
+const MAX_NESTED: usize = 200;
+/// So many structs and lists lie within each other.
+pub(super) const MAX_DEPTH: usize = 7;
+/// The longest name of a field that gets a column.
+const MAX_NAME_BYTES: usize = 128;
+/// What readers call the columns that they add.
+const RESERVED: [&str; 10] = [
+    "_file",
+    "_pos",
+    "_deleted",
+    "_spec_id",
+    "_partition",
+    "_row_id",
+    "_last_updated_sequence_number",
+    "_change_type",
+    "_change_ordinal",
+    "_commit_snapshot_id",
+];
+
+/// A field whose type a user has named: `price=double`.
+#[derive(Debug, Clone)]
+pub struct Declared {
+    field: String,
+    kind: Kind,
+}
+
+impl FromStr for Declared {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> std::result::Result<Self, Self::Err> {
+        let declared = text.rsplit_once('=').and_then(|(field, kind)| {
+            let kind = Kind::named(kind).filter(|kind| !matches!(kind, Kind::Binary))?;
+            let field = field.to_owned();
+            is_name(&field).then_some(Declared { field, kind })
+        });
+        declared.ok_or("it must be FIELD=TYPE, with one of boolean, int, long, double, string, timestamptz and json")
+    }
+}
+
+impl Schema {
+    /// Adds those of these columns that it lacks.
+    pub(crate) fn declare(&mut self, columns: &[Declared]) -> Result<()> {
+        for Declared { field, kind } in columns {
+            match self.root.places(field).first().map(|place| &self.root.columns[*place]) {
+                Some(column) if column.kind.name() == kind.name() => {}
+                Some(column) => {
+                    return Err(Error::Refused(format!(
+                        "the field {field} has a column of the type {} already, which cannot become {}\n  leave --column out, \
+                         or name another place",
+                        column.kind.name(),
+                        kind.name()
+                    )));
+                }
+                None => {
+                    self.last_id += 1;
+                    add(&mut self.root, field, self.last_id, kind.clone());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the columns that these objects need.
+    pub(crate) fn infer<'j>(&mut self, objects: impl Iterator<Item = Members<'j>>) {
+        let mut inference = Inference {
+            settled: self.last_id,
+            last_id: self.last_id,
+            leaves: self.root.columns.iter().map(|it| it.kind.leaves()).sum(),
+        };
+        objects.for_each(|members| inference.fields(&mut self.root, &members, 0));
+        self.last_id = inference.last_id;
+    }
+}
+
+/// The state of one pass over new values.
+#[derive(Clone, Copy)]
+struct Inference {
+    /// Columns with higher ids are in no file yet.
+    settled: i32,
+    last_id: i32,
+    leaves: usize,
+}
+
+impl Inference {
+    fn fields(&mut self, fields: &mut Struct, members: &Members<'_>, depth: usize) {
+        for (name, value) in members.iter().filter(|(_, value)| *value != "null") {
+            if let Some(place) = fields.taker(name, value) {
+                self.within(&mut fields.columns[place].kind, value, depth);
+                continue;
+            }
+            let unsettled = fields
+                .places(name)
+                .iter()
+                .filter(|it| fields.columns[**it].id > self.settled);
+            let wider = { unsettled }.find_map(|it| Some((*it, widened(&fields.columns[*it].kind, value)?)));
+            if let Some((place, kind)) = wider {
+                fields.columns[place].kind = kind;
+            } else if is_name(name)
+                && (depth == 0 || fields.columns.len() < MAX_NESTED)
+                && let Some(kind) = self.kind_of(value, depth)
+            {
+                add(fields, name, self.next_id(), kind);
+            }
+        }
+    }
+
+    /// Looks for new fields in a value that is of this type.
+    fn within(&mut self, kind: &mut Kind, value: &str, depth: usize) {
+        match kind {
+            Kind::Struct(fields) => self.fields(fields, &json::members(value).unwrap_or_default(), depth + 1),
+            Kind::List(_, element) if matches!(**element, Kind::Struct(_) | Kind::List(..)) => {
+                for value in json::elements(value).unwrap_or_default() {
+                    self.within(element, value, depth + 1);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The type of a new column for a value. Where there is none, no id is used up.
+    fn kind_of(&mut self, value: &str, depth: usize) -> Option<Kind> {
+        if self.leaves >= MAX_COLUMNS || depth > MAX_DEPTH {
+            return None;
+        }
+        let mut trial = *self;
+        let mut kind = match value.as_bytes().first()? {
+            b'{' => Kind::Struct(Struct::default()),
+            b'[' => {
+                let elements = json::elements(value)?;
+                let element = elements.iter().find_map(|it| trial.kind_of(it, depth + 1))?;
+                let list = Kind::List(trial.next_id(), Box::new(element));
+                if list.takes(value) {
+                    list
+                } else {
+                    widened(&list, value)?
+                }
+            }
+            _ => {
+                trial.leaves += 1;
+                let kinds = [Kind::Boolean, Kind::Long, Kind::Double, Kind::Text];
+                kinds.into_iter().find(|kind| kind.takes(value))?
+            }
+        };
+        trial.within(&mut kind, value, depth);
+        (kind.leaves() > 0).then(|| {
+            *self = trial;
+            kind
+        })
+    }
+
+    fn next_id(&mut self) -> i32 {
+        self.last_id += 1;
+        self.last_id
+    }
+}
+
+/// The type with floats for its whole numbers, if that takes the value.
+fn widened(kind: &Kind, value: &str) -> Option<Kind> {
+    fn wider(kind: &Kind) -> Option<Kind> {
+        match kind {
+            Kind::Long => Some(Kind::Double),
+            Kind::List(id, element) => Some(Kind::List(*id, Box::new(wider(element)?))),
+            _ => None,
+        }
+    }
+    wider(kind).filter(|kind| kind.takes(value))
+}
+
+fn is_name(field: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&field.len())
+}
+
+/// A column is called as its field, in letters, digits and `_`: a dot would be taken for a path.
+fn add(fields: &mut Struct, field: &str, id: i32, kind: Kind) {
+    let mut base = field.replace(|letter: char| !letter.is_alphanumeric(), "_");
+    if !fields.places(field).is_empty() {
+        base = format!("{base}_{}", kind.name());
+    }
+    let (mut name, mut number) = (base.clone(), 1);
+    while fields.has_name(&name) || RESERVED.iter().any(|it| it.eq_ignore_ascii_case(&name)) {
+        number += 1;
+        name = format!("{base}_{number}");
+    }
+    fields.add(field, id, name, kind);
+}

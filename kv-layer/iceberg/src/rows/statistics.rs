@@ -1,0 +1,140 @@
+//! Buffers a column's values, and computes its statistics for the manifest.
+
+use files::parquet_writer::ColumnBuffer;
+
+use super::schema::Kind;
+
+/// So many bytes of a text stand in a bound.
+const BOUND_BYTES: usize = 32;
+
+/// Where a value stands: how many of the groups that lead to it are there, and at which list it goes on.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Level {
+    pub(super) definition: i16,
+    pub(super) repetition: i16,
+}
+
+/// What readers choose files by. Bounds are in the format's form for single values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Statistics {
+    pub(crate) id: i32,
+    pub(crate) nulls: i64,
+    /// Whether it could have NaNs. It has none.
+    pub(crate) is_float: bool,
+    pub(crate) lower: Option<Vec<u8>>,
+    pub(crate) upper: Option<Vec<u8>>,
+}
+
+/// A column buffer, and the statistics of all values that went through it.
+#[derive(Debug)]
+pub(super) struct Leaf {
+    buffer: ColumnBuffer,
+    bounds: Bounds,
+}
+
+/// The null count, and the minimum and maximum so far.
+#[derive(Debug, Default)]
+struct Bounds {
+    nulls: usize,
+    ints: Option<(i64, i64)>,
+    floats: Option<(f64, f64)>,
+    /// With a byte more than a bound has, which says that it is cut.
+    bytes: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Leaf {
+    pub(super) fn new() -> Self {
+        let (buffer, bounds) = (ColumnBuffer::new(true), Bounds::default());
+        Leaf { buffer, bounds }
+    }
+
+    /// Notes that there is no value, unless one is pushed.
+    pub(super) fn at(&mut self, level: Level) -> &mut Self {
+        self.buffer.level(level.definition, level.repetition);
+        self
+    }
+
+    pub(super) fn push_int(&mut self, int: i64) {
+        self.buffer.ints.push(int);
+        let (low, high) = self.bounds.ints.unwrap_or((int, int));
+        self.bounds.ints = Some((low.min(int), high.max(int)));
+    }
+
+    pub(super) fn push_float(&mut self, float: f64) {
+        self.buffer.floats.push(float);
+        let (low, high) = self.bounds.floats.unwrap_or((float, float));
+        self.bounds.floats = Some((low.min(float), high.max(float)));
+    }
+
+    pub(super) fn push_bytes(&mut self, bytes: &[u8]) {
+        self.buffer.push_bytes(bytes);
+        let head = &bytes[..bytes.len().min(BOUND_BYTES + 1)];
+        let (low, high) = self.bounds.bytes.get_or_insert_with(|| (head.to_vec(), head.to_vec()));
+        if head < low.as_slice() {
+            head.clone_into(low);
+        } else if head > high.as_slice() {
+            head.clone_into(high);
+        }
+    }
+
+    /// Takes the values of the current row group.
+    pub(super) fn take(&mut self) -> ColumnBuffer {
+        self.bounds.nulls += self.buffer.nulls();
+        self.buffer.take()
+    }
+
+    /// Of all that was written.
+    pub(super) fn statistics(&self, id: i32, kind: &Kind) -> Statistics {
+        let ints = |bytes: usize| {
+            let form = |int: i64| Some(int.to_le_bytes()[..bytes].to_vec());
+            self.bounds.ints.map(|(low, high)| (form(low), form(high)))
+        };
+        // Readers differ on whether the two zeros are equal, so a bound has room for both.
+        let float = |float: f64, zero: f64| Some(if float == 0.0 { zero } else { float }.to_le_bytes().to_vec());
+        let bytes = self.bounds.bytes.as_ref();
+        let bounds = match kind {
+            Kind::Boolean => ints(1),
+            Kind::Int => ints(4),
+            Kind::Long | Kind::Time => ints(8),
+            Kind::Double => self
+                .bounds
+                .floats
+                .map(|(low, high)| (float(low, -0.0), float(high, 0.0))),
+            Kind::Text => bytes.map(|(low, high)| (Some(begin_of(low).into()), above_text(high))),
+            Kind::Binary => bytes.map(|(low, high)| (Some(low.clone()), above_bytes(high))),
+            _ => None,
+        };
+        let (lower, upper) = bounds.unwrap_or_default();
+        Statistics {
+            id,
+            nulls: self.bounds.nulls as i64,
+            is_float: matches!(kind, Kind::Double),
+            lower,
+            upper,
+        }
+    }
+}
+
+/// The whole letters of a text that may be cut.
+fn begin_of(head: &[u8]) -> &str {
+    head.utf8_chunks().next().map_or("", |chunk| chunk.valid())
+}
+
+/// A text that none exceeds which begins so.
+fn above_text(head: &[u8]) -> Option<Vec<u8>> {
+    if head.len() <= BOUND_BYTES {
+        return Some(head.to_vec());
+    }
+    let text = begin_of(head);
+    let mut letters = text.char_indices().rev();
+    let (at, next) = letters.find_map(|(at, letter)| Some((at, char::from_u32(u32::from(letter) + 1)?)))?;
+    Some(format!("{}{next}", &text[..at]).into_bytes())
+}
+
+fn above_bytes(head: &[u8]) -> Option<Vec<u8>> {
+    if head.len() <= BOUND_BYTES {
+        return Some(head.to_vec());
+    }
+    let last = head.iter().rposition(|byte| *byte < u8::MAX)?;
+    Some([&head[..last], &[head[last] + 1]].concat())
+}

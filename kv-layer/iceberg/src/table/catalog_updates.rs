@@ -1,0 +1,87 @@
+//! The REST updates that bring a catalog's copy of the table metadata up to date.
+
+use serde_json::{Value, json};
+
+use super::metadata::{GC_ENABLED, MAIN, Metadata, Snapshot};
+use super::names::Attempt;
+use super::{Table, columns};
+use crate::{Error, Result};
+
+/// The catalog's users are to delete no files, which the table may need; and the catalog is to delete its own old copies.
+const PROPERTIES: [(&str, &str); 2] = [
+    (GC_ENABLED, "false"),
+    ("write.metadata.delete-after-commit.enabled", "true"),
+];
+
+impl Table {
+    /// Nothing where the copy has this version, or a later one.
+    pub(crate) fn changes_of(&self, copy: Value) -> Result<Option<Value>> {
+        let ours = &self.metadata;
+        let id = &ours.more.get("table-uuid").cloned().unwrap_or_default();
+        if copy["table-uuid"] != *id {
+            let taken = "the catalog has another table of that name\n  give another --name";
+            return Err(Error::Refused(taken.to_owned()));
+        }
+        let unread = |problem| Error::Catalog(format!("its metadata of the table cannot be read: {problem}"));
+        let theirs: Metadata = serde_json::from_value(copy).map_err(unread)?;
+        let is_known = |it: &Snapshot| ours.snapshot(it.snapshot_id).is_some();
+        let is_foreign = |it: &Snapshot| !is_known(it) && Attempt::of(&it.manifest_list).is_none();
+        // Also one that is not current, in a branch or rolled back, has taken a sequence number that ours need.
+        let mut latest = theirs
+            .snapshots
+            .iter()
+            .filter(|it| it.sequence_number >= ours.last_sequence_number);
+        if theirs.current().is_some_and(is_foreign) || latest.any(is_foreign) {
+            return Err(Error::Refused(
+                "somebody has written to the table through the catalog, which the table's own versions lack\n  drop it from the \
+                 catalog without purging: it is registered anew, without those writes"
+                    .to_owned(),
+            ));
+        }
+        if theirs.last_sequence_number > ours.last_sequence_number {
+            return Ok(None);
+        }
+        if let Some((name, _)) = theirs
+            .named()
+            .find(|(name, id)| *name != MAIN && ours.snapshot(*id).is_none())
+        {
+            return Err(Error::Refused(format!(
+                "the tag or branch {name:?} was made through the catalog, and the files of its snapshot would be deleted now\n  \
+                 drop it there; those that are made through Hadoop's catalog stay"
+            )));
+        }
+        let mut updates = columns::updates(ours, &theirs)?;
+        for snapshot in ours
+            .snapshots
+            .iter()
+            .filter(|it| it.sequence_number > theirs.last_sequence_number)
+        {
+            // The catalog gives ids of its own to schemas.
+            let snapshot = Snapshot {
+                schema_id: None,
+                ..snapshot.clone()
+            };
+            updates.push(json!({"action": "add-snapshot", "snapshot": snapshot}));
+        }
+        let [from, to] = [&theirs, ours].map(|it| it.current().map(|it| it.snapshot_id));
+        if from != to {
+            updates.push(json!({"action": "set-snapshot-ref", "ref-name": MAIN, "type": "branch", "snapshot-id": to}));
+        }
+        // Some catalogs take only one at a time.
+        let expired = theirs.snapshots.iter().filter(|it| !is_known(it));
+        updates.extend(expired.map(|it| json!({"action": "remove-snapshots", "snapshot-ids": [it.snapshot_id]})));
+        for (name, value) in PROPERTIES
+            .iter()
+            .filter(|(name, _)| !theirs.properties.contains_key(*name))
+        {
+            updates.push(json!({"action": "set-properties", "updates": {*name: value}}));
+        }
+        let requirements = json!([
+            {"type": "assert-table-uuid", "uuid": id},
+            {"type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": from},
+            {"type": "assert-current-schema-id", "current-schema-id": theirs.current_schema_id},
+            {"type": "assert-last-assigned-field-id", "last-assigned-field-id": theirs.last_column_id},
+        ]);
+        Ok((!updates.is_empty()).then(|| json!({"requirements": requirements, "updates": updates})))
+    }
+}

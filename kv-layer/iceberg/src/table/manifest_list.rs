@@ -1,0 +1,148 @@
+//! A snapshot's manifest list, and which manifests the next commit merges.
+
+use apache_avro::types::Value;
+use serde_json::json;
+
+use super::avro::{self, Fields, optional, record, record_of, required};
+use super::metadata::Snapshot;
+use super::names::Attempt;
+use crate::{Error, Result};
+
+/// So many manifests of one size become one, so many times: the largest have a thousand files.
+const MERGED: usize = 10;
+const SIZES: u32 = 3;
+
+/// An entry of a manifest list.
+#[derive(Debug, Clone)]
+pub(super) struct ManifestFile {
+    pub(super) path: String,
+    pub(super) length: i64,
+    pub(super) spec: i32,
+    /// 0 for data, 1 for deletions.
+    pub(super) content: i32,
+    pub(super) sequence: i64,
+    pub(super) min_sequence: i64,
+    pub(super) snapshot: i64,
+    /// Those that it added, that were there before, and that it deleted.
+    pub(super) files: [i32; 3],
+    pub(super) rows: [i64; 3],
+    /// The bounds of its partitions.
+    pub(super) partitions: Value,
+}
+
+impl ManifestFile {
+    /// Its files that count.
+    pub(super) fn live_files(&self) -> i32 {
+        self.files[0].saturating_add(self.files[1])
+    }
+
+    fn of(fields: &Fields) -> Option<Self> {
+        let field = |name: &str| fields.iter().find(|(it, _)| it == name).map(|(_, value)| value);
+        let long = |name: &str| match field(name)? {
+            Value::Long(long) => Some(*long),
+            Value::Int(int) => Some(i64::from(*int)),
+            _ => None,
+        };
+        let int = |name: &str| i32::try_from(long(name)?).ok();
+        // The second is how Iceberg's own library called it once.
+        let files = |how: &str| int(&format!("{how}_files_count")).or_else(|| int(&format!("{how}_data_files_count")));
+        let rows = |how: &str| long(&format!("{how}_rows_count"));
+        let Value::String(path) = field("manifest_path")? else {
+            return None;
+        };
+        Some(ManifestFile {
+            path: path.clone(),
+            length: long("manifest_length")?,
+            spec: int("partition_spec_id")?,
+            content: int("content")?,
+            sequence: long("sequence_number")?,
+            min_sequence: long("min_sequence_number")?,
+            snapshot: long("added_snapshot_id")?,
+            files: [files("added")?, files("existing")?, files("deleted")?],
+            rows: [rows("added")?, rows("existing")?, rows("deleted")?],
+            partitions: field("partitions").cloned().unwrap_or_else(avro::none),
+        })
+    }
+
+    fn to_avro(&self) -> Value {
+        record([
+            ("manifest_path", Value::String(self.path.clone())),
+            ("manifest_length", Value::Long(self.length)),
+            ("partition_spec_id", Value::Int(self.spec)),
+            ("content", Value::Int(self.content)),
+            ("sequence_number", Value::Long(self.sequence)),
+            ("min_sequence_number", Value::Long(self.min_sequence)),
+            ("added_snapshot_id", Value::Long(self.snapshot)),
+            ("added_files_count", Value::Int(self.files[0])),
+            ("existing_files_count", Value::Int(self.files[1])),
+            ("deleted_files_count", Value::Int(self.files[2])),
+            ("added_rows_count", Value::Long(self.rows[0])),
+            ("existing_rows_count", Value::Long(self.rows[1])),
+            ("deleted_rows_count", Value::Long(self.rows[2])),
+            ("partitions", self.partitions.clone()),
+        ])
+    }
+}
+
+pub(super) fn read(name: &str, file: &[u8]) -> Result<Vec<ManifestFile>> {
+    let listed =
+        |fields: Result<Fields>| ManifestFile::of(&fields?).ok_or_else(|| Error::damaged(name, "a field is missing"));
+    avro::read(name, file)?.map(listed).collect()
+}
+
+pub(super) fn write(snapshot: &Snapshot, manifests: &[ManifestFile]) -> Result<Vec<u8>> {
+    let parent = snapshot.parent_snapshot_id;
+    let notes = [
+        ("format-version", "2".to_owned()),
+        ("snapshot-id", snapshot.snapshot_id.to_string()),
+        ("parent-snapshot-id", json!(parent).to_string()),
+        ("sequence-number", snapshot.sequence_number.to_string()),
+    ];
+    let schema = schema();
+    let parsed = apache_avro::Schema::parse_str(&schema.to_string())?;
+    // The bounds of others' partitions may be in another order, or lack a field.
+    let records = manifests.iter().map(|it| Ok(it.to_avro().resolve(&parsed)?));
+    avro::write(&schema, &notes, records)
+}
+
+/// Takes out the manifests whose files go into the one of a new file, as digits are carried in counting. So a file's entry is written
+/// four times at most. Those of other programs stay as they are.
+pub(super) fn take_merged(manifests: &mut Vec<ManifestFile>) -> Vec<ManifestFile> {
+    let mut merged = Vec::new();
+    for size in 0..SIZES {
+        let digits = |it: &ManifestFile| it.live_files().checked_ilog(MERGED as i32);
+        let is_peer = |it: &ManifestFile| Attempt::of(&it.path).is_some() && digits(it) == Some(size);
+        if manifests.iter().filter(|it| is_peer(it)).count() + 1 < MERGED {
+            break;
+        }
+        merged.extend(manifests.extract_if(.., |it| is_peer(it)));
+    }
+    merged
+}
+
+fn schema() -> serde_json::Value {
+    let bounds = [
+        required(509, "contains_null", "boolean"),
+        optional(518, "contains_nan", "boolean"),
+        optional(510, "lower_bound", "bytes"),
+        optional(511, "upper_bound", "bytes"),
+    ];
+    let partitions = json!({"type": "array", "element-id": 508, "items": record_of("r508", &bounds)});
+    let fields = [
+        required(500, "manifest_path", "string"),
+        required(501, "manifest_length", "long"),
+        required(502, "partition_spec_id", "int"),
+        required(517, "content", "int"),
+        required(515, "sequence_number", "long"),
+        required(516, "min_sequence_number", "long"),
+        required(503, "added_snapshot_id", "long"),
+        required(504, "added_files_count", "int"),
+        required(505, "existing_files_count", "int"),
+        required(506, "deleted_files_count", "int"),
+        required(512, "added_rows_count", "long"),
+        required(513, "existing_rows_count", "long"),
+        required(514, "deleted_rows_count", "long"),
+        optional(507, "partitions", partitions),
+    ];
+    record_of("manifest_file", &fields)
+}

@@ -1,0 +1,92 @@
+//! The running state of one aggregate function in one group. Null values are ignored.
+
+use super::{Measure, json, text_len};
+use crate::{Error, Found, Number, Result, Value};
+
+/// The state of one aggregate function.
+#[derive(Debug)]
+pub(super) enum Accumulator {
+    Sum(Total),
+    Avg(Total),
+    Min(Value),
+    Max(Value),
+}
+
+/// Whole numbers are added apart from the others, and so stay exact: 2^63 of them fit.
+#[derive(Debug, Default)]
+pub(super) struct Total {
+    whole: i128,
+    others: f64,
+    /// What rounding has taken from `others`.
+    lost: f64,
+    has_others: bool,
+    count: u64,
+}
+
+impl Accumulator {
+    pub(super) fn new(measure: Measure) -> Self {
+        match measure {
+            Measure::Sum => Accumulator::Sum(Total::default()),
+            Measure::Avg => Accumulator::Avg(Total::default()),
+            Measure::Min => Accumulator::Min(Value::Null),
+            Measure::Max => Accumulator::Max(Value::Null),
+        }
+    }
+
+    pub(super) fn add(&mut self, value: Value) {
+        let order = |value: &Value, kept: &Value| Found::from(value).order(&kept.into());
+        match (self, value) {
+            (_, Value::Null) => {}
+            (Accumulator::Sum(total) | Accumulator::Avg(total), Value::Number(number)) => total.add(number),
+            (Accumulator::Min(least), value) if *least == Value::Null || order(&value, least).is_lt() => *least = value,
+            (Accumulator::Max(greatest), value) if order(&value, greatest).is_gt() => *greatest = value,
+            _ => {}
+        }
+    }
+
+    /// Bytes of the text that it keeps.
+    pub(super) fn text_len(&self) -> usize {
+        match self {
+            Accumulator::Sum(_) | Accumulator::Avg(_) => 0,
+            Accumulator::Min(value) | Accumulator::Max(value) => text_len(value),
+        }
+    }
+
+    pub(super) fn json(&self) -> Result<String> {
+        let rounded = match self {
+            Accumulator::Min(value) | Accumulator::Max(value) => return Ok(json(value)),
+            Accumulator::Sum(total) if !total.has_others => return Ok(total.whole.to_string()),
+            Accumulator::Avg(total) if total.count == 0 => return Ok(json(&Value::Null)),
+            Accumulator::Sum(total) => total.rounded(),
+            Accumulator::Avg(total) => total.rounded() / total.count as f64,
+        };
+        match rounded.is_finite() {
+            true => Ok(serde_json::Value::from(rounded).to_string()),
+            false => Err(Error::invalid(
+                "a sum is beyond 1.8e308, the greatest number that there is",
+            )),
+        }
+    }
+}
+
+impl Total {
+    fn add(&mut self, number: Number) {
+        self.count += 1;
+        let number = number.to_json();
+        if let Some(whole) = number.as_i64().map(i128::from).or(number.as_u64().map(i128::from)) {
+            self.whole += whole;
+            return;
+        }
+        let number = number.as_f64().unwrap_or_default();
+        let sum = self.others + number;
+        self.lost += match self.others.abs() >= number.abs() {
+            true => (self.others - sum) + number,
+            false => (number - sum) + self.others,
+        };
+        (self.others, self.has_others) = (sum, true);
+    }
+
+    fn rounded(&self) -> f64 {
+        self.whole as f64 + self.others + self.lost
+    }
+}

@@ -1,0 +1,206 @@
+//! Extracts fields from a row's JSON without building a tree.
+//!
+//! Only the requested values are decoded, so extraction succeeds for every row that is a JSON object, whatever its strings and numbers.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+use super::{FieldPath, Number, Value};
+use crate::encode::TEXT_SORTED;
+use crate::{Result, json};
+
+/// What a row has at a field.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Found<'r> {
+    /// `null`, or no such field.
+    Null,
+    /// Yes or no.
+    Bool(bool),
+    /// A number.
+    Number(Number),
+    /// A text.
+    Text(Cow<'r, str>),
+    /// A list. Its elements are single values or `Other`.
+    List(Vec<Found<'r>>),
+    /// An object; or, within a list, another list.
+    Other,
+}
+
+impl Found<'_> {
+    /// The order of rows that are sorted by a field: nothing, false, true, numbers, texts, then lists and objects,
+    /// which are all alike.
+    pub fn order(&self, other: &Found<'_>) -> Ordering {
+        match (self, other) {
+            (Found::Bool(one), Found::Bool(other)) => one.cmp(other),
+            (Found::Number(one), Found::Number(other)) => one.cmp(other),
+            (Found::Text(one), Found::Text(other)) => one.cmp(other),
+            _ => self.kind().cmp(&other.kind()),
+        }
+    }
+
+    /// What an order sees of it, kept beyond the row's text: of a long text the first [`TEXT_SORTED`] bytes.
+    pub fn into_sorted(self) -> Found<'static> {
+        match self {
+            Found::Null => Found::Null,
+            Found::Bool(bool) => Found::Bool(bool),
+            Found::Number(number) => Found::Number(number),
+            Found::Text(text) => {
+                let mut end = text.len().min(TEXT_SORTED);
+                while !text.is_char_boundary(end) {
+                    end -= 1;
+                }
+                Found::Text(Cow::Owned(text[..end].to_owned()))
+            }
+            // In an order they are all alike.
+            Found::List(_) | Found::Other => Found::Other,
+        }
+    }
+
+    /// As JSON, for people: what was not read of an object is left out.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        match self {
+            Found::Null => serde_json::Value::Null,
+            Found::Bool(bool) => (*bool).into(),
+            Found::Number(number) => number.to_json(),
+            Found::Text(text) => text.as_ref().into(),
+            Found::List(elements) => elements.iter().map(Found::to_json).collect(),
+            Found::Other => serde_json::json!({}),
+        }
+    }
+
+    /// How the two compare if both are numbers, texts or booleans.
+    pub(super) fn compare(&self, other: &Found<'_>) -> Option<Ordering> {
+        let comparable = self.kind() == other.kind() && !matches!(self, Found::Null | Found::List(_) | Found::Other);
+        comparable.then(|| self.order(other))
+    }
+
+    fn kind(&self) -> u8 {
+        match self {
+            Found::Null => 0,
+            Found::Bool(_) => 1,
+            Found::Number(_) => 2,
+            Found::Text(_) => 3,
+            Found::List(_) | Found::Other => 4,
+        }
+    }
+}
+
+impl<'v> From<&'v Value> for Found<'v> {
+    fn from(value: &'v Value) -> Self {
+        match value {
+            Value::Null => Found::Null,
+            Value::Bool(bool) => Found::Bool(*bool),
+            Value::Number(number) => Found::Number(*number),
+            Value::Text(text) => Found::Text(Cow::Borrowed(text)),
+        }
+    }
+}
+
+/// Picks certain fields out of rows. Make it once and use it for many rows.
+#[derive(Debug, Clone)]
+pub struct Picker {
+    root: Node,
+    fields: usize,
+}
+
+/// The wanted fields of one object, or of the values that lie at one field.
+#[derive(Debug, Clone, Default)]
+struct Node {
+    /// Where the value itself goes, if it is wanted.
+    places: Vec<usize>,
+    /// The wanted fields inside it, sorted by name.
+    inner: Vec<(String, Node)>,
+}
+
+impl Picker {
+    /// A picker of these fields.
+    pub fn new<'f>(fields: impl IntoIterator<Item = &'f FieldPath>) -> Self {
+        let (mut root, mut count) = (Node::default(), 0);
+        for field in fields {
+            let node = field.names().iter().fold(&mut root, |node, name| node.child(name));
+            node.places.push(count);
+            count += 1;
+        }
+        Picker { root, fields: count }
+    }
+
+    /// What a row has at the fields, in their order. The last of several fields with one name counts, as in most
+    /// languages. A row that is no JSON object is an error.
+    pub fn pick<'r>(&self, row: &'r [u8]) -> Result<Vec<Found<'r>>> {
+        let mut found = vec![Found::Null; self.fields];
+        let picked = str::from_utf8(row)
+            .ok()
+            .and_then(|text| self.root.pick(text, &mut found));
+        picked
+            .map(|()| found)
+            .ok_or_else(|| json::not_an_object("the value", row))
+    }
+}
+
+impl Node {
+    fn child(&mut self, name: &str) -> &mut Node {
+        let place = match self.find(name.as_bytes()) {
+            Ok(place) => place,
+            Err(place) => {
+                self.inner.insert(place, (name.to_owned(), Node::default()));
+                place
+            }
+        };
+        &mut self.inner[place].1
+    }
+
+    fn find(&self, name: &[u8]) -> Result<usize, usize> {
+        self.inner.binary_search_by(|(inner, _)| inner.as_bytes().cmp(name))
+    }
+
+    /// Takes what is wanted of an object's text. Paths bound how deep this goes.
+    fn pick<'r>(&self, object: &'r str, found: &mut [Found<'r>]) -> Option<()> {
+        let mut buffer = Vec::new();
+        json::each_member(object, |name, value| {
+            if let Ok(index) = self.find(name.unescaped(&mut buffer)) {
+                self.inner[index].1.take(value, found);
+            }
+        })
+    }
+
+    /// Takes the value of this node, and what is wanted inside it.
+    fn take<'r>(&self, value: &'r str, found: &mut [Found<'r>]) {
+        self.clear(found);
+        if let Some((last, others)) = self.places.split_last() {
+            let read = read(value);
+            others.iter().for_each(|place| found[*place] = read.clone());
+            found[*last] = read;
+        }
+        if !self.inner.is_empty() {
+            // A value that is not an object has no fields.
+            self.pick(value, found);
+        }
+    }
+
+    /// Forgets what an earlier field of the same name had inside.
+    fn clear(&self, found: &mut [Found<'_>]) {
+        for (_, node) in &self.inner {
+            node.places.iter().for_each(|place| found[*place] = Found::Null);
+            node.clear(found);
+        }
+    }
+}
+
+/// Reads a value from its JSON text. Only arrays are validated: an invalid one is `Other`.
+pub(crate) fn read(value: &str) -> Found<'_> {
+    match value.starts_with('[').then(|| json::elements(value)).flatten() {
+        Some(elements) => Found::List(elements.into_iter().map(single).collect()),
+        None => single(value),
+    }
+}
+
+fn single(value: &str) -> Found<'_> {
+    match value.as_bytes() {
+        [b'n', ..] => Found::Null,
+        [b't', ..] => Found::Bool(true),
+        [b'f', ..] => Found::Bool(false),
+        [b'[' | b'{', ..] => Found::Other,
+        [b'"', ..] => json::string_lossy(value).map_or(Found::Null, Found::Text),
+        _ => Number::parse(value).map_or(Found::Null, Found::Number),
+    }
+}

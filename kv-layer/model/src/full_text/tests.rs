@@ -1,0 +1,113 @@
+//! Words, and the order of rows by them.
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::*;
+use crate::{Condition, Find, Index, KeyFormat, Ranking};
+
+fn words(text: &str) -> String {
+    let mut words = Vec::new();
+    each_word(&Found::Text(text.into()), &mut |word| words.push(word.to_owned()));
+    words.join(" ")
+}
+
+fn matches(words: &str) -> Condition {
+    Condition::parse("body matches $1", &[json!(words)]).unwrap()
+}
+
+fn row(body: impl serde::Serialize) -> Vec<u8> {
+    json!({ "body": body }).to_string().into_bytes()
+}
+
+#[test]
+fn words_are_what_people_would_type() {
+    for (text, expected) in [
+        ("Rust, tea & HTTP/2!", "rust tea http 2"),
+        (
+            "Crème brûle\u{301}e, STRAẞE, Tromsø, Łódź",
+            "creme brulee strasse tromso lodz",
+        ),
+        (
+            "ΟΔΌΣ οδός İstanbul ﬁn Ｒｕｓｔ Tee\u{ad}kanne",
+            "οδοσ οδοσ istanbul fin rust teekanne",
+        ),
+        ("हिन्दी भाषा", "हिन्दी भाषा"),
+        ("Weir™ and Tea℠, Rust®", "weir and tea rust"),
+        ("in東京都x", "in 東 東京 京 京都 都 x"),
+        ("\u{20dd} — 🍵", ""),
+    ] {
+        assert_eq!(words(text), expected);
+    }
+    assert_eq!(words(&"a".repeat(1_000)).len(), 64);
+}
+
+#[test]
+fn a_row_matches_that_has_all_words() {
+    let holds = |words: &str, row: Vec<u8>| matches(words).holds(&row).unwrap();
+    assert!(holds("tea RUST tea", row("Rust and tea.")) && holds("rust tea", row(json!(["tea", 7, "rust"]))));
+    assert!(holds("\"rust\" -tea* (", row("rust tea")) && holds("京都", row("東京都")));
+    assert!(!holds("rust tea", row("rust rust teas")) && !holds("7", row(7)) && !holds("都京", row("東京都")));
+    assert!(!holds("", row("tea")) && !holds("?!", row("?!")));
+    let many = vec!["a matches 'x'"; MAX_MATCHES + 1].join(" or ");
+    assert!(many.parse::<Condition>().unwrap_err().to_string().contains("'matches'"));
+}
+
+#[test]
+fn an_argument_counts_each_time_that_its_words_are_sought() {
+    let half = [json!("a".repeat(MAX_SOUGHT_BYTES / 2))];
+    let parse = |times| Condition::parse(&vec!["a matches $1"; times].join(" or "), &half);
+    assert!(parse(2).is_ok());
+    assert!(parse(3).unwrap_err().to_string().contains("fewer words"));
+}
+
+#[test]
+fn an_index_of_words_serves_nothing_else() {
+    let index: Index = "post.body:TEXT".parse().unwrap();
+    assert!(index.is_text() && index.to_string() == "post.body:text");
+    let condition: Condition = "post.body = 'tea'".parse().unwrap();
+    assert_eq!(index.lookup(&condition), None);
+    assert_eq!(index.lookup_in_order(&Condition::All, &index.fields()[0]), None);
+    assert_eq!("body".parse::<Index>().unwrap().lookup(&matches("tea")), None);
+    assert!("a+b:text".parse::<Index>().is_err() && "a:text:unique".parse::<Index>().is_err());
+}
+
+#[test]
+fn rare_words_many_of_them_and_short_texts_come_first() {
+    let sought = SearchTerms::all(&(matches("rare") | matches("common") | !matches("never")));
+    let census = |with| TermStatistics {
+        rows: 100,
+        length: 300,
+        each: vec![with],
+    };
+    let relevance = Relevance::new(sought, vec![census(2).weights(), census(90).weights()]);
+    let texts = [
+        "rare common x",
+        "rare x x",
+        "common common x",
+        "common x x",
+        "common x x x",
+        "never",
+    ];
+    let scores = texts.map(|text| relevance.score(&row(text)).unwrap());
+    assert!(scores.is_sorted_by(|one, next| one > next), "{scores:?}");
+
+    // Who has nothing but a cursor comes to the same places.
+    let mut find = Find::all(matches("rare") | matches("common"));
+    find.after = Some(relevance.beginning().to_string().parse().unwrap());
+    let ranking = Ranking::of(&find, Vec::new(), KeyFormat::default()).unwrap();
+    let rank = ranking.rank(&Bytes::from("k"), &row(texts[1])).unwrap();
+    assert_eq!(ranking.behind(&rank), relevance.cursor(scores[1], b"k"));
+    find.condition = matches("rare");
+    assert!(Ranking::of(&find, Vec::new(), KeyFormat::default()).is_err());
+}
+
+proptest! {
+    #[test]
+    fn a_text_with_words_matches_itself(text in "(\\PC|[ a東か\u{3099}\u{301}]){0,90}") {
+        let has_words = !words(&text).is_empty();
+        prop_assert_eq!(matches(&text).holds(&row(&text)), Ok(has_words));
+        prop_assert_eq!(matches(&text).to_string().parse(), Ok(matches(&text)));
+    }
+}

@@ -1,0 +1,130 @@
+//! Field lists, and the projection of rows onto them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde_json::value::RawValue;
+
+use crate::condition::Lexer;
+use crate::{Error, FieldPath, KvRow, Result, Value, json};
+
+/// The most fields of one list.
+const MAX_COLUMNS: usize = 64;
+
+/// A field, and what counts where a row lacks it or has `null` there. As text `age`, or `role or 'guest'`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Column {
+    /// The field.
+    pub field: FieldPath,
+    /// What stands for nothing.
+    pub missing: Value,
+}
+
+impl Column {
+    /// Reads a list such as `city, age or 0`.
+    pub fn parse(text: &str) -> Result<Vec<Self>> {
+        let mut lexer = Lexer::new(text, "list of fields")?;
+        let mut columns = Vec::new();
+        loop {
+            let field = lexer.field()?;
+            let missing = match lexer.keyword("or") {
+                true => lexer
+                    .literal()?
+                    .ok_or_else(|| lexer.expected("a string in single quotes, a number, true or false"))?,
+                false => Value::Null,
+            };
+            if columns.len() == MAX_COLUMNS {
+                return Err(Error::invalid(format!("a list has {MAX_COLUMNS} fields at most")));
+            }
+            columns.push(Column { field, missing });
+            if !lexer.symbol(",") {
+                lexer.end("'or', ',' or the end")?;
+                return Ok(columns);
+            }
+        }
+    }
+
+    /// Writes a list as [`Column::parse`] reads it.
+    pub fn text(columns: &[Self]) -> String {
+        let columns: Vec<_> = columns.iter().map(Self::to_string).collect();
+        columns.join(", ")
+    }
+}
+
+impl fmt::Display for Column {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.missing {
+            Value::Null => write!(f, "{}", self.field),
+            Value::Bool(bool) => write!(f, "{} or {bool}", self.field),
+            Value::Number(number) => write!(f, "{} or {number}", self.field),
+            Value::Text(text) => write!(f, "{} or '{}'", self.field, text.replace('\'', "''")),
+        }
+    }
+}
+
+/// The only fields that are wanted of rows. As text `id, address.zip`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Select(pub Vec<FieldPath>);
+
+impl Select {
+    /// The row with these alone.
+    pub fn of(&self, mut row: KvRow) -> Result<KvRow> {
+        row.value = RawFields::of(&row.value)?.only(&self.0).into();
+        Ok(row)
+    }
+
+    /// Names them in the explanation of a search, behind the table's name.
+    pub fn explain(&self, search: &str) -> String {
+        let (table, rest) = search.split_at(search.find(char::is_whitespace).unwrap_or(search.len()));
+        format!("{table}  select {self}{rest}")
+    }
+}
+
+impl fmt::Display for Select {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fields: Vec<_> = self.0.iter().map(FieldPath::to_string).collect();
+        f.write_str(&fields.join(", "))
+    }
+}
+
+/// The fields of a JSON object, each as it is written.
+pub struct RawFields<'r>(BTreeMap<String, &'r RawValue>);
+
+impl<'r> RawFields<'r> {
+    /// Those of a row's text.
+    pub fn of(row: &'r [u8]) -> Result<Self> {
+        let fields = serde_json::from_slice(row).map_err(|_| json::not_an_object("the value", row))?;
+        Ok(RawFields(fields))
+    }
+
+    /// What stands at a field, unless that is nothing.
+    pub fn at(&self, field: &FieldPath) -> Option<&'r RawValue> {
+        let (outermost, inner) = field.names().split_first()?;
+        let inside = |value: &'r RawValue, name| Self::of(value.get().as_bytes()).ok()?.0.remove(name);
+        let value = inner.iter().try_fold(*self.0.get(outermost)?, inside)?;
+        (value.get() != "null").then_some(value)
+    }
+
+    /// The row with these fields alone, each where it was. Those that it lacks are left out.
+    pub fn only(&self, fields: &[FieldPath]) -> String {
+        let paths: Vec<_> = fields.iter().map(FieldPath::names).collect();
+        self.cut(&paths)
+    }
+
+    /// The paths bound how deep this goes.
+    fn cut(&self, paths: &[&[String]]) -> String {
+        let kept = self.0.iter().filter_map(|(name, value)| {
+            let inner = paths
+                .iter()
+                .filter_map(|path| path.strip_prefix(std::slice::from_ref(name)));
+            let inner: Vec<_> = inner.collect();
+            let value = match inner.iter().any(|path| path.is_empty()) {
+                true => value.get().to_owned(),
+                false if inner.is_empty() => return None,
+                false => RawFields::of(value.get().as_bytes()).ok()?.cut(&inner),
+            };
+            Some(format!("{}:{value}", serde_json::Value::from(name.as_str())))
+        });
+        format!("{{{}}}", kept.collect::<Vec<_>>().join(","))
+    }
+}

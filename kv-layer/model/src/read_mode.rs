@@ -1,0 +1,93 @@
+//! Read modes: linearizable, follower and point-in-time reads.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use crate::{Error, Result, Revision};
+
+/// Smaller numbers are seconds, or offsets: no table is so old.
+const SOONEST_MS: i64 = 100_000_000_000;
+
+/// Which state of a table is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Reading {
+    /// One with every write that was answered before.
+    #[default]
+    Newest,
+    /// What the replica that is asked knows to be committed.
+    Follower,
+    /// One that it had.
+    AsOf(AsOf),
+}
+
+/// A moment of a table's past. As text `1766553000123` or `0:41`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AsOf {
+    /// The end of this millisecond, counted from 1970.
+    Time(i64),
+    /// Right behind this write.
+    Revision(Revision),
+}
+
+impl AsOf {
+    /// Why a table cannot be read as of a moment.
+    pub fn refusal(reason: String) -> Error {
+        let field = Some("as_of".to_owned());
+        Error::Invalid { field, reason }
+    }
+}
+
+impl From<SystemTime> for AsOf {
+    fn from(time: SystemTime) -> Self {
+        let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        AsOf::Time(i64::try_from(ms).unwrap_or(i64::MAX))
+    }
+}
+
+impl From<Revision> for AsOf {
+    fn from(revision: Revision) -> Self {
+        AsOf::Revision(revision)
+    }
+}
+
+impl fmt::Display for AsOf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            AsOf::Time(ms) => ms.fmt(f),
+            AsOf::Revision(revision) => revision.fmt(f),
+        }
+    }
+}
+
+impl FromStr for AsOf {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        match (text.parse(), text.parse()) {
+            (Ok(revision), _) => Ok(AsOf::Revision(revision)),
+            (_, Ok(ms @ SOONEST_MS..)) => Ok(AsOf::Time(ms)),
+            _ => Err(AsOf::refusal(format!(
+                "'{text}' is no moment of a table: give a revision, as in 0:41, or a time, in milliseconds since 1970 or as in \
+                 2026-01-31T08:00:00Z"
+            ))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moment_is_read_as_it_is_written() {
+        let time = AsOf::from(crate::time(1_766_553_000_123));
+        assert_eq!(time.to_string(), "1766553000123");
+        for as_of in [time, AsOf::from("0:41".parse::<Revision>().unwrap())] {
+            assert_eq!(as_of.to_string().parse(), Ok(as_of));
+        }
+        for text in ["", "41", "1766553000", "-1", "0:", "yesterday", "99999999999999999999"] {
+            assert!(text.parse::<AsOf>().is_err(), "{text}");
+        }
+    }
+}
