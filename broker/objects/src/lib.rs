@@ -37,13 +37,11 @@ pub struct Location {
 #[derive(Debug, thiserror::Error)]
 pub enum LocationError {
     /// An address of a kind that is not served.
-    #[error(
-        "{0}:// is not served: name a path, or s3://BUCKET/PATH (other stores that speak S3: set AWS_ENDPOINT_URL)"
-    )]
+    #[error("{0}:// is not supported: use a path or s3://BUCKET/PATH (for S3-compatible stores, set AWS_ENDPOINT_URL)")]
     Scheme(String),
     /// Nothing says who asks.
     #[error(
-        "there are no keys for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; for the role of an EC2 machine set \
+        "no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; to use an EC2 instance role, set \
          AWS_EC2_METADATA_DISABLED=false"
     )]
     NoKeys,
@@ -82,13 +80,13 @@ impl Location {
                     // No bucket has a colon or an @. Messages would show the keys, which can have a slash.
                     if rest.split('/').next().is_some_and(|it| it.contains([':', '@'])) && rest.contains('@') {
                         return Err(LocationError::Unusable {
-                            name: "an S3 address with a login".to_owned(),
+                            name: "an S3 URL with credentials".to_owned(),
                             reason: "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead".to_owned(),
                         });
                     }
                     let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
                     if bucket.is_empty() {
-                        return Err(unusable(&"it names no bucket: write s3://BUCKET/PATH"));
+                        return Err(unusable(&"the bucket is missing: use s3://BUCKET/PATH"));
                     }
                     let store = s3::builder(variables)?.with_bucket_name(bucket).build();
                     let store = store.map_err(|error| unusable(&error))?;

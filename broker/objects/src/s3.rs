@@ -72,7 +72,7 @@ fn trusting_only(path: &str) -> Result<ClientOptions, LocationError> {
     };
     let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
     let roots = Certificate::from_pem_bundle(&pem).ok().filter(|it| !it.is_empty());
-    let roots = roots.ok_or_else(|| unusable("it must hold CA certificates in PEM".to_owned()))?;
+    let roots = roots.ok_or_else(|| unusable("the file must contain CA certificates in PEM format".to_owned()))?;
     let options = ClientOptions::new().with_no_system_certificates(true);
     Ok(roots.into_iter().fold(options, ClientOptions::with_root_certificate))
 }

@@ -34,7 +34,7 @@ fn security_settings_are_not_ignored() {
         ("AWS_SECRET_ACCESS_KEY", "b"),
     ];
     let refusal = |name, more: &[_]| named(name, &[&keys, more].concat()).unwrap_err().to_string();
-    assert!(refusal("s3://b", &[("AWS_CA_BUNDLE", "/dev/null")]).contains("must hold CA certificates"));
+    assert!(refusal("s3://b", &[("AWS_CA_BUNDLE", "/dev/null")]).contains("must contain CA certificates"));
     let kms = [("AWS_SSE_KMS_KEY_ID", "k"), ("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms")];
     assert!(refusal("s3://b", &kms[..1]).contains("AWS_SERVER_SIDE_ENCRYPTION"));
     assert!(named("s3://b/a@b", &[&keys[..], &kms].concat()).is_ok());

@@ -51,7 +51,7 @@ impl<'j> JsonInput<'j> {
 
     pub(crate) fn elements(self, budget: &mut WorkBudget) -> Result<Vec<JsonInput<'j>>> {
         budget.spend_on(self.0.len())?;
-        let elements: Vec<&RawValue> = self.read("a list")?;
+        let elements: Vec<&RawValue> = self.read("an array")?;
         budget.spend(PART_STEPS * elements.len() as u64)?;
         Ok(elements.into_iter().map(|raw| JsonInput(raw.get())).collect())
     }
@@ -61,18 +61,18 @@ impl<'j> JsonInput<'j> {
     }
 
     pub(crate) fn text(self) -> Result<String> {
-        self.read("text")
+        self.read("a string")
     }
 
     pub(crate) fn bytes(self) -> Result<Vec<u8>> {
         let bytes = self.text().ok().and_then(|text| BASE64_STANDARD.decode(text).ok());
-        bytes.ok_or_else(|| self.is_not("bytes in base64"))
+        bytes.ok_or_else(|| self.is_not("valid base64"))
     }
 
     /// Also one that is written as `7.0` or `1e3`.
     pub(crate) fn whole<N: TryFrom<i128>>(self) -> Result<N> {
         let number = self.scaled(0).and_then(|number| N::try_from(number).ok());
-        number.ok_or_else(|| self.is_not(&format!("a whole number that fits {}", std::any::type_name::<N>())))
+        number.ok_or_else(|| self.is_not(&format!("an integer of type {}", std::any::type_name::<N>())))
     }
 
     /// The number times ten to this power, if that is a whole one.
@@ -109,7 +109,7 @@ impl<'j> JsonInput<'j> {
         let narrow = self.0.parse().unwrap_or(wide as f32);
         match narrow.is_finite() == wide.is_finite() {
             true => Ok(narrow),
-            false => Err(self.is_not("a number that fits a float")),
+            false => Err(self.is_not("a number in the range of a float")),
         }
     }
 

@@ -94,7 +94,7 @@ impl Schema {
     /// Reads a schema. `sources`: all that it refers to, each behind those that it refers to itself.
     pub fn parse(format: Format, text: &str, sources: &[Source<'_>]) -> Result<Self, Invalid> {
         if text.trim().is_empty() {
-            return Err(Invalid("it is empty".to_owned()));
+            return Err(Invalid("the schema is empty".to_owned()));
         }
         let (inner, forms) = match format {
             Format::Avro => Avro::parse(text, sources).map(|(avro, forms)| (Inner::Avro(avro), forms)),
@@ -141,7 +141,7 @@ impl Schema {
     /// The same as a row of a table: an object, whose moments sort as text.
     pub fn to_row(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<String, ValidationError> {
         let row = Some(self.show(payload, budget, JsonWriter::row())?).filter(|json| json.starts_with('{'));
-        row.ok_or_else(|| mismatch("it has no fields: a row is a record, a message or an object"))
+        row.ok_or_else(|| mismatch("the value has no fields: a row must be a record, a message or an object"))
     }
 
     /// The payload that [`Schema::to_row`] shows so. `before`: one that this is a change of, with its schema.
@@ -190,7 +190,7 @@ impl Schema {
                 writer.format()
             )]),
         };
-        reasons.unwrap_or_else(|error| vec![format!("TOO_COMPLEX: the two cannot be compared: {error}")])
+        reasons.unwrap_or_else(|error| vec![format!("TOO_COMPLEX: the schemas cannot be compared: {error}")])
     }
 
     pub(crate) fn fingerprints(&self) -> Fingerprints {

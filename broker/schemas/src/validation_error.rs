@@ -23,10 +23,10 @@ pub enum ValidationError {
         reason: Cow<'static, str>,
     },
     /// It would take more than its [`WorkBudget`](crate::WorkBudget), or too much memory.
-    #[error("it takes far more work or memory than its size explains")]
+    #[error("processing needs far more CPU or memory than the value's size justifies")]
     TooCostly,
     /// It has too many levels.
-    #[error("it is nested too deeply")]
+    #[error("the value is nested too deeply")]
     TooDeep,
 }
 
@@ -43,7 +43,7 @@ impl ValidationError {
 }
 
 pub(crate) fn invalid_json(error: serde_json::Error) -> ValidationError {
-    mismatch(format!("it is no JSON: {error}"))
+    mismatch(format!("invalid JSON: {error}"))
 }
 
 /// A mismatch at the current value.

@@ -14,7 +14,7 @@ pub fn framed(value: &[u8]) -> Option<(i32, &[u8])> {
 /// Takes so many bytes.
 pub(crate) fn take<'b>(bytes: &mut &'b [u8], len: u64) -> Result<&'b [u8]> {
     let taken = usize::try_from(len).ok().and_then(|len| bytes.split_off(..len));
-    taken.ok_or_else(|| mismatch("the bytes end too early"))
+    taken.ok_or_else(|| mismatch("unexpected end of data"))
 }
 
 /// Takes the bytes of a number.
@@ -32,7 +32,7 @@ pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64> {
             return Ok(number);
         }
     }
-    Err(mismatch("a number has more than 64 bits"))
+    Err(mismatch("a varint exceeds 64 bits"))
 }
 
 /// The number whose sign stands in the lowest bit.
@@ -56,5 +56,5 @@ pub(crate) fn zigzag(number: i64) -> u64 {
 
 /// These bytes as text.
 pub(crate) fn utf8(bytes: &[u8]) -> Result<&str> {
-    str::from_utf8(bytes).map_err(|_| mismatch("the text is no UTF-8"))
+    str::from_utf8(bytes).map_err(|_| mismatch("a string is not valid UTF-8"))
 }

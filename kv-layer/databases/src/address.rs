@@ -16,7 +16,8 @@ use crate::{Error, Result};
 const OF_POSTGRES: &str = "sslmode sslrootcert sslcert sslkey host port dbname user password options application_name";
 const OF_MYSQL: &str = "sslmode ssl-mode sslca ssl-ca sslcert ssl-cert sslkey ssl-key socket";
 const FORMS: &str = "postgres://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE or sqlite:FILE";
-const ESCAPES: &str = "write @ / ? # & in a name or password as %40 %2F %3F %23 %26, or set WEIR_DATABASE_PASSWORD";
+const ESCAPES: &str =
+    "encode @ / ? # & in a user name or password as %40 %2F %3F %23 %26, or set WEIR_DATABASE_PASSWORD";
 
 /// A database.
 #[derive(Clone)]
@@ -56,17 +57,15 @@ impl Address {
             ("postgres" | "postgresql", Some(rest)) => Address::of_server(Dialect::Postgres, rest, password).map(Some),
             ("mysql" | "mariadb", Some(rest)) => Address::of_server(Dialect::MySql, rest, password).map(Some),
             ("s3" | "s3a" | "file", _) => Ok(None),
-            ("postgres" | "postgresql" | "mysql" | "mariadb" | "jdbc", _) => {
-                Err(wrong(&format!("write it as {FORMS}")))
-            }
-            (_, Some(rest)) if rest.contains(['@', '?', ';']) => Err(wrong(&format!("write it as {FORMS}"))),
+            ("postgres" | "postgresql" | "mysql" | "mariadb" | "jdbc", _) => Err(wrong(&format!("use {FORMS}"))),
+            (_, Some(rest)) if rest.contains(['@', '?', ';']) => Err(wrong(&format!("use {FORMS}"))),
             _ => Ok(None),
         }
     }
 
     fn of_file(path: &str) -> Result<Self> {
         if path.is_empty() || path == ":memory:" || path.starts_with("file:") || path.contains('?') {
-            return Err(wrong("name a file and nothing else, as in sqlite:shop.db"));
+            return Err(wrong("use only a file name, as in sqlite:shop.db"));
         }
         let (connect_options, shown) = (ConnectOptions::Sqlite(path.into()), format!("sqlite:{path}"));
         Ok(Address {
@@ -91,14 +90,14 @@ impl Address {
             _ => ("mysql", OF_MYSQL),
         };
         if !names.iter().all(|name| known.split(' ').any(|it| it == *name)) {
-            return Err(wrong(&format!("behind the ? it can have only: {known}")));
+            return Err(wrong(&format!("the supported query parameters are: {known}")));
         }
         if host.is_empty() && !names.contains(&"host") {
-            return Err(wrong(&format!("it names no host: write it as {FORMS}")));
+            return Err(wrong(&format!("the host is missing: use {FORMS}")));
         }
         let password = password.filter(|_| !login.contains(':') && !names.contains(&"password"));
         let whole = format!("{scheme}://{rest}");
-        let unread = |_| wrong(&format!("look at its host, port and sslmode; {ESCAPES}"));
+        let unread = |_| wrong(&format!("check the host, port and sslmode; {ESCAPES}"));
         let (connect_options, verification) = if dialect == Dialect::Postgres {
             let options: PgConnectOptions = whole.parse().map_err(unread)?;
             let options = password.into_iter().fold(options, PgConnectOptions::password);
@@ -107,7 +106,7 @@ impl Address {
         } else {
             let options: MySqlConnectOptions = whole.parse().map_err(unread)?;
             if options.get_database().is_none() {
-                return Err(wrong(&format!("it names no database: write it as {FORMS}")));
+                return Err(wrong(&format!("the database is missing: use {FORMS}")));
             }
             let options = password.into_iter().fold(options, MySqlConnectOptions::password);
             let verification = mysql_verification(&options, query);
@@ -125,12 +124,12 @@ impl Address {
     pub fn table(self, schema: Option<&str>, name: &str) -> Result<TableAddress> {
         let dialect = self.dialect();
         if schema.is_some() && dialect != Dialect::Postgres {
-            return Err(Error::Wrong("--schema is for PostgreSQL: leave it out".to_owned()));
+            return Err(Error::Wrong("--schema applies only to PostgreSQL".to_owned()));
         }
         if let Some(name) = schema.into_iter().chain([name]).find(|name| !dialect.takes_name(name)) {
             let name = files::quoted(name);
             return Err(Error::Wrong(format!(
-                "{name} is too long for a name in {self}, or has what none can have: give another with --table or --schema"
+                "{name} is too long or is not a valid name in {self}: choose another with --table or --schema"
             )));
         }
         Ok(TableAddress {
@@ -181,5 +180,5 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn wrong(advice: &str) -> Error {
-    Error::Wrong(format!("the database's address cannot be read: {advice}"))
+    Error::Wrong(format!("invalid database URL: {advice}"))
 }

@@ -141,7 +141,9 @@ impl Table {
     pub(crate) fn named(&self, name: &str, option: &str) -> Result<usize> {
         self.find(name).ok_or_else(|| {
             let (name, names) = (quoted(name), listed(self.columns.iter().map(|it| &it.name)));
-            Error::Wrong(format!("it has no column {name} for {option}; it has {names}"))
+            Error::Wrong(format!(
+                "the table has no column {name} for {option}; its columns are {names}"
+            ))
         })
     }
 
@@ -150,7 +152,7 @@ impl Table {
         match (named, self.find(files::columns::KEY)) {
             ([], Some(own)) => Ok(vec![own]),
             ([], None) if self.primary.is_empty() => Err(Error::Wrong(
-                "it has no primary key: name the columns that tell its rows apart with --key".to_owned(),
+                "the table has no primary key: specify the columns that identify a row with --key".to_owned(),
             )),
             ([], None) => Ok(self.primary.clone()),
             _ => named.iter().map(|name| self.named(name, "--key")).collect(),
@@ -193,7 +195,7 @@ pub(crate) async fn check_writing(session: &mut Session, target: &TableAddress, 
     let name = [parameter(target)];
     if session.ask(MYSQL_TRANSACTIONS, &name).await?.is_empty() {
         return Err(Error::Wrong(format!(
-            "{} has no transactions: it has to be a table with ENGINE=InnoDB",
+            "{} does not support transactions: it must use ENGINE=InnoDB",
             target.sql()
         )));
     }
@@ -205,7 +207,7 @@ pub(crate) async fn check_writing(session: &mut Session, target: &TableAddress, 
     match rows.chunk_by(|one, other| one.first() == other.first()).any(is_key) {
         true => Ok(()),
         false => Err(Error::Wrong(format!(
-            "it needs a primary key, or a unique index on columns that are NOT NULL, of exactly {}",
+            "the table needs a primary key, or a unique index with NOT NULL columns, on exactly {}",
             listed(key)
         ))),
     }

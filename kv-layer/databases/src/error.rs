@@ -22,7 +22,7 @@ pub enum Error {
     #[error("{0}")]
     Away(String),
     /// The table is not where its writer has left it. Nothing was written.
-    #[error("another export or follower has written it meanwhile")]
+    #[error("another export or follower has modified the table concurrently")]
     Overtaken,
     /// A row is wrong, or cannot be kept meanwhile.
     #[error(transparent)]
@@ -33,20 +33,21 @@ impl From<sqlx::Error> for Error {
     fn from(problem: sqlx::Error) -> Self {
         match &problem {
             sqlx::Error::Database(said) if said.code().as_deref() == Some(HALF_WRITTEN) => Error::Away(
-                "a writer has died in a transaction, and the next one takes that back: start it, or read the file once with sqlite3"
+                "a writer crashed during a transaction, and the next writer must roll it back: start one, or read the file once \
+                 with sqlite3"
                     .to_owned(),
             ),
             sqlx::Error::Database(said) if is_row_security(&**said) => Error::Wrong(format!(
                 "{}\n  row-level security may hide rows from this user: connect as a role with BYPASSRLS, or accept the visible \
-                 rows by adding options=-c%20row_security=on to the address",
+                 rows by adding options=-c%20row_security=on to the URL",
                 words(&**said)
             )),
             sqlx::Error::Database(said) if may_pass(&**said) => Error::Away(words(&**said)),
             sqlx::Error::Database(said) => Error::Wrong(words(&**said)),
-            sqlx::Error::Io(problem) => Error::Away(format!("no connection: {problem}")),
+            sqlx::Error::Io(problem) => Error::Away(format!("connection failed: {problem}")),
             sqlx::Error::Protocol(_) | sqlx::Error::Tls(_) => Error::Away(printable(&problem.to_string())),
             sqlx::Error::Configuration(why) if why.to_string().contains("RSA") => {
-                Error::Wrong("this login needs TLS: add ?sslmode=verify_identity to the address".to_owned())
+                Error::Wrong("this authentication method requires TLS: add ?sslmode=verify_identity to the URL".to_owned())
             }
             _ => Error::Wrong(printable(&problem.to_string())),
         }
@@ -77,7 +78,7 @@ fn may_pass(said: &dyn DatabaseError) -> bool {
 fn words(said: &dyn DatabaseError) -> String {
     let detail = said.try_downcast_ref().and_then(PgDatabaseError::detail);
     let detail = detail.map(|detail| format!(" ({detail})")).unwrap_or_default();
-    printable(&format!("the database says: {}{detail}", said.message()))
+    printable(&format!("database error: {}{detail}", said.message()))
 }
 
 fn printable(text: &str) -> String {

@@ -56,12 +56,12 @@ impl Kind {
     /// For a message.
     pub(crate) fn wants(self) -> &'static str {
         match self {
-            Kind::Text | Kind::Any | Kind::Other => "text of whole characters, in PostgreSQL without \\u0000",
+            Kind::Text | Kind::Any | Kind::Other => "valid Unicode text (in PostgreSQL, without \\u0000)",
             Kind::Bool => "true or false",
-            Kind::Whole => "a whole number of 64 bits",
-            Kind::Decimal { .. } | Kind::Float | Kind::Single => "a number that is not too large for it",
+            Kind::Whole => "a 64-bit integer",
+            Kind::Decimal { .. } | Kind::Float | Kind::Single => "a number within its range",
             Kind::Bytes => "base64",
-            Kind::Json => "JSON that is not too deep, in PostgreSQL without \\u0000",
+            Kind::Json => "JSON of limited depth (in PostgreSQL, without \\u0000)",
             Kind::Uuid => "a UUID",
             Kind::Date => "a date such as 2030-01-31",
             Kind::Instant(_) | Kind::Local(_) => "a time such as 2030-01-31T08:00:00Z",

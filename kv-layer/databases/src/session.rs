@@ -253,5 +253,5 @@ fn cell(bytes: Option<Vec<u8>>, is_bytes: bool) -> Cell {
 
 async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T> {
     let done = tokio::time::timeout(timeout, work).await;
-    done.map_err(|_| Error::Away(format!("no answer within {} s", timeout.as_secs())))
+    done.map_err(|_| Error::Away(format!("no response within {} s", timeout.as_secs())))
 }

@@ -29,7 +29,7 @@ pub enum Error {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The temporary file has.
-    #[error("cannot keep the rows in {} meanwhile: {source}; make room there, or name another folder in TMPDIR", folder.display())]
+    #[error("cannot use a temporary file in {}: {source}; free disk space there, or set TMPDIR to another directory", folder.display())]
     Temporary {
         /// Where it lies.
         folder: PathBuf,

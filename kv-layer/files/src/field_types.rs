@@ -71,7 +71,7 @@ impl FieldTypes {
         each_typed_field(object, |name, found| {
             if let Some(known) = self.get(name).filter(|it| ![found, FieldType::Mixed].contains(it)) {
                 conflicts.push(format!(
-                    "the field {} has {found} here, but {known} in the table",
+                    "field {} has {found} here, but {known} in the table",
                     quoted(name)
                 ));
                 self.types.remove(name);

@@ -30,12 +30,14 @@ impl Format {
         match bytes {
             [b'P', b'A', b'R', b'1', ..] => Ok(Format::Parquet),
             [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] => {
-                refused("it is compressed: unpack it on the way, as in `zcat FILE | weir kv import TABLE -`")
+                refused("the file is compressed: decompress it, as in `zcat FILE | weir kv import TABLE -`")
             }
             [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
-                refused("it is a spreadsheet or an archive: save it as CSV, or unpack it")
+                refused("the file is a spreadsheet or an archive: save it as CSV, or extract it")
             }
-            _ if bytes.starts_with(b"SQLite format 3\0") => refused("it is a database: write sqlite: before its name"),
+            _ if bytes.starts_with(b"SQLite format 3\0") => {
+                refused("the file is a SQLite database: prefix its name with sqlite:")
+            }
             _ => {
                 // Byte-order marks and the zeros of UTF-16 are passed over, too.
                 let first = bytes.iter().find(|byte| byte.is_ascii_graphic());

@@ -45,7 +45,7 @@ impl Layout {
     pub fn of(settings: &Settings, partitions: i32) -> Result<Self> {
         fn setting<T: std::str::FromStr<Err: std::fmt::Display>>(settings: &Settings, name: &str) -> Result<Option<T>> {
             let value = settings.get(name).map(|value| value.trim().parse()).transpose();
-            value.map_err(|problem| Error::File(format!("the setting {name} is wrong: {problem}")))
+            value.map_err(|problem| Error::File(format!("invalid setting {name}: {problem}")))
         }
         let keys: KeyFormat = setting(settings, KEYS)?.unwrap_or_default();
         Ok(Layout {

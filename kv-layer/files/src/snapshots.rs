@@ -47,13 +47,13 @@ impl Snapshot {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoSnapshot {
     /// There is none at all.
-    #[error("there is no snapshot: `weir kv snapshot TABLE PLACE` makes one")]
+    #[error("no snapshot found: create one with `weir kv snapshot TABLE PLACE`")]
     None,
     /// There are some of these tables, and it is not known which is meant.
-    #[error("there are snapshots of {}: name one of these tables with --of", .0.join(", "))]
+    #[error("found snapshots of {}: choose one of these tables with --of", .0.join(", "))]
     OfOthers(Vec<String>),
     /// This is the oldest.
-    #[error("no snapshot is as old as --until says: the oldest is {}", .0.name())]
+    #[error("no snapshot was taken at or before --until: the oldest is {}", .0.name())]
     TooNew(Snapshot),
 }
 

@@ -144,7 +144,8 @@ impl<R: Read> TextReader<R> {
         let first = std::mem::take(&mut self.first);
         let beginning = Beginning::of(&first);
         if beginning.encoding != Encoding::Plain && beginning.mark == 0 {
-            let problem = "it looks like UTF-16 without a byte-order mark: convert it to UTF-8, as with iconv";
+            let problem =
+                "the input looks like UTF-16 without a byte-order mark: convert it to UTF-8, for example with iconv";
             return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
         }
         self.beginning = Some(beginning);

@@ -101,7 +101,7 @@ impl Appender {
             let mut had = table.checkpoint()?;
             if let Some(had) = had.as_mut().filter(|had| topic.has_log_id(&had.topic_id)) {
                 if let Some(lost) = self.cluster.lost_records(&topic, &had.topic_id, &had.offsets).await? {
-                    let advice = "roll the table back to a snapshot of before, or name another place";
+                    let advice = "roll the table back to an earlier snapshot, or use another location";
                     return Err(Error::Refused(format!("{lost}\n  {advice}")));
                 }
                 had.topic_id.clone_from(&begins.topic_id);
@@ -175,7 +175,7 @@ impl Appender {
         if !self.cluster.topic(&self.topic).await?.has_log_id(&checkpoint.topic_id) {
             let topic = &self.topic;
             return Err(Error::Refused(format!(
-                "{topic} was deleted and made anew while it was read"
+                "topic {topic} was deleted and recreated during the export"
             )));
         }
         let mut schema = table.schema()?;

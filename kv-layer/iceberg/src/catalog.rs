@@ -40,11 +40,13 @@ impl Catalog {
         let mut namespace: Vec<_> = name.split('.').map(str::to_owned).collect();
         let is_name = namespace.len() > 1 && !namespace.iter().any(String::is_empty);
         let Some(name) = namespace.pop().filter(|_| is_name) else {
-            return Err(Error::Refused("a name in a catalog is NAMESPACE.TABLE".to_owned()));
+            return Err(Error::Refused(
+                "the table name in a catalog must be NAMESPACE.TABLE".to_owned(),
+            ));
         };
         let is_http = |url: hyper::Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.query().is_none();
         if !url.parse().is_ok_and(is_http) || url.contains(['@', '#']) {
-            let expected = "a catalog's address is https://HOST/PATH, up to /v1 and without a login";
+            let expected = "the catalog URL must be https://HOST/PATH, without /v1 and without credentials";
             return Err(Error::Refused(expected.to_owned()));
         }
         let options = ClientOptions::new().with_allow_http(url.starts_with("http://"));
@@ -83,7 +85,7 @@ impl Catalog {
             self.ask(&path, Some(change), &[StatusCode::CONFLICT]).await?;
         }
         Err(Error::Catalog(format!(
-            "it lacks the table's changes after {MAX_TURNS} tries"
+            "the table is still out of date after {MAX_TURNS} attempts"
         )))
     }
 
@@ -125,7 +127,7 @@ impl Catalog {
         while let Some(piece) = pieces.try_next().await.map_err(|problem| failed(&problem))? {
             bytes.extend_from_slice(&piece);
             if bytes.len() > MAX_ANSWER_BYTES {
-                return Err(failed(&format!("its answer has more than {MAX_ANSWER_BYTES} bytes")));
+                return Err(failed(&format!("the response exceeds {MAX_ANSWER_BYTES} bytes")));
             }
         }
         match serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object) {
@@ -133,7 +135,7 @@ impl Catalog {
             Some(answer) if status.is_success() => Ok(Some(answer)),
             answer => {
                 let message = answer.as_ref().and_then(|it| it["error"]["message"].as_str());
-                let message = message.unwrap_or("that is no answer of a catalog");
+                let message = message.unwrap_or("not an Iceberg REST catalog response");
                 let told: String = message.chars().filter(|it| !it.is_control()).take(MAX_TOLD).collect();
                 Err(failed(&format!("{status}: {told}")))
             }

@@ -49,14 +49,14 @@ impl Checkpoint {
         let topic = &begins.topic;
         if self.topic != *topic {
             return Err(Error::Refused(format!(
-                "that table has the records of {}, not of {topic}\n  name another place",
+                "the table contains records of topic {}, not of {topic}\n  use another location",
                 self.topic
             )));
         }
         if self.topic_id != begins.topic_id {
             return Err(Error::Refused(format!(
-                "that table has the records of another {topic}, with the id {}: it was deleted and made anew, or this is \
-                 another cluster\n  name another place",
+                "the table contains records of a different topic {topic}, with ID {}: the topic was recreated, or this is \
+                 another cluster\n  use another location",
                 self.topic_id
             )));
         }
@@ -68,19 +68,19 @@ impl Checkpoint {
             let (begin, end) = (begins.offsets.get(partition), ends.get(partition));
             let Some((&begin, _)) = begin.zip(end).filter(|(_, end)| **end >= *next) else {
                 return Err(Error::Refused(format!(
-                    "the table has {topic}-{partition} up to the offset {next}, and the log ends before that: it has lost \
-                     records, or was restored\n  roll the table back to a snapshot of before, or name another place"
+                    "the table contains {topic}-{partition} up to offset {next}, but the log ends earlier: it has lost records, \
+                     or was restored\n  roll the table back to an earlier snapshot, or use another location"
                 )));
             };
             if *next < begin {
-                gaps.push(format!("the offsets {next} to {} of {topic}-{partition}", begin - 1));
+                gaps.push(format!("offsets {next} to {} of {topic}-{partition}", begin - 1));
                 *next = begin;
             }
         }
         match gaps.first().filter(|_| !accepts_gaps) {
             Some(gap) => Err(Error::Refused(format!(
-                "{gap} have left the log before the table had them\n  go on without them with --accept-gaps; a longer \
-                 retention.ms keeps it from happening again"
+                "{gap} were deleted from the log before they were exported\n  skip them with --accept-gaps; raise retention.ms \
+                 to prevent this"
             ))),
             None => Ok((offsets, gaps)),
         }
@@ -104,9 +104,9 @@ mod tests {
         let resume = |begins: &[i64], ends: &[i64], accepts| at(&[5]).resume(&at(begins), ends, accepts);
         assert_eq!(resume(&[5, 0], &[5, 3], false).unwrap(), (vec![5, 0], vec![]));
         let refusal = |begins, ends| resume(begins, ends, false).unwrap_err().to_string();
-        assert!(refusal(&[6], &[9]).starts_with("the offsets 5 to 5 of t-0 have left the log"));
-        assert!(refusal(&[0, 2], &[9, 9]).starts_with("the offsets 0 to 1 of t-1"));
-        assert!(refusal(&[0], &[4]).contains("the log ends before that"));
+        assert!(refusal(&[6], &[9]).starts_with("offsets 5 to 5 of t-0 were deleted from the log"));
+        assert!(refusal(&[0, 2], &[9, 9]).starts_with("offsets 0 to 1 of t-1"));
+        assert!(refusal(&[0], &[4]).contains("the log ends earlier"));
         assert_eq!(resume(&[7], &[9], true).unwrap().0, [7]);
         assert!(resume(&[0], &[4], true).is_err());
     }

@@ -15,19 +15,21 @@ pub enum Error {
     #[error(transparent)]
     Cluster(#[from] ClientError),
     /// The same, about the registry's topic.
-    #[error("a value names a schema, and the registry's topic cannot be read (--values json does without it): {0}")]
+    #[error(
+        "a value refers to a schema, but the schema registry's topic cannot be read (--values json does not need it): {0}"
+    )]
     Registry(ClientError),
     /// The folder or the object store has failed.
     #[error("cannot read or write the table: {0}")]
     Store(#[from] object_store::Error),
     /// The catalog has not answered, or has refused.
-    #[error("cannot bring the catalog up to date: {0}")]
+    #[error("cannot update the catalog: {0}")]
     Catalog(String),
     /// Others were always faster.
-    #[error("others have committed to the table first, {0} times in a row: try again when they are done")]
+    #[error("{0} consecutive commits conflicted with other writers: retry when they have finished")]
     Contended(usize),
     /// A file of the table is not what the format says.
-    #[error("{file} of the table cannot be read: {reason}")]
+    #[error("cannot read {file} of the table: {reason}")]
     Damaged {
         /// Its name.
         file: String,
@@ -38,10 +40,10 @@ pub enum Error {
     #[error("{0}")]
     Refused(String),
     /// The library has not taken the rows.
-    #[error("cannot make a Parquet file: {0}")]
+    #[error("cannot write a Parquet file: {0}")]
     Parquet(#[from] parquet::errors::ParquetError),
     /// The library has not taken a manifest.
-    #[error("cannot make a manifest: {0}")]
+    #[error("cannot write a manifest: {0}")]
     Avro(#[from] apache_avro::Error),
 }
 

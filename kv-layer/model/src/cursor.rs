@@ -57,7 +57,7 @@ impl Cursor {
         let wanted = Order::text(order);
         if self.order != wanted || self.values.len() != order.len() {
             return Err(Error::invalid(format!(
-                "the cursor is of a search in the order '{}', not '{wanted}': go on with the search that gave it",
+                "the cursor belongs to a query ordered by '{}', not '{wanted}': use it with the query that returned it",
                 self.order
             )));
         }
@@ -97,7 +97,7 @@ impl FromStr for Cursor {
                 key: bytes[end + 1..].to_vec(),
             })
         };
-        parse().ok_or_else(|| Error::invalid(format!("'{text}' is no cursor: take the one that a search gave")))
+        parse().ok_or_else(|| Error::invalid(format!("invalid cursor '{text}': use a cursor that a query returned")))
     }
 }
 
@@ -127,7 +127,7 @@ mod tests {
             let Err(Error::Invalid { reason, .. }) = text.parse::<Cursor>() else {
                 panic!("'{text}' is no cursor");
             };
-            assert!(reason.contains("is no cursor"), "{reason}");
+            assert!(reason.contains("invalid cursor"), "{reason}");
         }
         let order = Order::parse("a").unwrap();
         let cursor = Cursor::behind(&order, vec![Found::Null], b"k");

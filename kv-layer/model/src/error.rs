@@ -10,7 +10,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[non_exhaustive]
 pub enum Error {
     /// There is no such row.
-    #[error("there is no row '{key}'")]
+    #[error("row '{key}' not found")]
     NotFound {
         /// The row's key.
         key: String,
@@ -40,7 +40,7 @@ pub enum Error {
         reason: String,
     },
     /// The search would have to read too many rows.
-    #[error("{topic} has too many rows to search them one by one: {}allow it with scan", advice(.fields))]
+    #[error("table {topic} is too large to query without an index: {}allow a full scan with the scan option", advice(.fields))]
     NeedsIndex {
         /// The table.
         topic: String,
@@ -48,9 +48,7 @@ pub enum Error {
         fields: Vec<String>,
     },
     /// A stored row does not fit the type that it is read as.
-    #[error(
-        "row '{key}' does not fit its type: {reason}: write it anew, or delete it; a search can leave such rows out with skip_invalid"
-    )]
+    #[error("cannot decode row '{key}': {reason}; rewrite or delete the row, or query with skip_invalid")]
     Decode {
         /// The row's key.
         key: String,
@@ -66,16 +64,16 @@ pub enum Error {
         limit: u64,
     },
     /// There is no room on the disk, or in memory, for more. Deleting works.
-    #[error("there is no room: {0}: rows can still be deleted")]
+    #[error("out of space: {0}; rows can still be deleted")]
     Full(String),
     /// The table does not serve for now. A read is safe to repeat; of a write look first whether it was done.
-    #[error("the table does not serve: {0}")]
+    #[error("the table is unavailable: {0}")]
     Unavailable(String),
     /// Another node of the cluster has to do it, and this one has done nothing.
-    #[error("the table does not serve: {0}")]
+    #[error("the table is unavailable: {0}")]
     Elsewhere(String),
     /// It took too long. A read is safe to repeat; of a write look first whether it was done.
-    #[error("no answer within the time allowed")]
+    #[error("the request timed out")]
     Timeout,
     /// Another process has the data directory.
     #[error("{0}")]
@@ -100,21 +98,23 @@ impl Error {
 
 fn advice(fields: &[String]) -> String {
     match fields {
-        [] => "no index helps here, so ".to_owned(),
-        fields => format!("add an index over {}, or ", fields.join("+")),
+        [] => "no index can serve this query, so ".to_owned(),
+        fields => format!("add an index on {}, or ", fields.join("+")),
     }
 }
 
 fn exists(key: &str, index: Option<&str>) -> String {
     match index {
-        None => format!("there is a row '{key}' already"),
-        Some(index) => format!("row '{key}': another row has the same {index}"),
+        None => format!("row '{key}' already exists"),
+        Some(index) => format!("row '{key}' violates a unique index: another row has the same {index}"),
     }
 }
 
 fn conflict(key: &str, current: Option<Revision>) -> String {
     match current {
-        Some(current) => format!("row '{key}' was written meanwhile and is at revision {current} now: read it again"),
-        None => format!("row '{key}' was deleted meanwhile"),
+        Some(current) => {
+            format!("row '{key}' was modified concurrently and is now at revision {current}: read it again and retry")
+        }
+        None => format!("row '{key}' was deleted concurrently"),
     }
 }

@@ -108,7 +108,7 @@ impl Index {
         let is_unique = lexer.symbol(":");
         if is_unique && lexer.keyword("text") {
             let several =
-                |_| Error::invalid("a text index has one field: give each its own, as in title:text body:text");
+                |_| Error::invalid("a text index covers one field: define one per field, as in title:text body:text");
             return <[_; 1]>::try_from(fields)
                 .map(|[field]| Index::of_words(field))
                 .map_err(several);

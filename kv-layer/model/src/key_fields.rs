@@ -141,13 +141,13 @@ impl FromStr for KeyFields {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let mut lexer = Lexer::new(text, "list of the key's fields")?;
+        let mut lexer = Lexer::new(text, "list of key fields")?;
         let mut fields = KeyFields::default();
         loop {
             let field = lexer.field()?;
             if field.names().len() > 1 {
                 return Err(Error::invalid(format!(
-                    "{field} lies in another field, and so in no key"
+                    "{field} is a nested field, and cannot be part of the key"
                 )));
             }
             fields.paths.push(field);

@@ -75,7 +75,9 @@ fn add_unknown<'j>(mut new: Object<'j>, known: &Object<'_>, stored: Object<'j>, 
 
 fn merged<'j>(mut object: Object<'j>, change: Object<'j>, deep: usize) -> Result<String> {
     if deep == 0 {
-        return Err(Error::invalid(format!("the patch is more than {DEEPEST} objects deep")));
+        return Err(Error::invalid(format!(
+            "the patch is nested more than {DEEPEST} levels deep"
+        )));
     }
     for (name, value) in change.into_fields() {
         let value = match &*value {

@@ -34,12 +34,12 @@ impl Order {
                 lexer.keyword("asc");
             }
             if orders.iter().any(|order: &Order| order.field == field) {
-                return Err(Error::invalid(format!(
-                    "the order has {field} twice: the first decides"
-                )));
+                return Err(Error::invalid(format!("the sort order lists {field} twice")));
             }
             if orders.len() == MAX_FIELDS {
-                return Err(Error::invalid(format!("an order has {MAX_FIELDS} fields at most")));
+                return Err(Error::invalid(format!(
+                    "a sort order can have at most {MAX_FIELDS} fields"
+                )));
             }
             orders.push(Order { field, descending });
             if !lexer.symbol(",") {
@@ -91,7 +91,7 @@ mod tests {
         };
         assert_eq!(
             reason,
-            "expected 'asc', 'desc', ',' or the end at character 5 of the order, where 'down' is"
+            "expected 'asc', 'desc', ',' or the end at character 5 of the order, found 'down'"
         );
         for text in [
             ",",

@@ -70,7 +70,7 @@ impl FromStr for KeyPartitioner {
             "crc32" => Ok(Self::Crc32),
             "fnv1a" => Ok(Self::Fnv1a),
             _ => Err(Error::invalid(format!(
-                "kv.partitioner is murmur2, crc32 or fnv1a, not '{text}'"
+                "kv.partitioner must be murmur2, crc32 or fnv1a, not '{text}'"
             ))),
         }
     }
@@ -143,7 +143,7 @@ impl FromStr for Partitioner {
             "murmur2" => Ok(Partitioner::Murmur2),
             "crc32" => Ok(Partitioner::Crc32),
             _ => Err(Error::invalid(format!(
-                "kv.partitioner is murmur2 or crc32, not '{text}'"
+                "kv.partitioner must be murmur2 or crc32, not '{text}'"
             ))),
         }
     }

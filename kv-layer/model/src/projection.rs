@@ -34,7 +34,9 @@ impl Column {
                 false => Value::Null,
             };
             if columns.len() == MAX_COLUMNS {
-                return Err(Error::invalid(format!("a list has {MAX_COLUMNS} fields at most")));
+                return Err(Error::invalid(format!(
+                    "a field list can have at most {MAX_COLUMNS} fields"
+                )));
             }
             columns.push(Column { field, missing });
             if !lexer.symbol(",") {

@@ -194,7 +194,7 @@ impl<S: Shape> Matcher<S> {
         let Some(json) = self.shape.json(key, value)? else {
             return match self.asks {
                 true => Err(Error::invalid(
-                    "the values of this table are bytes: nothing can be asked about their fields",
+                    "this table's values are opaque bytes, so they cannot be filtered or sorted by field",
                 )),
                 false => Ok(Some(Cow::Borrowed(value))),
             };

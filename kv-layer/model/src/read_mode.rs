@@ -68,8 +68,7 @@ impl FromStr for AsOf {
             (Ok(revision), _) => Ok(AsOf::Revision(revision)),
             (_, Ok(ms @ SOONEST_MS..)) => Ok(AsOf::Time(ms)),
             _ => Err(AsOf::refusal(format!(
-                "'{text}' is no moment of a table: give a revision, as in 0:41, or a time, in milliseconds since 1970 or as in \
-                 2026-01-31T08:00:00Z"
+                "invalid point in time '{text}': use a revision (0:41), milliseconds since 1970, or a timestamp (2026-01-31T08:00:00Z)"
             ))),
         }
     }

@@ -14,7 +14,7 @@ pub struct Revision {
 
 /// A text that names no revision.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is no revision: write partition and offset, as in 0:41")]
+#[error("invalid revision '{0}': use PARTITION:OFFSET, as in 0:41")]
 pub struct NotARevision(pub String);
 
 impl fmt::Display for Revision {

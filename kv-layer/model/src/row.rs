@@ -34,7 +34,9 @@ impl FromStr for Values {
         match text {
             "json" => Ok(Values::Json),
             "bytes" => Ok(Values::Bytes),
-            _ => Err(Error::invalid(format!("values are json or bytes, not '{text}'"))),
+            _ => Err(Error::invalid(format!(
+                "the value format must be json or bytes, not '{text}'"
+            ))),
         }
     }
 }
@@ -167,11 +169,12 @@ pub struct RowWrite {
 
 /// What a counter becomes when a number is added. One that does not exist is 0; its value is a number as text.
 pub fn sum(key: &[u8], value: Option<&[u8]>, by: i64) -> Result<i64> {
-    let invalid = |reason: &str| Error::invalid(format!("'{}' {reason}", String::from_utf8_lossy(key)));
+    let invalid =
+        |reason: &str| Error::invalid(format!("cannot increment '{}': {reason}", String::from_utf8_lossy(key)));
     let number = value.map_or(Ok("0"), str::from_utf8).ok();
     let number = number.and_then(|text| text.parse::<i64>().ok());
-    let number = number.ok_or_else(|| invalid("is no whole number of 64 bits: it cannot be counted"))?;
+    let number = number.ok_or_else(|| invalid("its value is not a 64-bit integer"))?;
     number
         .checked_add(by)
-        .ok_or_else(|| invalid("would leave the range of 64 bits"))
+        .ok_or_else(|| invalid("the result would overflow a 64-bit integer"))
 }

@@ -72,7 +72,11 @@ impl FromStr for WatchPlace {
                 at_ms: number(at_ms)?,
             })
         };
-        parse().ok_or_else(|| Error::invalid(format!("'{text}' is no place of a watcher: take one that it has given")))
+        parse().ok_or_else(|| {
+            Error::invalid(format!(
+                "invalid watch cursor '{text}': use a cursor that a watch returned"
+            ))
+        })
     }
 }
 

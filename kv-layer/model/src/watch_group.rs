@@ -13,7 +13,7 @@ pub fn check_group(name: &str) -> Result<()> {
         true => Ok(()),
         false => Err(Error::Invalid {
             field: Some("group".to_owned()),
-            reason: format!("a group's name has 1 to {MAX_NAME_BYTES} bytes, and no control characters"),
+            reason: format!("a group name must have 1 to {MAX_NAME_BYTES} bytes and no control characters"),
         }),
     }
 }

@@ -52,7 +52,7 @@ impl<'c> Comparison<'c> {
                 Some(branch) => self.types(branch, writer, depth)?,
                 None => self.note(
                     "MISSING_UNION_BRANCH",
-                    format!("the reader's union lacks {}", writes.word()),
+                    format!("the reader's union has no branch for {}", writes.word()),
                 ),
             },
             _ if !is_read_as(writes, reads) => {
@@ -115,7 +115,7 @@ impl<'c> Comparison<'c> {
                 None if field.has_default => {}
                 None => self.note(
                     "READER_FIELD_MISSING_DEFAULT_VALUE",
-                    "the writer lacks this field, and the reader has no default of its type".to_owned(),
+                    "the writer lacks this field, and the reader has no valid default for it".to_owned(),
                 ),
             }
             self.path.pop();

@@ -34,7 +34,7 @@ impl Avro {
         reader.value(self.root, 0)?;
         match reader.bytes.len() {
             0 => Ok(()),
-            left => Err(mismatch(format!("{left} bytes are left behind its end"))),
+            left => Err(mismatch(format!("{left} trailing bytes after the value"))),
         }
     }
 }
@@ -46,7 +46,7 @@ impl<'r> Reader<'r> {
         let types = self.types;
         match &types[id] {
             Type::Union(branches) => {
-                let branch = self.one_of(branches, "branch of the union")?;
+                let branch = self.one_of(branches, "union branch")?;
                 self.value(*branch, depth)
             }
             Type::Record(_, fields) => {
@@ -89,7 +89,7 @@ impl<'r> Reader<'r> {
                 index += 1;
             }
             if size.is_some_and(|size| size != (before - self.bytes.len()) as i64) {
-                return Err(mismatch("a block has another size than it says"));
+                return Err(mismatch("a block's size does not match its declared size"));
             }
         }
     }
@@ -98,7 +98,7 @@ impl<'r> Reader<'r> {
         match simple {
             Type::Boolean => match fixed(&mut self.bytes)? {
                 [byte @ (0 | 1)] => self.out.raw(byte == 1),
-                [byte] => return Err(mismatch(format!("{byte} is no boolean"))),
+                [byte] => return Err(mismatch(format!("{byte} is not a boolean"))),
             },
             Type::Int(logical) | Type::Long(logical) => {
                 let number = self.long()?;
@@ -116,7 +116,7 @@ impl<'r> Reader<'r> {
                 self.out.string(text);
             }
             Type::Enum { symbols, .. } => {
-                let symbol = self.one_of(symbols, "symbol of the enum")?;
+                let symbol = self.one_of(symbols, "enum symbol")?;
                 self.out.string(symbol);
             }
             _ => self.out.raw("null"),
@@ -127,7 +127,7 @@ impl<'r> Reader<'r> {
     fn one_of<'l, T>(&mut self, list: &'l [T], what: &str) -> Result<&'l T> {
         let index = self.long()?;
         let found = usize::try_from(index).ok().and_then(|index| list.get(index));
-        found.ok_or_else(|| mismatch(format!("{index} is no {what}")))
+        found.ok_or_else(|| mismatch(format!("{index} is not a valid {what} index")))
     }
 
     fn sized(&mut self) -> Result<&'r [u8]> {

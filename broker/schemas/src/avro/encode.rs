@@ -95,7 +95,7 @@ impl Writer<'_> {
             self.budget.spend(MISMATCH_STEPS)?;
             self.out.truncate(begin);
         }
-        Err(why.unwrap_or_else(|| input.is_not("of any branch of the union")))
+        Err(why.unwrap_or_else(|| input.is_not("valid for any branch of the union")))
     }
 
     /// Whether a branch that takes this would neither round it nor add fields to it.
@@ -126,7 +126,7 @@ impl Writer<'_> {
             match self.value(of, input, depth) {
                 Ok(()) => {
                     let (one, other) = (clipped(&one.full), clipped(&other.full));
-                    let why = format!("it can be both {one} and {other}, which only a serializer tells apart");
+                    let why = format!("the value matches both {one} and {other}; use a serializer to choose one");
                     return Err(mismatch(why));
                 }
                 Err(ValidationError::Wrong { .. }) => self.budget.spend(MISMATCH_STEPS)?,
@@ -145,7 +145,7 @@ impl Writer<'_> {
                 (Some(member), _) => self.value(field.of, member, depth),
                 (None, Some(default)) => self.default(field.of, default, depth),
                 (None, None) => self.value(field.of, JsonInput::NULL, depth).map_err(|it| match it {
-                    ValidationError::Wrong { .. } => mismatch("it is missing, and has no default"),
+                    ValidationError::Wrong { .. } => mismatch("the field is missing, and has no default"),
                     other => other,
                 }),
             };
@@ -168,10 +168,10 @@ impl Writer<'_> {
             Type::Int(logical) | Type::Long(logical) => {
                 let number = number(input, *logical)?;
                 if matches!(simple, Type::Int(_)) && i32::try_from(number).is_err() {
-                    return Err(input.is_not("a number that fits an int"));
+                    return Err(input.is_not("a 32-bit integer"));
                 }
                 if matches!(limit, Some(Limit::TimeOfDay(units)) if !(0..units).contains(&number)) {
-                    return Err(input.is_not("a time within a day"));
+                    return Err(input.is_not("a time of day"));
                 }
                 self.long(number);
             }
@@ -182,7 +182,7 @@ impl Writer<'_> {
                 let bytes = self.bytes(input, *logical, limit)?;
                 let is_number = matches!(logical, LogicalType::Decimal(_)) && !input.is_text();
                 let lacking = size.checked_sub(bytes.len() as u64).filter(|it| *it == 0 || is_number);
-                let lacking = lacking.ok_or_else(|| input.is_not(&format!("of {size} bytes")))?;
+                let lacking = lacking.ok_or_else(|| input.is_not(&format!("{size} bytes long")))?;
                 self.budget.spend(lacking)?;
                 let sign = bytes.first().map_or(0, |first| if *first < 0x80 { 0 } else { 0xff });
                 self.out
@@ -267,17 +267,14 @@ fn number(input: JsonInput<'_>, logical: LogicalType) -> Result<i64> {
 /// In as few bytes as keep its sign.
 fn decimal(input: JsonInput<'_>, scale: usize, limit: Option<Limit>) -> Result<Vec<u8>> {
     let unscaled = input.scaled(scale);
-    let unscaled =
-        unscaled.ok_or_else(|| input.is_not(&format!("a number with up to {scale} digits behind the point")))?;
+    let unscaled = unscaled.ok_or_else(|| input.is_not(&format!("a number with at most {scale} decimal places")))?;
     if let Some(Limit::Precision(digits)) = limit
         && unscaled
             .unsigned_abs()
             .checked_ilog10()
             .is_some_and(|log| u64::from(log) >= digits)
     {
-        return Err(input.is_not(&format!(
-            "a number of up to {digits} digits, {scale} of them behind the point"
-        )));
+        return Err(input.is_not(&format!("a number with precision {digits} and scale {scale}")));
     }
     let spare = (unscaled ^ (unscaled >> 127)).leading_zeros() - 1;
     Ok(unscaled.to_be_bytes()[spare as usize / 8..].to_vec())

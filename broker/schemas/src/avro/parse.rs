@@ -46,7 +46,7 @@ impl Avro {
 
 impl Parser {
     fn text(&mut self, text: &str) -> Result<(Id, Value), String> {
-        let json = serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
+        let json = serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
         self.first = self.types.len();
         Ok((self.of(&json, "")?, json))
     }
@@ -60,7 +60,7 @@ impl Parser {
                 self.limits.extend(limit(object).map(|limit| (id, limit)));
                 Ok(id)
             }
-            _ => Err(format!("a type is a name, a list or an object, not {json}")),
+            _ => Err(format!("a type must be a name, an array or an object, not {json}")),
         }
     }
 
@@ -76,7 +76,12 @@ impl Parser {
             "string" => Type::String,
             _ => {
                 let known = self.named.get(&qualified(name, namespace)).or(self.named.get(name));
-                let unknown = || format!("the type '{}' is not defined before, nor in a reference", clipped(name));
+                let unknown = || {
+                    format!(
+                        "type '{}' is not defined earlier in the schema, or in a reference",
+                        clipped(name)
+                    )
+                };
                 return known.copied().ok_or_else(unknown);
             }
         }))
@@ -86,9 +91,9 @@ impl Parser {
         let ids = branches.iter().map(|branch| self.of(branch, namespace));
         let ids = ids.collect::<Result<Vec<_>, _>>()?;
         if branches.iter().any(Value::is_array) {
-            return Err("a union has a union in it".to_owned());
+            return Err("a union cannot directly contain a union".to_owned());
         }
-        once("a union has", ids.iter().map(|id| self.types[*id].word()))?;
+        once("a union contains", ids.iter().map(|id| self.types[*id].word()))?;
         Ok(self.add(Type::Union(ids)))
     }
 
@@ -99,7 +104,9 @@ impl Parser {
             "record" | "error" => return self.record(object, name(object, namespace)?),
             "enum" => enumeration(object, name(object, namespace)?)?,
             "fixed" => {
-                let size = member(object, "size")?.as_u64().ok_or("'size' is no number of bytes")?;
+                let size = member(object, "size")?
+                    .as_u64()
+                    .ok_or("'size' must be a non-negative integer")?;
                 Type::Fixed(name(object, namespace)?, size, logical(object))
             }
             other => return self.called(other, namespace, logical(object)),
@@ -110,7 +117,9 @@ impl Parser {
     fn record(&mut self, object: &Object, name: Name) -> Result<Id, String> {
         // Its fields may name it.
         let id = self.define(Type::Record(name.clone(), Vec::new()))?;
-        let listed = member(object, "fields")?.as_array().ok_or("'fields' is no list")?;
+        let listed = member(object, "fields")?
+            .as_array()
+            .ok_or("'fields' must be an array")?;
         let fields = listed.iter().map(|field| self.field(field, split(&name.full).0));
         let fields = fields.collect::<Result<Vec<_>, _>>()?;
         once("a record has the field", fields.iter().map(|field| &*field.name))?;
@@ -119,7 +128,7 @@ impl Parser {
     }
 
     fn field(&mut self, json: &Value, namespace: &str) -> Result<Field, String> {
-        let object = json.as_object().ok_or("a field is no object")?;
+        let object = json.as_object().ok_or("a field must be an object")?;
         let name = identifier(text(object, "name")?)?.to_owned();
         let of = member(object, "type").and_then(|json| self.of(json, namespace));
         let of = of.map_err(|problem| format!("field {name}: {problem}"))?;
@@ -170,7 +179,7 @@ fn enumeration(object: &Object, name: Name) -> Result<Type, String> {
     once("an enum has", symbols.iter().map(String::as_str))?;
     let default = object.get("default").and_then(Value::as_str);
     if default.is_some_and(|default| !symbols.iter().any(|symbol| symbol == default)) {
-        return Err(format!("the default of '{}' is none of its symbols", name.full));
+        return Err(format!("the default of '{}' is not one of its symbols", name.full));
     }
     Ok(Type::Enum {
         name,
@@ -217,7 +226,7 @@ fn identifier(name: &str) -> Result<&str, String> {
     match begins_well && name.len() <= MAX_NAME_BYTES && name.chars().all(|it| it.is_alphanumeric() || it == '_') {
         true => Ok(name),
         false => Err(format!(
-            "'{}' is no name: that has up to {MAX_NAME_BYTES} letters, digits and '_', and no digit first",
+            "invalid name '{}': use up to {MAX_NAME_BYTES} letters, digits and '_', not starting with a digit",
             clipped(name)
         )),
     }
@@ -235,7 +244,7 @@ fn member<'o>(object: &'o Object, name: &str) -> Result<&'o Value, String> {
 
 fn text<'o>(object: &'o Object, name: &str) -> Result<&'o str, String> {
     let text = member(object, name)?.as_str();
-    text.ok_or_else(|| format!("'{name}' is no text"))
+    text.ok_or_else(|| format!("'{name}' must be a string"))
 }
 
 fn texts(object: &Object, name: &str) -> Result<Vec<String>, String> {
@@ -244,5 +253,5 @@ fn texts(object: &Object, name: &str) -> Result<Vec<String>, String> {
     };
     let each = |list: &Vec<Value>| list.iter().map(|it| it.as_str().map(str::to_owned)).collect();
     let texts: Option<Vec<String>> = list.as_array().and_then(each);
-    texts.ok_or_else(|| format!("'{name}' is no list of texts"))
+    texts.ok_or_else(|| format!("'{name}' must be an array of strings"))
 }

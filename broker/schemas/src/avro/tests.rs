@@ -91,13 +91,13 @@ fn what_is_no_schema_says_why() {
     for (json, why) in [
         (json!("Other"), "not defined"),
         (json!(["int", {"type": "int"}]), "'int' twice"),
-        (json!([["int"]]), "a union in it"),
+        (json!([["int"]]), "cannot directly contain a union"),
         (record(twice), "'a' twice"),
         (
             record(json!([{"name": "a", "type": record(json!([]))}])),
             "defined twice",
         ),
-        (record(json!([{"name": "a-b", "type": "int"}])), "no name"),
+        (record(json!([{"name": "a-b", "type": "int"}])), "invalid name"),
         (json!({"type": "array"}), "'items' is missing"),
     ] {
         let told = Schema::parse(Format::Avro, &json.to_string(), &[])
@@ -210,19 +210,19 @@ fn rows_are_written_whole_or_refused() {
     for (of, json, told) in [
         (&json!("long"), "-9223372036854775808", ":-9223372036854775808}"),
         (&json!("long"), "1.20e2", ":120}"),
-        (&json!("long"), "1.5", "at a: 1.5 is not a whole number"),
-        (&json!("long"), "true", "at a: true is not a whole number"),
-        (&json!("long"), "1e2000000000", "is not a whole number"),
-        (&json!("int"), "2147483648", "fits an int"),
-        (&json!("float"), "1e39", "fits a float"),
+        (&json!("long"), "1.5", "at a: 1.5 is not an integer"),
+        (&json!("long"), "true", "at a: true is not an integer"),
+        (&json!("long"), "1e2000000000", "is not an integer"),
+        (&json!("int"), "2147483648", "a 32-bit integer"),
+        (&json!("float"), "1e39", "range of a float"),
         (&json!("float"), r#""-Infinity""#, r#":"-Infinity"}"#),
         (&json!(["null", "int", "double"]), "0.5", ":0.5}"),
-        (&json!(["null", "int"]), r#""7""#, "is not a whole number"),
+        (&json!(["null", "int"]), r#""7""#, "is not an integer"),
         (&decimal, "12345678901234567890.12", ":12345678901234567890.12}"),
         (&decimal, r#""-1.28""#, ":-1.28}"),
         (&decimal, "1.28", ":1.28}"),
-        (&decimal, "0.001", "up to 2 digits behind the point"),
-        (&decimal, "1e20", "up to 22 digits"),
+        (&decimal, "0.001", "at most 2 decimal places"),
+        (&decimal, "1e20", "precision 22"),
         (&money, "-0.1", ":-0.1}"),
         (
             &millis,
@@ -231,10 +231,10 @@ fn rows_are_written_whole_or_refused() {
         ),
         (&millis, r#""1970-01-01T00:00:00.0001Z""#, "whole units"),
         (&logical("int", "date"), r#""1969-12-31""#, r#":"1969-12-31"}"#),
-        (&logical("int", "time-millis"), "86400000", "within a day"),
+        (&logical("int", "time-millis"), "86400000", "a time of day"),
         (&logical("string", "uuid"), r#""7""#, "is not a UUID"),
         (&defaults, r#"{"old":1}"#, r#"{"b":"/w==","c":null,"d":0.01,"e":1}"#),
-        (&defaults, "{}", "at a.e: it is missing"),
+        (&defaults, "{}", "at a.e: the field is missing"),
         (&defaults, r#"{"e":1,"f":2}"#, "at a.f: the schema has no such field"),
         (
             &json!(["null", "R"]),
@@ -266,7 +266,11 @@ fn a_union_keeps_a_value_as_it_is_or_refuses_it() {
     for (of, json, told) in [
         (json!(["string", "float"]), "0.123456789012", ":0.12345679}"),
         (json!([text, more]), r#"{"at":1}"#, r#"{"at":1,"by":0}"#),
-        (json!([on, off]), r#"{"at":1}"#, "at a: it can be both On and Off"),
+        (
+            json!([on, off]),
+            r#"{"at":1}"#,
+            "at a: the value matches both On and Off",
+        ),
     ] {
         let written = written(&of, json);
         assert!(written.contains(told), "{of} of {json}: {written}");

@@ -158,7 +158,7 @@ impl Comparison<'_> {
         for one in types.each() {
             let mut shown = Err(narrower(
                 "SUM_TYPE_NARROWED",
-                format!("no branch of the reader takes {one}"),
+                format!("no branch of the reader accepts {one}"),
             ));
             for branch in branches.iter().map(|id| reader.to(*id)) {
                 self.budget.spend(1)?;
@@ -196,7 +196,7 @@ impl Comparison<'_> {
                 is_accepted = is_accepted || fits(reader.to(*id))?;
             }
             if !is_accepted {
-                let reason = format!("the reader does not take {}", clipped(text));
+                let reason = format!("the reader does not accept {}", clipped(text));
                 return Err(narrower("ENUM_ARRAY_NARROWED", reason));
             }
         }

@@ -58,7 +58,12 @@ impl<'v> Compiler<'v> {
             Value::Bool(true) => return Ok(ANY),
             Value::Bool(false) => return Ok(NEVER),
             Value::Object(_) => {}
-            other => return Err(format!("a schema is an object or a boolean, not {}", Types::of(other))),
+            other => {
+                return Err(format!(
+                    "a schema must be an object or a boolean, not {}",
+                    Types::of(other)
+                ));
+            }
         }
         if let Some(id) = self.known.get(&std::ptr::from_ref(json)) {
             return Ok(*id);
@@ -71,7 +76,7 @@ impl<'v> Compiler<'v> {
 
     pub(super) fn add(&mut self, node: Node) -> Result<Id, String> {
         if self.nodes.len() == MAX_NODES {
-            return Err(format!("it has more than {MAX_NODES} schemas in it"));
+            return Err(format!("the schema has more than {MAX_NODES} subschemas"));
         }
         self.nodes.push(node);
         Ok(self.nodes.len() - 1)

@@ -22,7 +22,7 @@ impl<'v> Keywords<'_, 'v> {
     pub(super) fn node(mut self) -> Result<Node, String> {
         let mut all_of = Vec::new();
         for keyword in REFERENCES {
-            if let Some(reference) = self.get(keyword, "text", Value::as_str)? {
+            if let Some(reference) = self.get(keyword, "string", Value::as_str)? {
                 let target = self.compiler.resolver.find(reference, &self.scope)?;
                 all_of.push(self.id_of(target)?);
             }
@@ -36,16 +36,16 @@ impl<'v> Keywords<'_, 'v> {
             });
         }
         all_of.extend(self.several("allOf")?);
-        let multiple_of = self.get("multipleOf", "number above 0", |it| {
+        let multiple_of = self.get("multipleOf", "positive number", |it| {
             it.as_number().filter(|it| float(it) > 0.0)
         })?;
-        let pattern = self.get("pattern", "text", Value::as_str)?;
+        let pattern = self.get("pattern", "string", Value::as_str)?;
         let condition = match self.one("if")? {
             Some(test) => Some([test, self.one("then")?.unwrap_or(ANY), self.one("else")?.unwrap_or(ANY)]),
             None => None,
         };
         let mut node = Node {
-            types: self.get("type", "type of JSON", types)?.unwrap_or_default(),
+            types: self.get("type", "JSON type", types)?.unwrap_or_default(),
             values: self.values()?,
             minimum: self.bound("minimum", "exclusiveMinimum", Ordering::Greater)?,
             maximum: self.bound("maximum", "exclusiveMaximum", Ordering::Less)?,
@@ -84,7 +84,7 @@ impl<'v> Keywords<'_, 'v> {
     fn object(&mut self) -> Result<Object, String> {
         let mut object = Object {
             count: self.count("minProperties", "maxProperties", 0)?,
-            required: self.get("required", "list of names", names)?.unwrap_or_default(),
+            required: self.get("required", "array of names", names)?.unwrap_or_default(),
             rest: self.one("additionalProperties")?,
             names: self.one("propertyNames")?,
             unevaluated: self.one("unevaluatedProperties")?,
@@ -119,7 +119,7 @@ impl<'v> Keywords<'_, 'v> {
     }
 
     fn values(&self) -> Result<Option<BTreeSet<String>>, String> {
-        let listed = self.get("enum", "list", Value::as_array)?;
+        let listed = self.get("enum", "array", Value::as_array)?;
         let listed: Option<BTreeSet<_>> = listed.map(|values| values.iter().map(key).collect());
         let Some(only) = self.json.get("const").map(key) else {
             return Ok(listed);
@@ -162,7 +162,7 @@ impl<'v> Keywords<'_, 'v> {
     }
 
     fn several(&mut self, keyword: &str) -> Result<Vec<Id>, String> {
-        let list = self.get(keyword, "list of schemas", |it| {
+        let list = self.get(keyword, "array of schemas", |it| {
             it.as_array().filter(|list| !list.is_empty())
         })?;
         self.each(list.map_or(&[], Vec::as_slice))
@@ -185,7 +185,7 @@ impl<'v> Keywords<'_, 'v> {
     }
 
     fn get<T>(&self, keyword: &str, what: &str, read: impl Fn(&'v Value) -> Option<T>) -> Result<Option<T>, String> {
-        let read = |json| read(json).ok_or_else(|| format!("'{keyword}' is no {what}"));
+        let read = |json| read(json).ok_or_else(|| format!("'{keyword}' is not a valid {what}"));
         self.json.get(keyword).map(read).transpose()
     }
 }

@@ -109,7 +109,7 @@ impl Count {
 impl Json {
     pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, Forms), Invalid> {
         let read =
-            |text| serde_json::from_str::<Value>(text).map_err(|error| Invalid(format!("it is no JSON: {error}")));
+            |text| serde_json::from_str::<Value>(text).map_err(|error| Invalid(format!("invalid JSON: {error}")));
         let root = read(text)?;
         let others = sources.iter().map(|source| Ok((source.name, read(source.text)?)));
         let others = others.collect::<Result<Vec<_>, Invalid>>()?;

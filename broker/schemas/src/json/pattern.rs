@@ -36,7 +36,8 @@ impl Pattern {
             .checked_sub(weight(text))
             .filter(|_| text.len() <= MAX_PATTERN_BYTES);
         *room = left.ok_or_else(|| refused("is too large, alone or with the others"))?;
-        let translated = jsonschema_regex::to_rust_regex(text).map_err(|()| refused("is no regular expression"))?;
+        let translated =
+            jsonschema_regex::to_rust_regex(text).map_err(|()| refused("is not a valid regular expression"))?;
         let mut linear = regex::RegexBuilder::new(&translated);
         let engine = match linear.size_limit(AUTOMATON_BYTES).dfa_size_limit(LEARNED_BYTES).build() {
             Ok(regex) => Engine::Linear(regex),
@@ -46,7 +47,9 @@ impl Pattern {
                     .delegate_size_limit(AUTOMATON_BYTES)
                     .delegate_dfa_size_limit(LEARNED_BYTES)
                     .build();
-                Engine::Backtracking(Box::new(built.map_err(|_| refused("is no regular expression"))?))
+                Engine::Backtracking(Box::new(
+                    built.map_err(|_| refused("is not a valid regular expression"))?,
+                ))
             }
             Err(_) => return Err(refused("is too large")),
         };

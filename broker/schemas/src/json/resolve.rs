@@ -69,7 +69,7 @@ impl<'v> Resolver<'v> {
         });
         found.ok_or_else(|| {
             let reference = clipped(reference);
-            format!("the $ref '{reference}' leads nowhere: nothing is fetched, so register what it means, and name it in references")
+            format!("cannot resolve $ref '{reference}': remote schemas are not fetched, so register the target and list it in references")
         })
     }
 
@@ -105,7 +105,7 @@ impl<'v> Resolver<'v> {
 /// An address as seen from another.
 fn joined(base: &str, address: &str) -> Result<String, String> {
     if base.len() + address.len() > MAX_ADDRESS_BYTES {
-        return Err(format!("an address has more than {MAX_ADDRESS_BYTES} bytes"));
+        return Err(format!("a URI exceeds {MAX_ADDRESS_BYTES} bytes"));
     }
     if address.is_empty() {
         return Ok(base.to_owned());

@@ -99,12 +99,12 @@ fn references_lead_to_what_is_registered_and_nowhere_else() {
         assert_eq!(check(&schema, &json!({"zip": 1})), Ok(()));
         assert_eq!(
             check(&schema, &json!({"zip": "1"})).unwrap_err().to_string(),
-            "at zip: it is string, not integer"
+            "at zip: found string, expected integer"
         );
     }
     for reference in ["https://example.invalid/other.json", "file:///other.json", "#/nothing"] {
         let refused = Schema::parse(Format::Json, &json!({"$ref": reference}).to_string(), &sources);
-        assert!(refused.unwrap_err().to_string().contains("leads nowhere"));
+        assert!(refused.unwrap_err().to_string().contains("cannot resolve $ref"));
     }
 }
 

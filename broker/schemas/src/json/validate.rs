@@ -65,39 +65,34 @@ impl Checker<'_> {
     /// What a node says without any other.
     fn alone(&mut self, node: &Node, value: &Value) -> Result<()> {
         let kind = Types::of(value);
-        holds(node.types != Types::NONE, "the schema allows nothing here")?;
+        holds(node.types != Types::NONE, "the schema allows no value here")?;
         if !node.types.meets(kind) {
-            return Err(mismatch(format!("it is {kind}, not {}", node.types)));
+            return Err(mismatch(format!("found {kind}, expected {}", node.types)));
         }
         if let Some(values) = &node.values {
             holds(
                 values.contains(&self.key(value)?),
-                "it is none of the values that are allowed",
+                "the value is not allowed by enum or const",
             )?;
         }
         match value {
             Value::Number(number) => {
-                holds(
-                    is_within(number, &node.minimum, Ordering::Greater),
-                    "it is below the minimum",
-                )?;
-                holds(
-                    is_within(number, &node.maximum, Ordering::Less),
-                    "it is above the maximum",
-                )?;
+                holds(is_within(number, &node.minimum, Ordering::Greater), "below the minimum")?;
+                holds(is_within(number, &node.maximum, Ordering::Less), "above the maximum")?;
                 let fits = node.multiple_of.as_ref().is_none_or(|of| is_multiple(number, of));
-                holds(fits, "it is no multiple of what it has to be")
+                holds(fits, "violates multipleOf")
             }
             Value::String(text) => {
                 self.budget.spend_on(text.len())?;
                 holds(
                     node.length.has(text.chars().count() as u64),
-                    "the text is too short or too long",
+                    "violates minLength or maxLength",
                 )?;
                 match node.pattern.map(|place| &self.schema.patterns[place]) {
-                    Some(pattern) if !pattern.matches(text, self.budget)? => {
-                        Err(mismatch(format!("it does not match '{}'", clipped(&pattern.text))))
-                    }
+                    Some(pattern) if !pattern.matches(text, self.budget)? => Err(mismatch(format!(
+                        "does not match the pattern '{}'",
+                        clipped(&pattern.text)
+                    ))),
                     _ => Ok(()),
                 }
             }
@@ -125,14 +120,14 @@ impl Checker<'_> {
         if !node.any_of.is_empty() {
             let enough = if seen.is_empty() { 1 } else { usize::MAX };
             let fitting = self.fitting(&node.any_of, enough, value, seen, depth)?;
-            holds(fitting > 0, "it fits none of anyOf")?;
+            holds(fitting > 0, "matches no schema in anyOf")?;
         }
         if !node.one_of.is_empty() {
             let fitting = self.fitting(&node.one_of, 2, value, seen, depth)?;
-            holds(fitting == 1, "it fits none of oneOf, or several")?;
+            holds(fitting == 1, "must match exactly one schema in oneOf")?;
         }
         if let Some(id) = node.not {
-            holds(!self.fits(id, value, &mut [], depth)?, "it is what 'not' rules out")?;
+            holds(!self.fits(id, value, &mut [], depth)?, "matches the schema in 'not'")?;
         }
         if let Some([test, then, otherwise]) = node.condition {
             let id = if self.fits(test, value, seen, depth)? {
@@ -165,10 +160,7 @@ impl Checker<'_> {
     }
 
     fn list(&mut self, list: &List, elements: &[Value], seen: &mut Evaluated, depth: usize) -> Result<()> {
-        holds(
-            list.count.has(elements.len() as u64),
-            "it has too few or too many elements",
-        )?;
+        holds(list.count.has(elements.len() as u64), "violates minItems or maxItems")?;
         let (mut keys, mut contained) = (HashSet::new(), 0);
         for (place, element) in elements.iter().enumerate() {
             self.budget.spend(1)?;
@@ -185,11 +177,11 @@ impl Checker<'_> {
             }
             holds(
                 !list.is_unique || keys.insert(self.key(element)?),
-                "it has an element twice",
+                "violates uniqueItems",
             )?;
         }
         let has_enough = list.contains.is_none_or(|(_, count)| count.has(contained));
-        holds(has_enough, "too few or too many elements are what 'contains' says")
+        holds(has_enough, "too few or too many items match 'contains'")
     }
 
     fn object(
@@ -199,19 +191,16 @@ impl Checker<'_> {
         seen: &mut Evaluated,
         depth: usize,
     ) -> Result<()> {
-        holds(
-            object.count.has(members.len() as u64),
-            "it has too few or too many properties",
-        )?;
+        holds(object.count.has(members.len() as u64), "too few or too many properties")?;
         for name in &object.required {
             self.budget.spend_on(name.len())?;
-            holds(members.contains_key(name), "it is required, and missing").map_err(|it| it.inside(name))?;
+            holds(members.contains_key(name), "required, but missing").map_err(|it| it.inside(name))?;
         }
         for (place, (name, member)) in members.iter().enumerate() {
             self.budget.spend_on(name.len())?;
             if let Some(id) = object.names {
                 let is_allowed = self.fits(id, &Value::from(name.as_str()), &mut [], depth)?;
-                holds(is_allowed, "no property may have this name").map_err(|it| it.inside(name))?;
+                holds(is_allowed, "the name violates propertyNames").map_err(|it| it.inside(name))?;
             }
             for id in self.schemas_of(object, name)? {
                 holds(id != NEVER, "the schema has no such property").map_err(|it| it.inside(name))?;

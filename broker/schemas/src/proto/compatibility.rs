@@ -28,7 +28,7 @@ impl Proto {
         let (package, written) = (self.0.package_name(), writer.0.package_name());
         if package != written {
             return Ok(vec![format!(
-                "PACKAGE_CHANGED: the reader's is '{package}', the writer's '{written}'"
+                "PACKAGE_CHANGED: the reader's package is '{package}', the writer's is '{written}'"
             )]);
         }
         let (mut comparison, mut seen) = (Comparison::default(), HashSet::new());
@@ -57,7 +57,7 @@ impl Comparison {
     fn message(&mut self, read: &MessageDescriptor, written: &MessageDescriptor) {
         for field in read.fields().filter(FieldDescriptor::is_required) {
             if !written.get_field(field.number()).is_some_and(|it| it.is_required()) {
-                self.note("REQUIRED_FIELD_ADDED", field.full_name(), "the writer may leave it out");
+                self.note("REQUIRED_FIELD_ADDED", field.full_name(), "the writer may omit it");
             }
         }
         let oneofs: HashSet<_> = read.oneofs().map(|oneof| oneof.name().to_owned()).collect();
@@ -71,7 +71,7 @@ impl Comparison {
                     self.note(
                         "ONEOF_FIELD_REMOVED",
                         field.full_name(),
-                        "the reader would take its oneof for empty",
+                        "the reader would see its oneof as unset",
                     );
                 }
                 None => {}
@@ -108,7 +108,7 @@ impl Comparison {
                 return self.note(
                     "FIELD_NUMERIC_LABEL_CHANGED",
                     field.full_name(),
-                    "a list cannot be read as one number",
+                    "a repeated number cannot be read as a single number",
                 );
             }
             _ => return,

@@ -36,11 +36,11 @@ pub(super) fn text(text: &str, sources: &[Source<'_>]) -> Result<FileDescriptor,
 }
 
 pub(super) fn descriptor(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
-    let unreadable = |error| format!("it is base64, and no descriptor of a file: {error}");
+    let unreadable = |error| format!("the schema is base64, but not a file descriptor: {error}");
     let described = DynamicMessage::decode(FileDescriptorProto::default().descriptor(), bytes.as_slice());
     if has_raw_options(&described.map_err(unreadable)?) {
         return Err(
-            "its options are not interpreted: send the descriptor as protoc writes it, or the .proto".to_owned(),
+            "the descriptor has uninterpreted options: send it as protoc writes it, or send the .proto".to_owned(),
         );
     }
     // Of two names the last one counts.
@@ -60,13 +60,13 @@ fn compile(own: File, sources: &[Source<'_>]) -> Result<FileDescriptor, String> 
     let mut compiler = Compiler::with_file_resolver(Files { own, others });
     compiler.open_file(NAME).map_err(told)?;
     let file = compiler.descriptor_pool().get_file_by_name(NAME);
-    file.ok_or_else(|| "it is no file of Protobuf".to_owned())
+    file.ok_or_else(|| "not a Protobuf file".to_owned())
 }
 
 fn parse(name: &str, text: &str) -> Result<File, String> {
     if nesting(text) > MAX_NESTING {
         return Err(format!(
-            "it has more than {MAX_NESTING} levels of brackets, or parts in a name"
+            "the schema has more than {MAX_NESTING} levels of brackets, or parts in a name"
         ));
     }
     File::from_source(name, text).map_err(told)
@@ -77,7 +77,7 @@ fn told(error: Error) -> String {
     let text = format!("{error:?}");
     let text = text.strip_prefix("default:").unwrap_or(&text).trim_start();
     match error.is_file_not_found() {
-        true => format!("{text}: nothing is fetched, so register it, and name it in references"),
+        true => format!("{text}: imports are not fetched, so register the file and list it in references"),
         false => text.to_owned(),
     }
 }

@@ -137,10 +137,7 @@ impl Writer<'_> {
             let other = oneof.and_then(|oneof| chosen.insert(oneof, name.clone()));
             let twice = fields.insert(field.number(), (field, member));
             if let Some(other) = other.or(twice.map(|(field, _)| field.json_name().to_owned())) {
-                let why = format!(
-                    "it cannot stand beside {}: leave one out, or set it to null",
-                    clipped(&other)
-                );
+                let why = format!("conflicts with {}: omit one, or set it to null", clipped(&other));
                 return Err(mismatch(why).inside(&name));
             }
         }

@@ -38,7 +38,7 @@ pub(super) fn untagged<'b>(bytes: &mut &'b [u8], wire: WireType) -> Result<Item<
         WireType::SixtyFourBit => (u64::from_le_bytes(fixed(bytes)?), &[]),
         WireType::ThirtyTwoBit => (u32::from_le_bytes(fixed(bytes)?).into(), &[]),
         WireType::LengthDelimited => (0, varint(bytes).and_then(|len| take(bytes, len))?),
-        WireType::StartGroup | WireType::EndGroup => return Err(mismatch("a group ends that has not begun")),
+        WireType::StartGroup | WireType::EndGroup => return Err(mismatch("end-group tag without a start-group tag")),
     };
     Ok(Item { wire, bits, bytes })
 }
@@ -47,7 +47,7 @@ fn tag(bytes: &mut &[u8]) -> Result<(u32, WireType)> {
     let tag = varint(bytes)?;
     match (tag >> 3, WireType::try_from(tag & 7)) {
         (number @ 1..=MAX_NUMBER, Ok(wire)) => Ok((number as u32, wire)),
-        _ => Err(mismatch(format!("{tag} is no tag of a field"))),
+        _ => Err(mismatch(format!("invalid field tag {tag}"))),
     }
 }
 

@@ -45,7 +45,7 @@ impl Proto {
         // The libraries trust descriptors more than those of strangers deserve.
         let parsed = std::panic::catch_unwind(parse);
         parsed
-            .unwrap_or_else(|_| Err("its parts do not fit together".to_owned()))
+            .unwrap_or_else(|_| Err("the descriptor is inconsistent".to_owned()))
             .map_err(Invalid)
     }
 

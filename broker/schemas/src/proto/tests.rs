@@ -168,12 +168,12 @@ fn messages_are_shown_and_what_is_none_says_where() {
         (
             &wide,
             &b"\0\x4a\x02\x20\x01"[..],
-            "at next.card: it is not written as a string",
+            "at next.card: wrong wire type for string",
         ),
-        (&wide, b"\0\x22\x01\xff", "at card: the text is no UTF-8"),
-        (&wide, b"\0\x22\x05", "the bytes end too early"),
-        (&wide, b"\x02\x02", "the schema has no message at the places [1]"),
-        (&old, b"\0", "at name: it is required, and missing"),
+        (&wide, b"\0\x22\x01\xff", "at card: a string is not valid UTF-8"),
+        (&wide, b"\0\x22\x05", "unexpected end of data"),
+        (&wide, b"\x02\x02", "the schema has no message with the indexes [1]"),
+        (&old, b"\0", "at name: required, but missing"),
     ] {
         assert_eq!(shown(schema, payload).unwrap_err().to_string(), why);
     }
@@ -267,16 +267,12 @@ fn rows_are_written_whole_or_refused() {
             r#"{"@type":"google.protobuf.Timestamp"}"#,
             "no message with the full name",
         ),
-        (
-            &wide,
-            r#"{"card":"c","state":"NEW"}"#,
-            "at state: it cannot stand beside card",
-        ),
-        (&wide, r#"{"ID":1,"id":2}"#, "cannot stand beside"),
+        (&wide, r#"{"card":"c","state":"NEW"}"#, "at state: conflicts with card"),
+        (&wide, r#"{"ID":1,"id":2}"#, "conflicts with"),
         (&wide, r#"{"next":{"marks":[-1]}}"#, "at next.marks.0: -1 is not"),
         (&wide, r#"{"lines":{"x":{}}}"#, "at lines.x: "),
         (&wide, r#"{"size":1}"#, "at size: the schema has no such field"),
-        (&old, "{}", "at name: it is required"),
+        (&old, "{}", "at name: required"),
         (&two, r#"{"b":1}"#, "several messages"),
     ] {
         let written = write(schema, json, None);

@@ -26,7 +26,9 @@ impl Proto {
         budget: &mut WorkBudget,
     ) -> Result<(MessageDescriptor, &'b [u8])> {
         let places = places(&mut payload)?;
-        let mut outcome = Err(mismatch(format!("the schema has no message at the places {places:?}")));
+        let mut outcome = Err(mismatch(format!(
+            "the schema has no message with the indexes {places:?}"
+        )));
         // Serializers differ in whether the entries of maps count among the messages within another.
         for counts_entries in [true, false] {
             if let Some(named) = self.message_at(&places, counts_entries, budget)? {
@@ -61,7 +63,7 @@ impl Proto {
 
 /// Takes the place of a message in its file, and in each message around it. None at all stands for the first.
 fn places(payload: &mut &[u8]) -> Result<Vec<usize>> {
-    let wrong = || mismatch("it does not begin with the place of its message in the schema");
+    let wrong = || mismatch("the payload does not begin with valid message indexes");
     let mut number = || {
         varint(payload)
             .ok()
@@ -101,7 +103,7 @@ fn message(of: &MessageDescriptor, mut bytes: &[u8], budget: &mut WorkBudget, de
         .fields()
         .find(|field| field.is_required() && !present.contains(&field.number()))
     {
-        Some(field) => Err(mismatch("it is required, and missing").inside(field.name())),
+        Some(field) => Err(mismatch("required, but missing").inside(field.name())),
         None => Ok(()),
     }
 }
@@ -129,7 +131,7 @@ fn value(
     }
     match &kind {
         _ if item.wire != wire => Err(mismatch(format!(
-            "it is not written as a {}",
+            "wrong wire type for {}",
             super::print::name_of(&kind)
         ))),
         Kind::Message(inner) => message(inner, item.bytes, budget, depth),

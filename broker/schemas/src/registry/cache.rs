@@ -119,7 +119,7 @@ impl<'s> References<'s> {
             if height > MAX_REFERENCE_DEPTH || self.sources.len() > MAX_REFERENCES || self.bytes > MAX_REFERENCED_BYTES
             {
                 return Err(Invalid(format!(
-                    "it refers to more than {MAX_REFERENCES} schemas, {MAX_REFERENCE_DEPTH} in a row, or {MAX_REFERENCED_BYTES} bytes"
+                    "the references exceed {MAX_REFERENCES} schemas, {MAX_REFERENCE_DEPTH} levels, or {MAX_REFERENCED_BYTES} bytes"
                 )));
             }
         }
@@ -141,7 +141,7 @@ impl<'s> References<'s> {
             .ok_or_else(|| {
                 let (subject, version, format) = (clipped(&to.subject), to.version, from.schema_type);
                 Invalid(format!(
-                    "it refers to version {version} of '{subject}', where there is no {format} schema"
+                    "referenced version {version} of '{subject}' does not exist, or is not of type {format}"
                 ))
             })?;
         let height = self.add(state, target, depth + 1)?;

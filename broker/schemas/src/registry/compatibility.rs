@@ -86,7 +86,7 @@ impl Context<'_> {
         let with = |(number, version)| {
             let old = match self.parsed.of(self.state, version) {
                 Ok(old) => old,
-                Err(invalid) => return vec![format!("version {number} cannot be parsed here: {invalid}")],
+                Err(invalid) => return vec![format!("version {number} cannot be parsed: {invalid}")],
             };
             let mut reasons = Vec::new();
             if level.reads_earlier() {

@@ -21,11 +21,11 @@ impl Context<'_> {
             (false, true) => vec![key.with(json!({"subject": subject, "version": last}))],
             (true, false) => [self.removals(subject, &numbers), self.state.removal(&key)].concat(),
             (false, false) => {
-                let reason = format!("Subject '{subject}' is deleted softly already: permanent=true removes it");
+                let reason = format!("Subject '{subject}' is already soft-deleted: use permanent=true to remove it");
                 return Err(Code::SubjectIsDeleted.because(reason));
             }
             (true, true) => {
-                let reason = format!("Subject '{subject}' has to be deleted without permanent=true first");
+                let reason = format!("Subject '{subject}' must be soft-deleted before it is permanently deleted");
                 return Err(Code::SubjectIsNotDeleted.because(reason));
             }
         };
@@ -47,11 +47,12 @@ impl Context<'_> {
             (true, true) => self.removals(subject, &[number]),
             (false, true) => {
                 let reason =
-                    format!("Version {number} of '{subject}' is deleted softly already: permanent=true removes it");
+                    format!("Version {number} of '{subject}' is already soft-deleted: use permanent=true to remove it");
                 return Err(Code::VersionIsDeleted.because(reason));
             }
             (true, false) => {
-                let reason = format!("Version {number} of '{subject}' has to be deleted without permanent=true first");
+                let reason =
+                    format!("Version {number} of '{subject}' must be soft-deleted before it is permanently deleted");
                 return Err(Code::VersionIsNotDeleted.because(reason));
             }
         };
@@ -80,7 +81,7 @@ impl Context<'_> {
         };
         match referring.into_iter().find(stays) {
             Some((.., Version { id, .. })) => Err(Code::IsReferenced.because(format!(
-                "The schema with the id {id} refers to it: delete that first{}",
+                "Schema {id} references it: delete that schema first{}",
                 if is_permanent { ", permanently" } else { "" }
             ))),
             None => Ok(()),

@@ -79,7 +79,7 @@ impl ApiError {
     pub(super) fn invalid_version(text: &str) -> Self {
         let text = clipped(text);
         Code::InvalidVersion.because(format!(
-            "'{text}' is no version: that is a number from 1 to 2147483647, or latest"
+            "Invalid version '{text}': use a number from 1 to 2147483647, or latest"
         ))
     }
 }

@@ -63,7 +63,9 @@ impl<'c> Context<'c> {
                 .demand(Need::Read, Some(subject))
                 .map(|()| version)
                 .map_err(|_| {
-                    Code::Denied.because(format!("Schema {id} is of no subject whose topic you may describe"))
+                    Code::Denied.because(format!(
+                        "Schema {id} belongs to no subject whose topic you are authorized to describe"
+                    ))
                 })?,
         };
         let listed = uses.iter().filter(|(.., it)| self.with_deleted() || !it.is_deleted);

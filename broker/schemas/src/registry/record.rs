@@ -127,7 +127,7 @@ fn format<'de, D: Deserializer<'de>>(from: D) -> Result<Format, D::Error> {
         "" | "AVRO" => Ok(Format::Avro),
         "JSON" => Ok(Format::Json),
         "PROTOBUF" => Ok(Format::Protobuf),
-        _ => Err(serde::de::Error::custom("schemaType is AVRO, JSON or PROTOBUF")),
+        _ => Err(serde::de::Error::custom("schemaType must be AVRO, JSON or PROTOBUF")),
     }
 }
 

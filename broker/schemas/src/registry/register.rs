@@ -45,7 +45,7 @@ impl Submission {
         } = context.request.body(Code::InvalidSchema)?;
         if definition.schema.len() > MAX_SCHEMA_BYTES || definition.bytes_beside() > MAX_BESIDE_BYTES {
             return Err(Code::SchemaTooLarge.because(format!(
-                "A schema has {MAX_SCHEMA_BYTES} bytes at most, its references, metadata and rules {MAX_BESIDE_BYTES}"
+                "A schema is limited to {MAX_SCHEMA_BYTES} bytes, and its references, metadata and rules to {MAX_BESIDE_BYTES}"
             )));
         }
         for reference in &mut definition.references {
@@ -114,14 +114,12 @@ impl Context<'_> {
             .map_or(0, |(number, _)| number);
         let next = last
             .checked_add(1)
-            .ok_or_else(|| Code::NotPermitted.because("The subject's versions are used up"));
+            .ok_or_else(|| Code::NotPermitted.because("The subject has no version numbers left"));
         let version = submitted.version.map_or(next.clone(), Ok)?;
         let (id, definition) = match (imports, submitted.id) {
             (true, Some(id)) => (id, self.imported(subject, version, id, &submitted)?),
             (true, None) => {
-                return Err(
-                    Code::NotPermitted.because(format!("Subject '{subject}' is in the mode IMPORT: name an id"))
-                );
+                return Err(Code::NotPermitted.because(format!("Subject '{subject}' is in IMPORT mode: specify an id")));
             }
             (false, None) if next == Ok(version) => {
                 self.check_compatible(subject, &submitted.schema)?;
@@ -134,7 +132,7 @@ impl Context<'_> {
             }
             (false, _) => {
                 let reason =
-                    format!("Subject '{subject}' is not in the mode IMPORT: the registry gives its ids and versions");
+                    format!("Subject '{subject}' is not in IMPORT mode, so the registry assigns ids and versions");
                 return Err(Code::NotPermitted.because(reason));
             }
         };
@@ -166,7 +164,7 @@ impl Context<'_> {
         }
         let id = self.state.last_id.checked_add(1);
         Ok((
-            id.ok_or_else(|| Code::NotPermitted.because("The ids are used up"))?,
+            id.ok_or_else(|| Code::NotPermitted.because("No schema ids are left"))?,
             &submitted.definition,
         ))
     }
@@ -182,12 +180,12 @@ impl Context<'_> {
         // An id that is below the last may be one of another's, whose records would be read by this schema.
         self.permissions.demand(Need::Configure, None)?;
         if self.state.version(subject, number).is_some_and(|it| it.id != id) {
-            return Err(Code::NotPermitted.because(format!("Version {number} of '{subject}' has another id")));
+            return Err(Code::NotPermitted.because(format!("Version {number} of '{subject}' has a different id")));
         }
         match self.state.uses(id).next() {
             None => Ok(&submitted.definition),
             Some((.., known)) if submitted.is(self, known) => Ok(&known.stored.definition),
-            Some(_) => Err(Code::NotPermitted.because(format!("The id {id} is another schema's"))),
+            Some(_) => Err(Code::NotPermitted.because(format!("Id {id} belongs to a different schema"))),
         }
     }
 
@@ -199,7 +197,7 @@ impl Context<'_> {
         };
         match references.iter().find(is_deleted).filter(|_| !imports) {
             Some(to) => Err(ApiError::invalid(format!(
-                "it refers to version {} of '{}', which is deleted",
+                "referenced version {} of '{}' is deleted",
                 to.version, to.subject
             ))),
             None => Ok(()),
@@ -209,11 +207,14 @@ impl Context<'_> {
     fn check_room(&self, subject: &str) -> Result<(), ApiError> {
         let sizes = self.state.all().map(|(subject, _, it)| subject.len() + it.stored.bytes);
         let (count, bytes) = sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
-        match count < MAX_ALL_VERSIONS && bytes < MAX_ALL_BYTES && self.state.versions(subject, true).count() < MAX_VERSIONS {
+        match count < MAX_ALL_VERSIONS
+            && bytes < MAX_ALL_BYTES
+            && self.state.versions(subject, true).count() < MAX_VERSIONS
+        {
             true => Ok(()),
             false => Err(Code::NotPermitted.because(format!(
-                "A subject has {MAX_VERSIONS} versions at most, the registry {MAX_ALL_VERSIONS} and {MAX_ALL_BYTES} bytes: delete \
-                 some permanently"
+                "A subject is limited to {MAX_VERSIONS} versions, and the registry to {MAX_ALL_VERSIONS} versions and \
+                 {MAX_ALL_BYTES} bytes: permanently delete some"
             ))),
         }
     }

@@ -92,7 +92,7 @@ impl Request {
     pub(super) fn body<T: DeserializeOwned>(&self, unfitting: Code) -> Result<T, ApiError> {
         serde_json::from_slice(&self.body).map_err(|error| {
             let code = if error.is_data() { unfitting } else { Code::BadRequest };
-            code.because(format!("The request's body does not read: {error}"))
+            code.because(format!("Cannot parse the request body: {error}"))
         })
     }
 }
@@ -101,11 +101,11 @@ impl Request {
 pub(super) fn subject(segment: &str) -> Result<&str, ApiError> {
     let name = segment.strip_prefix(DEFAULT_CONTEXT).unwrap_or(segment);
     if name.starts_with(IN_CONTEXT) || name.starts_with(ANY_CONTEXT) {
-        return Err(Code::InvalidSubject.because("Contexts are not served: name the subject without one"));
+        return Err(Code::InvalidSubject.because("Contexts are not supported: use a subject name without one"));
     }
     match name.is_empty() || name.len() > MAX_SUBJECT_BYTES || name.contains(char::is_control) {
         true => Err(Code::InvalidSubject.because(format!(
-            "A subject's name has 1 to {MAX_SUBJECT_BYTES} bytes, and no control characters"
+            "A subject name must have 1 to {MAX_SUBJECT_BYTES} bytes and no control characters"
         ))),
         false => Ok(name),
     }
@@ -125,5 +125,5 @@ fn decoded(text: &str) -> Result<String, ApiError> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded
         .map(Into::into)
-        .map_err(|_| Code::BadRequest.because("The path or the query is no UTF-8"))
+        .map_err(|_| Code::BadRequest.because("The path or query is not valid UTF-8"))
 }

@@ -58,7 +58,7 @@ pub fn decide(
             ["subjects" | "schemas" | "config" | "mode"]
             | ["subjects" | "config" | "mode", _]
             | ["subjects", _, "versions", ..],
-        ) => Err(Code::NoSuchMethod.because(format!("This path takes no {method}"))),
+        ) => Err(Code::NoSuchMethod.because(format!("Method {method} is not allowed for this path"))),
         _ => Err(no_such_path()),
     }
 }

@@ -10,7 +10,7 @@ use super::{ApiError, Code, Context, Outcome, changed, told};
 
 /// Configs and modes together.
 const MAX_SETTINGS: usize = 200_000;
-const LEVELS: &str = "NONE, BACKWARD, FORWARD or FULL, the last three also with _TRANSITIVE";
+const LEVELS: &str = "NONE, BACKWARD, FORWARD or FULL, the last three optionally with _TRANSITIVE";
 const MODES: &str = "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -61,7 +61,7 @@ impl Context<'_> {
                 "compatibility" | "compatibilityLevel" => {
                     *value = in_capitals(value);
                     Level::deserialize(&*value)
-                        .map_err(|_| Code::InvalidLevel.because(format!("A compatibility level is {LEVELS}")))?;
+                        .map_err(|_| Code::InvalidLevel.because(format!("The compatibility level must be {LEVELS}")))?;
                     "compatibilityLevel"
                 }
                 "normalize" if value.is_boolean() => "normalize",
@@ -69,14 +69,14 @@ impl Context<'_> {
                 _ if *value == false || *value == "" => continue,
                 _ => {
                     return Err(
-                        Code::NotPermitted.because("A config has compatibility and normalize here, and nothing else")
+                        Code::NotPermitted.because("Only the compatibility and normalize settings are supported")
                     );
                 }
             };
             config.insert(kept_as.to_owned(), value.clone());
         }
         if asked.is_empty() {
-            return Err(Code::InvalidLevel.because(format!("Send compatibility: {LEVELS}")));
+            return Err(Code::InvalidLevel.because(format!("Set compatibility to {LEVELS}")));
         }
         self.writable(subject)?;
         self.set("SetSchemaConfig", (Kind::Config, subject), config.into(), asked.into())
@@ -85,14 +85,15 @@ impl Context<'_> {
     pub(super) fn set_mode(&self, subject: Option<&str>) -> Outcome {
         let asked: Settings = self.request.body(Code::InvalidMode)?;
         let name = asked.get("mode").map(in_capitals).unwrap_or_default();
-        let mode = Mode::deserialize(&name).map_err(|_| Code::InvalidMode.because(format!("A mode is {MODES}")))?;
+        let mode =
+            Mode::deserialize(&name).map_err(|_| Code::InvalidMode.because(format!("The mode must be {MODES}")))?;
         let has_schemas = || {
             self.state
                 .all()
                 .any(|(of, _, it)| !it.is_deleted && subject.is_none_or(|subject| subject == of))
         };
         if mode == Mode::Import && self.writable(subject) != Ok(mode) && !self.request.says("force") && has_schemas() {
-            return Err(Code::NotPermitted.because("There are schemas already: import beside them with force=true"));
+            return Err(Code::NotPermitted.because("Schemas already exist: use force=true to import alongside them"));
         }
         let said = json!({"mode": name});
         self.set("SetSchemaMode", (Kind::Mode, subject), said.clone(), said)
@@ -116,7 +117,9 @@ impl Context<'_> {
 
     fn set(&self, what: &'static str, (kind, subject): (Kind, Option<&str>), kept: Value, answer: Value) -> Outcome {
         if self.state.settings_count() >= MAX_SETTINGS && self.state.settings(kind, subject).is_none() {
-            return Err(Code::NotPermitted.because(format!("There are {MAX_SETTINGS} configs and modes: delete some")));
+            return Err(Code::NotPermitted.because(format!(
+                "The limit of {MAX_SETTINGS} configs and modes is reached: delete some"
+            )));
         }
         changed(what, subject, vec![Key::new(kind, subject, None).with(kept)], answer)
     }
@@ -126,9 +129,9 @@ impl Context<'_> {
         match subject.filter(|_| self.state.settings(kind, subject).is_none()) {
             None => Ok(self.in_force(kind, subject)),
             Some(subject) if kind == Kind::Mode => {
-                Err(Code::NoMode.because(format!("Subject '{subject}' has no mode of its own")))
+                Err(Code::NoMode.because(format!("Subject '{subject}' has no subject-level mode")))
             }
-            Some(subject) => Err(Code::NoConfig.because(format!("Subject '{subject}' has no config of its own"))),
+            Some(subject) => Err(Code::NoConfig.because(format!("Subject '{subject}' has no subject-level config"))),
         }
     }
 

@@ -15,10 +15,10 @@ const REPARSE_STEPS: u64 = 1 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
     /// It is not in the wire format.
-    #[error("its value does not begin with a zero and the four bytes of a schema's id")]
+    #[error("its value does not begin with the magic byte 0 and a four-byte schema id")]
     NotFramed,
     /// This state has no such schema. A later one may.
-    #[error("its schema {id} is {}", .subject.as_ref().map_or("not registered".to_owned(), |it| format!("no version of the subject {it}")))]
+    #[error("its schema {id} is {}", .subject.as_ref().map_or("not registered".to_owned(), |it| format!("not a version of subject {it}")))]
     Unknown {
         /// The id that it names.
         id: i32,
@@ -29,16 +29,16 @@ pub enum ValueError {
     #[error("its schema {0} cannot be parsed: {1}")]
     Unparsed(i32, Invalid),
     /// It is no value of its schema.
-    #[error("its value does not fit the schema {0}: {1}")]
+    #[error("its value does not match schema {0}: {1}")]
     Misfit(i32, ValidationError),
     /// There is no schema to write it with.
-    #[error("the subject {0} has no schema to write it with")]
+    #[error("subject {0} has no schema to encode it with")]
     NoVersion(String),
     /// Its readers would undo what was not done to it, such as the encryption of fields.
-    #[error("the schema {0} has rules, which only serializers carry out")]
+    #[error("schema {0} has rules, which only serializers can apply")]
     HasRules(i32),
     /// It takes more than can be done in passing.
-    #[error("it takes longer")]
+    #[error("the value is too expensive to process inline")]
     TakesLonger,
 }
 

@@ -19,7 +19,7 @@ pub struct Policy {
 
 /// An element of `super.users` that is no principal.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("super.users has {0:?}, which is no principal: write User:NAME, with ; between several")]
+#[error("invalid principal {0:?} in super.users: use User:NAME, and separate entries with ;")]
 pub struct PolicyError(String);
 
 impl Policy {
@@ -70,10 +70,10 @@ impl Verdict<'_> {
 impl fmt::Display for Verdict<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Verdict::SuperUser => f.write_str("a super user may do everything"),
+            Verdict::SuperUser => f.write_str("super users are allowed every operation"),
             Verdict::By(rule) => rule.fmt(f),
-            Verdict::Open => f.write_str("no rule is about it, and allow.everyone.if.no.acl.found is true"),
-            Verdict::NotAllowed => f.write_str("no rule allows it"),
+            Verdict::Open => f.write_str("the resource has no ACLs, and allow.everyone.if.no.acl.found is true"),
+            Verdict::NotAllowed => f.write_str("no ACL allows it"),
         }
     }
 }

@@ -32,16 +32,16 @@ pub struct Rule {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     /// The cluster has another name.
-    #[error("The only valid name of the cluster in a rule is {CLUSTER}.")]
+    #[error("The only valid name for the CLUSTER resource is {CLUSTER}.")]
     ClusterName,
     /// It has no name.
-    #[error("An empty resource name is invalid: give a name, or * for all.")]
+    #[error("The resource name must not be empty: use a name, or * for all resources.")]
     NoName,
     /// The principal has no kind.
-    #[error("The principal has no colon between its type and its name: write User:NAME.")]
+    #[error("The principal must have the form TYPE:NAME, as in User:NAME.")]
     Principal,
     /// The host has a slash, and is no range.
-    #[error("The host is no CIDR range: write it as 10.0.0.0/8 or 2001:db8::/32.")]
+    #[error("The host is not a valid CIDR range, such as 10.0.0.0/8 or 2001:db8::/32.")]
     Range,
 }
 

@@ -34,10 +34,10 @@ pub struct Settings {
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
     /// There is no such protocol.
-    #[error("{PROTOCOL} is {0}: write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")]
+    #[error("invalid {PROTOCOL} {0}: use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")]
     UnknownProtocol(String),
     /// This property would have no effect.
-    #[error("{0} is set, and {PROTOCOL} is not: set that to SSL, SASL_SSL or SASL_PLAINTEXT, as the listener has it")]
+    #[error("{0} is set, but {PROTOCOL} is not: set it to SSL, SASL_SSL or SASL_PLAINTEXT to match the listener")]
     NoProtocol(String),
     /// A file that one of librdkafka's names stands for.
     #[error("{name} {path}: cannot be read: {source}")]
@@ -51,13 +51,12 @@ pub enum SettingsError {
     },
     /// Anybody could pass for the server.
     #[error(
-        "enable.ssl.certificate.verification=false is not served: name the server's certificate, or its issuer's, in ssl.ca.location"
+        "enable.ssl.certificate.verification=false is not supported: set ssl.ca.location to the certificate of the server or its issuer"
     )]
     Unverified,
     /// SCRAM never sends a password, and HTTP would.
     #[error(
-        "this is asked over HTTP, which would send the password as it is, unencrypted: use a listener with SASL_SSL, or allow it \
-         with sasl.mechanism=PLAIN"
+        "this request uses HTTP, which would send the password unencrypted: use a SASL_SSL listener, or allow it with sasl.mechanism=PLAIN"
     )]
     Exposed,
     /// Those of TLS.
@@ -110,7 +109,7 @@ impl Settings {
             Ok(tls) => Ok(Stream::Encrypted(Box::new(tls))),
             Err(error) => Err(io::Error::new(
                 error.kind(),
-                format!("TLS has failed: {}", tls::explain(&error)),
+                format!("TLS error: {}", tls::explain(&error)),
             )),
         }
     }

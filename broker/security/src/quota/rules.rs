@@ -64,10 +64,10 @@ impl Kind {
         };
         match most_whole {
             _ if value.is_nan() || value <= 0.0 => {
-                Err(format!("{key} must be greater than 0: to lift a quota, remove it."))
+                Err(format!("{key} must be greater than 0: to disable a quota, remove it."))
             }
             _ if value > most_whole.unwrap_or(f64::MAX) => Err(format!("{key} is too large.")),
-            Some(_) if value.fract() > 1e-6 || value < 1.0 => Err(format!("{key} must be a whole number.")),
+            Some(_) if value.fract() > 1e-6 || value < 1.0 => Err(format!("{key} must be an integer.")),
             _ => Ok(()),
         }
     }
@@ -104,28 +104,28 @@ impl<'a> Entity<'a> {
                 IP => &mut ip,
                 _ => {
                     return Err(format!(
-                        "Quotas are for a user, a client-id or an ip, not for '{kind}'."
+                        "Unknown quota entity type '{kind}': use user, client-id or ip."
                     ));
                 }
             };
             if name == Some("") {
                 return Err(format!(
-                    "The name of the {kind} is empty: the default is set without a name."
+                    "The {kind} name is empty: omit the name to set the default quota."
                 ));
             }
             *part = name.map_or(Name::Default, Name::Is);
         }
         match (user, client_id, ip) {
-            (Name::Absent, Name::Absent, Name::Absent) => Err("Name a user, a client-id or an ip.".to_owned()),
+            (Name::Absent, Name::Absent, Name::Absent) => Err("Specify a user, a client-id or an ip.".to_owned()),
             (_, _, Name::Absent) => Ok(Entity::Client(user, client_id)),
             (Name::Absent, Name::Absent, Name::Default) => Ok(Entity::Address(None)),
             (Name::Absent, Name::Absent, Name::Is(text)) => match text.parse::<IpAddr>() {
                 Ok(address) => Ok(Entity::Address(Some(address.to_canonical()))),
                 Err(_) => Err(format!(
-                    "'{text}' is not a valid IP address, and names of hosts are not looked up."
+                    "'{text}' is not a valid IP address; host names are not resolved."
                 )),
             },
-            _ => Err("A quota is for an ip, or for user and client-id, not for both.".to_owned()),
+            _ => Err("An ip quota cannot be combined with a user or client-id.".to_owned()),
         }
     }
 

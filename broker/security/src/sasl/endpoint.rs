@@ -45,23 +45,23 @@ impl Endpoint {
             let path = percent_decode_str(path.strip_prefix("//").unwrap_or(path)).decode_utf8_lossy();
             return Ok(Some(Endpoint::File(PathBuf::from(&*path))));
         }
-        let malformed = || SaslError::setting(name, "is neither https://HOST/PATH nor file:/PATH");
+        let malformed = || SaslError::setting(name, "must be https://HOST/PATH or file:/PATH");
         let uri: Uri = url.parse().map_err(|_| malformed())?;
         let host = uri.host().ok_or_else(malformed)?.trim_matches(['[', ']']);
         if uri.authority().is_some_and(|it| it.as_str().contains('@')) {
             return Err(SaslError::setting(
                 name,
-                "has a user in its address, which is not sent: take it out",
+                "contains credentials, which would not be sent: remove them from the URL",
             ));
         }
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let untrusted = |error| SaslError::setting(name, format!("goes by the ssl.* options of {JAAS}: {error}"));
+        let untrusted = |error| SaslError::setting(name, format!("uses the ssl.* options of {JAAS}: {error}"));
         let tls = match uri.scheme_str() {
             Some("https") => Some(tls::client_config(&tls_options(settings, jaas)).map_err(untrusted)?),
             Some("http") if is_loopback => None,
             Some("http") => {
                 tracing::warn!(
-                    "{name} IS NOT ENCRYPTED: whoever is on the way to {host} can log in as somebody else; use https"
+                    "{name} IS NOT ENCRYPTED: anyone on the network path to {host} can impersonate users; use https"
                 );
                 None
             }
@@ -89,7 +89,7 @@ impl Endpoint {
         };
         match timeout(REQUEST_TIMEOUT, answer).await {
             Ok(answer) => answer.map_err(|error| self.failed(what, error.to_string())),
-            Err(_) => Err(self.failed(what, format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
+            Err(_) => Err(self.failed(what, format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))),
         }
     }
 

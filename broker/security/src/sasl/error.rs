@@ -22,7 +22,7 @@ pub enum SaslError {
         problem: String,
     },
     /// The server has not done its part of the exchange.
-    #[error("cannot log in: {0}")]
+    #[error("authentication failed: {0}")]
     Server(&'static str),
 }
 

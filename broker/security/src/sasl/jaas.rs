@@ -37,14 +37,14 @@ impl Jaas {
     fn parse(text: &str) -> Result<Self, &'static str> {
         let tokens = tokens(text)?;
         let [Token::Text(module), Token::Text(flag), rest @ ..] = tokens.as_slice() else {
-            return Err("has to begin with a login module and the word required");
+            return Err("must begin with a login module, followed by the word required");
         };
         if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag)) {
-            return Err("needs the word required behind the login module");
+            return Err("needs the word required after the login module");
         }
         let (_, mechanism) = MODULES.iter().find(|(name, _)| is_kafkas(module, name)).ok_or(
-            "names a login module that Weir cannot load: it has those of org.apache.kafka.common.security, \
-             plain.PlainLoginModule, scram.ScramLoginModule and oauthbearer.OAuthBearerLoginModule",
+            "names an unsupported login module: use plain.PlainLoginModule, scram.ScramLoginModule or \
+             oauthbearer.OAuthBearerLoginModule of org.apache.kafka.common.security",
         )?;
         let (mut options, mut rest) = (Properties::default(), rest);
         while let [Token::Text(name), Token::Equals, Token::Text(value), more @ ..] = rest {
@@ -56,8 +56,8 @@ impl Jaas {
                 mechanism: Some(*mechanism),
                 options,
             }),
-            [] => Err("has to end with a semicolon"),
-            [Token::End, ..] => Err("goes on behind its semicolon: it takes one login module"),
+            [] => Err("must end with a semicolon"),
+            [Token::End, ..] => Err("has text after its semicolon: only one login module is supported"),
             _ => Err("has an option that is not written as name=\"value\""),
         }
     }
@@ -104,7 +104,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, &'static str> {
 
 /// What stands before the closing quote, with Java's escapes.
 fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, &'static str> {
-    const OPEN: &str = "has a quote that is not closed";
+    const OPEN: &str = "has an unclosed quote";
     let mut text = String::new();
     loop {
         match chars.next().ok_or(OPEN)? {

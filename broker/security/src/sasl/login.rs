@@ -56,7 +56,7 @@ impl Refusal {
     pub(super) fn acts_for_another(user: &str) -> Self {
         Self::new(
             "Authentication failed: Client requested an authorization id that is different from username",
-            "the client wants to act for another user",
+            "the client requested the authorization ID of another user",
         )
         .of(user)
     }

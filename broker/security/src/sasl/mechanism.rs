@@ -44,7 +44,7 @@ impl Mechanism {
             let served = Self::ALL.map(Self::name).join(", ");
             SaslError::setting(
                 setting,
-                format!("names {name}, which Weir does not have: choose among {served}"),
+                format!("names the unsupported mechanism {name}: use one of {served}"),
             )
         })
     }
@@ -76,7 +76,7 @@ impl Mechanism {
 
 /// A setting that is a number, zero or more.
 pub(super) fn number<T: FromStr>(properties: &Properties, name: &str, default: T) -> Result<T, SaslError> {
-    let refused = |_| SaslError::setting(name, "is not a whole number, zero or more");
+    let refused = |_| SaslError::setting(name, "must be a non-negative integer");
     properties
         .get(name)
         .map_or(Ok(default), |it| it.parse().map_err(refused))
@@ -87,9 +87,7 @@ pub(super) fn check_class(properties: &Properties, name: &str, served: &[&str]) 
     match properties.get(name) {
         Some(class) if !served.iter().any(|served| is_kafkas(class, served)) => Err(SaslError::setting(
             name,
-            format!(
-                "names {class}: Weir loads no Java classes, so what this one does would not be done; remove the setting"
-            ),
+            format!("names {class}, but Weir cannot load Java classes: remove the setting"),
         )),
         _ => Ok(()),
     }

@@ -52,11 +52,13 @@ impl Passwords {
         if user.is_empty() {
             return Err(Refusal::new(
                 "Authentication failed: username not specified",
-                "no user is named",
+                "no user name was given",
             ));
         }
         if password.is_empty() {
-            return Err(Refusal::new("Authentication failed: password not specified", "no password is given").of(user));
+            return Err(
+                Refusal::new("Authentication failed: password not specified", "no password was given").of(user),
+            );
         }
         let print = Hash::Sha256.hmac(&self.key, password.as_bytes());
         let configured = self.configured.get(user);
@@ -69,8 +71,8 @@ impl Passwords {
             return Ok(Login::new(user, Proof::Password, None));
         }
         let reason = match configured.is_some() || stored.iter().any(|(_, it)| it.is_some()) {
-            true => "the password is wrong",
-            false => "there is no such user",
+            true => "wrong password",
+            false => "unknown user",
         };
         Err(Refusal::new("Authentication failed: Invalid username or password", reason).of(user))
     }

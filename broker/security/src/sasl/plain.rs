@@ -8,7 +8,7 @@ pub(super) fn message(user: &str, password: &str) -> Vec<u8> {
 }
 
 pub(super) fn check(passwords: &Passwords, message: &[u8]) -> Result<Login, Refusal> {
-    let malformed = |told: &str| Refusal::new(told, "the message is not one of PLAIN");
+    let malformed = |told: &str| Refusal::new(told, "malformed PLAIN message");
     let message = str::from_utf8(message).map_err(|_| malformed("Invalid SASL/PLAIN response: it is not UTF-8"))?;
     let parts: Vec<&str> = message.splitn(4, '\0').collect();
     let [acting_for, user, password] = parts[..] else {

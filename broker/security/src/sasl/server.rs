@@ -80,8 +80,8 @@ impl Server {
     /// token's secret. Computes for milliseconds, but for a success that is repeated.
     pub fn check_password(&self, user: &str, password: &str, now_ms: i64) -> Result<Login, Refusal> {
         if self.0.mechanisms == [Mechanism::Bearer] {
-            let told = "Authentication failed: this listener takes no passwords, only bearer tokens";
-            return Err(Refusal::new(told, "a password was given where only OAUTHBEARER is enabled").of(user));
+            let told = "Authentication failed: this listener accepts only bearer tokens, not passwords";
+            return Err(Refusal::new(told, "a password was given, but only OAUTHBEARER is enabled").of(user));
         }
         if self.0.mechanisms.iter().any(|it| matches!(it, Mechanism::Scram(_)))
             && let Some(token) = self.0.stored.delegation_token(user)
@@ -100,8 +100,8 @@ impl Server {
         match &self.0.bearer {
             Some(validator) => validator.check(token, now_ms),
             None => Err(Refusal::new(
-                "Authentication failed: this listener takes no bearer tokens",
-                "a bearer token was given where OAUTHBEARER is not enabled",
+                "Authentication failed: this listener does not accept bearer tokens",
+                "a bearer token was given, but OAUTHBEARER is not enabled",
             )),
         }
     }
@@ -152,8 +152,11 @@ impl Exchange {
             }
             State::Challenged(challenged) => return challenged.finish(&*shared.stored, message, now_ms),
             State::Over => {
-                let told = "Authentication failed: the exchange is over";
-                return Err(Refusal::new(told, "a message came after the end of the exchange"));
+                let told = "Authentication failed: the SASL exchange is already complete";
+                return Err(Refusal::new(
+                    told,
+                    "received a message after the SASL exchange was complete",
+                ));
             }
         };
         let reply = Vec::new();

@@ -25,7 +25,7 @@ pub(super) fn begin<S: ConfigSide>(
     {
         return Err(TlsError::setting(
             FACTORY,
-            "Java classes cannot be loaded, so its checks would not be made; remove it",
+            "Java classes cannot be loaded, so the checks of this class would not run; remove the setting",
         ));
     }
     let named = properties.list(PROTOCOLS);
@@ -33,7 +33,7 @@ pub(super) fn begin<S: ConfigSide>(
     let versions = versions.filter(|(name, _)| named.is_empty() || named.contains(name));
     let versions: Vec<_> = versions.map(|(_, version)| version).collect();
     if versions.is_empty() {
-        return Err(TlsError::setting(PROTOCOLS, "it has to name TLSv1.2 or TLSv1.3"));
+        return Err(TlsError::setting(PROTOCOLS, "must include TLSv1.2 or TLSv1.3"));
     }
 
     let mut provider = aws_lc_rs::default_provider();
@@ -52,7 +52,7 @@ pub(super) fn begin<S: ConfigSide>(
         .with_protocol_versions(&versions)
         .map_err(|_| {
             let served: Vec<_> = served.iter().map(name).collect();
-            TlsError::setting(SUITES, format!("it has to name one of {}", served.join(", ")))
+            TlsError::setting(SUITES, format!("must include one of {}", served.join(", ")))
         })
 }
 

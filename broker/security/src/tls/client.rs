@@ -19,7 +19,12 @@ const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 /// What a Kafka client makes of these properties. Without a trust store the system's roots count.
 pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsError> {
     let stores = Stores::read(properties)?;
-    let no_roots = || TlsError::setting(TRUST_STORE, "it is not set, and this system has no roots; set it");
+    let no_roots = || {
+        TlsError::setting(
+            TRUST_STORE,
+            "not set, and this system has no root certificates; set it to a trust store",
+        )
+    };
     let mut trust = stores.trust()?.or_else(Trust::of_system).ok_or_else(no_roots)?;
     trust.revoked = Revoked::read(properties)?;
     configure(properties, stores.own()?.as_ref(), trust)
@@ -27,7 +32,7 @@ pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsEr
 
 /// The name that a server's certificate is checked for: that of a host, or an address.
 pub fn server_name(host: &str) -> io::Result<ServerName<'static>> {
-    let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is no name of a host"));
+    let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a valid host name"));
     ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(invalid)
 }
 
@@ -44,7 +49,7 @@ pub(super) fn configure(
         _ => {
             return Err(TlsError::setting(
                 IDENTIFICATION,
-                "it is https, or empty for no check of the host",
+                "must be https, or empty to disable host name verification",
             ));
         }
     };

@@ -23,7 +23,12 @@ impl Revoked {
         };
         let bytes = read_file(path, MAX_STORE_BYTES);
         let bytes = bytes.map_err(|error| TlsError::setting(CRL, format!("cannot read {path}: {error}")))?;
-        let malformed = || TlsError::setting(CRL, format!("{path} must hold certificate revocation lists in PEM"));
+        let malformed = || {
+            TlsError::setting(
+                CRL,
+                format!("{path} must contain certificate revocation lists in PEM format"),
+            )
+        };
         let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
         let mut revoked = HashSet::new();
         for list in lists.ok().filter(|lists| !lists.is_empty()).ok_or_else(malformed)? {

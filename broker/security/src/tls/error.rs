@@ -23,8 +23,8 @@ pub enum TlsError {
     },
     /// A new certificate is somebody else's.
     #[error(
-        "the new certificate is for {new}, the one in force for {old}; \
-         to change the name, restart the broker, or start it with ssl.allow.dn.changes=true"
+        "the new certificate is for {new}, but the current one is for {old}; to change the name, restart the broker, or start it \
+         with ssl.allow.dn.changes=true"
     )]
     OtherName {
         /// The subject of the one in force.
@@ -34,8 +34,8 @@ pub enum TlsError {
     },
     /// A new certificate lacks hosts that clients may connect to.
     #[error(
-        "the new certificate is not for {lost}, as the one in force is; \
-         to drop a host, restart the broker, or start it with ssl.allow.san.changes=true"
+        "the new certificate lacks {lost}, which the current one covers; to drop a host, restart the broker, or start it with \
+         ssl.allow.san.changes=true"
     )]
     FewerHosts {
         /// Those hosts.
@@ -50,7 +50,7 @@ pub enum TlsError {
         at: String,
     },
     /// A certificate's time has not begun.
-    #[error("the certificate of {subject} is not valid before {at}; wait, or look at this machine's clock")]
+    #[error("the certificate of {subject} is not valid before {at}; wait, or check this machine's clock")]
     NotYetValid {
         /// Whose it is.
         subject: String,
@@ -61,10 +61,10 @@ pub enum TlsError {
     #[error("nodes with these stores would not accept each other: {0}")]
     NotMutual(String),
     /// No rule makes a principal of a client's certificate.
-    #[error("no rule of ssl.principal.mapping.rules applies to {0}; add one, or end them with DEFAULT")]
+    #[error("no rule in ssl.principal.mapping.rules matches {0}; add one, or end the list with DEFAULT")]
     NoRule(String),
     /// A client's certificate cannot be read.
-    #[error("the client's certificate cannot be read")]
+    #[error("cannot parse the client's certificate")]
     Unreadable,
 }
 
@@ -75,10 +75,10 @@ pub enum StoreError {
     #[error("cannot be read: {0}")]
     Unread(io::Error),
     /// It is of no known type.
-    #[error("is neither PEM nor PKCS#12 nor JKS")]
+    #[error("is not PEM, PKCS#12 or JKS")]
     UnknownType,
     /// It is of a type, or encrypted in a way, that is not read.
-    #[error("is {what}, which Weir does not read; convert it with `{command}`")]
+    #[error("is {what}, which is not supported; convert it with `{command}`")]
     Unsupported {
         /// What it is.
         what: &'static str,
@@ -86,27 +86,25 @@ pub enum StoreError {
         command: &'static str,
     },
     /// It begins as its type does, and does not go on so.
-    #[error("is cut off or damaged: it does not read as {0}")]
+    #[error("is truncated or corrupt: cannot parse it as {0}")]
     Damaged(&'static str),
     /// The property of this name is needed.
     #[error("is encrypted; set {0}")]
     NoPassword(&'static str),
     /// The property of this name does not open it.
-    #[error("{0} is not its password")]
+    #[error("wrong password in {0}")]
     WrongPassword(&'static str),
     /// It has certificates alone.
-    #[error("holds no private key; a key store has a key with its certificate, a trust store has the issuers")]
+    #[error("contains no private key; a key store needs a key and its certificate, a trust store only the issuers")]
     NoKey,
     /// It has none.
-    #[error("holds no certificate")]
+    #[error("contains no certificate")]
     NoCertificate,
     /// Its key cannot sign here.
-    #[error(
-        "its key is of a kind that is not served: use RSA of 2048 to 8192 bits, ECDSA (P-256, P-384, P-521) or Ed25519"
-    )]
+    #[error("its key type is not supported: use RSA of 2048 to 8192 bits, ECDSA (P-256, P-384, P-521) or Ed25519")]
     KindOfKey,
     /// Its key is not that of its certificate.
-    #[error("the private key does not belong to the certificate of {0}; one of the two is from another pair")]
+    #[error("the private key does not match the certificate of {0}")]
     KeyDoesNotFit(String),
 }
 

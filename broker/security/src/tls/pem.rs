@@ -30,7 +30,7 @@ pub(super) fn entry(bytes: &[u8], password: Option<&str>) -> Result<Entry, Store
     let (label, body) = found.ok_or(StoreError::NoKey)?;
     if body.contains("Proc-Type:") {
         return Err(StoreError::Unsupported {
-            what: "a key that is encrypted in OpenSSL's old way",
+            what: "a key with OpenSSL's legacy encryption",
             command: "openssl pkcs8 -topk8 -in OLD -out NEW",
         });
     }

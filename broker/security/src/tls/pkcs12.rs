@@ -51,7 +51,7 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, S
     match Pkcs12Archive::from_pkcs12(&store, password) {
         Ok(store) => Ok(store.keys.first().ok_or(StoreError::NoKey)?.key.as_der().to_vec()),
         Err(Error::UnsupportedEncryptionScheme) => Err(StoreError::Unsupported {
-            what: "a key that is encrypted by an old scheme",
+            what: "a key with a legacy encryption scheme",
             command: "openssl pkcs8 -topk8 -in OLD -out NEW",
         }),
         Err(_) => Err(StoreError::WrongPassword(KEY_PASSWORD)),
@@ -66,7 +66,7 @@ fn open(bytes: &[u8], password: Password) -> Result<Pkcs12Archive, StoreError> {
         | Error::UnpadError
         | Error::UnsupportedEncryptionScheme
         | Error::UnsupportedMacAlgorithm => StoreError::Unsupported {
-            what: "PKCS#12 with a second password or a rare cipher",
+            what: "PKCS#12 with a second password or an uncommon cipher",
             command: "keytool -importkeystore -srckeystore OLD -destkeystore NEW",
         },
         _ => StoreError::Damaged("PKCS#12"),

@@ -53,7 +53,7 @@ impl Rules {
 impl Rule {
     /// The rule that `text` begins with, and what follows it.
     fn parse(text: &str) -> Result<(Self, &str), String> {
-        let form = || "a rule is DEFAULT or RULE:pattern/replacement/, perhaps with L or U behind it".to_owned();
+        let form = || "a rule must be DEFAULT or RULE:pattern/replacement/, optionally followed by L or U".to_owned();
         let end = |rest: &str| rest.find(',').unwrap_or(rest.len());
         if text[..end(text)].trim_end() == "DEFAULT" {
             return Ok((Rule::Default, &text[end(text)..]));

@@ -161,7 +161,7 @@ impl fmt::Debug for Server {
 
 impl State {
     fn new(properties: &Properties, stores: &Stores, between_nodes: bool) -> Result<Self, TlsError> {
-        let no_key = "a listener with TLS needs a key and its certificate; set it to a file of PEM, PKCS#12 or JKS";
+        let no_key = "a TLS listener needs a private key and its certificate; set it to a PEM, PKCS#12 or JKS file";
         let own = stores.own()?.ok_or_else(|| TlsError::setting(KEY_STORE, no_key))?;
         Self::of(properties, own, stores.trust()?, between_nodes)
     }
@@ -189,7 +189,7 @@ impl State {
             None | Some("none") => None,
             Some("requested") => Some(false),
             Some("required") => Some(true),
-            Some(_) => return Err(TlsError::setting(CLIENT_AUTH, "it is required, requested or none")),
+            Some(_) => return Err(TlsError::setting(CLIENT_AUTH, "must be required, requested or none")),
         };
         let builder = cipher_suites::begin(properties, ServerConfig::builder_with_provider)?;
         let builder = match (insists, trust.clone()) {
@@ -200,7 +200,7 @@ impl State {
             }
             // Kafka takes the roots of the system then, and with them whoever has bought a certificate.
             (Some(_), None) => {
-                let problem = "certificates are asked of those who connect; set it to a store with their issuers";
+                let problem = "needed to verify client certificates; set it to a store with their issuers";
                 return Err(TlsError::setting(TRUST_STORE, problem));
             }
         };

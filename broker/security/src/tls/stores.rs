@@ -68,8 +68,8 @@ impl<'a> Stores<'a> {
     pub(super) fn read(properties: &'a Properties) -> Result<Self, TlsError> {
         let key_text = match (properties.get(KEY), properties.get(CHAIN)) {
             (Some(key), Some(chain)) => Some([key, chain].join("\n")),
-            (Some(_), None) => return Err(TlsError::setting(KEY, format!("it needs its certificate in {CHAIN}"))),
-            (None, Some(_)) => return Err(TlsError::setting(CHAIN, format!("it needs its key in {KEY}"))),
+            (Some(_), None) => return Err(TlsError::setting(KEY, format!("requires its certificate in {CHAIN}"))),
+            (None, Some(_)) => return Err(TlsError::setting(CHAIN, format!("requires its private key in {KEY}"))),
             (None, None) => None,
         };
         let trusted_text = properties.get(TRUSTED).map(str::to_owned);
@@ -131,7 +131,12 @@ impl Source {
     ) -> Result<Option<Self>, TlsError> {
         let (place, bytes) = match (properties.get(of_file), text) {
             (None, None) => return Ok(None),
-            (Some(_), Some(_)) => return Err(TlsError::setting(of_file, format!("{of_text} is set, too; keep one"))),
+            (Some(_), Some(_)) => {
+                return Err(TlsError::setting(
+                    of_file,
+                    format!("{of_text} is also set; remove one of them"),
+                ));
+            }
             (None, Some(text)) => (of_text.to_owned(), Ok(text.into_bytes())),
             (Some(path), None) => (format!("{of_file} {path}"), read_file(path, MAX_STORE_BYTES)),
         };

@@ -44,7 +44,7 @@ pub(super) struct Trust {
 /// A server's certificate that nobody vouches for. Unlike rustls' own error it has the names.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "its certificate ({subject}) is from an issuer that is not trusted here ({issuer}); put the issuer's certificate into ssl.truststore.location"
+    "the peer's certificate ({subject}) has an untrusted issuer ({issuer}); add the issuer's certificate to ssl.truststore.location"
 )]
 /// The peer's certificate has an issuer that is not trusted.
 pub(super) struct UntrustedIssuer {

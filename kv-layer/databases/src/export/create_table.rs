@@ -57,7 +57,7 @@ pub(super) fn creation(rows: &mut Rows, target: &TableAddress, writing: &WriteOp
         if survey.add(name).is_none() {
             let name = quoted(name);
             return Err(Error::Wrong(format!(
-                "it can have no column {name}: give another with --key"
+                "cannot create a column named {name}: choose another with --key"
             )));
         }
     }

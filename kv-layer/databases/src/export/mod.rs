@@ -22,8 +22,7 @@ use statement::Batches;
 
 /// Statements that are made ahead of the one that runs.
 const WAITING: usize = 2;
-const SAME_KEY: &str = "its key column takes two different keys for the same, such as Ana and ana: give it a binary collation, or \
-                        delete one of the rows";
+const SAME_KEY: &str = "the key column treats two different keys as equal, such as Ana and ana: use a binary collation, or delete one of the rows";
 
 /// A table of theirs that is written to. After an error it is of no more use.
 pub struct Sink {
@@ -76,7 +75,7 @@ impl Sink {
     /// Connects.
     pub async fn open(target: &TableAddress) -> Result<Self> {
         if target.name.eq_ignore_ascii_case(position::TABLE) {
-            let advice = "followers keep their offsets under that name: give another with --table";
+            let advice = "this table name is reserved for the offsets of followers: choose another with --table";
             return Err(Error::Wrong(advice.to_owned()));
         }
         let mut session = Session::open(&target.address, Access::Write).await?;
@@ -118,7 +117,7 @@ impl Sink {
                 rows = checked.1;
                 (Some(checked.0), None)
             }
-            None if writing.extent == Extent::Changes => return Err(Error::Away("it was dropped".to_owned())),
+            None if writing.extent == Extent::Changes => return Err(Error::Away("the table was dropped".to_owned())),
             None => {
                 let (target, writing) = (target.clone(), writing.clone());
                 let surveyed =
@@ -164,7 +163,7 @@ impl Sink {
             let dependents = catalog::dependents(session, target).await?;
             notes.extend(dependents.iter().map(|name| {
                 let name = files::quoted(name);
-                format!("each deletion will also delete or change rows of {name}, by a foreign key")
+                format!("each deletion will also delete or change rows of {name} through a foreign key")
             }));
         }
         let position = claim.map(|position| position.feeding(plan.fed_names()));
@@ -182,7 +181,7 @@ impl Sink {
 async fn fill(session: &mut Session, plan: Plan, mut rows: Rows, extent: Extent) -> Result<WriteResult> {
     let (sender, mut statements) = mpsc::channel(WAITING);
     let made = tokio::task::spawn_blocking(move || {
-        let ended = |_| files::Error::File("the database has failed".to_owned());
+        let ended = |_| files::Error::File("the database write failed".to_owned());
         Batches::all(&plan, &mut rows, extent, &mut |it| {
             sender.blocking_send(it).map_err(ended)
         })
@@ -190,7 +189,7 @@ async fn fill(session: &mut Session, plan: Plan, mut rows: Rows, extent: Extent)
     while let Some((sql, cells)) = statements.recv().await {
         session.change(&sql, &cells).await.map_err(|problem| match problem {
             Error::Wrong(said) if said.contains(statement::MET_ANOTHER) => Error::Wrong(
-                format!("two rows with different keys have the same value in one of its unique indexes: change one, or drop the index\n  or {SAME_KEY}"),
+                format!("two rows with different keys have the same value in a unique index: change one, or drop the index\n  or {SAME_KEY}"),
             ),
             Error::Wrong(said) if statement::KEY_COLLISION.iter().any(|it| said.contains(it)) => Error::Wrong(SAME_KEY.to_owned()),
             other => other,

@@ -39,10 +39,11 @@ impl Plan {
     pub(super) fn new(table: Table, writing: &WriteOptions) -> Result<Self> {
         let key = table.key(&writing.keys)?;
         let parts = vec!["string"; key.len()].join("/").parse();
-        let parts = parts.map_err(|problem| Error::Wrong(format!("its key has too many columns: {problem}")))?;
+        let parts =
+            parts.map_err(|problem| Error::Wrong(format!("the table's key has too many columns: {problem}")))?;
         let value = match writing.layout.values {
             Values::Json => None,
-            Values::Bytes => Some(table.named(VALUE, "values that are bytes")?),
+            Values::Bytes => Some(table.named(VALUE, "binary values")?),
         };
         let (rest, expires) = (table.find(REST), table.find(EXPIRES));
         let before = writing.before.as_ref().map(|position| &position.fed);
@@ -84,8 +85,8 @@ impl Plan {
             let Some(cells) = self.cells(row, &mut BTreeSet::new())? else { return Ok(()) };
             if has_spellings && !keys.insert(hasher.hash_one(self.stored_key(&cells))) {
                 return Err(files::Error::File(format!(
-                    "the row {}: its key is another spelling of another row's key, and the table would keep only one: delete one, \
-                     or give the key a text column",
+                    "row {}: its key equals another row's key in this column type, so only one would be kept: delete one, or use \
+                     a text column for the key",
                     quoted(row.key)
                 )));
             }
@@ -140,7 +141,7 @@ impl Plan {
             None => Field::all(row.value),
         };
         let Some(fields) = fields else { return Ok(None) };
-        let wrong = |problem| files::Error::File(format!("the row {}: {problem}", quoted(row.key)));
+        let wrong = |problem| files::Error::File(format!("row {}: {problem}", quoted(row.key)));
         let key = self.key_cells(row.key).map_err(wrong)?;
         let mut cells = self.of_fields(&fields, &key, notes).map_err(wrong)?;
         for (at, cell) in self.key.iter().zip(key) {
@@ -175,7 +176,7 @@ impl Plan {
         };
         let parts = parts.ok_or_else(|| {
             let names = files::listed(self.key_names());
-            format!("its key is no text with a part for each of {names}, joined by /: name other columns with --key")
+            format!("its key is not a string with one part for each of {names}, joined by /: choose other columns with --key")
         })?;
         let cell = |(part, at): (&String, &usize)| {
             let kind = self.table.columns[*at].kind;
@@ -199,15 +200,15 @@ impl Plan {
         let (mut cells, mut rest) = (vec![None; self.fed.len()], Vec::new());
         let mut note = |name: &str, what: &str| {
             if notes.len() < MAX_NOTES {
-                notes.insert(format!("the field {} {what}", quoted(name)));
+                notes.insert(format!("field {} {what}", quoted(name)));
             }
         };
         for field in fields {
             let name = field.name().unwrap_or_default();
             let Some(at) = self.place(&name) else {
                 match self.rest {
-                    Some(_) => note(&name, "has no column, and stands in _rest"),
-                    None => note(&name, "has no column, and is left out"),
+                    Some(_) => note(&name, "has no column, and is stored in _rest"),
+                    None => note(&name, "has no column, and is omitted"),
                 }
                 rest.push(*field);
                 continue;
@@ -219,9 +220,9 @@ impl Plan {
             match (loss, self.rest) {
                 (Loss::Precision, Some(_)) => note(
                     &name,
-                    "has values that its column may round or cut; _rest has them exactly",
+                    "has values that its column may round or truncate; _rest keeps the exact values",
                 ),
-                (Loss::Precision, None) => note(&name, "has values that its column may round or cut"),
+                (Loss::Precision, None) => note(&name, "has values that its column may round or truncate"),
                 _ => {}
             }
             if cells[at].is_some() {
@@ -234,12 +235,15 @@ impl Plan {
                 (cell, Some(part)) if !agrees(field.value, cell.as_ref(), &key[part]) => {
                     let (name, value) = (quoted(&*name), quoted(field.value));
                     return Err(format!(
-                        "it has {value} in {name}, and its key says otherwise: name other columns with --key"
+                        "field {name} contains {value}, which differs from the row's key: choose other columns with --key"
                     ));
                 }
                 (None, None) if self.rest.is_none() => return Err(self.mismatch(field.value.as_bytes(), at)),
                 (None, None) => {
-                    note(&name, "has values that its column does not take; they stand in _rest");
+                    note(
+                        &name,
+                        "has values that its column does not accept; they are stored in _rest",
+                    );
                     Some(Cell::Null)
                 }
                 (cell, _) => cell,
@@ -287,8 +291,8 @@ impl Plan {
         let (value, name, wants) = (quoted(value), quoted(&column.name), column.kind.wants());
         let declared = &column.declared;
         format!(
-            "it has {value} for the column {name}, which takes {wants}, and only what the type {declared} stores unchanged: change \
-             the row, or the column's type"
+            "cannot store {value} in column {name}, which accepts {wants} if type {declared} stores it unchanged: change the \
+             row, or the column type"
         )
     }
 }

@@ -114,7 +114,11 @@ impl Positions {
         let columns = COLUMNS.map(|(name, _)| format!("CAST({name} AS {text})")).join(", ");
         let sql = self.sql(&format!("SELECT {columns} FROM"), &format!("WHERE {NAME} = ?"));
         let rows = session.ask(&sql, std::slice::from_ref(&self.name)).await?;
-        let unread = || Error::Wrong(format!("its row in {TABLE} is damaged: delete that, and add --replace"));
+        let unread = || {
+            Error::Wrong(format!(
+                "the table's row in {TABLE} is corrupt: delete that row, and add --replace"
+            ))
+        };
         let position = rows.first().map(|row| Position::of_cells(row).ok_or_else(unread));
         position.transpose()
     }

@@ -52,7 +52,7 @@ pub(super) async fn empty(session: &mut Session, target: &TableAddress, table: &
     if !dependents.is_empty() {
         let dependents = listed(&dependents);
         return Err(refusal(&format!(
-            "would delete or change rows of {dependents}, by a foreign key"
+            "would delete or change rows of {dependents} through a foreign key"
         )));
     }
     let notes = match session.dialect {
@@ -63,7 +63,9 @@ pub(super) async fn empty(session: &mut Session, target: &TableAddress, table: &
     // MySQL's triggers cannot skip a deletion.
     match session.dialect == Dialect::MySql || session.ask(&any_row, &[]).await?.is_empty() {
         true => Ok(notes),
-        false => Err(refusal("leaves rows behind, by a trigger, a rule or another writer")),
+        false => Err(refusal(
+            "leaves rows behind because of a trigger, a rule or another writer",
+        )),
     }
 }
 
@@ -74,7 +76,7 @@ async fn empty_measured(session: &mut Session, target: &TableAddress) -> Result<
     for (name, file) in data_files(session, target, POSTGRES_LOCKED).await? {
         if files.get(&name).is_some_and(|before| *before != file) {
             let name = listed([name]);
-            return Err(refusal(&format!("would truncate {name}, by a trigger or a rule")));
+            return Err(refusal(&format!("would truncate {name} through a trigger or a rule")));
         }
     }
     let mut notes = BTreeSet::new();
@@ -83,12 +85,12 @@ async fn empty_measured(session: &mut Session, target: &TableAddress) -> Result<
         let name = listed([name]);
         if written.deleted > 0 {
             return Err(refusal(&format!(
-                "would delete rows of {name}, by a trigger, a rule or inheritance"
+                "would delete rows of {name} through a trigger, a rule or inheritance"
             )));
         }
         if written.updated > 0 {
             notes.insert(format!(
-                "emptying it has updated rows of {name}, by a trigger or a rule"
+                "emptying the table updated rows of {name} through a trigger or a rule"
             ));
         }
     }
@@ -153,23 +155,23 @@ async fn empty_mysql(session: &mut Session, target: &TableAddress, table: &Table
     let (rows, written) = trial(session, &delete).await?;
     if written.deleted > rows {
         return Err(refusal(
-            "would delete rows of other tables, by a trigger or by a foreign key that this user cannot see",
+            "would delete rows of other tables through a trigger or a foreign key that this user cannot see",
         ));
     }
     let reasons = vec![catalog::parameter(target); 3];
     let has_trigger = written.updated + written.inserted > 0;
     if has_deleted && !has_trigger && session.ask(MYSQL_REASONS, &reasons).await?.is_empty() {
         return Err(refusal(
-            "could delete or change rows of other tables, by a trigger or by a foreign key that this user cannot see",
+            "could delete or change rows of other tables through a trigger or a foreign key that this user cannot see",
         ));
     }
     if written.updated > 0 {
-        notes.insert("emptying it has updated rows of other tables, by a trigger".to_owned());
+        notes.insert("emptying the table updated rows of other tables through a trigger".to_owned());
     }
     // The trial was inconclusive, so no hidden foreign key may act.
     let unchecked = format!("SET foreign_key_checks = 0; {delete}; SET foreign_key_checks = 1");
     session.command(&unchecked).await?;
-    let kept = "if a table that this user cannot see references it, that table keeps all its rows, also those whose parent row is gone";
+    let kept = "if a table that this user cannot see references this one, it keeps all its rows, including those whose parent row was deleted";
     notes.insert(kept.to_owned());
     Ok(notes)
 }
@@ -212,6 +214,6 @@ impl Counters {
 
 fn refusal(effect: &str) -> Error {
     Error::Wrong(format!(
-        "to empty it {effect}: leave --replace out, or empty it yourself"
+        "emptying the table {effect}: omit --replace, or empty it yourself"
     ))
 }

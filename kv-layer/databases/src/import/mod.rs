@@ -58,7 +58,7 @@ impl Source {
     async fn describe(&mut self) -> Result<Table> {
         self.session.refresh(&self.origin.address, Access::Read).await?;
         let table = Table::describe(&mut self.session, &self.origin).await?;
-        let advice = "there is no such table that this user may see: name it with --table";
+        let advice = "the table does not exist, or this user cannot see it: specify it with --table";
         table.ok_or_else(|| Error::Wrong(advice.to_owned()))
     }
 
@@ -110,7 +110,7 @@ fn record_limit(reading: &ImportOptions) -> RecordLimit {
 /// Names a row by its key, for a message.
 fn row_name(table: &Table, row: &[Cell], key: &[usize]) -> String {
     let key: Vec<_> = key.iter().map(|at| object::shown(table, row, *at)).collect();
-    format!("the row {}", quoted(key.join("/")))
+    format!("row {}", quoted(key.join("/")))
 }
 
 /// Adds what the table says of itself: its key, and for a new table what keys and values are.

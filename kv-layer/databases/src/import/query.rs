@@ -72,7 +72,7 @@ pub(super) fn highest(table: &Table, at: usize) -> Result<String> {
         _ => {
             let column = &table.columns[at];
             return Err(Error::Wrong(format!(
-                "the column {} is of the type {}: --changed needs a timestamp or a counter that grows with each change",
+                "column {} has type {}: --changed needs a timestamp or a counter that increases with each change",
                 quoted(&column.name),
                 quoted(&column.declared)
             )));

@@ -28,12 +28,21 @@ fn names_are_told_apart() {
         assert_eq!(said(name), shown);
     }
     for (name, advice) in [
-        ("postgres:///shop", "names no host"),
-        ("mysql://db", "names no database"),
-        ("postgres://db/shop?sslmod=require", "it can have only"),
-        ("postgresql+psycopg://ana:secret@db/shop", "write it as"),
-        ("jdbc:mysql://db/shop?password=secret", "write it as"),
-        ("sqlite:", "name a file"),
+        ("postgres:///shop", "the host is missing"),
+        ("mysql://db", "the database is missing"),
+        (
+            "postgres://db/shop?sslmod=require",
+            "the supported query parameters are",
+        ),
+        (
+            "postgresql+psycopg://ana:secret@db/shop",
+            "use postgres://USER@HOST/DATABASE",
+        ),
+        (
+            "jdbc:mysql://db/shop?password=secret",
+            "use postgres://USER@HOST/DATABASE",
+        ),
+        ("sqlite:", "use only a file name"),
     ] {
         assert!(said(name).contains(advice), "{name}: {}", said(name));
     }

@@ -172,7 +172,7 @@ async fn a_reader_may_try_again_after_a_writer_has_died() {
         let mut session = Session::open(&target(copy.path()).address, access).await?;
         session.ask("SELECT b FROM t", &[]).await
     };
-    assert!(matches!(ask(Access::Read).await, Err(Error::Away(said)) if said.contains("a writer has died")));
+    assert!(matches!(ask(Access::Read).await, Err(Error::Away(said)) if said.contains("a writer crashed")));
     assert!(ask(Access::Write).await.unwrap().is_empty());
     assert!(ask(Access::Read).await.unwrap().is_empty());
 }

@@ -70,7 +70,7 @@ impl<'r> Relay<'r> {
         self.relay().await.map_err(|error| {
             Error::Away(match tls::refusal(&error) {
                 Some(refusal) => in_address_terms(&refusal, self.dialect),
-                None => format!("no connection: {error}"),
+                None => format!("connection failed: {error}"),
             })
         })
     }

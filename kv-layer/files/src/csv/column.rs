@@ -113,7 +113,7 @@ impl ColumnProfile {
         let mismatch = match (in_table, kind) {
             (Some(FieldType::Text), Kind::Text) => return Ok(Kind::Text),
             (Some(FieldType::Text), _) => {
-                notes.push(format!("the column {name} was read as text, as in the table's rows"));
+                notes.push(format!("column {name} was read as text, to match the table's rows"));
                 return Ok(Kind::Text);
             }
             (None | Some(FieldType::Mixed), _) | (Some(FieldType::Number), Kind::Number | Kind::CommaNumber) => None,
@@ -129,11 +129,11 @@ impl ColumnProfile {
                 _ => String::new(),
             };
             return Err(at.wrong(format!(
-                "the column {name} has {cell}, but the table's rows have {expected} there: correct the cell{hint}, or import the \
-                 column as text with --text {name}"
+                "column {name} contains {cell}, but the table has {expected} in that field: correct the cell{hint}, or import \
+                 the column with --text {name}"
             )));
         }
-        notes.extend(reason.map(|reason| format!("the column {name} is text, {reason}")));
+        notes.extend(reason.map(|reason| format!("column {name} was read as text, {reason}")));
         // Spreadsheets separate with semicolons where the comma is the decimal separator, but so do other programs.
         if let Some((at, cell)) = &self.ambiguous_point
             && kind == Kind::Number
@@ -141,16 +141,15 @@ impl ColumnProfile {
             && !self.has_decimal_point
         {
             notes.push(format!(
-                "the points in the column {name} were read as decimal points; if the one in {cell} ({at}) separates thousands, \
-                 import the file with --decimal comma"
+                "periods in column {name} were read as decimal points; if the one in {cell} ({at}) separates thousands, use --decimal comma"
             ));
         }
         if kind == Kind::CommaNumber {
-            notes.push(format!("the commas in the column {name} were read as decimal points"));
+            notes.push(format!("commas in column {name} were read as decimal points"));
         }
         if in_table == Some(FieldType::Mixed) && kind != Kind::Text && !dialect.is_export {
             notes.push(format!(
-                "the table has {} in the field {name}, so its cells decided the type; --text {name} reads them as text",
+                "the table has {} in field {name}, so the type was inferred from the cells; --text {name} reads them as text",
                 FieldType::Mixed
             ));
         }
@@ -171,7 +170,10 @@ impl ColumnProfile {
             (Kind::Text, .., Some((at, cell)))
                 if (self.guess.has_numbers() || self.is_amount) && !dialect.is_export =>
             {
-                format!("its numbers too, since {at} has {cell}; {}", dialect.notation())
+                format!(
+                    "including its numbers, since {at} contains {cell}; {}",
+                    dialect.notation()
+                )
             }
             _ => return (kind, None),
         };

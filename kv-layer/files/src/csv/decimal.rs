@@ -51,7 +51,7 @@ impl FromStr for Decimal {
         match text {
             "point" | "." => Ok(Decimal::Point),
             "comma" | "," => Ok(Decimal::Comma),
-            _ => Err("it must be point or comma"),
+            _ => Err("expected point or comma"),
         }
     }
 }

@@ -52,7 +52,7 @@ impl Header {
         split::text_of(file)?.take(HEAD_BYTES).read_to_end(&mut beginning)?;
         if beginning.len() as u64 == HEAD_BYTES && !beginning.iter().any(|byte| matches!(byte, b'\n' | b'\r')) {
             return Err(At::Line(1).wrong(format!(
-                "it exceeds the limit of {HEAD_BYTES} bytes for a CSV header: check that the file is CSV and has line breaks"
+                "the line exceeds the limit of {HEAD_BYTES} bytes for a CSV header: check that the file is CSV and has line breaks"
             )));
         }
         Header::find(&beginning, reading)
@@ -91,7 +91,7 @@ impl Header {
             let likely = heads.iter().min_by_key(|head| (Reverse(head.columns.len()), head.line));
             return match likely {
                 Some(head) => Err(head.without_key(&reading.keys)),
-                None if beginning.contains(&b'"') => Err(At::Line(1).wrong("a quote is not closed: close it")),
+                None if beginning.contains(&b'"') => Err(At::Line(1).wrong("a quote is not closed")),
                 None => Ok(None),
             };
         };
@@ -148,7 +148,7 @@ impl Header {
         let mut names = HashSet::new();
         if let Some(twin) = self.columns.iter().find(|column| !names.insert(&column.name)) {
             let name = quoted(&twin.name);
-            return Err(At::Line(self.line).wrong(format!("two columns are called {name}: rename one")));
+            return Err(At::Line(self.line).wrong(format!("two columns are named {name}: rename one")));
         }
         for name in texts {
             let missing = || Error::File(format!("--text: there is no column {}; {}", quoted(name), self.names()));
@@ -160,9 +160,9 @@ impl Header {
 
     fn without_key(&self, keys: &[String]) -> Error {
         Error::File(match keys {
-            [] => format!("name the column of the keys with --key COLUMN; {}", self.names()),
+            [] => format!("specify the key column with --key COLUMN; {}", self.names()),
             _ => format!(
-                "no line names the column {} of --key; {}. If these are no names, add a first line that has them",
+                "no header line has the --key column {}; {}. If the file has no header, add one",
                 listed(keys),
                 self.names()
             ),

@@ -39,7 +39,7 @@ impl<'f> CsvReader<'f> {
         };
         if head.has_title {
             notes.push(format!(
-                "line {} names the columns; what stands above it was left out",
+                "line {} is the header; the lines above it were skipped",
                 head.line
             ));
         }
@@ -64,14 +64,14 @@ impl<'f> CsvReader<'f> {
         })?;
         match (in_other, in_utf_8) {
             (Some(at), Some(utf_8)) => {
-                return Err(at.wrong(format!("it is no UTF-8, though {utf_8} is: save the whole file as UTF-8")));
+                return Err(at.wrong(format!("invalid UTF-8, although {utf_8} is UTF-8: save the whole file as UTF-8")));
             }
             (Some(at), None) => notes.push(format!(
-                "{at} is no UTF-8, so the file was read as Windows-1252; convert one of another encoding first, as with iconv"
+                "{at} is not UTF-8, so the file was read as Windows-1252; convert any other encoding first, for example with iconv"
             )),
             (None, _) => {}
         }
-        notes.extend(sums.map(|at| format!("{at} looks like a line of sums, and is a row like the others")));
+        notes.extend(sums.map(|at| format!("{at} looks like a totals line, but was imported as a row")));
         let kinds = kinds(&head, &profile, in_table, decimal, notes)?;
         Ok(Some(CsvReader {
             file,
@@ -176,14 +176,15 @@ fn each_row(
             let at = At::Line(line);
             if cells.len() < needed || !is_blank(cells.get(count..).unwrap_or_default()) {
                 return Err(at.wrong(format!(
-                    "it has {} cells, and line {} names {needed} columns: give each a cell, and put quotes around one that has {:?} in it",
+                    "found {} cells, but the header on line {} has {needed} columns: add the missing cells, or quote cells that \
+                     contain {:?}",
                     cells.len(),
                     head.line,
                     char::from(head.separator)
                 )));
             }
             if !head.is_export && cells == head.cells {
-                return Err(at.wrong("it names the columns again, as where files were joined: take it out"));
+                return Err(at.wrong("the header is repeated, as in concatenated files: remove this line"));
             }
             take(at, &cells)?;
         }

@@ -89,7 +89,7 @@ pub fn read_with_types(
     let format = format_of(&file, reading)?;
     if format != Format::Csv && (!reading.texts.is_empty() || reading.separator.is_some() || decimal.is_some()) {
         return Err(Error::File(
-            "it is no CSV, which --text, --separator and --decimal are for: leave them out".to_owned(),
+            "--text, --separator and --decimal apply only to CSV files".to_owned(),
         ));
     }
     std::thread::scope(|scope| {
@@ -98,7 +98,7 @@ pub fn read_with_types(
             .spawn_scoped(scope, || read_as(format, file, reading, in_table, decimal))?
             .join();
         // Parquet's library panics at some kinds of damage.
-        read.unwrap_or_else(|_| Err(Error::File("it is damaged: write it anew".to_owned())))
+        read.unwrap_or_else(|_| Err(Error::File("the file is corrupt: export it again".to_owned())))
     })
 }
 

@@ -65,7 +65,7 @@ impl RowBuilder {
             .map_err(|problem| problem.to_string())?;
         if self.key.len() > KEY_LIMIT {
             return Err(format!(
-                "its key has more than {KEY_LIMIT} bytes: take another column for --key"
+                "the key exceeds {KEY_LIMIT} bytes: choose another column with --key"
             ));
         }
         let value: &[u8] = match self.layout.values {
@@ -82,7 +82,7 @@ impl RowBuilder {
         let (size, most) = (self.key.len() + value.len() + FRAME_BYTES, self.layout.most_bytes);
         if size > most {
             return Err(format!(
-                "it takes {size} bytes, and the table's max.message.bytes is {most}: raise that, for a new table with --config"
+                "the record is {size} bytes, but the table's max.message.bytes is {most}: raise it (for a new table, with --config)"
             ));
         }
         Ok(Row {
@@ -93,7 +93,7 @@ impl RowBuilder {
     }
 
     fn parts<'a>(&self, object: &'a [u8]) -> Result<Parts<'a>, String> {
-        let text = str::from_utf8(object).map_err(|_| "it is no UTF-8: convert the file, as with iconv")?;
+        let text = str::from_utf8(object).map_err(|_| "invalid UTF-8: convert the file, for example with iconv")?;
         let is_own = |name: &str| match name {
             KEY | KEY_BASE64 => self.keys.is_empty(),
             VALUE | VALUE_BASE64 => self.layout.values == Values::Bytes,
@@ -118,7 +118,7 @@ impl RowBuilder {
             let field = named.next_back().and_then(|(_, value)| plain(value));
             let field = field.filter(|field| !field.is_empty()).ok_or_else(|| {
                 let (key, names) = (quoted(key), parts.names());
-                format!("it has no text or number in {key}, the column of --key: give it one, or take it out; it has {names}")
+                format!("key column {key} has no string or number: add one, or remove the row; the row has {names}")
             })?;
             fields.push(match self.keys.len() {
                 1 => field.into_owned(),
@@ -135,11 +135,12 @@ impl<'a> Parts<'a> {
     }
 
     fn bytes(&self, [as_text, as_base64]: [&str; 2]) -> Result<Option<Vec<u8>>, String> {
-        let wrong = |name: &str, value: &[u8], what: &str| format!("{name} has {}, which is no {what}", quoted(value));
+        let wrong =
+            |name: &str, value: &[u8], what: &str| format!("{name} contains {}, which is not {what}", quoted(value));
         match (self.get(as_text), self.get(as_base64)) {
             (Some(value), _) => match plain(value) {
                 Some(text) => Ok(Some(text.into_owned().into_bytes())),
-                None => Err(wrong(as_text, value, "text or number")),
+                None => Err(wrong(as_text, value, "a string or number")),
             },
             (None, Some(value)) => match plain(value).and_then(|text| columns::from_base64(&text)) {
                 Some(bytes) => Ok(Some(bytes)),
@@ -155,7 +156,7 @@ impl<'a> Parts<'a> {
         match self.fields.iter().all(|(name, _)| is_key(name)) {
             true => Ok(self.bytes([VALUE, VALUE_BASE64])?.unwrap_or_default()),
             false => Err(format!(
-                "the table's values are bytes, which stand in a column {VALUE} or {VALUE_BASE64}, and it has {}: import it into \
+                "the table's values are bytes, so it needs a column {VALUE} or {VALUE_BASE64}, but the row has {}: import into \
                  another table",
                 self.names()
             )),
@@ -174,7 +175,7 @@ impl<'a> Parts<'a> {
         let mut others: Vec<Option<Field<'_>>> = Vec::new();
         json::each_field(rest, |name, value| others.push(Some((name, value)))).ok_or_else(|| {
             format!(
-                "{REST} has {}, which is no JSON object: rename that column",
+                "{REST} contains {}, which is not a JSON object: rename that column",
                 quoted(rest)
             )
         })?;
@@ -198,7 +199,7 @@ impl<'a> Parts<'a> {
 
     fn without_key(&self) -> String {
         format!(
-            "it has no {KEY}: name the column of the keys with --key COLUMN; it has {}",
+            "missing {KEY}: specify the key column with --key COLUMN; the row has {}",
             self.names()
         )
     }
@@ -230,7 +231,7 @@ fn end(value: &[u8]) -> Result<i64, String> {
     });
     ms.ok_or_else(|| {
         let value = quoted(value);
-        format!("{EXPIRES} has {value}: write milliseconds since 1970, or a time such as 2030-01-31T08:00:00Z")
+        format!("invalid {EXPIRES} {value}: use milliseconds since 1970, or a timestamp such as 2030-01-31T08:00:00Z")
     })
 }
 
@@ -261,12 +262,12 @@ fn no_object(text: &str) -> String {
             let what = said.split(" at line ").next().unwrap_or_default();
             match problem.line() {
                 0 | 1 => format!(" ({what}, at column {})", problem.column()),
-                line => format!(" ({what}, {} further down)", line - 1),
+                line => format!(" ({what}, on line {line} of the object)"),
             }
         }
     };
     format!(
-        "{} is no JSON object{why}: mend it, or take it out",
+        "{} is not a JSON object{why}: correct or remove it",
         quoted(text.trim_end())
     )
 }

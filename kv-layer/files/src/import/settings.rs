@@ -38,13 +38,13 @@ pub(super) fn check_values(table: &Layout, origin: Option<&Origin>, is_bytes: bo
         .is_some_and(|values| values.trim() == "bytes");
     Err(Error::File(match table.values {
         Values::Json if was.is_some_and(has_schemas) => {
-            "it is a snapshot of a table with kv.value=schema, whose values are encoded, and this table takes JSON: restore it as a new \
-             table; `weir kv export` of that gives its rows as JSON"
+            "the file is a snapshot of a table with kv.value=schema, whose values are encoded, but this table takes JSON: \
+             restore it as a new table, and run `weir kv export` on that to get JSON"
                 .to_owned()
         }
         Values::Json if is_bytes || was_bytes => format!(
-            "it has the bytes of its values in a column {VALUE}, and this table takes JSON: import it into a new table, or one with \
-             kv.value=bytes; if that column is meant as a field, rename it"
+            "the file has binary values in column {VALUE}, but this table takes JSON: import into a new table or one with \
+             kv.value=bytes; if the column is an ordinary field, rename it"
         ),
         _ => return Ok(()),
     }))

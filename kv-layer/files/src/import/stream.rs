@@ -53,7 +53,7 @@ impl<R: Read> Read for Tee<R> {
         let count = self.0.read(into)?;
         self.1.write_all(&into[..count]).map_err(|problem| {
             io::Error::other(format!(
-                "cannot keep a temporary copy: {problem}; name another folder in TMPDIR"
+                "cannot write a temporary copy: {problem}; set TMPDIR to another directory"
             ))
         })?;
         Ok(count)

@@ -90,19 +90,19 @@ impl Planner<'_> {
     fn value(&mut self, field: &Type, levels: Levels) -> Result<Node> {
         let (first, info) = (self.columns, field.get_basic_info());
         let name = || quoted(self.path.join("."));
-        let refused = |what: &str| Error::File(format!("the column {} {what}: write the file anew without it", name()));
+        let refused = |what: &str| Error::File(format!("column {} {what}: rewrite the file without it", name()));
         if let Type::GroupType { fields, .. } = field
             && let Some(twin) = duplicate_name(fields)
         {
             return Err(Error::File(format!(
-                "two columns are called {}: rename one",
+                "two columns are named {}: rename one",
                 quoted(twin)
             )));
         }
         let form = match field {
-            _ if levels.depth > DEEPEST => return Err(refused("lies too deep")),
+            _ if levels.depth > DEEPEST => return Err(refused("is nested too deeply")),
             _ if matches!(info.logical_type_ref(), Some(LogicalType::Variant(_))) => {
-                return Err(refused("is a VARIANT, which is read if it is cast to JSON"));
+                return Err(refused("is a VARIANT, which is supported only when cast to JSON"));
             }
             Type::PrimitiveType { .. } => {
                 self.columns += 1;
@@ -201,7 +201,7 @@ impl Node {
     /// Writes its next value.
     pub(super) fn write(&self, leaves: &mut [Leaf], limit: RecordLimit, out: &mut Vec<u8>) -> Result<(), String> {
         let check = |bytes: usize| match bytes > limit.bytes() {
-            true => Err(limit.exceeded("it", "remove it")),
+            true => Err(limit.exceeded("the row", "remove it")),
             false => Ok(()),
         };
         check(out.len())?;
@@ -216,7 +216,7 @@ impl Node {
                     check(out.len() + bytes.len())?;
                 }
                 let written = value_type.write(value, out);
-                written.map_err(|what| format!("its value in the column {name} {what}"))
+                written.map_err(|what| format!("the value in column {name} {what}"))
             }
             Form::Struct(fields) => {
                 out.push(b'{');
@@ -270,7 +270,7 @@ impl Node {
     fn skip_below(&self, level: i16, leaves: &mut [Leaf]) -> Result<bool, String> {
         let leaves = leaves
             .get_mut(self.columns.clone())
-            .ok_or("a column is missing: the file is damaged")?;
+            .ok_or("the file is corrupt: a column is missing")?;
         let is_below = leaves[0].definition()? < level;
         if is_below {
             leaves.iter_mut().try_for_each(Leaf::skip)?;

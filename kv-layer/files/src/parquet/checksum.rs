@@ -38,7 +38,7 @@ impl<W: Write> ChecksumWriter<W> {
 
     pub(super) fn finish(mut self) -> Result<()> {
         let mut footer = self.footer.unwrap_or_default();
-        let nameless = || Error::File("the footer does not name its writer".to_owned());
+        let nameless = || Error::File("the Parquet footer has no created_by field".to_owned());
         let place = digits_in(&mut footer).ok_or_else(nameless)?;
         place.copy_from_slice(digits(&self.hasher).as_bytes());
         self.out.write_all(&footer)?;
@@ -82,8 +82,7 @@ pub(super) fn check(file: &File) -> Result<()> {
     }
     hasher.write(&tail);
     if said != digits(&hasher).as_bytes() {
-        let problem =
-            "it is damaged: its bytes are not those that were written. Take another copy, or an older snapshot";
+        let problem = "the file is corrupt (checksum mismatch): use another copy, or an older snapshot";
         return Err(Error::File(problem.to_owned()));
     }
     Ok(())

@@ -13,7 +13,7 @@ use super::pages::Pages;
 
 /// So many rows are read at once.
 const BATCH_ROWS: usize = 128;
-const DAMAGED: &str = "its columns do not fit each other: the file is damaged, write it anew";
+const DAMAGED: &str = "the file is corrupt (its columns are inconsistent): export it again";
 
 /// A value as it is stored.
 #[derive(Debug, Clone, Copy)]
@@ -92,7 +92,7 @@ impl Leaf {
             self.repetitions.clear();
             self.batch_bytes.store(0, Relaxed);
             let read = self.values.read(&mut self.definitions, &mut self.repetitions);
-            self.levels = read.map_err(|problem| format!("{problem}: the file is damaged, write it anew"))?;
+            self.levels = read.map_err(|problem| format!("the file is corrupt ({problem}): export it again"))?;
             (self.level, self.value) = (0, 0);
         }
         Ok(())

@@ -108,12 +108,12 @@ impl ValueType {
             }
             (ValueType::Text, Stored::Bytes(bytes)) => {
                 push_text(
-                    str::from_utf8(bytes).map_err(|_| "is no UTF-8: write the column as binary")?,
+                    str::from_utf8(bytes).map_err(|_| "is not valid UTF-8: write the column as binary")?,
                     out,
                 );
             }
             (ValueType::Json, Stored::Bytes(bytes)) if json::is_value(bytes) => out.extend_from_slice(bytes),
-            (ValueType::Json, Stored::Bytes(_)) => return Err("is no JSON: write the column as text"),
+            (ValueType::Json, Stored::Bytes(_)) => return Err("is not valid JSON: write the column as text"),
             (_, Stored::Bytes(bytes)) => put(self.of_bytes(bytes)?),
         }
         Ok(())
@@ -188,7 +188,7 @@ fn half(bits: u16) -> f32 {
 /// All digits of a number in two's complement, the highest byte first, of which `scale` stand behind the point.
 fn decimal(bytes: &[u8], scale: usize) -> Result<String, &'static str> {
     if bytes.len() > DECIMAL_BYTES || scale > DECIMAL_DIGITS {
-        return Err("is a decimal of too many digits: write the column as text");
+        return Err("is a decimal with too many digits: write the column as text");
     }
     let is_negative = bytes.first().is_some_and(|first| *first >= 0x80);
     // The lowest first. The size of a negative one is one more than its bits turned over.

@@ -30,10 +30,11 @@ impl Reader {
     pub(crate) fn open(file: File) -> Result<Self> {
         match elements(&file) {
             None => Err(Error::File(
-                "it does not end as a Parquet file does: it was cut off, or is none. Write or copy it anew".to_owned(),
+                "the Parquet footer is missing, so the file is truncated or not Parquet: export or copy it again"
+                    .to_owned(),
             )),
             Some(count) if count > MAX_ELEMENTS => Err(Error::File(format!(
-                "it has more than {MAX_ELEMENTS} columns: write it anew with those that you need"
+                "the file has more than {MAX_ELEMENTS} columns: rewrite it with only those that you need"
             ))),
             Some(_) => {
                 checksum::check(&file)?;
@@ -70,7 +71,8 @@ impl Reader {
             let group = self.0.get_row_group(number)?;
             let mut codecs = group.metadata().columns().iter().map(|column| column.compression());
             if codecs.any(|codec| matches!(codec, Compression::BROTLI(_) | Compression::LZO)) {
-                let problem = "it is compressed with Brotli or LZO: write it anew with snappy, zstd, gzip or lz4";
+                let problem =
+                    "Brotli and LZO compression are not supported: rewrite the file with snappy, zstd, gzip or lz4";
                 return Err(Error::File(problem.to_owned()));
             }
             let leaves = (0..group.num_columns()).map(|column| {
@@ -99,7 +101,7 @@ impl Reader {
         match self.0.metadata().file_metadata().num_rows() {
             // Some old writers say 0.
             said if said > row as i64 => Err(Error::File(format!(
-                "it says that it has {said} rows, and has {row}: the file is damaged, write it anew"
+                "the file is corrupt (it declares {said} rows, but contains {row}): export it again"
             ))),
             _ if with_nan.is_empty() => Ok(Vec::new()),
             _ => Ok(vec![format!("NaN was imported as null in {}", listed(with_nan))]),
@@ -111,7 +113,7 @@ impl Reader {
         let value = all.into_iter().flatten().find(|it| it.key == key);
         let read = value.and_then(|it| it.value.as_deref()).map(serde_json::from_str);
         read.transpose()
-            .map_err(|problem| Error::File(format!("its metadata under the key {key} cannot be read: {problem}")))
+            .map_err(|problem| Error::File(format!("cannot parse the Parquet metadata {key}: {problem}")))
     }
 }
 

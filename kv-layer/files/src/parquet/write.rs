@@ -39,7 +39,7 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
         .set_key_value_metadata(Some(metadata));
     let mut file = parquet_writer::create(ChecksumWriter::new(out), "row", schema, properties)?;
     rows.each(|row| {
-        let mismatch = || Error::File("a row does not fit the types that were found of all rows".to_owned());
+        let mismatch = || Error::File("a row does not match the inferred column types".to_owned());
         table.take(row).ok_or_else(mismatch)?;
         match table.rows >= GROUP_ROWS || table.bytes + table.group.blanks * LEVEL_BYTES >= ROW_GROUP_BYTES {
             true => table.write(&mut file),

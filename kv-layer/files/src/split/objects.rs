@@ -82,9 +82,7 @@ impl Objects {
         if self.state != State::Between {
             if self.object.len() + bytes.len() - begin > self.limit.bytes() {
                 let record = format!("the object at line {} of {}", self.lines_before + 1, self.source);
-                return Err(self
-                    .limit
-                    .exceeded(&record, "look for a brace or quote that is not closed"));
+                return Err(self.limit.exceeded(&record, "check for an unclosed brace or quote"));
             }
             self.object.extend_from_slice(&bytes[begin..]);
         }
@@ -93,7 +91,7 @@ impl Objects {
                 whole.push(self.cut(&[]));
             } else if mem::take(&mut self.in_list) {
                 return Err(format!(
-                    "{} ends within a list of records: look whether it is whole",
+                    "{} ends inside an array of records: check whether it is truncated",
                     self.source
                 ));
             }
@@ -168,7 +166,7 @@ mod tests {
             assert_eq!(objects(&text).unwrap(), [one, two], "{text}");
         }
         assert_eq!(objects("[]").unwrap(), [""; 0]);
-        assert!(objects(&format!("[{one},")).unwrap_err().contains("within a list"));
+        assert!(objects(&format!("[{one},")).unwrap_err().contains("inside an array"));
     }
 
     #[test]

@@ -72,8 +72,8 @@ impl Rows {
         match self.written {
             0 => self.read(b"", rows),
             _ => Err(format!(
-                "row {} of {} has a quote that is not closed, and all behind it would be part of one field: close \
-                 it, or write a quote that is text twice, as in \"5\"\" pipe\"",
+                "row {} of {} has an unclosed quote, so all that follows would be one field: close it, or double a literal \
+                 quote, as in \"5\"\" pipe\"",
                 self.count + 1,
                 self.source
             )),
@@ -95,12 +95,12 @@ impl Rows {
                 ReadRecordResult::InputEmpty | ReadRecordResult::End => return Ok(()),
                 ReadRecordResult::OutputFull if self.fields.len() >= self.limit.bytes() => {
                     let record = format!("the row at line {} of {}", self.line(false), self.source);
-                    return Err(self.limit.exceeded(&record, "look for a quote that is not closed"));
+                    return Err(self.limit.exceeded(&record, "check for an unclosed quote"));
                 }
                 ReadRecordResult::OutputFull => self.fields.resize(self.limit.bytes().min(self.fields.len() * 2), 0),
                 ReadRecordResult::OutputEndsFull if self.ends.len() >= MAX_FIELDS => {
                     return Err(format!(
-                        "the row at line {} of {} has more than {MAX_FIELDS} fields: look whether its lines have ends",
+                        "the row at line {} of {} has more than {MAX_FIELDS} fields: check its line endings",
                         self.line(false),
                         self.source
                     ));
@@ -140,8 +140,8 @@ impl Rows {
             Ok(())
         } else if self.separator == b'\t' && holds_rows(fields) {
             Err(format!(
-                "line {line}: a cell starts with a quote and would take in the rows below it: write a quote that is text as in \
-                 \"\"\"5 pipe\", or save the file with commas if the cell really has tabs and line breaks"
+                "line {line}: a cell starts with a quote and would include the following rows: write a literal quote as in \
+                 \"\"\"5 pipe\", or save the file with commas if the cell really contains tabs and line breaks"
             ))
         } else if has_trailing_text {
             Err(format!(

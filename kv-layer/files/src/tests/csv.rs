@@ -52,7 +52,7 @@ fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
     let (rows, notes) = lines("id;n\n1;1,500\n2;7\n", &reading(&["id"])).unwrap();
     assert_eq!(rows, [r#"1 {"id":1,"n":"1,500"}"#, r#"2 {"id":2,"n":"7"}"#]);
     assert!(
-        notes.contains("\"n\" is text") && notes.contains("line 2 has \"1,500\""),
+        notes.contains("\"n\" was read as text") && notes.contains("line 2 has \"1,500\""),
         "{notes}"
     );
     let notes = lines(
@@ -61,8 +61,7 @@ fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
     )
     .unwrap()
     .1;
-    let told =
-        ["\"a\"", "\"b\"", "\"c\"", "\"d\"", "line 3 looks like a line of sums"].map(|part| notes.contains(part));
+    let told = ["\"a\"", "\"b\"", "\"c\"", "\"d\"", "line 3 looks like a totals line"].map(|part| notes.contains(part));
     assert_eq!(told, [true, true, false, false, true], "{notes}");
     let as_text = ImportOptions {
         texts: vec!["id".to_owned()],
@@ -80,7 +79,10 @@ fn a_point_that_may_separate_thousands_is_not_read_as_a_decimal_point() {
     for separator in [";", "\t"] {
         let (rows, notes) = read(&"id;qty;price\na;950;1,5\nb;1.200;2,75\n".replace(';', separator));
         assert_eq!(rows[1], r#"b {"id":"b","qty":"1.200","price":2.75}"#);
-        assert!(notes.contains("\"qty\" is text") && notes.contains("line 3"), "{notes}");
+        assert!(
+            notes.contains("\"qty\" was read as text") && notes.contains("line 3"),
+            "{notes}"
+        );
     }
     for separator in [",", ";", "\t", "|"] {
         for price in ["1,5", "0,125", "1.234,50", "1.234,500", "-1 234,5", "12,50 €"] {
@@ -88,7 +90,7 @@ fn a_point_that_may_separate_thousands_is_not_read_as_a_decimal_point() {
             let (rows, notes) = read(&text);
             assert_eq!(rows[1], r#"b {"id":"b","qty":"1.200","price":"n/a"}"#, "{text}");
             assert!(
-                notes.contains("\"qty\" is text") && notes.contains("--decimal"),
+                notes.contains("\"qty\" was read as text") && notes.contains("--decimal"),
                 "{notes}"
             );
         }
@@ -187,7 +189,10 @@ fn codes_and_long_numbers_keep_their_spelling() {
                 r#"b {"id":"b","n":"5003"}"#.to_owned()
             ]
         );
-        assert!(notes.contains("\"n\" is text") && notes.contains("line 2"), "{notes}");
+        assert!(
+            notes.contains("\"n\" was read as text") && notes.contains("line 2"),
+            "{notes}"
+        );
     }
     for cells in [
         ["1e5", "0.5"],
@@ -205,23 +210,20 @@ fn what_is_wrong_is_named_with_its_line() {
     for (text, said) in [
         (
             &b"id,a\r\n1,\"x\r\ny\"\r\n\r\n2,b,c\r\n"[..],
-            "line 5: it has 3 cells, and line 1 names 2 columns",
+            "line 5: found 3 cells, but the header on line 1 has 2 columns",
         ),
-        (b"id,a\n\n1\n", "line 3: it has 1 cells"),
-        (b"id,a\n,x\n", "line 2: it has no text or number in \"id\""),
-        (b"id,a\n1,x\nid,a\n", "line 3: it names the columns again"),
-        (b"id,a,a\n", "line 1: two columns are called \"a\""),
+        (b"id,a\n\n1\n", "line 3: found 1 cells"),
+        (b"id,a\n,x\n", "line 2: key column \"id\" has no string or number"),
+        (b"id,a\n1,x\nid,a\n", "line 3: the header is repeated"),
+        (b"id,a,a\n", "line 1: two columns are named \"a\""),
         (
             b"id,a\n1,\xc3\xa9\n2,\xe9\n",
-            "line 3: it is no UTF-8, though line 2 is",
+            "line 3: invalid UTF-8, although line 2 is",
         ),
-        (
-            b"id,a\n1,\"x\n2,y\n",
-            "row 2 of the file has a quote that is not closed",
-        ),
+        (b"id,a\n1,\"x\n2,y\n", "row 2 of the file has an unclosed quote"),
         (
             b"nr;a\n1;2\n",
-            "no line names the column \"id\" of --key; line 1 has \"nr\", \"a\"",
+            "no header line has the --key column \"id\"; line 1 has \"nr\", \"a\"",
         ),
     ] {
         let problem = lines(text, &reading(&["id"])).unwrap_err();

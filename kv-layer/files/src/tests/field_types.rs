@@ -21,7 +21,7 @@ fn csv_columns_take_the_types_of_the_table() {
     let (rows, notes) = import(&[ROW], "id,zip,n,ok,tags,none\nb,5003,1e5,TRUE,[1],7\nc,,,,,\n").unwrap();
     let full = r#"b {"id":"b","zip":"5003","n":1e5,"ok":true,"tags":[1],"none":7}"#;
     assert_eq!(rows, [full, r#"c {"id":"c"}"#]);
-    assert_eq!(notes, "the column \"zip\" was read as text, as in the table's rows");
+    assert_eq!(notes, "column \"zip\" was read as text, to match the table's rows");
     for cell in ["true", "[1]", "1,5"] {
         let rows = import(&[ROW], &format!("id;zip\nb;{cell}\n")).unwrap().0;
         assert_eq!(rows, [format!(r#"b {{"id":"b","zip":"{cell}"}}"#)]);
@@ -44,7 +44,7 @@ fn a_cell_that_does_not_fit_the_table_is_refused_unless_text_is_declared() {
     ] {
         let cells = format!("\na;{first}\nb;{second}\n");
         let problem = import(&[ROW], &format!("id;{column}{cells}")).unwrap_err();
-        let expected = format!("line 3: the column \"{column}\" has \"{second}\", but the table's rows have");
+        let expected = format!("line 3: column \"{column}\" contains \"{second}\", but the table has");
         assert!(
             problem.starts_with(&expected) && problem.contains("--text"),
             "{problem}"
@@ -58,14 +58,14 @@ fn a_cell_that_does_not_fit_the_table_is_refused_unless_text_is_declared() {
 fn a_mixed_field_and_a_typed_file_are_noted() {
     let (rows, notes) = import(&[ROW, r#"{"zip":1}"#], "id,zip\nb,5003\n").unwrap();
     assert_eq!(rows, [r#"b {"id":"b","zip":5003}"#]);
-    assert!(notes.contains("several types in the field \"zip\""), "{notes}");
+    assert!(notes.contains("several types in field \"zip\""), "{notes}");
     let (rows, notes) = import(
         &[ROW],
         "{\"id\":1,\"n\":2}\n{\"id\":2,\"zip\":5003}\n{\"id\":3,\"zip\":1}",
     )
     .unwrap();
     assert_eq!(rows[1], r#"2 {"id":2,"zip":5003}"#);
-    let expected = "line 2: the field \"zip\" has numbers here, but text in the table; the file's values were kept";
+    let expected = "line 2: field \"zip\" has numbers here, but text in the table; the file's values were kept";
     assert_eq!(notes, expected);
 }
 

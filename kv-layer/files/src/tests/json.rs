@@ -57,21 +57,21 @@ fn what_is_wrong_is_named_with_its_line() {
         (
             "{\"id\":1}\n\n{\"id\":2,}\n",
             &["id"][..],
-            "line 3: \"{\\\"id\\\":2,}\" is no JSON object",
+            "line 3: \"{\\\"id\\\":2,}\" is not a JSON object",
         ),
         (
             "{\"id\":1}\n{\"id\":null}\n",
             &["id"],
-            "line 2: it has no text or number in \"id\"",
+            "line 2: key column \"id\" has no string or number",
         ),
         ("{\"id\":1}\n[2]\n", &["id"], "line 2: "),
         (
             "{\"id\":1}",
             &[],
-            "line 1: it has no _key: name the column of the keys with --key COLUMN; it has \"id\"",
+            "line 1: missing _key: specify the key column with --key COLUMN; the row has \"id\"",
         ),
-        ("{\"_key\":1,\"_expires\":\"soon\"}", &[], "line 1: _expires has"),
-        ("{\"_key\":1,\"_rest\":3}", &[], "line 1: _rest has"),
+        ("{\"_key\":1,\"_expires\":\"soon\"}", &[], "line 1: invalid _expires"),
+        ("{\"_key\":1,\"_rest\":3}", &[], "line 1: _rest contains"),
         (
             "{\"_key\":1,\"_value\":\"a\"}\n{\"_key\":2,\"b\":1}",
             &[],
@@ -80,10 +80,10 @@ fn what_is_wrong_is_named_with_its_line() {
         (
             &format!("{{\"_key\":1,\"a\":\"{}\"}}", "x".repeat(1 << 20)),
             &[],
-            "line 1: it takes",
+            "line 1: the record is",
         ),
-        ("PK\u{3}\u{4}", &[], "it is a spreadsheet"),
-        ("PAR1 and no more of it", &[], "it does not end as a Parquet file does"),
+        ("PK\u{3}\u{4}", &[], "the file is a spreadsheet"),
+        ("PAR1 and no more of it", &[], "the Parquet footer is missing"),
     ] {
         let problem = lines(text, &reading(keys)).unwrap_err();
         assert!(problem.starts_with(said), "{problem}");

@@ -16,8 +16,8 @@ const ENDLESS: [(&str, &str); 4] = [
         "{\"id\":1}\n{\"id\":\"",
         "the object at line 2 of the file exceeds the limit of 16777216 bytes",
     ),
-    ("id,", "line 1: it exceeds the limit of 524288 bytes"),
-    ("", "line 1: it exceeds the limit of 524288 bytes"),
+    ("id,", "line 1: the line exceeds the limit of 524288 bytes"),
+    ("", "line 1: the line exceeds the limit of 524288 bytes"),
 ];
 
 #[test]

@@ -32,7 +32,7 @@ fn file<T: DataType>(columns: &str, values: &[T::T]) -> Vec<u8> {
 fn duplicate_columns_are_refused_and_nan_is_noted() {
     let read = |columns: &str| lines(file::<DoubleType>(columns, &[1.5, f64::NAN]), &reading(&["id"]));
     let problem = read("required double id; required double id;").unwrap_err();
-    assert_eq!(problem, "two columns are called \"id\": rename one");
+    assert_eq!(problem, "two columns are named \"id\": rename one");
     let (rows, notes) = read("required double id; required double n;").unwrap();
     assert_eq!(rows, [r#"1.5 {"id":1.5,"n":null}"#]);
     assert_eq!(notes, "NaN was imported as null in \"n\"");
@@ -43,7 +43,7 @@ fn an_oversized_value_or_page_is_refused() {
     let mut file = file::<ByteArrayType>("required binary id (STRING);", &[vec![b'x'; 17 << 20].into()]);
     let problem = lines(&file, &reading(&["id"])).unwrap_err();
     assert!(
-        problem.starts_with("row 1: it exceeds the limit of 16777216 bytes"),
+        problem.starts_with("row 1: the row exceeds the limit of 16777216 bytes"),
         "{problem}"
     );
     // The first page now declares 1 GiB, which takes a byte more. Its data is never reached.

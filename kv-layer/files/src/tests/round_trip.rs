@@ -342,7 +342,7 @@ fn values_that_are_bytes_do_not_become_a_field_of_json() {
         ] {
             let problem = import("bytes", format, to, &[]).unwrap_err();
             assert!(
-                problem.contains("import it into a new table, or one with kv.value=bytes"),
+                problem.contains("import into a new table or one with kv.value=bytes"),
                 "{problem}"
             );
         }
@@ -353,10 +353,7 @@ fn values_that_are_bytes_do_not_become_a_field_of_json() {
     }
     for keys in [&[][..], &["_key"]] {
         let problem = import("schema", Format::Parquet, json(), keys).unwrap_err();
-        assert!(
-            problem.contains("`weir kv export` of that gives its rows as JSON"),
-            "{problem}"
-        );
+        assert!(problem.contains("`weir kv export` on that to get JSON"), "{problem}");
     }
     assert_eq!(
         import("schema", Format::Parquet, Destination::Existing(of("schema")), &[]),

@@ -46,7 +46,7 @@ impl FromStr for Declared {
             let field = field.to_owned();
             is_name(&field).then_some(Declared { field, kind })
         });
-        declared.ok_or("it must be FIELD=TYPE, with one of boolean, int, long, double, string, timestamptz and json")
+        declared.ok_or("expected FIELD=TYPE, where TYPE is boolean, int, long, double, string, timestamptz or json")
     }
 }
 
@@ -58,8 +58,7 @@ impl Schema {
                 Some(column) if column.kind.name() == kind.name() => {}
                 Some(column) => {
                     return Err(Error::Refused(format!(
-                        "the field {field} has a column of the type {} already, which cannot become {}\n  leave --column out, \
-                         or name another place",
+                        "field {field} already has a column of type {}, which cannot change to {}\n  omit --column, or use another location",
                         column.kind.name(),
                         kind.name()
                     )));

@@ -100,8 +100,9 @@ impl Schema {
     /// Of the fields of a schema in a table's metadata.
     pub(crate) fn of(fields: &Value, last_id: i32) -> Result<Self> {
         let root = Struct::of(fields, last_id).filter(|_| last_id <= MAX_IDS);
-        let refused = |why: &str| Error::Refused(format!("{why}\n  undo that change, or name another place"));
-        let root = root.ok_or_else(|| refused("a column of the table is required, or is not as the format says"))?;
+        let refused = |why: &str| Error::Refused(format!("{why}\n  undo that change, or use another location"));
+        let root =
+            root.ok_or_else(|| refused("a column of the table is required, or violates the Iceberg specification"))?;
         for own in Schema::first().as_array().into_iter().flatten() {
             let is_it = |it: &Column| own["id"] == it.id && own["type"] == it.kind.to_json();
             if !root.columns.iter().any(is_it) {

@@ -72,7 +72,7 @@ pub(super) fn read<'f>(name: &'f str, file: &'f [u8]) -> Result<impl Iterator<It
     let reader = Reader::new(file).map_err(|problem| Error::damaged(name, problem))?;
     Ok(reader.map(move |record| match record {
         Ok(Value::Record(fields)) => Ok(fields),
-        Ok(_) => Err(Error::damaged(name, "it has something else than records")),
+        Ok(_) => Err(Error::damaged(name, "it contains values that are not Avro records")),
         Err(problem) => Err(Error::damaged(name, problem)),
     }))
 }

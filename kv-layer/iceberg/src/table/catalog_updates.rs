@@ -19,10 +19,10 @@ impl Table {
         let ours = &self.metadata;
         let id = &ours.more.get("table-uuid").cloned().unwrap_or_default();
         if copy["table-uuid"] != *id {
-            let taken = "the catalog has another table of that name\n  give another --name";
+            let taken = "the catalog has a different table with that name\n  choose another --name";
             return Err(Error::Refused(taken.to_owned()));
         }
-        let unread = |problem| Error::Catalog(format!("its metadata of the table cannot be read: {problem}"));
+        let unread = |problem| Error::Catalog(format!("cannot parse its table metadata: {problem}"));
         let theirs: Metadata = serde_json::from_value(copy).map_err(unread)?;
         let is_known = |it: &Snapshot| ours.snapshot(it.snapshot_id).is_some();
         let is_foreign = |it: &Snapshot| !is_known(it) && Attempt::of(&it.manifest_list).is_none();
@@ -33,8 +33,8 @@ impl Table {
             .filter(|it| it.sequence_number >= ours.last_sequence_number);
         if theirs.current().is_some_and(is_foreign) || latest.any(is_foreign) {
             return Err(Error::Refused(
-                "somebody has written to the table through the catalog, which the table's own versions lack\n  drop it from the \
-                 catalog without purging: it is registered anew, without those writes"
+                "another writer has committed through the catalog, and the table's own metadata lacks those commits\n  drop the \
+                 table from the catalog without purging; it is then registered again without those writes"
                     .to_owned(),
             ));
         }
@@ -46,8 +46,8 @@ impl Table {
             .find(|(name, id)| *name != MAIN && ours.snapshot(*id).is_none())
         {
             return Err(Error::Refused(format!(
-                "the tag or branch {name:?} was made through the catalog, and the files of its snapshot would be deleted now\n  \
-                 drop it there; those that are made through Hadoop's catalog stay"
+                "the tag or branch {name:?} was created through the catalog, and its snapshot's files are about to be deleted\n  \
+                 drop it in the catalog; tags and branches created through the Hadoop catalog are retained"
             )));
         }
         let mut updates = columns::updates(ours, &theirs)?;

@@ -30,8 +30,8 @@ pub(super) fn updates(ours: &Metadata, theirs: &Metadata) -> Result<Vec<Value>> 
         };
         let example = differs(&found, &wanted).or_else(|| differs(&wanted, &found));
         return Err(Error::Refused(format!(
-            "the table's columns were changed through the catalog{}, and the table's own versions lack that change\n  drop the table \
-             from the catalog without purging, so that it is registered again; change columns through the Hadoop catalog",
+            "the table's columns were changed through the catalog{}, and the table's own metadata lacks that change\n  drop the \
+             table from the catalog without purging, so that it is registered again; change columns through the Hadoop catalog",
             example.unwrap_or_default()
         )));
     }

@@ -42,7 +42,10 @@ pub(super) fn write(
     let lists = || merged.iter().map(|(listed, _)| listed);
     // A file that is cut behind a block reads as a shorter one.
     if i64::from(count) != lists().map(|it| i64::from(it.live_files())).sum::<i64>() {
-        return Err(Error::damaged("a manifest", "it has other files than its list says"));
+        return Err(Error::damaged(
+            "a manifest",
+            "its entries do not match the manifest list",
+        ));
     }
     let rows = lists()
         .flat_map(|it| &it.rows[..2])

@@ -151,7 +151,9 @@ impl Metadata {
     pub(super) fn plain_spec(&self) -> Result<i32> {
         let plain = self.partition_specs.iter().find(|it| it["fields"] == json!([]));
         let id = plain.and_then(|it| i32::try_from(it["spec-id"].as_i64()?).ok());
-        id.ok_or_else(|| Error::Refused("the table takes no files without partitions\n  name another place".to_owned()))
+        id.ok_or_else(|| {
+            Error::Refused("the table has no unpartitioned partition spec\n  use another location".to_owned())
+        })
     }
 
     pub(super) fn next_schema_id(&self) -> i64 {

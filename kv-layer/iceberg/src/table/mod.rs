@@ -94,13 +94,16 @@ impl Table {
     fn check(&self, found: &Metadata) -> Result<()> {
         let why = if found.format_version != 2 {
             format!(
-                "has version {} of the format, and only 2 is written",
+                "has format version {}, but only version 2 is supported",
                 found.format_version
             )
         } else if !names::is_same_place(&found.location, &self.metadata.location) {
-            format!("was made as {}, and all its files are named so", found.location)
+            format!(
+                "was created as {}, and its metadata refers to files there",
+                found.location
+            )
         } else if found.checkpoint()?.is_none() {
-            "was not made by Weir".to_owned()
+            "was not created by Weir".to_owned()
         } else {
             return Ok(());
         };
@@ -108,7 +111,7 @@ impl Table {
     }
 
     fn refused(&self, why: &str) -> Error {
-        Error::Refused(format!("the table in {} {why}\n  name another place", self.place))
+        Error::Refused(format!("the table in {} {why}\n  use another location", self.place))
     }
 
     pub(crate) fn version(&self) -> u64 {
@@ -237,7 +240,9 @@ impl Table {
             None => name.ends_with(names::METADATA_END),
         };
         match all.iter().find(is_foreign) {
-            Some(name) => Err(self.refused(&format!("is kept by a catalog, or compressed: it has {name}"))),
+            Some(name) => Err(self.refused(&format!(
+                "is managed by a catalog, or has compressed metadata: found {name}"
+            ))),
             None => Ok(newest),
         }
     }
@@ -263,7 +268,7 @@ impl Table {
         if found.meta.size > MAX_FILE_BYTES {
             return Err(Error::damaged(
                 address,
-                format!("it has more than {MAX_FILE_BYTES} bytes"),
+                format!("the file exceeds {MAX_FILE_BYTES} bytes"),
             ));
         }
         Ok(found.bytes().await?)

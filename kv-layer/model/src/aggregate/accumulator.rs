@@ -63,7 +63,7 @@ impl Accumulator {
         match rounded.is_finite() {
             true => Ok(serde_json::Value::from(rounded).to_string()),
             false => Err(Error::invalid(
-                "a sum is beyond 1.8e308, the greatest number that there is",
+                "a sum overflows the largest floating-point number (1.8e308)",
             )),
         }
     }

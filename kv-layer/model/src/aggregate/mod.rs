@@ -160,8 +160,8 @@ impl<'s> Groups<'s> {
         }
         if self.groups.len() > MAX_GROUPS || self.bytes > MAX_BYTES {
             return Err(Error::invalid(format!(
-                "there are more than {MAX_GROUPS} groups or distinct values, or they take more than {} MiB: narrow the \
-                 condition, or go through the rows with select",
+                "the result exceeds {MAX_GROUPS} groups or distinct values, or {} MiB: narrow the condition, or page through the \
+                 rows with select",
                 MAX_BYTES >> 20
             )));
         }
@@ -177,7 +177,7 @@ impl<'s> Groups<'s> {
             let unfit = |needed: &str| Error::Invalid {
                 field: Some(column.field.to_string()),
                 reason: format!(
-                    "row '{}' has no {needed} at {}: write it anew, or leave such rows out with skip_invalid",
+                    "row '{}' does not have a {needed} in field {}: rewrite the row, or query with skip_invalid",
                     String::from_utf8_lossy(&row.key),
                     column.field
                 ),
@@ -188,7 +188,7 @@ impl<'s> Groups<'s> {
                 Found::Number(number) => Value::Number(number),
                 Found::Text(text) => Value::Text(text.into_owned()),
                 Found::List(_) | Found::Other if is_added => return Err(unfit("number")),
-                Found::List(_) | Found::Other => return Err(unfit("single value")),
+                Found::List(_) | Found::Other => return Err(unfit("scalar value")),
             };
             match value {
                 Value::Bool(_) | Value::Text(_) if is_added => Err(unfit("number")),

@@ -24,7 +24,7 @@ impl Sample {
     /// One of so many rows. Another seed gives other ones.
     pub fn new(wanted: usize, seed: u64) -> Result<Self> {
         if wanted > MAX_ROWS {
-            return Err(Error::invalid(format!("a sample has {MAX_ROWS} rows at most")));
+            return Err(Error::invalid(format!("a sample can have at most {MAX_ROWS} rows")));
         }
         Ok(Sample {
             wanted,
@@ -36,7 +36,7 @@ impl Sample {
 
     /// The line that explains one of so many rows.
     pub fn explain(wanted: usize) -> String {
-        format!("keeps {wanted} of them by chance where the rows are")
+        format!("samples {wanted} of them at random where the rows are")
     }
 
     /// Lets a row draw.
@@ -58,7 +58,7 @@ impl Sample {
         self.bytes -= replaced.or(beaten.map(|(_, row)| row)).as_ref().map_or(0, size);
         match self.bytes > MAX_BYTES {
             true => Err(Error::invalid(format!(
-                "the sample takes more than {} MiB: ask for fewer rows",
+                "the sample exceeds {} MiB: request fewer rows",
                 MAX_BYTES >> 20
             ))),
             false => Ok(()),

@@ -73,7 +73,7 @@ impl FromStr for FieldPath {
     fn from_str(text: &str) -> Result<Self> {
         let mut lexer = Lexer::new(text, "field")?;
         let field = lexer.field()?;
-        lexer.end("nothing more")?;
+        lexer.end("the end")?;
         Ok(field)
     }
 }

@@ -25,7 +25,7 @@ impl<'t> Lexer<'t> {
         if text.len() > LONGEST {
             let long = text.len();
             return Err(Error::invalid(format!(
-                "the {kind} has {long} bytes: {LONGEST} are allowed"
+                "the {kind} is {long} bytes long; the limit is {LONGEST}"
             )));
         }
         Ok(Lexer { text, at: 0, kind })
@@ -73,7 +73,7 @@ impl<'t> Lexer<'t> {
         let mut text = String::new();
         loop {
             let Some((part, after)) = rest.split_once(quote) else {
-                return Err(self.expected(&format!("a second {quote} behind the one")));
+                return Err(self.expected(&format!("a closing {quote} for the quote")));
             };
             text.push_str(part);
             match after.strip_prefix(quote) {
@@ -126,7 +126,7 @@ impl<'t> Lexer<'t> {
         };
         let length = rest.find(|char: char| !continues_word(char)).unwrap_or(rest.len());
         let number = rest[..length].parse().ok().filter(|number| *number > 0);
-        let number = number.ok_or_else(|| self.expected("the number of an argument, such as $1"))?;
+        let number = number.ok_or_else(|| self.expected("an argument number, such as $1,"))?;
         self.at += 1 + length;
         Ok(Some(number))
     }
@@ -139,7 +139,7 @@ impl<'t> Lexer<'t> {
         let mut path = FieldPath::named(self.name()?);
         while self.text[self.at..].starts_with('.') {
             if path.names().len() == DEEPEST {
-                return Err(self.expected(&format!("a field inside fewer than {DEEPEST} others")));
+                return Err(self.expected(&format!("a field path of at most {DEEPEST} names")));
             }
             self.at += 1;
             if self.text[self.at..].starts_with(char::is_whitespace) {
@@ -172,7 +172,7 @@ impl<'t> Lexer<'t> {
         let shown: String = rest.chars().take(SHOWN).collect();
         let more = if shown.len() < rest.len() { "…" } else { "" };
         Error::invalid(format!(
-            "expected {what} at character {place} of the {kind}, where '{shown}{more}' is"
+            "expected {what} at character {place} of the {kind}, found '{shown}{more}'"
         ))
     }
 }

@@ -147,7 +147,7 @@ impl<'t> Parser<'t> {
         if self.depth == DEEPEST {
             return Err(self
                 .lexer
-                .expected(&format!("no more than {DEEPEST} brackets and 'not' inside each other")));
+                .expected(&format!("at most {DEEPEST} nested parentheses or 'not'")));
         }
         self.depth += 1;
         let inner = part(self)?;
@@ -213,13 +213,15 @@ impl<'t> Parser<'t> {
         if let Some(number) = self.lexer.placeholder()? {
             let serde_json::Value::Array(list) = self.argument(number)? else {
                 return Err(Error::invalid(format!(
-                    "argument ${number} must be a list, for it stands behind 'in'"
+                    "argument ${number} must be an array, because it follows 'in'"
                 )));
             };
             return list.iter().map(|value| self.given(number, value)).collect();
         }
         if !self.lexer.symbol("(") {
-            return Err(self.lexer.expected("values in brackets, such as ('Oslo', 'Bergen'),"));
+            return Err(self
+                .lexer
+                .expected("values in parentheses, such as ('Oslo', 'Bergen'),"));
         }
         let mut values = Vec::new();
         if self.lexer.symbol(")") {
@@ -255,12 +257,12 @@ impl<'t> Parser<'t> {
             let value = self.argument(number)?;
             return match self.given(number, value)? {
                 Value::Text(text) => Ok(text),
-                _ => Err(Error::invalid(format!("argument ${number} must be a text"))),
+                _ => Err(Error::invalid(format!("argument ${number} must be a string"))),
             };
         }
         match self.lexer.quoted('\'')? {
             Some(text) => self.count().map(|()| text),
-            None => Err(self.lexer.expected("a text in single quotes")),
+            None => Err(self.lexer.expected("a string in single quotes")),
         }
     }
 
@@ -276,7 +278,7 @@ impl<'t> Parser<'t> {
         }
         if self.sought_bytes > MAX_SOUGHT_BYTES {
             return Err(Error::invalid(format!(
-                "the texts behind 'matches' have more than {MAX_SOUGHT_BYTES} bytes together: search for fewer words"
+                "the strings after 'matches' exceed {MAX_SOUGHT_BYTES} bytes in total: search for fewer words"
             )));
         }
         Ok(Words::new(&text))
@@ -286,7 +288,7 @@ impl<'t> Parser<'t> {
         self.arguments.get(number - 1).ok_or_else(|| {
             let given = self.arguments.len();
             Error::invalid(format!(
-                "the condition has ${number}, but the number of arguments is {given}"
+                "the condition refers to ${number}, but the argument count is {given}"
             ))
         })
     }
@@ -297,7 +299,7 @@ impl<'t> Parser<'t> {
         self.given_bytes += value.as_str().map_or(0, str::len);
         if self.given_bytes > MAX_GIVEN_BYTES {
             return Err(Error::invalid(format!(
-                "the arguments have more than {MAX_GIVEN_BYTES} bytes, each counted as often as the condition names it"
+                "the arguments exceed {MAX_GIVEN_BYTES} bytes, counting each once per reference in the condition"
             )));
         }
         Value::try_from(value).map_err(|error| Error::invalid(format!("argument ${number}: {error}")))

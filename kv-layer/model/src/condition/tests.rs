@@ -72,7 +72,7 @@ fn conditions_are_written_plainly() {
         if written.is_empty() {
             assert_eq!(
                 refusal(text),
-                "expected a number at character 3 of the condition, where '1or b=2and(c=3)' is"
+                "expected a number at character 3 of the condition, found '1or b=2and(c=3)'"
             );
             continue;
         }
@@ -203,12 +203,12 @@ fn arguments_become_values_only() {
     let list = Condition::parse("a in $1 and b in ($2, 3)", &[json!(["x", null]), json!(1)]).unwrap();
     assert_eq!(list.to_string(), "a in ('x', null) and b in (1, 3)");
     for (text, reason) in [
-        ("a = $3", "the condition has $3, but the number of arguments is 2"),
-        ("a in $2", "argument $2 must be a list, for it stands behind 'in'"),
-        ("a contains $2", "argument $2 must be a text"),
+        ("a = $3", "the condition refers to $3, but the argument count is 2"),
+        ("a in $2", "argument $2 must be an array, because it follows 'in'"),
+        ("a contains $2", "argument $2 must be a string"),
         (
             "a = $0",
-            "expected the number of an argument, such as $1 at character 5 of the condition, where '$0' is",
+            "expected an argument number, such as $1, at character 5 of the condition, found '$0'",
         ),
     ] {
         let error = Condition::parse(text, &[json!([1]), json!(1)]).unwrap_err();
@@ -216,7 +216,7 @@ fn arguments_become_values_only() {
     }
     let error = Condition::parse("a = $1", &[json!([1])]).unwrap_err().to_string();
     assert!(
-        error.starts_with("argument $1: ") && error.ends_with("a list"),
+        error.starts_with("argument $1: ") && error.ends_with("an array"),
         "{error}"
     );
     assert!(Condition::parse("$1 = 1", &[evil]).is_err());
@@ -231,20 +231,20 @@ fn errors_name_the_place_and_what_is_expected() {
         ),
         (
             "a = \"x\"",
-            "expected a value, such as 18, 'Oslo', true, null or $1, at character 5 of the condition, where '\"x\"' is",
+            "expected a value, such as 18, 'Oslo', true, null or $1, at character 5 of the condition, found '\"x\"'",
         ),
         (
             "ä = 1 und b = 2",
-            "expected 'and', 'or' or the end at character 7 of the condition, where 'und b = 2' is",
+            "expected 'and', 'or' or the end at character 7 of the condition, found 'und b = 2'",
         ),
         ("(a = 1", "expected 'and', 'or' or ')' at the end of the condition"),
         (
             "a = 'x",
-            "expected a second ' behind the one at character 5 of the condition, where ''x' is",
+            "expected a closing ' for the quote at character 5 of the condition, found ''x'",
         ),
         (
             "18 <= age",
-            "expected a field, such as city or \"first name\", at character 1 of the condition, where '18 <= age' is",
+            "expected a field, such as city or \"first name\", at character 1 of the condition, found '18 <= age'",
         ),
         (
             "active",
@@ -252,11 +252,11 @@ fn errors_name_the_place_and_what_is_expected() {
         ),
         (
             "a in 1",
-            "expected values in brackets, such as ('Oslo', 'Bergen'), at character 6 of the condition, where '1' is",
+            "expected values in parentheses, such as ('Oslo', 'Bergen'), at character 6 of the condition, found '1'",
         ),
         (
             "a contains 1",
-            "expected a text in single quotes at character 12 of the condition, where '1' is",
+            "expected a string in single quotes at character 12 of the condition, found '1'",
         ),
     ] {
         assert_eq!(refusal(text), reason);
@@ -267,12 +267,9 @@ fn errors_name_the_place_and_what_is_expected() {
 fn what_is_too_deep_or_too_long_is_refused() {
     let nested = |depth: usize| format!("{}a = 1{}", "(".repeat(depth), ")".repeat(depth));
     assert_eq!(parse(&nested(100)).to_string(), "a = 1");
-    assert!(
-        refusal(&nested(101))
-            .starts_with("expected no more than 100 brackets and 'not' inside each other at character 102")
-    );
+    assert!(refusal(&nested(101)).starts_with("expected at most 100 nested parentheses or 'not' at character 102"));
     for open in ["(", "not ", "and(", "or(", "a = 1 or b = 1 and ("] {
-        assert!(refusal(&open.repeat(60_000 / open.len())).contains("no more than 100"));
+        assert!(refusal(&open.repeat(60_000 / open.len())).contains("at most 100"));
     }
     // A text that was accepted is written as one that is accepted.
     let mixed = format!("{}false{}", "a = 1 or not b = 1 and (".repeat(100), ")".repeat(100));
@@ -284,7 +281,7 @@ fn what_is_too_deep_or_too_long_is_refused() {
     assert!(Condition::parse("a in $1", &[json!(vec![1; 10_001])]).is_err());
     assert_eq!(
         refusal(&" ".repeat(65_537)),
-        "the condition has 65537 bytes: 65536 are allowed"
+        "the condition is 65537 bytes long; the limit is 65536"
     );
 }
 

@@ -23,11 +23,11 @@ impl Value {
     /// The value that a row has where this is written into one, whatever its type is: a date becomes its text, and an
     /// `f32` the number that its digits say. Lists and objects are refused.
     pub fn of(value: &(impl Serialize + ?Sized)) -> Result<Self> {
-        let refused = |error| Error::invalid(format!("a field cannot be compared with this: {error}"));
+        let refused = |error| Error::invalid(format!("cannot serialize the value for a comparison: {error}"));
         let text = serde_json::to_string(value).map_err(refused)?;
         if is_too_long(&text) {
             return Err(Error::invalid(format!(
-                "{text} is no whole number of 64 bits, and others are told apart by some 16 digits only: store it as text"
+                "{text} does not fit in 64 bits, and larger numbers are compared by only about 16 digits: store it as a string"
             )));
         }
         Ok(match read(&text) {
@@ -35,7 +35,7 @@ impl Value {
             Found::Bool(bool) => Value::Bool(bool),
             Found::Number(number) => Value::Number(number),
             Found::Text(text) => Value::Text(text.into_owned()),
-            Found::List(_) => return Err(only_single("a list")),
+            Found::List(_) => return Err(only_single("an array")),
             Found::Other => return Err(only_single("an object")),
         })
     }
@@ -62,12 +62,12 @@ impl TryFrom<&serde_json::Value> for Value {
                 Some(number) => Value::Number(number),
                 None => {
                     return Err(Error::invalid(format!(
-                        "{number} is no number that fields can be compared with"
+                        "the number {number} cannot be used in a comparison"
                     )));
                 }
             },
             serde_json::Value::String(text) => text.as_str().into(),
-            serde_json::Value::Array(_) => return Err(only_single("a list")),
+            serde_json::Value::Array(_) => return Err(only_single("an array")),
             serde_json::Value::Object(_) => return Err(only_single("an object")),
         })
     }
@@ -75,7 +75,7 @@ impl TryFrom<&serde_json::Value> for Value {
 
 fn only_single(what: &str) -> Error {
     Error::invalid(format!(
-        "a field can be compared with a text, a number, true, false or null, not with {what}"
+        "a field can be compared with a string, a number, true, false or null, but not with {what}"
     ))
 }
 

@@ -189,7 +189,9 @@ impl Relevance {
 
     /// The same with the weights that a cursor has, and the score of the row that it is behind.
     pub(crate) fn behind_cursor(mut self, cursor: &Cursor) -> Result<(Self, u64)> {
-        let other = || Error::invalid("the cursor is not of this search for words: go on with the search that gave it");
+        let other = || {
+            Error::invalid("the cursor does not belong to this full-text query: use it with the query that returned it")
+        };
         let mut numbers = cursor.numbers().ok_or_else(other)?.into_iter();
         let score = numbers.next().ok_or_else(other)?;
         for weights in &mut self.weights {

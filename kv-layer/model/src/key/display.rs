@@ -24,8 +24,7 @@ impl KeyFormat {
     pub fn stored<'k>(&self, shown: &'k [u8]) -> Result<Cow<'k, [u8]>> {
         match &self.0 {
             Kind::Integer | Kind::Long => {
-                let text =
-                    std::str::from_utf8(shown).map_err(|_| self.invalid_key(shown, "a whole number such as 42"))?;
+                let text = std::str::from_utf8(shown).map_err(|_| self.invalid_key(shown, "an integer such as 42"))?;
                 Ok(Cow::Owned(self.join(&[text])?))
             }
             _ if self.fits(shown) => Ok(Cow::Borrowed(shown)),

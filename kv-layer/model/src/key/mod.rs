@@ -26,7 +26,7 @@ pub const KEY_LIMIT: usize = 16 * 1024;
 /// So many characters of a wrong key are shown.
 const SHOWN: usize = 40;
 const FORMATS: &str =
-    "kv.key is string, int, uuid or time, several of these as in string/int, or integer, long or bytes";
+    "kv.key must be string, int, uuid, time, a combination such as string/int, or integer, long or bytes";
 
 /// What the keys of a table look like. The setting `kv.key`: `string`, `int`, `uuid` or `time`, or several of these as
 /// in `string/int`; or `integer`, `long` or `bytes`.
@@ -67,7 +67,7 @@ impl KeyFormat {
     pub fn join(&self, fields: &[&str]) -> Result<Vec<u8>> {
         let (expected, given) = (self.len(), fields.len());
         let [first, ..] = fields else {
-            return Err(Error::invalid("a key has one field at least"));
+            return Err(Error::invalid("a key needs at least one field"));
         };
         if expected != given {
             return Err(Error::invalid(format!(
@@ -86,7 +86,7 @@ impl KeyFormat {
             }
             Kind::Text(_) | Kind::Bytes => Some(first.as_bytes().to_vec()),
         };
-        let key = key.ok_or_else(|| self.invalid_key(first.as_bytes(), "a whole number such as 42"))?;
+        let key = key.ok_or_else(|| self.invalid_key(first.as_bytes(), "an integer such as 42"))?;
         self.check(&key)?;
         Ok(key)
     }
@@ -140,7 +140,7 @@ impl KeyFormat {
     }
 
     /// How many fields a key has.
-    #[expect(clippy::len_without_is_empty, reason = "a key has one field at least")]
+    #[expect(clippy::len_without_is_empty, reason = "a key needs at least one field")]
     pub fn len(&self) -> usize {
         match &self.0 {
             Kind::Text(parts) => parts.len(),
@@ -158,7 +158,7 @@ impl KeyFormat {
             fields.ok_or_else(|| self.invalid_key(key, "'%' written as %25"))?
         };
         if fields.len() != parts.len() {
-            return Err(self.invalid_key(key, &format!("{} fields with '/' between them", parts.len())));
+            return Err(self.invalid_key(key, &format!("{} fields separated by '/'", parts.len())));
         }
         match parts.iter().zip(&fields).find(|(part, field)| !part.fits(field)) {
             Some((part, _)) => Err(self.invalid_key(key, part.example())),
@@ -167,12 +167,12 @@ impl KeyFormat {
     }
 
     fn text<'k>(&self, key: &'k [u8]) -> Result<&'k str> {
-        std::str::from_utf8(key).map_err(|_| self.invalid_key(key, "text in UTF-8"))
+        std::str::from_utf8(key).map_err(|_| self.invalid_key(key, "valid UTF-8"))
     }
 
     fn number(&self, key: &[u8], length: usize) -> Result<i64> {
         if key.len() != length {
-            return Err(self.invalid_key(key, &format!("{length} bytes, the highest first")));
+            return Err(self.invalid_key(key, &format!("{length} bytes, big-endian")));
         }
         let negative = key[0] >= 0x80;
         Ok(key.iter().fold(if negative { -1 } else { 0 }, |number, byte| {
@@ -185,7 +185,7 @@ impl KeyFormat {
         let shown: String = text.chars().take(SHOWN).collect();
         let more = if shown.len() < key.len() { "…" } else { "" };
         Error::invalid(format!(
-            "the key '{shown}{more}' does not fit kv.key={self}: expected {expected}"
+            "key '{shown}{more}' does not match kv.key={self}: expected {expected}"
         ))
     }
 }

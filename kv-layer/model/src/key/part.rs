@@ -35,9 +35,9 @@ impl Part {
     /// What is expected, for messages.
     pub(super) fn example(self) -> &'static str {
         match self {
-            Part::String => "a text",
-            Part::Int => "a whole number such as 42",
-            Part::Uuid => "a UUID in lower case, such as 0f8fad5b-d9cb-469f-a165-70867728950e",
+            Part::String => "a string",
+            Part::Int => "an integer such as 42",
+            Part::Uuid => "a lowercase UUID, such as 0f8fad5b-d9cb-469f-a165-70867728950e",
             Part::Time => "a date such as 2026-05-01, or a time in UTC such as 2026-05-01T09:30:00Z",
         }
     }

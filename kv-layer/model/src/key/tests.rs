@@ -112,7 +112,7 @@ fn a_value_is_written_in_one_way() {
     assert!(format("integer").check(&[0; 5]).is_err());
     assert_eq!(
         format("int").check(b"042").unwrap_err().to_string(),
-        "the key '042' does not fit kv.key=int: expected a whole number such as 42"
+        "key '042' does not match kv.key=int: expected an integer such as 42"
     );
     let long = "ä".repeat(100);
     assert!(

@@ -13,7 +13,10 @@ impl Comparison<'_> {
         let (reads, writes) = (reader.node(), writer.node());
         let untaken = types.without(reads.types);
         if untaken != Types::NONE {
-            return Err(narrower("TYPE_NARROWED", format!("the reader does not take {untaken}")));
+            return Err(narrower(
+                "TYPE_NARROWED",
+                format!("the reader does not accept {untaken}"),
+            ));
         }
         as_wide(reads.values.is_none(), "ENUM_ARRAY_NARROWED", "enum or const")?;
         if types.meets(Types::NUMBER) {
@@ -102,7 +105,7 @@ impl Comparison<'_> {
             .difference(&writes.required)
             .find(|name| !has_default(name))
         {
-            let reason = "the reader requires it, has no default, and the writer may leave it out";
+            let reason = "the reader requires it and has no default, but the writer may omit it";
             return Err(narrower("REQUIRED_ATTRIBUTE_ADDED", reason).inside(name));
         }
         let [wanted, written] = [reads, writes].map(|object| object.names.unwrap_or(ANY));
@@ -186,11 +189,11 @@ impl Comparison<'_> {
 /// The two surprises of JSON Schema's evolution, in words of their own.
 fn explained(wanted: Id, is_open: bool) -> Option<ValidationError> {
     if wanted == NEVER {
-        let reason = "the writer may have this property, and the reader allows no such one";
+        let reason = "the writer may have this property, but the reader does not allow it";
         return Some(narrower("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", reason));
     }
     let reason =
-        "the writer allows anything under this name: properties can be added where additionalProperties was false";
+        "the writer allows any value under this name: properties can be added only if additionalProperties was false";
     is_open.then(|| narrower("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", reason))
 }
 
@@ -234,7 +237,7 @@ pub(super) fn as_wide(is_so: bool, kind: &str, keyword: &str) -> Result<()> {
     let refused = || {
         narrower(
             kind,
-            format!("the reader's {keyword} may refuse what the writer allows"),
+            format!("the reader's {keyword} may reject what the writer allows"),
         )
     };
     is_so.then_some(()).ok_or_else(refused)

@@ -32,7 +32,7 @@ impl ExpectedClaims {
         {
             let found = shown(&claims["iss"].to_string());
             return Err(format!(
-                "the token's issuer is {found}, and sasl.oauthbearer.expected.issuer is {issuer}"
+                "the token's issuer is {found}, but sasl.oauthbearer.expected.issuer is {issuer}"
             ));
         }
         if !self.is_for_us(&claims["aud"]) {
@@ -41,11 +41,11 @@ impl ExpectedClaims {
                 "the token's audience is {found}, which is not in sasl.oauthbearer.expected.audience"
             ));
         }
-        let expires_ms = time(claims, "exp")?.ok_or("the token does not say when it expires")?;
+        let expires_ms = time(claims, "exp")?.ok_or("the token has no exp claim")?;
         let last_ms = expires_ms.saturating_add(self.skew_ms);
         if now_ms >= last_ms {
             return Err(format!(
-                "the token has expired {} s ago",
+                "the token expired {} s ago",
                 now_ms.saturating_sub(expires_ms) / 1000
             ));
         }
@@ -53,10 +53,12 @@ impl ExpectedClaims {
             && now_ms.saturating_add(self.skew_ms) < first_ms
         {
             let early = first_ms.saturating_sub(now_ms) / 1000;
-            return Err(format!("the token is good only in {early} s: compare the clocks"));
+            return Err(format!(
+                "the token is not valid for another {early} s: check for clock skew"
+            ));
         }
         let user = self.user(claims);
-        let user = user.ok_or_else(|| format!("the token names no user in its claim {:?}", self.subject))?;
+        let user = user.ok_or_else(|| format!("the token's claim {:?} has no user name", self.subject))?;
         // A session must not be over before it begins.
         let until_ms = if now_ms < expires_ms { expires_ms } else { last_ms };
         Ok(Login::new(user, Proof::Bearer, Some(until_ms)))

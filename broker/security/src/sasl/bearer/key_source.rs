@@ -17,7 +17,7 @@ use crate::sasl::SaslError;
 use crate::sasl::endpoint::Endpoint;
 use crate::sasl::mechanism::number;
 
-const WHAT: &str = "the keys for OAUTHBEARER";
+const WHAT: &str = "the OAUTHBEARER signing keys";
 /// After tokens have made us ask the provider, they cannot for so long, whatever strangers send.
 const REST: Duration = Duration::from_secs(10);
 /// A file is read so often.
@@ -52,7 +52,7 @@ impl KeySource {
         let keys = wait_for_keys(&endpoint, first_backoff, longest_backoff)?;
         if keys.len() == 0 {
             let problem =
-                "it has no public key for signatures: RSA of 2048 bits or more, P-256, P-384, P-521 or Ed25519";
+                "the key set has no supported signing key: RSA of 2048 bits or more, P-256, P-384, P-521 or Ed25519";
             return Err(endpoint.failed(WHAT, problem));
         }
         Ok(KeySource {
@@ -92,7 +92,7 @@ impl KeySource {
                 Ok(keys) => break keys,
                 Err(error) if said.as_ref() == Some(&error) => {}
                 Err(error) => {
-                    tracing::warn!("{error}; the keys from before stay in force");
+                    tracing::warn!("{error}; keeping the previous keys");
                     said = Some(error);
                 }
             }
@@ -100,7 +100,7 @@ impl KeySource {
             backoff = backoff.saturating_mul(2).min(self.longest_backoff);
         };
         if said.is_some() || keys != *self.current() {
-            tracing::info!(keys = keys.len(), from = %self.endpoint, "{WHAT} are read anew");
+            tracing::info!(keys = keys.len(), from = %self.endpoint, "reloaded {WHAT}");
             self.keys.store(Arc::new(keys));
         }
     }

@@ -37,13 +37,15 @@ const CURVES: [(&str, &str, &dyn VerificationAlgorithm); 5] = [
 pub(in crate::sasl) enum Unverified {
     #[error("the token is not a signed JSON Web Token")]
     Malformed,
-    #[error("the token's algorithm is {0:?}: only signatures with the provider's public keys count")]
+    #[error(
+        "the token's algorithm {0:?} is not supported: it must be signed with one of the provider's asymmetric keys"
+    )]
     Algorithm(String),
-    #[error("the token has critical extensions")]
+    #[error("the token has unsupported critical extensions")]
     Critical,
     #[error("the provider has no key {0:?}")]
     UnknownKey(String),
-    #[error("the token's signature is not of the provider's keys")]
+    #[error("the token's signature does not match the provider's keys")]
     Signature,
 }
 
@@ -74,12 +76,13 @@ struct Header {
 impl KeySet {
     /// Reads `{"keys": […]}`. What is not a public key for signatures is left out, so there may be none.
     pub(in crate::sasl) fn read(json: &[u8]) -> Result<Self, String> {
-        let set: Value = serde_json::from_slice(json).map_err(|error| format!("it is not JSON: {error}"))?;
+        let set: Value =
+            serde_json::from_slice(json).map_err(|error| format!("the key set is not valid JSON: {error}"))?;
         let keys = set["keys"]
             .as_array()
-            .ok_or("it is not a JSON Web Key Set: it has no list \"keys\"")?;
+            .ok_or("not a JSON Web Key Set: the \"keys\" array is missing")?;
         if keys.len() > MAX_KEYS {
-            return Err(format!("it has more than {MAX_KEYS} keys"));
+            return Err(format!("the key set has more than {MAX_KEYS} keys"));
         }
         Ok(KeySet(keys.iter().filter_map(Key::read).collect()))
     }

@@ -30,7 +30,7 @@ pub(super) fn message(token: &str, extensions: &[(String, String)]) -> Vec<u8> {
 
 /// Reads the client's message, and has its token checked.
 pub(super) fn check(message: &[u8], token: impl FnOnce(&str) -> Result<Login, Refusal>) -> Result<Login, Refusal> {
-    let malformed = || Refusal::invalid(Mechanism::Bearer.name(), "the message is not one of OAUTHBEARER");
+    let malformed = || Refusal::invalid(Mechanism::Bearer.name(), "malformed OAUTHBEARER message");
     let (acting_for, given) = read(message).ok_or_else(malformed)?;
     let login = token(given)?;
     let user = &login.identity.principal.name;

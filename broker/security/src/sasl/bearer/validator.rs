@@ -30,8 +30,8 @@ impl Validator {
     pub(in crate::sasl) fn new(settings: &Properties, jaas: &Jaas) -> Result<Self, SaslError> {
         check_class(settings, VALIDATOR, &["DefaultJwtValidator", "BrokerJwtValidator"])?;
         let endpoint = Endpoint::of(settings, KEYS, jaas)?.ok_or_else(|| {
-            let problem = "is not set, and OAUTHBEARER takes signed tokens only: name the identity provider's keys, as \
-                           https://HOST/PATH or file:/PATH";
+            let problem = "is not set, but OAUTHBEARER accepts only signed tokens: set it to the identity provider's key set, as \
+                 https://HOST/PATH or file:/PATH";
             SaslError::setting(KEYS, problem)
         })?;
         let expected = ExpectedClaims {
@@ -46,13 +46,12 @@ impl Validator {
         // Keys in a file are the operator's own choice. A provider signs for many services, and often for many companies.
         if !endpoint.is_file() {
             if expected.issuer.is_none() {
-                let problem = "is not set: tokens of everybody who shares the provider's keys would be taken; set it to \
-                               the \"iss\" of your tokens";
+                let problem = "is not set, so tokens of any issuer that shares the provider's keys would be accepted: set it to the \
+                     \"iss\" of your tokens";
                 return Err(SaslError::setting(ISSUER, problem));
             }
             if expected.audiences.is_empty() {
-                let problem = "is not set: tokens that were made for other services would be taken; set it to the \
-                               \"aud\" of your tokens";
+                let problem = "is not set, so tokens issued for other services would be accepted: set it to the \"aud\" of your tokens";
                 return Err(SaslError::setting(AUDIENCE, problem));
             }
         }

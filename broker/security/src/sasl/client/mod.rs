@@ -110,7 +110,7 @@ impl ClientExchange {
             None if answer.is_empty() => Ok(None),
             // How Kafka refuses a bearer token.
             None => Err(SaslError::Server(
-                "the server refuses the credentials; its log says why",
+                "the server rejected the credentials; see its log for the reason",
             )),
         }
     }
@@ -130,8 +130,8 @@ fn password(properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
             .or(properties.exact(&format!("sasl.{option}")));
         value.filter(|it| !it.is_empty()).map(str::to_owned).ok_or_else(|| {
             let problem = format!(
-                "has no {option}: write org.apache.kafka.common.security.scram.ScramLoginModule required \
-                 username=\"NAME\" password=\"PASSWORD\"; or set sasl.username and sasl.password"
+                "has no {option}: use org.apache.kafka.common.security.scram.ScramLoginModule required username=\"NAME\" \
+                 password=\"PASSWORD\"; or set sasl.username and sasl.password"
             );
             SaslError::setting(JAAS, problem)
         })

@@ -44,7 +44,7 @@ impl Tokens {
         check_class(properties, "sasl.oauthbearer.jwt.retriever.class", &RETRIEVERS)?;
         let endpoint = Endpoint::of(properties, ENDPOINT, jaas)?.ok_or_else(|| {
             let problem =
-                "is not set: name the identity provider, as https://HOST/PATH, or a file with a token, as file:/PATH";
+                "is not set: use the identity provider's URL (https://HOST/PATH), or a token file (file:/PATH)";
             SaslError::setting(ENDPOINT, problem)
         })?;
         let setting = |name: &str, option: &str| properties.get(name).or(jaas.options.get(option));
@@ -52,7 +52,7 @@ impl Tokens {
             .get("sasl.oauthbearer.header.urlencode")
             .is_some_and(|it| it.eq_ignore_ascii_case("true"));
         let credential = |name: &str, option: &str, librdkafkas: &str| {
-            let missing = || SaslError::setting(name, "is not set, and the identity provider asks for it");
+            let missing = || SaslError::setting(name, "is not set, but the identity provider requires it");
             let value = setting(name, option)
                 .or(properties.get(librdkafkas))
                 .ok_or_else(missing)?;
@@ -102,7 +102,7 @@ impl Tokens {
     fn token(&self, found: Option<&str>) -> Result<Zeroizing<String>, SaslError> {
         let is_token = |text: &&str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
         let token = found.map(str::trim).filter(is_token);
-        let token = token.ok_or_else(|| self.endpoint.failed(WHAT, "there is none in what it gives"))?;
+        let token = token.ok_or_else(|| self.endpoint.failed(WHAT, "the response or file contains no token"))?;
         Ok(Zeroizing::new(token.to_owned()))
     }
 }

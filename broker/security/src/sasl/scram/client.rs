@@ -52,20 +52,22 @@ impl ScramClient {
         match server_final(message) {
             Some(signature) if same_secret(&signature, expected) => Ok(None),
             _ => Err(SaslError::Server(
-                "the server has not shown that it knows this user's password: it may not be the one it claims to be",
+                "the server did not prove that it knows this user's credential: it may be an impostor",
             )),
         }
     }
 
     fn prove(&mut self, message: &[u8]) -> Result<Vec<u8>, SaslError> {
         let first =
-            ServerFirst::read(message).ok_or(SaslError::Server("the server's challenge is not one of SCRAM"))?;
+            ServerFirst::read(message).ok_or(SaslError::Server("the server sent a malformed SCRAM challenge"))?;
         if first.nonce.strip_prefix(&self.nonce).is_none_or(str::is_empty) {
-            return Err(SaslError::Server("the server's nonce does not continue ours"));
+            return Err(SaslError::Server(
+                "the server's nonce does not start with the client's nonce",
+            ));
         }
         if !ACCEPTED_ITERATIONS.contains(&first.iterations) {
             return Err(SaslError::Server(
-                "the server asks for fewer than 4096 iterations, or more than a million",
+                "the server requested fewer than 4096 iterations, or more than a million",
             ));
         }
         let hash = self.hash;

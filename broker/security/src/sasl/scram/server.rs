@@ -31,7 +31,7 @@ impl Challenged {
         message: &[u8],
         server_nonce: &str,
     ) -> Result<(Self, Vec<u8>), Refusal> {
-        let first = ClientFirst::read(message).ok_or_else(|| refusal(hash, "the first message is not one of SCRAM"))?;
+        let first = ClientFirst::read(message).ok_or_else(|| refusal(hash, "malformed SCRAM client-first message"))?;
         if first.acting_for.is_some_and(|other| other != first.user) {
             return Err(Refusal::acts_for_another(&first.user));
         }
@@ -68,14 +68,14 @@ impl Challenged {
     }
 
     fn judge(&self, stored: &dyn Credentials, message: &[u8], now_ms: i64) -> Result<Step, &'static str> {
-        let last = ClientFinal::read(message).ok_or("the last message is not one of SCRAM")?;
+        let last = ClientFinal::read(message).ok_or("malformed SCRAM client-final message")?;
         // librdkafka before 2.6.1 writes its own part once more before the whole nonce.
         if last.nonce != self.nonce && last.nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
-            return Err("the nonce is not that of this exchange");
+            return Err("the nonce does not match this exchange");
         }
         // Some clients repeat the plain header whatever they have sent; it can have named nobody but the user.
         if last.header != self.header.as_bytes() && last.header != PLAIN_HEADER {
-            return Err("the header is not that of the first message");
+            return Err("the GS2 header differs from that of the client-first message");
         }
         let (credential, login) = self.expected(stored, now_ms);
         let conversation = format!("{},{}", self.said, last.signed);
@@ -83,7 +83,7 @@ impl Challenged {
         let fits = same_secret(&self.hash.digest(&client_key), &credential.stored_key);
         let login = login?;
         if !fits || last.proof.len() != self.hash.length() {
-            return Err("the password is wrong");
+            return Err("wrong password");
         }
         let signature = self.hash.hmac(&credential.server_key, conversation.as_bytes());
         let reply = format!("v={}", BASE64_STANDARD.encode(signature)).into_bytes();
@@ -97,14 +97,14 @@ impl Challenged {
             let token = stored.delegation_token(&self.user);
             let password = token.as_ref().map(|token| token.password()).unwrap_or_default();
             let credential = Credential::new(self.hash, &password, &decoy.salt, USUAL_ITERATIONS);
-            let token = token.ok_or("there is no such delegation token");
+            let token = token.ok_or("unknown delegation token");
             return (credential, token.and_then(|token| token.login(now_ms)));
         }
         match stored.scram(&self.user, self.hash) {
             Some(credential) => (credential, Ok(Login::new(&self.user, Proof::Password, None))),
             None => (
                 decoy,
-                Err("there is no such user, or none with a password for this mechanism"),
+                Err("unknown user, or the user has no credential for this mechanism"),
             ),
         }
     }

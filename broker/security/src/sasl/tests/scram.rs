@@ -124,7 +124,7 @@ fn a_recorded_login_does_not_work_again() {
             .step(FIRST, NOW_MS)
             .unwrap_err()
             .reason
-            .contains("after the end")
+            .contains("exchange was complete")
     );
 }
 

@@ -25,26 +25,26 @@ fn what_would_not_be_as_safe_as_it_reads_is_refused() {
         (&[("sasl.enabled.mechanisms", "GSSAPI,PLAIN")], "names GSSAPI"),
         (
             &[("scram-sha-512.sasl.server.callback.handler.class", "com.example.Ldap")],
-            "no Java classes",
+            "cannot load Java classes",
         ),
         (
             &[("sasl.jaas.config", "com.example.PlainLoginModule required;")],
-            "cannot load",
+            "unsupported login module",
         ),
         (&[bearer], "jwks.endpoint.url is not set"),
         (
             &[bearer, ("oauthbearer.sasl.server.callback.handler.class", unsecured)],
-            "no Java classes",
+            "cannot load Java classes",
         ),
         (&[bearer, keys], "expected.issuer is not set"),
         (
             &[bearer, keys, ("sasl.oauthbearer.expected.issuer", "us")],
             "expected.audience is not set",
         ),
-        (&[bearer, (keys.0, "keys.json")], "neither https"),
+        (&[bearer, (keys.0, "keys.json")], "must be https"),
         (
             &[bearer, keys, ("sasl.oauthbearer.clock.skew.seconds", "-1")],
-            "zero or more",
+            "non-negative",
         ),
     ];
     for (settings, words) in cases {

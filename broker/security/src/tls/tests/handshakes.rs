@@ -15,19 +15,19 @@ fn client_auth_says_who_needs_a_certificate() {
     assert_eq!(user("requested", &nobody).unwrap(), "ANONYMOUS");
     assert_eq!(user("required", &ann).unwrap(), "CN=ann");
     let met = meet(&server("required"), &nobody);
-    assert_says(met.server_says, "has shown no certificate");
-    assert_says(met.client_says, "asks for a certificate");
+    assert_says(met.server_says, "presented no certificate");
+    assert_says(met.client_says, "requires a client certificate");
 
     let stranger = with(
         &Authority::new("other").end("ann", &[]),
         &nobody.iter().collect::<Vec<_>>(),
     );
     let met = meet(&server("requested"), &stranger);
-    assert_says(met.server_says, "an issuer that is not trusted here");
+    assert_says(met.server_says, "an untrusted issuer");
     assert_says(met.client_says, "does not trust the issuer");
     let met = meet(&server("required"), &root.end_in((2020, 2021), "ann", &[]));
     assert_says(met.server_says, "expired on 2021-01-01 00:00:00 UTC");
-    assert_says(met.client_says, "this end's certificate has expired");
+    assert_says(met.client_says, "the local certificate has expired");
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_client_refuses_a_revoked_certificate() {
     let client = with(&root.trusted(), &[("ssl.crl.location", file.path().to_str().unwrap())]);
     assert_says(
         client_config(&client).unwrap_err(),
-        "must hold certificate revocation lists",
+        "must contain certificate revocation lists",
     );
     let list = CertificateRevocationListParams {
         this_update: date_time_ymd(2020, 1, 1),
@@ -79,15 +79,15 @@ fn a_client_says_what_is_wrong_with_a_certificate() {
     );
     assert_says(
         says(root.end("b", &["b.example", "10.0.0.1"])),
-        "not for localhost, but for b.example, 10.0.0.1",
+        "not valid for localhost, but for b.example, 10.0.0.1",
     );
     assert_says(
         says(Authority::new("other").end("b", &["localhost"])),
-        "(CN=b) is from an issuer that is not trusted here (CN=other)",
+        "(CN=b) has an untrusted issuer (CN=other)",
     );
     assert_says(
         says(Authority::new("root").end("b", &["localhost"])),
-        "has been made anew",
+        "has been reissued",
     );
 }
 
@@ -124,12 +124,12 @@ fn an_issuer_vouches_for_no_more_than_it_may() {
     });
     assert_says(
         meet(&constrained.end("localhost", &[]), &constrained.trusted()).client_says,
-        "not for localhost",
+        "not valid for localhost",
     );
     let no_issuer = Authority::with("ann", |params| params.is_ca = IsCa::NoCa);
     assert_says(
         meet(&no_issuer.end("b", &["localhost"]), &no_issuer.trusted()).client_says,
-        "not trusted",
+        "untrusted issuer",
     );
 }
 
@@ -174,6 +174,6 @@ fn plain_text_is_called_that() {
             &mut ServerConnection::new(server.config()).unwrap().into(),
             &mut says,
         );
-        assert_says(says, "does not speak TLS");
+        assert_says(says, "does not use TLS");
     }
 }

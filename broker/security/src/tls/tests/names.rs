@@ -62,5 +62,5 @@ fn a_client_that_no_rule_names_is_nobody() {
     ];
     let server = with(&root.end("broker", &["localhost"]), &rules);
     assert_eq!(meet(&server, &root.end("ann", &[])).user.unwrap(), "ann");
-    assert_says(meet(&server, &root.end("bob", &[])).server_says, "applies to CN=bob");
+    assert_says(meet(&server, &root.end("bob", &[])).server_says, "matches CN=bob");
 }

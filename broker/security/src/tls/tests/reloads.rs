@@ -28,12 +28,12 @@ fn a_changed_file_is_taken_if_it_is_good() {
         assert!(meet_at(&server, &root.trusted(), "localhost").user.is_some());
     };
     fs::write(&file, "-----BEGIN PRIVATE KEY-----\nMIG").unwrap();
-    refused("cut off");
+    refused("truncated");
     assert!(!server.reload().unwrap(), "it is said once");
     put((2020, 2999), "c", &["localhost"]);
     refused("ssl.allow.dn.changes");
     put((2020, 2999), "b", &["b.example"]);
-    refused("not for localhost");
+    refused("lacks localhost");
     put((2020, 2021), "b", &["localhost"]);
     refused("expired on 2021");
     put((2998, 2999), "b", &["localhost"]);

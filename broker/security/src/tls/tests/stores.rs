@@ -59,7 +59,7 @@ fn a_key_store_as_trust_store_trusts_its_own_certificate_alone() {
         assert!(meet(&server, &server).user.is_some(), "{store}");
         assert_says(
             meet(&server, &stores("version-1.pem", store)).server_says,
-            "not trusted",
+            "untrusted issuer",
         );
     }
 }
@@ -80,7 +80,7 @@ fn version_1_needs_the_signature_of_the_issuer_and_not_only_its_name() {
     let mut namesake = Authority::new("root").end("broker", &["localhost"]);
     namesake.set("ssl.client.auth", "required");
     let old = stores("version-1.pem", "root.pem");
-    assert_says(meet(&old, &namesake).client_says, "not trusted here (CN=root)");
+    assert_says(meet(&old, &namesake).client_says, "untrusted issuer (CN=root)");
     let trusting = [
         ("ssl.truststore.location", ""),
         (
@@ -88,7 +88,7 @@ fn version_1_needs_the_signature_of_the_issuer_and_not_only_its_name() {
             namesake.get("ssl.truststore.certificates").unwrap(),
         ),
     ];
-    assert_says(meet(&namesake, &with(&old, &trusting)).server_says, "not trusted");
+    assert_says(meet(&namesake, &with(&old, &trusting)).server_says, "untrusted issuer");
 }
 
 #[test]
@@ -107,12 +107,12 @@ fn pem_in_a_property_may_have_lost_its_lines() {
 fn a_store_that_cannot_be_opened_says_why() {
     for keys in ["keytool.p12", "legacy.p12", "keytool.jks"] {
         let said = refusal(keys, &[("ssl.keystore.password", "other-secret")]);
-        assert_says(said, &format!("{keys}: ssl.keystore.password is not its password"));
+        assert_says(said, &format!("{keys}: wrong password in ssl.keystore.password"));
     }
     for keys in ["aes.pem", "pbe.pem", "keytool.jks"] {
         assert_says(
             refusal(keys, &[("ssl.key.password", "other-secret")]),
-            "ssl.key.password is not its password",
+            "wrong password in ssl.key.password",
         );
         assert_says(refusal(keys, &[("ssl.key.password", "")]), "set ssl.key.password");
     }
@@ -121,14 +121,17 @@ fn a_store_that_cannot_be_opened_says_why() {
         "set ssl.keystore.password",
     );
     assert_says(refusal("old-encryption.pem", &[]), "openssl pkcs8 -topk8");
-    assert_says(refusal("trust.jks", &[]), "holds no private key");
-    assert_says(refusal("make.sh", &[]), "neither PEM nor PKCS#12 nor JKS");
+    assert_says(refusal("trust.jks", &[]), "contains no private key");
+    assert_says(refusal("make.sh", &[]), "not PEM, PKCS#12 or JKS");
     assert_says(refusal("missing", &[]), "missing: cannot be read");
     assert_says(
         refusal("pkcs1.pem", &[("ssl.truststore.location", "")]),
         "a store with their issuers",
     );
-    assert_says(refusal("pkcs1.pem", &[("ssl.keystore.location", "")]), "needs a key");
+    assert_says(
+        refusal("pkcs1.pem", &[("ssl.keystore.location", "")]),
+        "needs a private key",
+    );
 }
 
 #[test]
@@ -137,7 +140,7 @@ fn a_key_of_another_pair_is_refused() {
     end.set("ssl.keystore.key", KeyPair::generate().unwrap().serialize_pem());
     assert_says(
         Server::new(&end).unwrap_err(),
-        "does not belong to the certificate of CN=broker",
+        "does not match the certificate of CN=broker",
     );
 }
 

@@ -83,5 +83,5 @@ fn a_catalog_loses_no_tag_and_no_branch_unsaid() {
         ..foreign(&table)
     });
     let refusal = table.changes_of(json!(copy)).unwrap_err().to_string();
-    assert!(refusal.starts_with("somebody has written"));
+    assert!(refusal.starts_with("another writer has committed"));
 }
