@@ -1,4 +1,4 @@
-//! A place in what a search gives, from which another one goes on.
+//! Pagination cursors.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,8 +12,8 @@ use crate::{Error, Found, Order, Result};
 /// What stands for the order of a search for words. No order by fields is written so.
 const BEST_FIRST: &str = "best first";
 
-/// The place behind a row. It stays the same place whatever is written meanwhile, even if the row is deleted. As text it has
-/// letters, digits, `-` and `_`, and says nothing to people.
+/// The position after a row, from which a query resumes. It stays valid across writes, even if that row is deleted.
+/// Its string form is opaque and URL-safe: letters, digits, `-` and `_`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cursor {
     /// What the rows are sorted by, as text.
@@ -24,7 +24,7 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// The place behind the row of this key, which has these values where the order looks.
+    /// Creates the cursor after the row with this key and these values in the sort fields.
     pub fn behind(order: &[Order], values: Vec<Found<'static>>, key: &[u8]) -> Self {
         Cursor {
             order: Order::text(order),
@@ -52,7 +52,7 @@ impl Cursor {
         &self.key
     }
 
-    /// The row's values and its key, for a search with the same order.
+    /// Returns the row's sort values and key. Fails if the cursor belongs to a query with another order.
     pub fn place(&self, order: &[Order]) -> Result<(&[Found<'static>], &[u8])> {
         let wanted = Order::text(order);
         if self.order != wanted || self.values.len() != order.len() {
@@ -65,7 +65,7 @@ impl Cursor {
     }
 }
 
-/// The order and the values as a JSON list, a line's end, the key.
+/// Base64 of the order and the values as a JSON array, a newline, and the key.
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let values = self.values.iter().map(|value| match value {

@@ -1,87 +1,87 @@
-//! What can go wrong with a table, in the same words at every door.
+//! Table errors, which are the same in every protocol.
 
 use crate::Revision;
 
-/// What a table answers.
+/// The result of a table operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why something was not done. Each message says what to do where that is not plain.
+/// The error of a table operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// There is no such row.
+    /// The row does not exist.
     #[error("row '{key}' not found")]
     NotFound {
         /// The row's key.
         key: String,
     },
-    /// There is such a row already.
+    /// A row with this key, or with the same value in a unique index, already exists.
     #[error("{}", exists(.key, .index.as_deref()))]
     Exists {
-        /// The key of the row that was to be written.
+        /// The key of the rejected row.
         key: String,
-        /// The unique index whose value another row has; `None` where it is the key.
+        /// The unique index that was violated, or `None` if the key itself is taken.
         index: Option<String>,
     },
-    /// The row is not the one that was read.
+    /// A compare-and-set or a transaction failed because the row changed after it was read.
     #[error("{}", conflict(.key, *.current))]
     Conflict {
         /// The row's key.
         key: String,
-        /// Its revision now; `None` where there is no such row any more.
+        /// The current revision, or `None` if the row was deleted.
         current: Option<Revision>,
     },
-    /// What was given cannot be a row, a key, a condition or a setting.
+    /// A row, key, condition or setting is invalid.
     #[error("{reason}")]
     Invalid {
-        /// The field that it is about, where it is about one.
+        /// The invalid field, if the error concerns one.
         field: Option<String>,
-        /// What is wrong with it, and what would be right.
+        /// What is wrong, and how to correct it.
         reason: String,
     },
-    /// The search would have to read too many rows.
+    /// The query would read too many rows. Add an index, or allow a full scan.
     #[error("table {topic} is too large to query without an index: {}allow a full scan with the scan option", advice(.fields))]
     NeedsIndex {
         /// The table.
         topic: String,
-        /// The fields that an index would help over, in their order; none where no index helps.
+        /// The fields of an index that would serve the query, in order. Empty if no index can.
         fields: Vec<String>,
     },
-    /// A stored row does not fit the type that it is read as.
+    /// A stored row cannot be decoded as the requested type.
     #[error("cannot decode row '{key}': {reason}; rewrite or delete the row, or query with skip_invalid")]
     Decode {
         /// The row's key.
         key: String,
-        /// What does not fit.
+        /// The decoding error.
         reason: String,
     },
-    /// Something is larger than allowed.
+    /// A size limit was exceeded.
     #[error("{what} is larger than {limit} bytes")]
     TooLarge {
-        /// What it is.
+        /// What was too large, such as the key.
         what: String,
-        /// The most that it may have.
+        /// The limit in bytes.
         limit: u64,
     },
-    /// There is no room on the disk, or in memory, for more. Deleting works.
+    /// The table is out of disk space or memory. Deletes still succeed.
     #[error("out of space: {0}; rows can still be deleted")]
     Full(String),
-    /// The table does not serve for now. A read is safe to repeat; of a write look first whether it was done.
+    /// The table is temporarily unavailable. A read can be retried. A write may have been applied, so check before retrying it.
     #[error("the table is unavailable: {0}")]
     Unavailable(String),
-    /// Another node of the cluster has to do it, and this one has done nothing.
+    /// The request must be sent to another node of the cluster. It had no effect on this one.
     #[error("the table is unavailable: {0}")]
     Elsewhere(String),
-    /// It took too long. A read is safe to repeat; of a write look first whether it was done.
+    /// The request timed out. A read can be retried. A write may have been applied, so check before retrying it.
     #[error("the request timed out")]
     Timeout,
-    /// Another process has the data directory.
+    /// Another process has locked the data directory.
     #[error("{0}")]
     Locked(String),
 }
 
 impl Error {
-    /// [`Error::Invalid`], where it is about no single field.
+    /// Creates an [`Error::Invalid`] that concerns no particular field.
     pub fn invalid(reason: impl Into<String>) -> Self {
         Error::Invalid {
             field: None,

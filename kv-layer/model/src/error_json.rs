@@ -1,11 +1,11 @@
-//! Errors as JSON: what one side of a connection writes, the other reads as the same error.
+//! The JSON form of errors, from which a client reconstructs the same error.
 
 use serde_json::{Map, Value, json};
 
 use crate::{Error, Revision};
 
 impl Error {
-    /// The word by which it is known.
+    /// The stable error code, such as `not_found`.
     pub fn word(&self) -> &'static str {
         match self {
             Error::NotFound { .. } => "not_found",
@@ -21,7 +21,7 @@ impl Error {
         }
     }
 
-    /// `error`, its word; `message`, a sentence; and its fields.
+    /// Serializes the error as `error` (the code), `message`, and the fields of the variant.
     pub fn to_json(&self) -> Map<String, Value> {
         let fields = match self {
             Error::NotFound { key } => json!({ "key": key }),
@@ -48,7 +48,7 @@ impl Error {
         written
     }
 
-    /// The error that was written so, if it is one of these.
+    /// Parses the output of [`Error::to_json`]. Returns `None` if the code is unknown or a field is missing.
     pub fn from_json(written: &Map<String, Value>) -> Option<Error> {
         let find = |name: &str| written.get(name).and_then(Value::as_str).map(str::to_owned);
         let reason = || find("reason").or_else(|| find("message")).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! What tables are made of, for the engine, its clients and every door: rows and their revisions, keys and where
-//! they lie, searches, conditions and their text, the order of values, what watchers are told, errors. Nothing here reads or writes anything.
+//! The data model of Weir's tables, shared by the engine, the protocol gateways and the clients: rows and revisions, keys and
+//! partitioning, conditions and queries, sort order, watch events, and errors. This crate does no I/O.
 
 #![forbid(unsafe_code)]
 

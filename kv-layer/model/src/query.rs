@@ -86,18 +86,18 @@ impl Find {
     }
 }
 
-/// Rows, and the place to go on from if there may be more.
+/// One page of query results.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Page<R> {
     /// The rows.
     pub rows: Vec<R>,
-    /// Where the next page begins. A page that is followed by none may have one, too.
+    /// The cursor for the next page, or `None` if there are no more rows. The last page may also have a cursor.
     pub next: Option<Cursor>,
 }
 
 impl<R> Page<R> {
-    /// These rows, and the place behind them if there may be more.
+    /// Creates a page. `next` is the cursor after its last row, if more rows may follow.
     pub fn new(rows: Vec<R>, next: Option<Cursor>) -> Self {
         Page { rows, next }
     }

@@ -9,29 +9,29 @@ use crate::{Error, Result, Revision};
 /// Smaller numbers are seconds, or offsets: no table is so old.
 const SOONEST_MS: i64 = 100_000_000_000;
 
-/// Which state of a table is read.
+/// The consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Reading {
-    /// One with every write that was answered before.
+    /// Linearizable: sees every acknowledged write.
     #[default]
     Newest,
-    /// What the replica that is asked knows to be committed.
+    /// Possibly stale: sees what the contacted replica knows to be committed.
     Follower,
-    /// One that it had.
+    /// A point-in-time read.
     AsOf(AsOf),
 }
 
-/// A moment of a table's past. As text `1766553000123` or `0:41`.
+/// The point in a table's history that a read sees. Its string form is `1766553000123` or `0:41`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AsOf {
-    /// The end of this millisecond, counted from 1970.
+    /// The end of this millisecond, counted from the Unix epoch.
     Time(i64),
-    /// Right behind this write.
+    /// Immediately after the write with this revision.
     Revision(Revision),
 }
 
 impl AsOf {
-    /// Why a table cannot be read as of a moment.
+    /// Creates the [`Error::Invalid`] for a point in time that cannot be read.
     pub fn refusal(reason: String) -> Error {
         let field = Some("as_of".to_owned());
         Error::Invalid { field, reason }

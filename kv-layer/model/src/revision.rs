@@ -1,9 +1,9 @@
-//! The name of one state of a row.
+//! Row revisions.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// One state of a row: the partition and the offset of the record that wrote it. As text `0:41`.
+/// A version of a row: the partition and offset of the record that wrote it. Its string form is `0:41`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Revision {
     /// The partition.
@@ -12,7 +12,7 @@ pub struct Revision {
     pub offset: i64,
 }
 
-/// A text that names no revision.
+/// The error for a string that is not a valid [`Revision`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid revision '{0}': use PARTITION:OFFSET, as in 0:41")]
 pub struct NotARevision(pub String);

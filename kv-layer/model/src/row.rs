@@ -1,4 +1,4 @@
-//! Rows with what is known of them, and what is asked of those that are written.
+//! Rows and their metadata, write preconditions, and commits.
 
 use std::fmt;
 use std::str::FromStr;
@@ -41,31 +41,31 @@ impl FromStr for Values {
     }
 }
 
-/// A row.
+/// A row of a key-value table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KvRow {
-    /// Its key.
+    /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The value.
     pub value: Bytes,
-    /// Which state of the row it is.
+    /// The revision of this version, for compare-and-set.
     pub revision: Revision,
-    /// When it ends, if it does.
+    /// When the row expires, if it has a TTL.
     pub expires: Option<SystemTime>,
 }
 
-/// A row with all that is known of it.
+/// A row, with the time of its last write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Its key.
+    /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The value.
     pub value: Bytes,
-    /// Which state of the row it is.
+    /// The revision of this version, for compare-and-set.
     pub revision: Revision,
-    /// When it was written.
+    /// When this version was written.
     pub written: SystemTime,
-    /// When it ends, if it does.
+    /// When the row expires, if it has a TTL.
     pub expires: Option<SystemTime>,
 }
 
@@ -157,9 +157,9 @@ pub struct Commit {
 /// A row that is written, or deleted where it has no value.
 #[derive(Debug, Clone)]
 pub struct RowWrite {
-    /// Its key.
+    /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The value.
     pub value: Option<Bytes>,
     /// What has to hold of it.
     pub only_if: Precondition,

@@ -1,4 +1,4 @@
-//! What a watcher is told, and where he has come to.
+//! Watch events and positions.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,21 +7,21 @@ use bytes::Bytes;
 
 use crate::{Error, KvRow, Result, Revision};
 
-/// What has become of a row.
+/// A change to a row, as a watch reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// It was written.
+    /// The row was inserted or updated.
     Put(KvRow),
-    /// It was deleted.
+    /// The row was deleted, or has expired.
     Delete {
-        /// Its key.
+        /// The row's key.
         key: Bytes,
-        /// The deletion's.
+        /// The revision of the deletion.
         revision: Revision,
-        /// Whether it had ended.
+        /// Whether the row expired, as opposed to being deleted.
         expired: bool,
     },
-    /// Drop what you have: all rows follow.
+    /// The watch starts over: discard the rows received so far. All current rows follow.
     Restart,
 }
 
