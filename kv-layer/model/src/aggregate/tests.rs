@@ -57,7 +57,7 @@ fn what_has_no_answer_is_refused() {
     let refused = |group, rows: Vec<String>| summed_up(group, rows).unwrap_err().to_string();
     assert!(refused("", vec![r#"{"n":"7"}"#.into()]).starts_with("row '0' does not have a number in field n"));
     assert!(refused("g", vec![r#"{"g":[1]}"#.into()]).starts_with("row '0' does not have a scalar value in field g"));
-    assert!(refused("", vec![r#"{"n":1e308}"#.into(); 2]).contains("beyond"));
+    assert!(refused("", vec![r#"{"n":1e308}"#.into(); 2]).contains("overflows"));
     let numbered = |count, width| {
         (0..count)
             .map(|g| format!(r#"{{"g":"{g:width$}"}}"#))

@@ -391,5 +391,5 @@ fn an_argument_is_not_copied_without_end() {
     let arguments = [serde_json::Value::from("x".repeat(1 << 20))];
     let named = |times: usize| Condition::parse(&vec!["a = $1"; times].join(" or "), &arguments);
     assert!(named(32).is_ok());
-    assert!(named(33).is_err_and(|error| error.to_string().contains("more than 33554432 bytes")));
+    assert!(named(33).is_err_and(|error| error.to_string().contains("exceed 33554432 bytes")));
 }

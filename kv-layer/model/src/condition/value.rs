@@ -160,7 +160,7 @@ mod tests {
             assert_eq!(serde_json::Value::from(&Value::try_from(&json).unwrap()), json);
         }
         assert!(
-            matches!(Value::try_from(&json!([1])), Err(Error::Invalid { reason, .. }) if reason.ends_with("a list"))
+            matches!(Value::try_from(&json!([1])), Err(Error::Invalid { reason, .. }) if reason.ends_with("an array"))
         );
         assert!(
             matches!(Value::try_from(&json!({})), Err(Error::Invalid { reason, .. }) if reason.ends_with("an object"))
