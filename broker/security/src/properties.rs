@@ -18,6 +18,11 @@ impl Properties {
         self.0.get(name).map(String::as_str)
     }
 
+    /// Whether a property is set to `true`, in any case.
+    pub(crate) fn is_true(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
     /// The elements of a value that is a list.
     pub fn list(&self, name: &str) -> Vec<&str> {
         let elements = self.get(name).unwrap_or_default().split(',').map(str::trim);

@@ -124,13 +124,11 @@ impl Address {
     pub fn table(self, schema: Option<&str>, name: &str) -> Result<TableAddress> {
         let dialect = self.dialect();
         if schema.is_some() && dialect != Dialect::Postgres {
-            return Err(Error::Wrong("--schema applies only to PostgreSQL".to_owned()));
+            bail!("--schema applies only to PostgreSQL");
         }
         if let Some(name) = schema.into_iter().chain([name]).find(|name| !dialect.takes_name(name)) {
             let name = files::quoted(name);
-            return Err(Error::Wrong(format!(
-                "{name} is too long or is not a valid name in {self}: choose another with --table or --schema"
-            )));
+            bail!("{name} is too long or is not a valid name in {self}: choose another with --table or --schema");
         }
         Ok(TableAddress {
             address: self,

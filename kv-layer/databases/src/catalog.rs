@@ -151,9 +151,9 @@ impl Table {
     pub(crate) fn key(&self, named: &[String]) -> Result<Vec<usize>> {
         match (named, self.find(files::columns::KEY)) {
             ([], Some(own)) => Ok(vec![own]),
-            ([], None) if self.primary.is_empty() => Err(Error::Wrong(
-                "the table has no primary key: specify the columns that identify a row with --key".to_owned(),
-            )),
+            ([], None) if self.primary.is_empty() => {
+                bail!("the table has no primary key: specify the columns that identify a row with --key")
+            }
             ([], None) => Ok(self.primary.clone()),
             _ => named.iter().map(|name| self.named(name, "--key")).collect(),
         }
@@ -194,10 +194,10 @@ pub(crate) async fn check_writing(session: &mut Session, target: &TableAddress, 
     }
     let name = [parameter(target)];
     if session.ask(MYSQL_TRANSACTIONS, &name).await?.is_empty() {
-        return Err(Error::Wrong(format!(
+        bail!(
             "{} does not support transactions: it must use ENGINE=InnoDB",
             target.sql()
-        )));
+        );
     }
     let rows = session.ask(MYSQL_UNIQUE, &name).await?;
     let is_key = |index: &[Vec<Cell>]| {
@@ -206,10 +206,10 @@ pub(crate) async fn check_writing(session: &mut Session, target: &TableAddress, 
     };
     match rows.chunk_by(|one, other| one.first() == other.first()).any(is_key) {
         true => Ok(()),
-        false => Err(Error::Wrong(format!(
+        false => bail!(
             "the table needs a primary key, or a unique index with NOT NULL columns, on exactly {}",
             listed(key)
-        ))),
+        ),
     }
 }
 

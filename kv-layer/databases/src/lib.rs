@@ -7,6 +7,11 @@
 
 #![forbid(unsafe_code)]
 
+/// Returns an [`Error::Wrong`] with a formatted message.
+macro_rules! bail {
+    ($($message:tt)+) => { return Err($crate::Error::Wrong(format!($($message)+))) };
+}
+
 mod address;
 mod catalog;
 mod dialect;

@@ -102,7 +102,7 @@ impl Appender {
             if let Some(had) = had.as_mut().filter(|had| topic.has_log_id(&had.topic_id)) {
                 if let Some(lost) = self.cluster.lost_records(&topic, &had.topic_id, &had.offsets).await? {
                     let advice = "roll the table back to an earlier snapshot, or use another location";
-                    return Err(Error::Refused(format!("{lost}\n  {advice}")));
+                    bail!("{lost}\n  {advice}");
                 }
                 had.topic_id.clone_from(&begins.topic_id);
             }
@@ -174,9 +174,7 @@ impl Appender {
         // Records are fetched by the topic's name.
         if !self.cluster.topic(&self.topic).await?.has_log_id(&checkpoint.topic_id) {
             let topic = &self.topic;
-            return Err(Error::Refused(format!(
-                "topic {topic} was deleted and recreated during the export"
-            )));
+            bail!("topic {topic} was deleted and recreated during the export");
         }
         let mut schema = table.schema()?;
         let known = schema.last_id;

@@ -40,14 +40,11 @@ impl Catalog {
         let mut namespace: Vec<_> = name.split('.').map(str::to_owned).collect();
         let is_name = namespace.len() > 1 && !namespace.iter().any(String::is_empty);
         let Some(name) = namespace.pop().filter(|_| is_name) else {
-            return Err(Error::Refused(
-                "the table name in a catalog must be NAMESPACE.TABLE".to_owned(),
-            ));
+            bail!("the table name in a catalog must be NAMESPACE.TABLE");
         };
         let is_http = |url: hyper::Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.query().is_none();
         if !url.parse().is_ok_and(is_http) || url.contains(['@', '#']) {
-            let expected = "the catalog URL must be https://HOST/PATH, without /v1 and without credentials";
-            return Err(Error::Refused(expected.to_owned()));
+            bail!("the catalog URL must be https://HOST/PATH, without /v1 and without credentials");
         }
         let options = ClientOptions::new().with_allow_http(url.starts_with("http://"));
         Ok(Catalog {

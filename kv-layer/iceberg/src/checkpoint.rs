@@ -48,17 +48,17 @@ impl Checkpoint {
     ) -> Result<(Vec<i64>, Vec<String>)> {
         let topic = &begins.topic;
         if self.topic != *topic {
-            return Err(Error::Refused(format!(
+            bail!(
                 "the table contains records of topic {}, not of {topic}\n  use another location",
                 self.topic
-            )));
+            );
         }
         if self.topic_id != begins.topic_id {
-            return Err(Error::Refused(format!(
+            bail!(
                 "the table contains records of a different topic {topic}, with ID {}: the topic was recreated, or this is \
                  another cluster\n  use another location",
                 self.topic_id
-            )));
+            );
         }
         let mut offsets = self.offsets.clone();
         // Partitions that were added begin at 0.
@@ -67,10 +67,10 @@ impl Checkpoint {
         for (partition, next) in offsets.iter_mut().enumerate() {
             let (begin, end) = (begins.offsets.get(partition), ends.get(partition));
             let Some((&begin, _)) = begin.zip(end).filter(|(_, end)| **end >= *next) else {
-                return Err(Error::Refused(format!(
+                bail!(
                     "the table contains {topic}-{partition} up to offset {next}, but the log ends earlier: it has lost records, \
                      or was restored\n  roll the table back to an earlier snapshot, or use another location"
-                )));
+                );
             };
             if *next < begin {
                 gaps.push(format!("offsets {next} to {} of {topic}-{partition}", begin - 1));
@@ -78,10 +78,10 @@ impl Checkpoint {
             }
         }
         match gaps.first().filter(|_| !accepts_gaps) {
-            Some(gap) => Err(Error::Refused(format!(
+            Some(gap) => bail!(
                 "{gap} were deleted from the log before they were exported\n  skip them with --accept-gaps; raise retention.ms \
                  to prevent this"
-            ))),
+            ),
             None => Ok((offsets, gaps)),
         }
     }

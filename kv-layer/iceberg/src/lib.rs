@@ -7,6 +7,11 @@
 
 #![forbid(unsafe_code)]
 
+/// Returns an [`Error::Refused`] with a formatted message.
+macro_rules! bail {
+    ($($message:tt)+) => { return Err($crate::Error::Refused(format!($($message)+))) };
+}
+
 mod append;
 mod catalog;
 mod checkpoint;

@@ -56,10 +56,10 @@ impl Cursor {
     pub fn place(&self, order: &[Order]) -> Result<(&[Found<'static>], &[u8])> {
         let wanted = Order::text(order);
         if self.order != wanted || self.values.len() != order.len() {
-            return Err(Error::invalid(format!(
+            bail!(
                 "the cursor belongs to a query ordered by '{}', not '{wanted}': use it with the query that returned it",
                 self.order
-            )));
+            );
         }
         Ok((&self.values, &self.key))
     }

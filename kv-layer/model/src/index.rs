@@ -26,7 +26,7 @@ pub struct Index {
 }
 
 /// Where rows are looked up.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Lookup {
     /// The parts of the index, in order and apart from each other. Every row that meets the condition has an entry in one
     /// of them.
@@ -188,12 +188,7 @@ impl Index {
     /// The same where they lie in the order of this field; `None` where they do not, whatever the index helps. Without ranges all rows
     /// do.
     pub fn lookup_in_order(&self, condition: &Condition, field: &FieldPath) -> Option<Lookup> {
-        let lookup = self.lookup(condition).unwrap_or(Lookup {
-            ranges: Vec::new(),
-            fields: 0,
-            known: 0,
-            begin: Vec::new(),
-        });
+        let lookup = self.lookup(condition).unwrap_or_default();
         let is_in_order = !self.is_text && self.fields.get(lookup.known) == Some(field) && lookup.ranges.len() <= 1;
         (is_in_order && (lookup.fields == 0 || !lookup.ranges.is_empty())).then_some(lookup)
     }

@@ -37,9 +37,8 @@ impl KeyFields {
 
     /// The key that a row has to have to meet a condition, if that names one.
     pub fn key(&self, condition: &Condition) -> Option<Vec<u8>> {
-        let texts: Vec<_> = self.paths.iter().map(|field| text(asked(condition, field)?)).collect();
-        let texts: Vec<_> = texts.into_iter().collect::<Option<_>>()?;
-        self.joined(&texts)
+        let texts = self.paths.iter().map(|field| text(asked(condition, field)?));
+        self.joined(&texts.collect::<Option<Vec<_>>>()?)
     }
 
     /// What the keys begin with of all rows that meet a condition: the first fields of the key, where it names these alone.
@@ -146,9 +145,7 @@ impl FromStr for KeyFields {
         loop {
             let field = lexer.field()?;
             if field.names().len() > 1 {
-                return Err(Error::invalid(format!(
-                    "{field} is a nested field, and cannot be part of the key"
-                )));
+                bail!("{field} is a nested field, and cannot be part of the key");
             }
             fields.paths.push(field);
             fields.are_text.push(!lexer.keyword("json"));

@@ -3,6 +3,11 @@
 
 #![forbid(unsafe_code)]
 
+/// Returns an [`Error::Invalid`] with a formatted message.
+macro_rules! bail {
+    ($($message:tt)+) => { return Err($crate::Error::invalid(format!($($message)+))) };
+}
+
 mod aggregate;
 mod condition;
 mod cursor;

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use crate::{Error, Result, json};
+use crate::{Result, json};
 
 /// So deep a change may go.
 const DEEPEST: usize = 100;
@@ -75,9 +75,7 @@ fn add_unknown<'j>(mut new: Object<'j>, known: &Object<'_>, stored: Object<'j>, 
 
 fn merged<'j>(mut object: Object<'j>, change: Object<'j>, deep: usize) -> Result<String> {
     if deep == 0 {
-        return Err(Error::invalid(format!(
-            "the patch is nested more than {DEEPEST} levels deep"
-        )));
+        bail!("the patch is nested more than {DEEPEST} levels deep");
     }
     for (name, value) in change.into_fields() {
         let value = match &*value {

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use crate::condition::Lexer;
-use crate::{Error, FieldPath, Found, Result};
+use crate::{FieldPath, Found, Result};
 
 /// The most fields of an order.
 const MAX_FIELDS: usize = 16;
@@ -34,12 +34,10 @@ impl Order {
                 lexer.keyword("asc");
             }
             if orders.iter().any(|order: &Order| order.field == field) {
-                return Err(Error::invalid(format!("the sort order lists {field} twice")));
+                bail!("the sort order lists {field} twice");
             }
             if orders.len() == MAX_FIELDS {
-                return Err(Error::invalid(format!(
-                    "a sort order can have at most {MAX_FIELDS} fields"
-                )));
+                bail!("a sort order can have at most {MAX_FIELDS} fields");
             }
             orders.push(Order { field, descending });
             if !lexer.symbol(",") {

@@ -69,9 +69,7 @@ impl FromStr for KeyPartitioner {
             "murmur2" => Ok(Self::Murmur2),
             "crc32" => Ok(Self::Crc32),
             "fnv1a" => Ok(Self::Fnv1a),
-            _ => Err(Error::invalid(format!(
-                "kv.partitioner must be murmur2, crc32 or fnv1a, not '{text}'"
-            ))),
+            _ => bail!("kv.partitioner must be murmur2, crc32 or fnv1a, not '{text}'"),
         }
     }
 }
@@ -142,9 +140,7 @@ impl FromStr for Partitioner {
         match text {
             "murmur2" => Ok(Partitioner::Murmur2),
             "crc32" => Ok(Partitioner::Crc32),
-            _ => Err(Error::invalid(format!(
-                "kv.partitioner must be murmur2 or crc32, not '{text}'"
-            ))),
+            _ => bail!("kv.partitioner must be murmur2 or crc32, not '{text}'"),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use serde_json::value::RawValue;
 
 use crate::condition::Lexer;
-use crate::{Error, FieldPath, KvRow, Result, Value, json};
+use crate::{FieldPath, KvRow, Result, Value, json};
 
 /// The most fields of one list.
 const MAX_COLUMNS: usize = 64;
@@ -34,9 +34,7 @@ impl Column {
                 false => Value::Null,
             };
             if columns.len() == MAX_COLUMNS {
-                return Err(Error::invalid(format!(
-                    "a field list can have at most {MAX_COLUMNS} fields"
-                )));
+                bail!("a field list can have at most {MAX_COLUMNS} fields");
             }
             columns.push(Column { field, missing });
             if !lexer.symbol(",") {

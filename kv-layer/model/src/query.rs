@@ -177,13 +177,10 @@ impl<S: Shape> Matcher<S> {
 
     /// A row that meets the condition, with its value as [`Shape::read`] takes it; else nothing.
     pub fn complete(&self, mut row: KvRow) -> Result<Option<KvRow>> {
-        let completed = match self.look(&row.key, &row.value)? {
+        match self.look(&row.key, &row.value)? {
             None => return Ok(None),
-            Some(Cow::Borrowed(_)) => None,
-            Some(Cow::Owned(completed)) => Some(completed),
-        };
-        if let Some(completed) = completed {
-            row.value = completed.into();
+            Some(Cow::Borrowed(_)) => {}
+            Some(Cow::Owned(completed)) => row.value = completed.into(),
         }
         Ok(Some(row))
     }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::register::Submission;
 use super::state::Version;
-use super::{ApiError, Code, Context, Outcome, told};
+use super::{Code, Context, Outcome, Result, told};
 use crate::Schema;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
@@ -41,7 +41,7 @@ impl Level {
 }
 
 impl Context<'_> {
-    pub(super) fn check_compatible(&self, subject: &str, schema: &Schema) -> Result<(), ApiError> {
+    pub(super) fn check_compatible(&self, subject: &str, schema: &Schema) -> Result<()> {
         match self.conflicts(subject, schema, self.state.versions(subject, false).rev()) {
             reasons if reasons.is_empty() => Ok(()),
             reasons => Err(Code::Incompatible.because(format!(

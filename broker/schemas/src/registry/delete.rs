@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::record::{Key, Kind, LAST_ID, Record};
 use super::state::Version;
-use super::{ApiError, Code, Context, Outcome, changed};
+use super::{Code, Context, Outcome, Result, changed};
 
 impl Context<'_> {
     pub(super) fn delete_subject(&self, subject: &str) -> Outcome {
@@ -72,7 +72,7 @@ impl Context<'_> {
     }
 
     /// What is deleted softly is still read by its id, and needs what it refers to. No number: all versions go.
-    fn check_unreferenced(&self, subject: &str, number: Option<i32>, is_permanent: bool) -> Result<(), ApiError> {
+    fn check_unreferenced(&self, subject: &str, number: Option<i32>, is_permanent: bool) -> Result<()> {
         let referring = self
             .state
             .referring(subject, |to| number.is_none_or(|number| number == to));

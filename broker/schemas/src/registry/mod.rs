@@ -77,7 +77,8 @@ struct Context<'c> {
     permissions: &'c dyn Permissions,
 }
 
-type Outcome = Result<Decision, ApiError>;
+type Result<T, E = ApiError> = std::result::Result<T, E>;
+type Outcome = Result<Decision>;
 
 /// An answer that changes nothing.
 fn told(answer: impl serde::Serialize) -> Outcome {

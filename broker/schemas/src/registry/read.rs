@@ -9,7 +9,7 @@ use super::record::{Definition, Registered};
 use super::register::Submission;
 use super::route::no_such_path;
 use super::state::Version;
-use super::{ApiError, Code, Context, Decision, Need, Outcome, told};
+use super::{ApiError, Code, Context, Decision, Need, Outcome, Result, told};
 use crate::Format;
 
 impl<'c> Context<'c> {
@@ -25,12 +25,7 @@ impl<'c> Context<'c> {
     pub(super) fn schemas(&self) -> Outcome {
         let most = if self.request.says("latestOnly") { 1 } else { usize::MAX };
         let of = |subject: &'c str| {
-            let last: Vec<_> = self
-                .state
-                .versions(subject, self.with_deleted())
-                .rev()
-                .take(most)
-                .collect();
+            let last: Vec<_> = self.listed(subject).rev().take(most).collect();
             last.into_iter().rev().map(move |(number, it)| it.told(subject, number))
         };
         told(self.request.page(self.visible().flat_map(of)))
@@ -58,15 +53,11 @@ impl<'c> Context<'c> {
         let version = match uses.first() {
             Some((.., seen)) => seen,
             // He is not told which subject that is.
-            None => self
-                .permissions
-                .demand(Need::Read, Some(subject))
-                .map(|()| version)
-                .map_err(|_| {
-                    Code::Denied.because(format!(
-                        "Schema {id} belongs to no subject whose topic you are authorized to describe"
-                    ))
-                })?,
+            None if self.permissions.demand(Need::Read, Some(subject)).is_ok() => version,
+            None => {
+                let reason = format!("Schema {id} belongs to no subject whose topic you are authorized to describe");
+                return Err(Code::Denied.because(reason));
+            }
         };
         let listed = uses.iter().filter(|(.., it)| self.with_deleted() || !it.is_deleted);
         match rest {
@@ -103,32 +94,23 @@ impl<'c> Context<'c> {
             let metadata = version.stored.definition.metadata.as_ref();
             metadata.is_some_and(|metadata| asked.all(|(key, value)| metadata["properties"][key] == value))
         };
-        let found = self
-            .state
-            .versions(subject, self.with_deleted())
-            .rfind(|(_, it)| has_all(it));
-        let (number, version) = found.ok_or_else(|| Code::NoSchema.because("Schema not found"))?;
-        self.registered(subject, number, version)
+        self.latest_matching(subject, has_all)
     }
 
     pub(super) fn look_up(&self, subject: &str) -> Outcome {
         self.find(subject, None, self.with_deleted())?;
         let submitted = Submission::of(self, subject)?;
-        let found = self
-            .state
-            .versions(subject, self.with_deleted())
-            .rfind(|(_, it)| submitted.is(self, it));
+        self.latest_matching(subject, |version| submitted.is(self, version))
+    }
+
+    fn latest_matching(&self, subject: &str, matches: impl Fn(&Version) -> bool) -> Outcome {
+        let found = self.listed(subject).rfind(|(_, it)| matches(it));
         let (number, version) = found.ok_or_else(|| Code::NoSchema.because("Schema not found"))?;
         self.registered(subject, number, version)
     }
 
     /// A version by its number, or the latest.
-    pub(super) fn find(
-        &self,
-        subject: &str,
-        number: Option<i32>,
-        deleted: bool,
-    ) -> Result<(i32, &'c Version), ApiError> {
+    pub(super) fn find(&self, subject: &str, number: Option<i32>, deleted: bool) -> Result<(i32, &'c Version)> {
         let latest = self.state.versions(subject, deleted).next_back();
         let latest = latest.ok_or_else(|| ApiError::no_subject(subject))?;
         let Some(number) = number else { return Ok(latest) };
@@ -154,7 +136,7 @@ impl<'c> Context<'c> {
         Ok(Decision { answer, change: None })
     }
 
-    fn formatted<'v>(&self, version: &'v Version) -> Result<Cow<'v, Definition>, ApiError> {
+    fn formatted<'v>(&self, version: &'v Version) -> Result<Cow<'v, Definition>> {
         let mut definition = Cow::Borrowed(&version.stored.definition);
         if definition.schema_type == Format::Protobuf && self.request.values("format").any(|it| it == "serialized") {
             let schema = self.parsed.of(self.state, version).map_err(ApiError::invalid)?;
@@ -167,6 +149,11 @@ impl<'c> Context<'c> {
         let (prefix, permissions) = (self.request.prefix(), self.permissions);
         let subjects = self.state.subjects.keys().map(|subject| &**subject);
         subjects.filter(move |subject| subject.starts_with(prefix) && permissions.sees(subject))
+    }
+
+    /// The versions of a subject, with the soft-deleted ones if the request asks for them.
+    fn listed(&self, subject: &str) -> impl DoubleEndedIterator<Item = (i32, &'c Version)> + use<'c> {
+        self.state.versions(subject, self.with_deleted())
     }
 
     fn with_deleted(&self) -> bool {

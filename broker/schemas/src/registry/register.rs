@@ -6,7 +6,7 @@ use super::cache::parse;
 use super::record::{Definition, Reference, Registered};
 use super::settings::Mode;
 use super::state::Version;
-use super::{ApiError, Code, Context, Need, Outcome, changed, request, told};
+use super::{ApiError, Code, Context, Need, Outcome, Result, changed, request, told};
 use crate::{MAX_SCHEMA_BYTES, Schema};
 
 /// Versions of one subject, and of all; and the bytes of their records.
@@ -37,7 +37,7 @@ struct Body {
 }
 
 impl Submission {
-    pub(super) fn of(context: &Context<'_>, subject: &str) -> Result<Self, ApiError> {
+    pub(super) fn of(context: &Context<'_>, subject: &str) -> Result<Self> {
         let Body {
             id,
             version,
@@ -107,14 +107,9 @@ impl Context<'_> {
         let imports = self.writable(Some(subject))? == Mode::Import;
         self.check_room(subject)?;
         self.check_references(&submitted.definition.references, imports)?;
-        let last = self
-            .state
-            .versions(subject, true)
-            .next_back()
-            .map_or(0, |(number, _)| number);
-        let next = last
-            .checked_add(1)
-            .ok_or_else(|| Code::NotPermitted.because("The subject has no version numbers left"));
+        let last = self.state.versions(subject, true).next_back();
+        let next = last.map_or(0, |(number, _)| number).checked_add(1);
+        let next = next.ok_or_else(|| Code::NotPermitted.because("The subject has no version numbers left"));
         let version = submitted.version.map_or(next.clone(), Ok)?;
         let (id, definition) = match (imports, submitted.id) {
             (true, Some(id)) => (id, self.imported(subject, version, id, &submitted)?),
@@ -143,16 +138,12 @@ impl Context<'_> {
             definition,
             deleted: None,
         };
-        changed(
-            "RegisterSchema",
-            Some(subject),
-            vec![registered().record(false)],
-            registered(),
-        )
+        let records = vec![registered().record(false)];
+        changed("RegisterSchema", Some(subject), records, registered())
     }
 
     /// The id that the schema has already, with its text there; or a new one.
-    fn id_of<'o>(&'o self, subject: &str, submitted: &'o Submission) -> Result<(i32, &'o Definition), ApiError> {
+    fn id_of<'o>(&'o self, subject: &str, submitted: &'o Submission) -> Result<(i32, &'o Definition)> {
         let anywhere = self
             .state
             .all()
@@ -163,10 +154,8 @@ impl Context<'_> {
             return Ok((same.id, &same.stored.definition));
         }
         let id = self.state.last_id.checked_add(1);
-        Ok((
-            id.ok_or_else(|| Code::NotPermitted.because("No schema ids are left"))?,
-            &submitted.definition,
-        ))
+        let id = id.ok_or_else(|| Code::NotPermitted.because("No schema ids are left"))?;
+        Ok((id, &submitted.definition))
     }
 
     /// What is kept of a schema that comes with its id, unless that or its version is another's.
@@ -176,7 +165,7 @@ impl Context<'_> {
         number: i32,
         id: i32,
         submitted: &'o Submission,
-    ) -> Result<&'o Definition, ApiError> {
+    ) -> Result<&'o Definition> {
         // An id that is below the last may be one of another's, whose records would be read by this schema.
         self.permissions.demand(Need::Configure, None)?;
         if self.state.version(subject, number).is_some_and(|it| it.id != id) {
@@ -189,7 +178,7 @@ impl Context<'_> {
         }
     }
 
-    fn check_references(&self, references: &[Reference], imports: bool) -> Result<(), ApiError> {
+    fn check_references(&self, references: &[Reference], imports: bool) -> Result<()> {
         let is_deleted = |to: &&Reference| {
             self.state
                 .version(&to.subject, to.version)
@@ -204,7 +193,7 @@ impl Context<'_> {
         }
     }
 
-    fn check_room(&self, subject: &str) -> Result<(), ApiError> {
+    fn check_room(&self, subject: &str) -> Result<()> {
         let sizes = self.state.all().map(|(subject, _, it)| subject.len() + it.stored.bytes);
         let (count, bytes) = sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
         match count < MAX_ALL_VERSIONS

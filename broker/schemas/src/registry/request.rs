@@ -4,7 +4,7 @@ use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
 use super::state::IN_CONTEXT;
-use super::{ApiError, Code};
+use super::{ApiError, Code, Result};
 use crate::MAX_SCHEMA_BYTES;
 
 /// Bytes of a request's body: a schema's quotes and lines are escaped there.
@@ -43,7 +43,7 @@ pub struct Request {
 
 impl Request {
     /// `target`: the path with its query, as they were sent.
-    pub fn new(method: &str, target: &str, body: Vec<u8>) -> Result<Self, ApiError> {
+    pub fn new(method: &str, target: &str, body: Vec<u8>) -> Result<Self> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let pair = |pair: &str| {
             let pair = pair.replace('+', " ");
@@ -57,7 +57,7 @@ impl Request {
                 .filter(|it| !it.is_empty())
                 .map(decoded)
                 .collect::<Result<_, _>>()?,
-            query: query.split('&').map(pair).collect::<Result<_, ApiError>>()?,
+            query: query.split('&').map(pair).collect::<Result<_>>()?,
             body,
         })
     }
@@ -89,7 +89,7 @@ impl Request {
         behind.take(number("limit").unwrap_or(usize::MAX)).collect()
     }
 
-    pub(super) fn body<T: DeserializeOwned>(&self, unfitting: Code) -> Result<T, ApiError> {
+    pub(super) fn body<T: DeserializeOwned>(&self, unfitting: Code) -> Result<T> {
         serde_json::from_slice(&self.body).map_err(|error| {
             let code = if error.is_data() { unfitting } else { Code::BadRequest };
             code.because(format!("Cannot parse the request body: {error}"))
@@ -98,7 +98,7 @@ impl Request {
 }
 
 /// The subject that a path names so.
-pub(super) fn subject(segment: &str) -> Result<&str, ApiError> {
+pub(super) fn subject(segment: &str) -> Result<&str> {
     let name = segment.strip_prefix(DEFAULT_CONTEXT).unwrap_or(segment);
     if name.starts_with(IN_CONTEXT) || name.starts_with(ANY_CONTEXT) {
         return Err(Code::InvalidSubject.because("Contexts are not supported: use a subject name without one"));
@@ -112,7 +112,7 @@ pub(super) fn subject(segment: &str) -> Result<&str, ApiError> {
 }
 
 /// The version that a path names so; `None` is the latest.
-pub(super) fn version(segment: &str) -> Result<Option<i32>, ApiError> {
+pub(super) fn version(segment: &str) -> Result<Option<i32>> {
     match segment.trim().parse() {
         Ok(number @ 1..) => Ok(Some(number)),
         Ok(-1) => Ok(None),
@@ -121,7 +121,7 @@ pub(super) fn version(segment: &str) -> Result<Option<i32>, ApiError> {
     }
 }
 
-fn decoded(text: &str) -> Result<String, ApiError> {
+fn decoded(text: &str) -> Result<String> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded
         .map(Into::into)

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::compatibility::Level;
 use super::record::{Key, Kind};
 use super::state::Settings;
-use super::{ApiError, Code, Context, Outcome, changed, told};
+use super::{ApiError, Code, Context, Outcome, Result, changed, told};
 
 /// Configs and modes together.
 const MAX_SETTINGS: usize = 200_000;
@@ -32,7 +32,7 @@ impl Context<'_> {
     }
 
     /// The mode, unless that lets nothing be changed.
-    pub(super) fn writable(&self, subject: Option<&str>) -> Result<Mode, ApiError> {
+    pub(super) fn writable(&self, subject: Option<&str>) -> Result<Mode> {
         // One that is not known here allows nothing.
         let mode = |of| Some(Mode::deserialize(self.said(Kind::Mode, of, "mode")?).unwrap_or(Mode::Readonly));
         let overriding = mode(None).filter(|mode| *mode == Mode::ReadonlyOverride);
@@ -125,7 +125,7 @@ impl Context<'_> {
     }
 
     /// What is in force, where a subject has settings of this kind.
-    fn own(&self, kind: Kind, subject: Option<&str>) -> Result<Settings, ApiError> {
+    fn own(&self, kind: Kind, subject: Option<&str>) -> Result<Settings> {
         match subject.filter(|_| self.state.settings(kind, subject).is_none()) {
             None => Ok(self.in_force(kind, subject)),
             Some(subject) if kind == Kind::Mode => {

@@ -49,10 +49,8 @@ impl Endpoint {
         let uri: Uri = url.parse().map_err(|_| malformed())?;
         let host = uri.host().ok_or_else(malformed)?.trim_matches(['[', ']']);
         if uri.authority().is_some_and(|it| it.as_str().contains('@')) {
-            return Err(SaslError::setting(
-                name,
-                "contains credentials, which would not be sent: remove them from the URL",
-            ));
+            let problem = "contains credentials, which would not be sent: remove them from the URL";
+            return Err(SaslError::setting(name, problem));
         }
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let untrusted = |error| SaslError::setting(name, format!("uses the ssl.* options of {JAAS}: {error}"));

@@ -23,10 +23,8 @@ pub(super) fn begin<S: ConfigSide>(
         .get(FACTORY)
         .is_some_and(|class| !class.starts_with("org.apache.kafka."))
     {
-        return Err(TlsError::setting(
-            FACTORY,
-            "Java classes cannot be loaded, so the checks of this class would not run; remove the setting",
-        ));
+        let problem = "Java classes cannot be loaded, so the checks of this class would not run; remove the setting";
+        return Err(TlsError::setting(FACTORY, problem));
     }
     let named = properties.list(PROTOCOLS);
     let versions = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)].into_iter();

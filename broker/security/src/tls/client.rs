@@ -20,10 +20,8 @@ const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsError> {
     let stores = Stores::read(properties)?;
     let no_roots = || {
-        TlsError::setting(
-            TRUST_STORE,
-            "not set, and this system has no root certificates; set it to a trust store",
-        )
+        let problem = "not set, and this system has no root certificates; set it to a trust store";
+        TlsError::setting(TRUST_STORE, problem)
     };
     let mut trust = stores.trust()?.or_else(Trust::of_system).ok_or_else(no_roots)?;
     trust.revoked = Revoked::read(properties)?;
@@ -47,10 +45,8 @@ pub(super) fn configure(
         // Java's word for it, and librdkafka's.
         "" | "none" => false,
         _ => {
-            return Err(TlsError::setting(
-                IDENTIFICATION,
-                "must be https, or empty to disable host name verification",
-            ));
+            let problem = "must be https, or empty to disable host name verification";
+            return Err(TlsError::setting(IDENTIFICATION, problem));
         }
     };
     let builder = cipher_suites::begin(properties, ClientConfig::builder_with_provider)?;

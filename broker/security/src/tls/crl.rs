@@ -24,10 +24,8 @@ impl Revoked {
         let bytes = read_file(path, MAX_STORE_BYTES);
         let bytes = bytes.map_err(|error| TlsError::setting(CRL, format!("cannot read {path}: {error}")))?;
         let malformed = || {
-            TlsError::setting(
-                CRL,
-                format!("{path} must contain certificate revocation lists in PEM format"),
-            )
+            let problem = format!("{path} must contain certificate revocation lists in PEM format");
+            TlsError::setting(CRL, problem)
         };
         let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
         let mut revoked = HashSet::new();

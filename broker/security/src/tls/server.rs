@@ -226,11 +226,7 @@ impl State {
     fn successor(&self, properties: &Properties, stores: &Stores) -> Result<Self, TlsError> {
         let next = State::new(properties, stores, self.dialling.is_some())?;
         let (old, new) = (&self.own.info, &next.own.info);
-        let allows = |name| {
-            self.properties
-                .get(name)
-                .is_some_and(|it| it.eq_ignore_ascii_case("true"))
-        };
+        let allows = |name| self.properties.is_true(name);
         if !allows("ssl.allow.dn.changes") && old.subject.to_lowercase() != new.subject.to_lowercase() {
             let (old, new) = (old.subject.clone(), new.subject.clone());
             return Err(TlsError::OtherName { old, new });

@@ -132,10 +132,8 @@ impl Source {
         let (place, bytes) = match (properties.get(of_file), text) {
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => {
-                return Err(TlsError::setting(
-                    of_file,
-                    format!("{of_text} is also set; remove one of them"),
-                ));
+                let problem = format!("{of_text} is also set; remove one of them");
+                return Err(TlsError::setting(of_file, problem));
             }
             (None, Some(text)) => (of_text.to_owned(), Ok(text.into_bytes())),
             (Some(path), None) => (format!("{of_file} {path}"), read_file(path, MAX_STORE_BYTES)),

@@ -41,12 +41,11 @@ pub(super) struct Trust {
     pub revoked: Revoked,
 }
 
-/// A server's certificate that nobody vouches for. Unlike rustls' own error it has the names.
+/// The peer's certificate has an untrusted issuer. Unlike rustls' own error, this names both.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the peer's certificate ({subject}) has an untrusted issuer ({issuer}); add the issuer's certificate to ssl.truststore.location"
 )]
-/// The peer's certificate has an issuer that is not trusted.
 pub(super) struct UntrustedIssuer {
     subject: String,
     issuer: String,
@@ -125,22 +124,20 @@ impl ServerCertVerifier for Trust {
         if self.revoked.has(certificate) || issuers.iter().any(|it| self.revoked.has(it)) {
             return Err(CertificateError::Revoked.into());
         }
-        let stranger = || {
+        let untrusted = || {
             let (subject, issuer) = (info.subject.clone(), info.issuer.clone());
-            Error::from(CertificateError::Other(OtherError(Arc::new(UntrustedIssuer {
-                subject,
-                issuer,
-            }))))
+            let error = OtherError(Arc::new(UntrustedIssuer { subject, issuer }));
+            Error::from(CertificateError::Other(error))
         };
         if self.vouches(certificate, &info) {
             info.check_time(now)?;
         } else if info.is_version_1 {
-            return Err(stranger());
+            return Err(untrusted());
         } else {
             let parsed = ParsedCertificate::try_from(certificate)?;
             match verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, issuers, now, ALGORITHMS.all) {
-                Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => return Err(stranger()),
-                Err(_) if info.subject == info.issuer => return Err(stranger()),
+                Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => return Err(untrusted()),
+                Err(_) if info.subject == info.issuer => return Err(untrusted()),
                 verified => verified?,
             }
         }

@@ -11,7 +11,7 @@ use crate::dialect::Dialect;
 use crate::kind::Kind;
 use crate::value::number::{self, Digits};
 use crate::value::{Loss, in_mysql_json, text_of, time};
-use crate::{Error, Result, TableAddress};
+use crate::{Result, TableAddress};
 
 /// The type for JSON with numbers that MySQL's JSON type would round. The catalog finds it by its comment.
 const MYSQL_EXACT_JSON: &str = "LONGTEXT COMMENT 'JSON'";
@@ -56,9 +56,7 @@ pub(super) fn creation(rows: &mut Rows, target: &TableAddress, writing: &WriteOp
     for name in &writing.keys {
         if survey.add(name).is_none() {
             let name = quoted(name);
-            return Err(Error::Wrong(format!(
-                "cannot create a column named {name}: choose another with --key"
-            )));
+            bail!("cannot create a column named {name}: choose another with --key");
         }
     }
     let (is_json, mut are_texts) = (writing.layout.values == Values::Json, true);

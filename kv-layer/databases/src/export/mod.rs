@@ -75,8 +75,7 @@ impl Sink {
     /// Connects.
     pub async fn open(target: &TableAddress) -> Result<Self> {
         if target.name.eq_ignore_ascii_case(position::TABLE) {
-            let advice = "this table name is reserved for the offsets of followers: choose another with --table";
-            return Err(Error::Wrong(advice.to_owned()));
+            bail!("this table name is reserved for the offsets of followers: choose another with --table");
         }
         let mut session = Session::open(&target.address, Access::Write).await?;
         let target = catalog::located(&mut session, target).await?;

@@ -148,18 +148,13 @@ impl Plan {
             cells[*at] = Some(cell);
         }
         if let Some(at) = self.value {
-            cells[at] = Some(
-                self.of_bytes(row.value, at)
-                    .ok_or_else(|| wrong(self.mismatch(row.value, at)))?,
-            );
+            let cell = self.of_bytes(row.value, at);
+            cells[at] = Some(cell.ok_or_else(|| wrong(self.mismatch(row.value, at)))?);
         }
         if let (Some(at), Some(end)) = (self.expires, row.expires) {
             let end = end.to_string();
-            cells[at] = Some(
-                self.fit(&end, at)
-                    .cell()
-                    .ok_or_else(|| wrong(self.mismatch(end.as_bytes(), at)))?,
-            );
+            let cell = self.fit(&end, at).cell();
+            cells[at] = Some(cell.ok_or_else(|| wrong(self.mismatch(end.as_bytes(), at)))?);
         }
         Ok(Some(cells))
     }

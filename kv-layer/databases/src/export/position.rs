@@ -164,11 +164,7 @@ impl Positions {
                 session.change(&sql, &self.cells(&after)).await?
             }
         };
-        if changed == 1 {
-            Ok(Some(after))
-        } else {
-            Err(Error::Overtaken)
-        }
+        (changed == 1).then_some(Some(after)).ok_or(Error::Overtaken)
     }
 
     /// Within the transaction that has claimed it.
@@ -182,13 +178,9 @@ impl Positions {
     pub(super) async fn forget(&self, session: &mut Session, position: Option<Position>) -> Result<()> {
         let Some(position) = position else { return Ok(()) };
         let sql = self.sql("DELETE FROM", &format!("WHERE {NAME} = ? AND turn = ?"));
-        match session
-            .change(&sql, &[self.name.clone(), Cell::Whole(position.turn)])
-            .await?
-        {
-            1 => Ok(()),
-            _ => Err(Error::Overtaken),
-        }
+        let cells = [self.name.clone(), Cell::Whole(position.turn)];
+        let changed = session.change(&sql, &cells).await?;
+        (changed == 1).then_some(()).ok_or(Error::Overtaken)
     }
 
     fn cells(&self, position: &Position) -> Vec<Cell> {

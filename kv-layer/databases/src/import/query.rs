@@ -3,11 +3,11 @@
 use files::quoted;
 
 use super::PollRange;
+use crate::Result;
 use crate::catalog::Table;
 use crate::dialect::Dialect;
 use crate::kind::Kind;
 use crate::value::Cell;
-use crate::{Error, Result};
 
 /// A row that exceeds the limit keeps key columns up to this size, for the error message.
 const MAX_SHOWN_KEY_BYTES: usize = 4096;
@@ -71,11 +71,11 @@ pub(super) fn highest(table: &Table, at: usize) -> Result<String> {
         (Dialect::Sqlite, Kind::Float) | (_, Kind::Whole | Kind::Decimal { .. }) => "1 = 1".to_owned(),
         _ => {
             let column = &table.columns[at];
-            return Err(Error::Wrong(format!(
+            bail!(
                 "column {} has type {}: --changed needs a timestamp or a counter that increases with each change",
                 quoted(&column.name),
                 quoted(&column.declared)
-            )));
+            );
         }
     };
     let highest = match table.dialect {

@@ -43,9 +43,7 @@ pub(crate) fn postgres_verification(
 ) -> Result<Option<Verification>> {
     for (name, harmless) in UNSUPPORTED {
         if variable(name).is_some_and(|value| !harmless.contains(&value.as_str())) {
-            return Err(Error::Wrong(format!(
-                "{name} is set, but that check is not supported: unset it, and use sslmode=verify-full"
-            )));
+            bail!("{name} is set, but that check is not supported: unset it, and use sslmode=verify-full");
         }
     }
     let setting = |name: &str| option(query, &[name]).or_else(|| variable(&format!("PG{}", name.to_uppercase())));

@@ -24,78 +24,66 @@ pub(super) enum Kind {
     Nested,
 }
 
-/// What the cells of a column have looked like so far.
+/// The set of forms that the cells of a column have had so far.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Guess {
-    text: bool,
-    whole: bool,
-    point: bool,
-    /// `1,5`, and `1,500`, which may be a thousand times as much.
-    comma: bool,
-    comma_or_thousands: bool,
-    bool: bool,
-    nested: bool,
-}
+pub(super) struct Guess(u8);
+
+const TEXT: u8 = 1;
+const WHOLE: u8 = 1 << 1;
+const POINT: u8 = 1 << 2;
+/// `1,5`, and `1,500`, which may be a thousand times as much.
+const COMMA: u8 = 1 << 3;
+const COMMA_OR_THOUSANDS: u8 = 1 << 4;
+const BOOL: u8 = 1 << 5;
+const NESTED: u8 = 1 << 6;
 
 impl Guess {
     /// What a cell of text looks like.
     pub(super) fn text() -> Self {
-        Guess {
-            text: true,
-            ..Guess::default()
-        }
+        Guess(TEXT)
     }
 
     /// Looks at a cell in UTF-8. Says whether it is a number as JSON writes them, unless it is blank.
     pub(super) fn note(&mut self, cell: &[u8]) -> Option<bool> {
         let cell = cell.trim_ascii();
         if let Some(number) = Number::of(cell) {
-            self.whole |= number.is_whole();
-            self.point |= !number.is_whole();
+            self.0 |= if number.is_whole() { WHOLE } else { POINT };
             return Some(true);
         }
-        match (cell.first()?, behind_comma(cell)) {
-            (_, Some(3)) if !cell.starts_with(b"0") => self.comma_or_thousands = true,
-            (_, Some(_)) => self.comma = true,
-            (b'{' | b'[', _) if json::is_value(cell) => self.nested = true,
-            _ if cell.eq_ignore_ascii_case(b"true") || cell.eq_ignore_ascii_case(b"false") => self.bool = true,
-            _ => self.text = true,
-        }
+        self.0 |= match (cell.first()?, behind_comma(cell)) {
+            (_, Some(3)) if !cell.starts_with(b"0") => COMMA_OR_THOUSANDS,
+            (_, Some(_)) => COMMA,
+            (b'{' | b'[', _) if json::is_value(cell) => NESTED,
+            _ if cell.eq_ignore_ascii_case(b"true") || cell.eq_ignore_ascii_case(b"false") => BOOL,
+            _ => TEXT,
+        };
         Some(false)
     }
 
     /// Adds what was seen of other cells.
     pub(super) fn merge(&mut self, other: Guess) {
-        self.text |= other.text;
-        self.whole |= other.whole;
-        self.point |= other.point;
-        self.comma |= other.comma;
-        self.comma_or_thousands |= other.comma_or_thousands;
-        self.bool |= other.bool;
-        self.nested |= other.nested;
+        self.0 |= other.0;
     }
 
     /// No further cell changes what it is.
     pub(super) fn is_settled(&self) -> bool {
-        self.text
+        self.0 & TEXT != 0
     }
 
     /// Where commas separate the cells, they are not for decimals.
     pub(super) fn kind(&self, separator: u8) -> Kind {
-        let has_commas = self.comma || self.comma_or_thousands;
-        match (self.whole || self.point || has_commas, self.bool, self.nested) {
-            _ if self.text => Kind::Text,
-            (true, false, false) if !has_commas => Kind::Number,
-            (true, false, false) if self.comma && !self.point && separator != b',' => Kind::CommaNumber,
-            (false, true, false) => Kind::Bool,
-            (false, false, true) => Kind::Nested,
+        match self.0 {
+            BOOL => Kind::Bool,
+            NESTED => Kind::Nested,
+            forms if forms != 0 && forms & !(WHOLE | POINT) == 0 => Kind::Number,
+            forms if forms & !(WHOLE | COMMA_OR_THOUSANDS) == COMMA && separator != b',' => Kind::CommaNumber,
             _ => Kind::Text,
         }
     }
 
     /// Whether any cell has looked like a number.
     pub(super) fn has_numbers(&self) -> bool {
-        self.whole || self.point || self.comma || self.comma_or_thousands
+        self.0 & (WHOLE | POINT | COMMA | COMMA_OR_THOUSANDS) != 0
     }
 }
 

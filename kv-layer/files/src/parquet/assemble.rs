@@ -179,12 +179,8 @@ fn duplicate_name(fields: &[TypePtr]) -> Option<&str> {
 }
 
 fn repetition(field: &Type) -> Repetition {
-    let info = field.get_basic_info();
-    if info.has_repetition() {
-        info.repetition()
-    } else {
-        Repetition::REQUIRED
-    }
+    let info = Some(field.get_basic_info()).filter(|info| info.has_repetition());
+    info.map_or(Repetition::REQUIRED, |info| info.repetition())
 }
 
 impl Node {

@@ -96,8 +96,8 @@ impl ValueType {
             (ValueType::Whole, Stored::Double(float)) if float.fract() == 0.0 && float.abs() <= EXACT as f64 => {
                 put(float.to_string())
             }
-            (_, Stored::Double(float)) => put(finite(float, format!("{float:?}"))),
-            (_, Stored::Float(float)) => put(finite(float.into(), format!("{float:?}"))),
+            (_, Stored::Double(float)) => put(finite(float)),
+            (_, Stored::Float(float)) => put(finite(float)),
             (ValueType::Unsigned, Stored::Int32(int)) => put(int.cast_unsigned().to_string()),
             (ValueType::Unsigned, Stored::Int64(int)) => put(int.cast_unsigned().to_string()),
             (_, Stored::Int32(int)) => put(self.of_int(int.into())?),
@@ -140,21 +140,13 @@ impl ValueType {
     fn of_bytes(self, bytes: &[u8]) -> Result<String, &'static str> {
         Ok(match (self, bytes, bytes.as_chunks::<4>()) {
             (ValueType::Decimal { scale }, ..) => decimal(bytes, scale)?,
-            (ValueType::Half, [low, high], _) => {
-                let float = half(u16::from_le_bytes([*low, *high]));
-                finite(float.into(), format!("{float:?}"))
-            }
+            (ValueType::Half, [low, high], _) => finite(half(u16::from_le_bytes([*low, *high]))),
             (ValueType::Interval, _, ([months, days, ms], [])) => {
                 let [months, days, ms] = [months, days, ms].map(|part| u32::from_le_bytes(*part));
                 format!("{{\"months\":{months},\"days\":{days},\"milliseconds\":{ms}}}")
             }
             (ValueType::Uuid, _, ([_, _, _, _], [])) => {
-                let hex = |part: &[u8]| {
-                    part.iter()
-                        .map(|byte| format!("{byte:02x}"))
-                        .collect::<Vec<_>>()
-                        .concat()
-                };
+                let hex = |part: &[u8]| String::from_iter(part.iter().map(|byte| format!("{byte:02x}")));
                 let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex(&bytes[part]));
                 format!("\"{}\"", parts.join("-"))
             }
@@ -164,12 +156,12 @@ impl ValueType {
 }
 
 /// JSON has no other numbers. NaN is what pandas writes for a missing one.
-fn finite(float: f64, text: String) -> String {
-    match float {
+fn finite(float: impl Into<f64> + std::fmt::Debug + Copy) -> String {
+    match float.into() {
         f64::INFINITY => "\"Infinity\"".to_owned(),
         f64::NEG_INFINITY => "\"-Infinity\"".to_owned(),
-        _ if float.is_nan() => "null".to_owned(),
-        _ => text,
+        wide if wide.is_nan() => "null".to_owned(),
+        _ => format!("{float:?}"),
     }
 }
 

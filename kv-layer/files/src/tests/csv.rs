@@ -52,7 +52,7 @@ fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
     let (rows, notes) = lines("id;n\n1;1,500\n2;7\n", &reading(&["id"])).unwrap();
     assert_eq!(rows, [r#"1 {"id":1,"n":"1,500"}"#, r#"2 {"id":2,"n":"7"}"#]);
     assert!(
-        notes.contains("\"n\" was read as text") && notes.contains("line 2 has \"1,500\""),
+        notes.contains("\"n\" was read as text") && notes.contains("line 2 contains \"1,500\""),
         "{notes}"
     );
     let notes = lines(

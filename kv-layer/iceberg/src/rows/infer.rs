@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use super::json::{self, Members};
 use super::schema::{Kind, Schema, Struct};
-use crate::{Error, Result};
+use crate::Result;
 
 /// Columns are added while a table has fewer, and a struct within it.
 const MAX_COLUMNS: usize = 1000;
@@ -57,11 +57,11 @@ impl Schema {
             match self.root.places(field).first().map(|place| &self.root.columns[*place]) {
                 Some(column) if column.kind.name() == kind.name() => {}
                 Some(column) => {
-                    return Err(Error::Refused(format!(
+                    bail!(
                         "field {field} already has a column of type {}, which cannot change to {}\n  omit --column, or use another location",
                         column.kind.name(),
                         kind.name()
-                    )));
+                    );
                 }
                 None => {
                     self.last_id += 1;

@@ -19,8 +19,7 @@ impl Table {
         let ours = &self.metadata;
         let id = &ours.more.get("table-uuid").cloned().unwrap_or_default();
         if copy["table-uuid"] != *id {
-            let taken = "the catalog has a different table with that name\n  choose another --name";
-            return Err(Error::Refused(taken.to_owned()));
+            bail!("the catalog has a different table with that name\n  choose another --name");
         }
         let unread = |problem| Error::Catalog(format!("cannot parse its table metadata: {problem}"));
         let theirs: Metadata = serde_json::from_value(copy).map_err(unread)?;
@@ -32,11 +31,10 @@ impl Table {
             .iter()
             .filter(|it| it.sequence_number >= ours.last_sequence_number);
         if theirs.current().is_some_and(is_foreign) || latest.any(is_foreign) {
-            return Err(Error::Refused(
+            bail!(
                 "another writer has committed through the catalog, and the table's own metadata lacks those commits\n  drop the \
                  table from the catalog without purging; it is then registered again without those writes"
-                    .to_owned(),
-            ));
+            );
         }
         if theirs.last_sequence_number > ours.last_sequence_number {
             return Ok(None);
@@ -45,10 +43,10 @@ impl Table {
             .named()
             .find(|(name, id)| *name != MAIN && ours.snapshot(*id).is_none())
         {
-            return Err(Error::Refused(format!(
+            bail!(
                 "the tag or branch {name:?} was created through the catalog, and its snapshot's files are about to be deleted\n  \
                  drop it in the catalog; tags and branches created through the Hadoop catalog are retained"
-            )));
+            );
         }
         let mut updates = columns::updates(ours, &theirs)?;
         for snapshot in ours

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use serde_json::{Value, json};
 
 use super::metadata::Metadata;
-use crate::{Error, Result};
+use crate::Result;
 
 /// A column, list element, map key or map value. Comments are ignored.
 #[derive(Debug, PartialEq)]
@@ -29,11 +29,11 @@ pub(super) fn updates(ours: &Metadata, theirs: &Metadata) -> Result<Vec<Value>> 
             Some(format!(" (see {:?})", field.name))
         };
         let example = differs(&found, &wanted).or_else(|| differs(&wanted, &found));
-        return Err(Error::Refused(format!(
+        bail!(
             "the table's columns were changed through the catalog{}, and the table's own metadata lacks that change\n  drop the \
              table from the catalog without purging, so that it is registered again; change columns through the Hadoop catalog",
             example.unwrap_or_default()
-        )));
+        );
     }
     let set_current = |id: Value| json!({"action": "set-current-schema", "schema-id": id});
     if wanted == found {

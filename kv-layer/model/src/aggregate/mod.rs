@@ -159,11 +159,11 @@ impl<'s> Groups<'s> {
             self.bytes += accumulator.text_len();
         }
         if self.groups.len() > MAX_GROUPS || self.bytes > MAX_BYTES {
-            return Err(Error::invalid(format!(
+            bail!(
                 "the result exceeds {MAX_GROUPS} groups or distinct values, or {} MiB: narrow the condition, or page through the \
                  rows with select",
                 MAX_BYTES >> 20
-            )));
+            );
         }
         Ok(())
     }
@@ -183,16 +183,12 @@ impl<'s> Groups<'s> {
                 ),
             };
             let value = match found {
-                Found::Null => column.missing.clone(),
-                Found::Bool(bool) => Value::Bool(bool),
-                Found::Number(number) => Value::Number(number),
-                Found::Text(text) => Value::Text(text.into_owned()),
-                Found::List(_) | Found::Other if is_added => return Err(unfit("number")),
-                Found::List(_) | Found::Other => return Err(unfit("scalar value")),
+                Found::Null => Ok(column.missing.clone()),
+                found => Value::scalar(found),
             };
             match value {
-                Value::Bool(_) | Value::Text(_) if is_added => Err(unfit("number")),
-                value => Ok(value),
+                Ok(Value::Bool(_) | Value::Text(_)) | Err(_) if is_added => Err(unfit("number")),
+                value => value.map_err(|_| unfit("scalar value")),
             }
         };
         group

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use twox_hash::XxHash3_128;
 
 use super::MAX_BYTES;
-use crate::{Error, KvRow, Result};
+use crate::{KvRow, Result};
 
 /// The most rows of a sample.
 const MAX_ROWS: usize = 10_000;
@@ -24,7 +24,7 @@ impl Sample {
     /// One of so many rows. Another seed gives other ones.
     pub fn new(wanted: usize, seed: u64) -> Result<Self> {
         if wanted > MAX_ROWS {
-            return Err(Error::invalid(format!("a sample can have at most {MAX_ROWS} rows")));
+            bail!("a sample can have at most {MAX_ROWS} rows");
         }
         Ok(Sample {
             wanted,
@@ -57,10 +57,7 @@ impl Sample {
         let beaten = (self.rows.len() > self.wanted).then(|| self.rows.pop_last()).flatten();
         self.bytes -= replaced.or(beaten.map(|(_, row)| row)).as_ref().map_or(0, size);
         match self.bytes > MAX_BYTES {
-            true => Err(Error::invalid(format!(
-                "the sample exceeds {} MiB: request fewer rows",
-                MAX_BYTES >> 20
-            ))),
+            true => bail!("the sample exceeds {} MiB: request fewer rows", MAX_BYTES >> 20),
             false => Ok(()),
         }
     }

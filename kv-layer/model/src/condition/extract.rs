@@ -44,13 +44,7 @@ impl Found<'_> {
             Found::Null => Found::Null,
             Found::Bool(bool) => Found::Bool(bool),
             Found::Number(number) => Found::Number(number),
-            Found::Text(text) => {
-                let mut end = text.len().min(TEXT_SORTED);
-                while !text.is_char_boundary(end) {
-                    end -= 1;
-                }
-                Found::Text(Cow::Owned(text[..end].to_owned()))
-            }
+            Found::Text(text) => Found::Text(text[..text.floor_char_boundary(TEXT_SORTED)].to_owned().into()),
             // In an order they are all alike.
             Found::List(_) | Found::Other => Found::Other,
         }
@@ -139,13 +133,10 @@ impl Picker {
 
 impl Node {
     fn child(&mut self, name: &str) -> &mut Node {
-        let place = match self.find(name.as_bytes()) {
-            Ok(place) => place,
-            Err(place) => {
-                self.inner.insert(place, (name.to_owned(), Node::default()));
-                place
-            }
-        };
+        let place = self.find(name.as_bytes()).unwrap_or_else(|place| {
+            self.inner.insert(place, (name.to_owned(), Node::default()));
+            place
+        });
         &mut self.inner[place].1
     }
 

@@ -24,9 +24,7 @@ impl<'t> Lexer<'t> {
     pub(crate) fn new(text: &'t str, kind: &'static str) -> Result<Self> {
         if text.len() > LONGEST {
             let long = text.len();
-            return Err(Error::invalid(format!(
-                "the {kind} is {long} bytes long; the limit is {LONGEST}"
-            )));
+            bail!("the {kind} is {long} bytes long; the limit is {LONGEST}");
         }
         Ok(Lexer { text, at: 0, kind })
     }
@@ -43,11 +41,7 @@ impl<'t> Lexer<'t> {
 
     /// Refuses what is left. `what` could have stood there.
     pub(crate) fn end(&mut self, what: &str) -> Result<()> {
-        if self.at_end() {
-            Ok(())
-        } else {
-            Err(self.expected(what))
-        }
+        self.at_end().then_some(()).ok_or_else(|| self.expected(what))
     }
 
     /// Takes this symbol, if it is next.

@@ -104,9 +104,7 @@ impl<'t> Parser<'t> {
             return Ok(Condition::Not(Box::new(self.inside(Self::one)?)));
         }
         if self.lexer.symbol("(") {
-            let inner = self.inside(Self::any)?;
-            self.close()?;
-            return Ok(inner);
+            return self.parenthesized();
         }
         if self.lexer.keyword("true") {
             return Ok(Condition::All);
@@ -123,11 +121,7 @@ impl<'t> Parser<'t> {
         let field = self.lexer.field()?;
         let (test, negated) = self.test()?;
         let condition = Condition::Test { field, test };
-        Ok(if negated {
-            Condition::Not(Box::new(condition))
-        } else {
-            condition
-        })
+        Ok(if negated { !condition } else { condition })
     }
 
     /// What `and` and `or` have in brackets where they stand in front.
@@ -138,9 +132,7 @@ impl<'t> Parser<'t> {
         if self.lexer.symbol(")") {
             return Ok(Vec::new());
         }
-        let inner = self.inside(Self::any)?;
-        self.close()?;
-        Ok(vec![inner])
+        Ok(vec![self.parenthesized()?])
     }
 
     fn inside(&mut self, part: fn(&mut Self) -> Result<Condition>) -> Result<Condition> {
@@ -155,11 +147,13 @@ impl<'t> Parser<'t> {
         Ok(inner)
     }
 
-    fn close(&mut self) -> Result<()> {
-        if self.lexer.symbol(")") {
-            return Ok(());
-        }
-        Err(self.lexer.expected("'and', 'or' or ')'"))
+    /// The condition after an opening parenthesis, and the closing one.
+    fn parenthesized(&mut self) -> Result<Condition> {
+        let inner = self.inside(Self::any)?;
+        let is_closed = self.lexer.symbol(")");
+        is_closed
+            .then_some(inner)
+            .ok_or_else(|| self.lexer.expected("'and', 'or' or ')'"))
     }
 
     /// The test, and whether its opposite is meant.
@@ -212,9 +206,7 @@ impl<'t> Parser<'t> {
     fn values(&mut self) -> Result<Vec<Value>> {
         if let Some(number) = self.lexer.placeholder()? {
             let serde_json::Value::Array(list) = self.argument(number)? else {
-                return Err(Error::invalid(format!(
-                    "argument ${number} must be an array, because it follows 'in'"
-                )));
+                bail!("argument ${number} must be an array, because it follows 'in'");
             };
             return list.iter().map(|value| self.given(number, value)).collect();
         }
@@ -272,14 +264,10 @@ impl<'t> Parser<'t> {
         self.matches += 1;
         self.sought_bytes += text.len();
         if self.matches > MAX_MATCHES {
-            return Err(Error::invalid(format!(
-                "the condition has more than {MAX_MATCHES} 'matches'"
-            )));
+            bail!("the condition has more than {MAX_MATCHES} 'matches'");
         }
         if self.sought_bytes > MAX_SOUGHT_BYTES {
-            return Err(Error::invalid(format!(
-                "the strings after 'matches' exceed {MAX_SOUGHT_BYTES} bytes in total: search for fewer words"
-            )));
+            bail!("the strings after 'matches' exceed {MAX_SOUGHT_BYTES} bytes in total: search for fewer words");
         }
         Ok(Words::new(&text))
     }
@@ -298,9 +286,7 @@ impl<'t> Parser<'t> {
         self.count()?;
         self.given_bytes += value.as_str().map_or(0, str::len);
         if self.given_bytes > MAX_GIVEN_BYTES {
-            return Err(Error::invalid(format!(
-                "the arguments exceed {MAX_GIVEN_BYTES} bytes, counting each once per reference in the condition"
-            )));
+            bail!("the arguments exceed {MAX_GIVEN_BYTES} bytes, counting each once per reference in the condition");
         }
         Value::try_from(value).map_err(|error| Error::invalid(format!("argument ${number}: {error}")))
     }
@@ -308,9 +294,7 @@ impl<'t> Parser<'t> {
     fn count(&mut self) -> Result<()> {
         self.values += 1;
         if self.values > MAX_VALUES {
-            return Err(Error::invalid(format!(
-                "the condition has more than {MAX_VALUES} values"
-            )));
+            bail!("the condition has more than {MAX_VALUES} values");
         }
         Ok(())
     }

@@ -26,18 +26,23 @@ impl Value {
         let refused = |error| Error::invalid(format!("cannot serialize the value for a comparison: {error}"));
         let text = serde_json::to_string(value).map_err(refused)?;
         if is_too_long(&text) {
-            return Err(Error::invalid(format!(
+            bail!(
                 "{text} does not fit in 64 bits, and larger numbers are compared by only about 16 digits: store it as a string"
-            )));
+            );
         }
-        Ok(match read(&text) {
-            Found::Null => Value::Null,
-            Found::Bool(bool) => Value::Bool(bool),
-            Found::Number(number) => Value::Number(number),
-            Found::Text(text) => Value::Text(text.into_owned()),
-            Found::List(_) => return Err(only_single("an array")),
-            Found::Other => return Err(only_single("an object")),
-        })
+        Value::scalar(read(&text)).map_err(only_single)
+    }
+
+    /// Fails with a description of an array or object.
+    pub(crate) fn scalar(found: Found<'_>) -> Result<Self, &'static str> {
+        match found {
+            Found::Null => Ok(Value::Null),
+            Found::Bool(bool) => Ok(Value::Bool(bool)),
+            Found::Number(number) => Ok(Value::Number(number)),
+            Found::Text(text) => Ok(Value::Text(text.into_owned())),
+            Found::List(_) => Err("an array"),
+            Found::Other => Err("an object"),
+        }
     }
 }
 
@@ -60,11 +65,7 @@ impl TryFrom<&serde_json::Value> for Value {
             serde_json::Value::Bool(bool) => (*bool).into(),
             serde_json::Value::Number(number) => match Number::parse(&number.to_string()) {
                 Some(number) => Value::Number(number),
-                None => {
-                    return Err(Error::invalid(format!(
-                        "the number {number} cannot be used in a comparison"
-                    )));
-                }
+                None => bail!("the number {number} cannot be used in a comparison"),
             },
             serde_json::Value::String(text) => text.as_str().into(),
             serde_json::Value::Array(_) => return Err(only_single("an array")),
@@ -81,12 +82,7 @@ fn only_single(what: &str) -> Error {
 
 impl From<&Value> for serde_json::Value {
     fn from(value: &Value) -> Self {
-        match value {
-            Value::Null => serde_json::Value::Null,
-            Value::Bool(bool) => (*bool).into(),
-            Value::Number(number) => number.to_json(),
-            Value::Text(text) => text.as_str().into(),
-        }
+        Found::from(value).to_json()
     }
 }
 

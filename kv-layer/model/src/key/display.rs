@@ -35,12 +35,7 @@ impl KeyFormat {
     /// A key that fits, as it is shown.
     pub fn shown(&self, stored: Bytes) -> Bytes {
         match &self.0 {
-            Kind::Integer => self
-                .number(&stored, 4)
-                .map_or(stored, |number| number.to_string().into()),
-            Kind::Long => self
-                .number(&stored, 8)
-                .map_or(stored, |number| number.to_string().into()),
+            Kind::Integer | Kind::Long => self.number(&stored).map_or(stored, |number| number.to_string().into()),
             Kind::Text(_) | Kind::Bytes => stored,
         }
     }

@@ -57,8 +57,7 @@ impl KeyFormat {
         }
         match &self.0 {
             Kind::Text(parts) => self.fields(parts, key).map(drop),
-            Kind::Integer => self.number(key, 4).map(drop),
-            Kind::Long => self.number(key, 8).map(drop),
+            Kind::Integer | Kind::Long => self.number(key).map(drop),
             Kind::Bytes => Ok(()),
         }
     }
@@ -70,9 +69,7 @@ impl KeyFormat {
             return Err(Error::invalid("a key needs at least one field"));
         };
         if expected != given {
-            return Err(Error::invalid(format!(
-                "kv.key={self} has {expected} fields, but {given} were given"
-            )));
+            bail!("kv.key={self} has {expected} fields, but {given} were given");
         }
         let key = match &self.0 {
             Kind::Integer => canonical::<i32>(first).map(|number| number.to_be_bytes().to_vec()),
@@ -96,8 +93,7 @@ impl KeyFormat {
         self.check(key)?;
         Ok(match &self.0 {
             Kind::Text(parts) => self.fields(parts, key)?.into_iter().map(Cow::into_owned).collect(),
-            Kind::Integer => vec![self.number(key, 4)?.to_string()],
-            Kind::Long => vec![self.number(key, 8)?.to_string()],
+            Kind::Integer | Kind::Long => vec![self.number(key)?.to_string()],
             Kind::Bytes => vec![self.text(key)?.to_owned()],
         })
     }
@@ -170,7 +166,8 @@ impl KeyFormat {
         std::str::from_utf8(key).map_err(|_| self.invalid_key(key, "valid UTF-8"))
     }
 
-    fn number(&self, key: &[u8], length: usize) -> Result<i64> {
+    fn number(&self, key: &[u8]) -> Result<i64> {
+        let length = if self.0 == Kind::Integer { 4 } else { 8 };
         if key.len() != length {
             return Err(self.invalid_key(key, &format!("{length} bytes, big-endian")));
         }

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use super::{Comparison, NodeRef, is_so, narrower};
 use crate::ValidationError;
 use crate::json::value::{is_multiple, order};
-use crate::json::{ANY, Bound, Id, NEVER, Node, Types};
+use crate::json::{ANY, Bound, Count, Id, NEVER, Node, Types};
 use crate::validation_error::Result;
 
 impl Comparison<'_> {
@@ -23,11 +23,7 @@ impl Comparison<'_> {
             numbers(reads, writes, types)?;
         }
         if types.meets(Types::STRING) {
-            as_wide(
-                reads.length.includes(writes.length),
-                "LENGTH_NARROWED",
-                "minLength or maxLength",
-            )?;
+            counts(reads.length, writes.length, "Length")?;
             let written = writes.pattern.map(|place| writer.pattern(place));
             let is_same = reads.pattern.is_none_or(|place| Some(reader.pattern(place)) == written);
             as_wide(is_same, "PATTERN_CHANGED", "pattern")?;
@@ -56,16 +52,9 @@ impl Comparison<'_> {
 
     fn list(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().list, &writer.node().list);
-        as_wide(
-            reads.count.includes(writes.count),
-            "ITEMS_NARROWED",
-            "minItems or maxItems",
-        )?;
-        as_wide(
-            writes.is_unique || !reads.is_unique,
-            "UNIQUE_ITEMS_ADDED",
-            "uniqueItems",
-        )?;
+        counts(reads.count, writes.count, "Items")?;
+        let stays_unique = writes.is_unique || !reads.is_unique;
+        as_wide(stays_unique, "UNIQUE_ITEMS_ADDED", "uniqueItems")?;
         // The place behind those that are listed stands for all the rest.
         for place in 0..=reads.first.len().max(writes.first.len()) {
             let [wanted, written] =
@@ -87,11 +76,7 @@ impl Comparison<'_> {
 
     fn object(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
         let (reads, writes) = (&reader.node().object, &writer.node().object);
-        as_wide(
-            reads.count.includes(writes.count),
-            "PROPERTIES_NARROWED",
-            "minProperties or maxProperties",
-        )?;
+        counts(reads.count, writes.count, "Properties")?;
         self.budget
             .spend((reads.required.len() + writes.required.len()) as u64)?;
         let has_default = |name: &&String| {
@@ -142,13 +127,8 @@ impl Comparison<'_> {
         // What no side has a name for.
         let rest = writes.rest.unwrap_or(ANY);
         let patterns = |at: NodeRef<'_>| {
-            Vec::from_iter(
-                at.node()
-                    .object
-                    .by_pattern
-                    .iter()
-                    .map(|it| (at.pattern(it.0).to_owned(), it.1)),
-            )
+            let by_pattern = at.node().object.by_pattern.iter();
+            Vec::from_iter(by_pattern.map(|it| (at.pattern(it.0).to_owned(), it.1)))
         };
         let (wanted, written) = (patterns(reader), patterns(writer));
         self.budget.spend(((wanted.len() + 1) * (written.len() + 1)) as u64)?;
@@ -197,30 +177,25 @@ fn explained(wanted: Id, is_open: bool) -> Option<ValidationError> {
     is_open.then(|| narrower("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", reason))
 }
 
+/// Compares the keywords `min{name}` and `max{name}`.
+fn counts(reads: Count, writes: Count, name: &str) -> Result<()> {
+    if reads.includes(writes) {
+        return Ok(());
+    }
+    let kind = format!("{}_NARROWED", name.to_uppercase());
+    as_wide(false, &kind, &format!("min{name} or max{name}"))
+}
+
 fn numbers(reads: &Node, writes: &Node, types: Types) -> Result<()> {
-    as_wide(
-        includes(&reads.minimum, &writes.minimum, Ordering::Greater),
-        "MINIMUM_INCREASED",
-        "minimum",
-    )?;
-    as_wide(
-        includes(&reads.maximum, &writes.maximum, Ordering::Less),
-        "MAXIMUM_DECREASED",
-        "maximum",
-    )?;
+    let has_minimum = includes(&reads.minimum, &writes.minimum, Ordering::Greater);
+    as_wide(has_minimum, "MINIMUM_INCREASED", "minimum")?;
+    let has_maximum = includes(&reads.maximum, &writes.maximum, Ordering::Less);
+    as_wide(has_maximum, "MAXIMUM_DECREASED", "maximum")?;
     let whole = (types.and(Types::NUMBER) == Types::INTEGER).then(|| 1.into());
-    let divides = |of| {
-        writes
-            .multiple_of
-            .iter()
-            .chain(&whole)
-            .any(|step| is_multiple(step, of))
-    };
-    as_wide(
-        reads.multiple_of.as_ref().is_none_or(divides),
-        "MULTIPLE_OF_CHANGED",
-        "multipleOf",
-    )
+    let mut steps = writes.multiple_of.iter().chain(&whole);
+    let divides = |of| steps.any(|step| is_multiple(step, of));
+    let is_divisor = reads.multiple_of.as_ref().is_none_or(divides);
+    as_wide(is_divisor, "MULTIPLE_OF_CHANGED", "multipleOf")
 }
 
 fn includes(wanted: &Option<Bound>, written: &Option<Bound>, inwards: Ordering) -> bool {
@@ -234,11 +209,6 @@ fn includes(wanted: &Option<Bound>, written: &Option<Bound>, inwards: Ordering) 
 }
 
 pub(super) fn as_wide(is_so: bool, kind: &str, keyword: &str) -> Result<()> {
-    let refused = || {
-        narrower(
-            kind,
-            format!("the reader's {keyword} may reject what the writer allows"),
-        )
-    };
-    is_so.then_some(()).ok_or_else(refused)
+    let reason = format_args!("the reader's {keyword} may reject what the writer allows");
+    is_so.then_some(()).ok_or_else(|| narrower(kind, reason))
 }

@@ -120,14 +120,7 @@ impl Key {
         let text = |name: &str| key[name].as_str();
         // Some providers pad their numbers, which they should not.
         let bytes = |name: &str| decode(text(name)?.trim_end_matches('='));
-        let number = |name: &str| {
-            Some(
-                bytes(name)?
-                    .into_iter()
-                    .skip_while(|byte| *byte == 0)
-                    .collect::<Vec<u8>>(),
-            )
-        };
+        let number = |name: &str| Some(Vec::from_iter(bytes(name)?.into_iter().skip_while(|byte| *byte == 0)));
         let may_verify = |operations: &Vec<Value>| operations.iter().any(|it| it == "verify");
         if text("use").is_some_and(|it| it != "sig") || !key["key_ops"].as_array().is_none_or(may_verify) {
             return None;

@@ -36,17 +36,13 @@ enum Secret {
 impl Client {
     /// Of a client's settings. Without `sasl.mechanism` the login module says which it is; SCRAM is then SCRAM-SHA-512.
     pub fn new(properties: &Properties) -> Result<Self, SaslError> {
-        check_class(
-            properties,
-            "sasl.login.callback.handler.class",
-            &["OAuthBearerLoginCallbackHandler"],
-        )?;
-        check_class(properties, "sasl.login.class", &["DefaultLogin"])?;
-        check_class(
-            properties,
-            "sasl.client.callback.handler.class",
-            &["SaslClientCallbackHandler"],
-        )?;
+        for (name, class) in [
+            ("sasl.login.callback.handler.class", "OAuthBearerLoginCallbackHandler"),
+            ("sasl.login.class", "DefaultLogin"),
+            ("sasl.client.callback.handler.class", "SaslClientCallbackHandler"),
+        ] {
+            check_class(properties, name, &[class])?;
+        }
         let jaas = Jaas::of(properties)?;
         let mechanism = match properties.get(MECHANISM).or(properties.get("sasl.mechanisms")) {
             Some(name) => Mechanism::named(MECHANISM, name)?,
@@ -139,10 +135,7 @@ fn password(properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
     Ok(Secret::Password {
         user: given("username")?,
         password: Zeroizing::new(given("password")?),
-        is_token: jaas
-            .options
-            .get("tokenauth")
-            .is_some_and(|it| it.eq_ignore_ascii_case("true")),
+        is_token: jaas.options.is_true("tokenauth"),
     })
 }
 

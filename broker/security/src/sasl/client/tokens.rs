@@ -48,9 +48,7 @@ impl Tokens {
             SaslError::setting(ENDPOINT, problem)
         })?;
         let setting = |name: &str, option: &str| properties.get(name).or(jaas.options.get(option));
-        let encodes = properties
-            .get("sasl.oauthbearer.header.urlencode")
-            .is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let encodes = properties.is_true("sasl.oauthbearer.header.urlencode");
         let credential = |name: &str, option: &str, librdkafkas: &str| {
             let missing = || SaslError::setting(name, "is not set, but the identity provider requires it");
             let value = setting(name, option)
