@@ -42,7 +42,7 @@ impl Mechanism {
         let found = Self::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name));
         found.ok_or_else(|| {
             let served = Self::ALL.map(Self::name).join(", ");
-            let problem = format!("names the unsupported mechanism {name}: use one of {served}");
+            let problem = format!("names {name}, which is not supported: use one of {served}");
             SaslError::setting(setting, problem)
         })
     }
