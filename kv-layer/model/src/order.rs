@@ -76,6 +76,7 @@ impl fmt::Display for Order {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Error;
     use crate::Picker;
 
     #[test]

@@ -6,6 +6,8 @@ use super::{Number, Text};
 
 const ONES: u64 = u64::from_le_bytes([1; 8]);
 const HIGH_BITS: u64 = ONES << 7;
+/// Strings longer than this are searched in blocks of this size.
+const BLOCK_BYTES: usize = 32;
 
 /// A position in a JSON document.
 #[derive(Debug, Clone)]
@@ -111,26 +113,36 @@ impl<'a> Scanner<'a> {
     }
 
     fn any_value(&mut self) -> Option<&'a [u8]> {
-        let begin = self.clone();
-        let mut open = Open::default();
+        // A local copy stays in registers. `close` ends the innermost open container, and is 0 outside all of them.
+        let (mut scanner, mut close, mut outer) = (self.clone(), 0, ByteStack::default());
         loop {
-            let mut has_more = match self.peek()? {
-                b'{' => self.open(b'{', b'}')? && open.push(b'}'),
-                b'[' => self.open(b'[', b']')? && open.push(b']'),
-                b'"' => self.text().map(|_| false)?,
-                b't' | b'f' => self.bool().map(|_| false)?,
-                b'n' => self.word(b"null").map(|()| false)?,
-                _ => self.number().map(|_| false)?,
+            let mut has_more = match scanner.peek()? {
+                // `-` to `9`. The guard keeps numbers, which come in long arrays, out of the jump table.
+                first if first.wrapping_sub(b'-') <= b'9' - b'-' => scanner.number().map(|_| false)?,
+                open @ (b'{' | b'[') => {
+                    let inner = if open == b'{' { b'}' } else { b']' };
+                    let has_items = scanner.open(open, inner)?;
+                    if has_items {
+                        outer.push(std::mem::replace(&mut close, inner));
+                    }
+                    has_items
+                }
+                b'"' => scanner.text().map(|_| false)?,
+                b't' | b'f' => scanner.bool().map(|_| false)?,
+                _ => scanner.word(b"null").map(|()| false)?,
             };
             while !has_more {
-                let Some(close) = open.last() else {
+                if close == 0 {
+                    let begin = std::mem::replace(self, scanner);
                     return Some(self.since(&begin));
-                };
-                has_more = self.has_next(close)?;
-                open.depth -= usize::from(!has_more);
+                }
+                has_more = scanner.has_next(close)?;
+                if !has_more {
+                    close = outer.pop();
+                }
             }
-            if open.last() == Some(b'}') {
-                self.name(false)?;
+            if close == b'}' {
+                scanner.name(false)?;
             }
         }
     }
@@ -164,48 +176,55 @@ impl<'a> Scanner<'a> {
 
 /// Where the next quote, backslash or control character stands, or the end. Eight bytes are looked at in one step.
 #[inline(always)]
-pub(super) fn next_special(bytes: &[u8], mut at: usize) -> usize {
-    let below = |word: u64, byte: u8| word.wrapping_sub(ONES * u64::from(byte)) & !word;
-    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+pub(super) fn next_special(bytes: &[u8], start: usize) -> usize {
+    let each = |byte: u8| ONES * u64::from(byte);
+    let mut at = start;
     while let Some(word) = bytes[at..].first_chunk() {
+        // A subtraction sets the high bit of an ASCII byte only if that byte, or an earlier one, is special.
         let word = u64::from_le_bytes(*word);
-        let found = (below(word, b' ') | equal(word, b'"') | equal(word, b'\\')) & HIGH_BITS;
+        let equal = |byte: u8| (word ^ each(byte)).wrapping_sub(ONES);
+        let found = (word.wrapping_sub(each(b' ')) | equal(b'"') | equal(b'\\')) & !word & HIGH_BITS;
         if found != 0 {
             return at + found.trailing_zeros() as usize / 8;
         }
         at += 8;
+        if at - start == BLOCK_BYTES {
+            at += plain_blocks(&bytes[at..]);
+        }
     }
-    let plain = bytes[at..]
-        .iter()
-        .take_while(|byte| !matches!(byte, ..b' ' | b'"' | b'\\'));
-    at + plain.count()
+    at + bytes[at..].iter().take_while(|byte| !is_special(**byte)).count()
 }
 
-/// What closes the objects and lists that are open. The usual few take no allocation.
+/// The length of the leading blocks without a special byte. A block is tested without branches, so that the test is vectorized.
+fn plain_blocks(bytes: &[u8]) -> usize {
+    let is_plain = |block: &&[u8; BLOCK_BYTES]| !block.iter().fold(false, |found, byte| found | is_special(*byte));
+    BLOCK_BYTES * bytes.as_chunks().0.iter().take_while(is_plain).count()
+}
+
+#[inline(always)]
+fn is_special(byte: u8) -> bool {
+    (byte < b' ') | (byte == b'"') | (byte == b'\\')
+}
+
+/// A stack that allocates only beyond 16 bytes.
 #[derive(Default)]
-struct Open {
+struct ByteStack {
     depth: usize,
-    outer: [u8; 16],
-    inner: Vec<u8>,
+    inline: [u8; 16],
+    spilled: Vec<u8>,
 }
 
-impl Open {
-    /// Always true.
-    fn push(&mut self, close: u8) -> bool {
-        match self.depth.checked_sub(self.outer.len()) {
-            None => self.outer[self.depth] = close,
-            Some(inner) => {
-                self.inner.truncate(inner);
-                self.inner.push(close);
-            }
+impl ByteStack {
+    fn push(&mut self, byte: u8) {
+        match self.inline.get_mut(self.depth) {
+            Some(slot) => *slot = byte,
+            None => self.spilled.push(byte),
         }
         self.depth += 1;
-        true
     }
 
-    fn last(&self) -> Option<u8> {
-        let last = self.depth.checked_sub(1)?;
-        let close = self.outer.get(last).or_else(|| self.inner.get(last - self.outer.len()));
-        close.copied()
+    fn pop(&mut self) -> u8 {
+        self.depth -= 1;
+        self.spilled.pop().unwrap_or_else(|| self.inline[self.depth])
     }
 }

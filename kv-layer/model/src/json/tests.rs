@@ -24,7 +24,7 @@ impl Visitor<'_> for AsBytes {
 }
 
 fn string() -> impl Strategy<Value = String> {
-    r#""([a-cé😀 ]|\\["\\/bfnrt]|\\u(d83d|de00|DBFF|dc00|00e9|0000|ffff)){0,12}""#
+    r#""([a-cé😀 ]|x{20,70}|\\["\\/bfnrt]|\\u(d83d|de00|DBFF|dc00|00e9|0000|ffff)){0,12}""#
 }
 
 /// An object or array, valid or with up to two characters inserted or replaced.
