@@ -16,27 +16,29 @@ use crate::{Error, Result};
 const OF_POSTGRES: &str = "sslmode sslrootcert sslcert sslkey host port dbname user password options application_name";
 const OF_MYSQL: &str = "sslmode ssl-mode sslca ssl-ca sslcert ssl-cert sslkey ssl-key socket";
 const FORMS: &str = "postgres://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE or sqlite:FILE";
-const ESCAPES: &str = "write @ / ? # & in a name or password as %40 %2F %3F %23 %26, or set WEIR_DATABASE_PASSWORD";
+const ESCAPES: &str =
+    "encode @ / ? # & in a user name or password as %40 %2F %3F %23 %26, or set WEIR_DATABASE_PASSWORD";
 
 /// A database.
 #[derive(Clone)]
 pub struct Address {
-    pub(crate) way: Way,
+    pub(crate) connect_options: ConnectOptions,
     /// Overrides the TLS mode of `way`.
     pub(crate) verification: Option<Verification>,
     shown: String,
 }
 
+/// The driver's connection options.
 #[derive(Clone)]
-pub(crate) enum Way {
+pub(crate) enum ConnectOptions {
     Sqlite(PathBuf),
     Postgres(Box<PgConnectOptions>),
     MySql(Box<MySqlConnectOptions>),
 }
 
-/// A table of a database.
+/// A table in an external database.
 #[derive(Clone)]
-pub struct Theirs {
+pub struct TableAddress {
     pub(crate) address: Address,
     pub(crate) schema: Option<String>,
     pub(crate) name: String,
@@ -55,21 +57,19 @@ impl Address {
             ("postgres" | "postgresql", Some(rest)) => Address::of_server(Dialect::Postgres, rest, password).map(Some),
             ("mysql" | "mariadb", Some(rest)) => Address::of_server(Dialect::MySql, rest, password).map(Some),
             ("s3" | "s3a" | "file", _) => Ok(None),
-            ("postgres" | "postgresql" | "mysql" | "mariadb" | "jdbc", _) => {
-                Err(wrong(&format!("write it as {FORMS}")))
-            }
-            (_, Some(rest)) if rest.contains(['@', '?', ';']) => Err(wrong(&format!("write it as {FORMS}"))),
+            ("postgres" | "postgresql" | "mysql" | "mariadb" | "jdbc", _) => Err(wrong(&format!("use {FORMS}"))),
+            (_, Some(rest)) if rest.contains(['@', '?', ';']) => Err(wrong(&format!("use {FORMS}"))),
             _ => Ok(None),
         }
     }
 
     fn of_file(path: &str) -> Result<Self> {
         if path.is_empty() || path == ":memory:" || path.starts_with("file:") || path.contains('?') {
-            return Err(wrong("name a file and nothing else, as in sqlite:shop.db"));
+            return Err(wrong("use only a file name, as in sqlite:shop.db"));
         }
-        let (way, shown) = (Way::Sqlite(path.into()), format!("sqlite:{path}"));
+        let (connect_options, shown) = (ConnectOptions::Sqlite(path.into()), format!("sqlite:{path}"));
         Ok(Address {
-            way,
+            connect_options,
             verification: None,
             shown,
         })
@@ -90,49 +90,47 @@ impl Address {
             _ => ("mysql", OF_MYSQL),
         };
         if !names.iter().all(|name| known.split(' ').any(|it| it == *name)) {
-            return Err(wrong(&format!("behind the ? it can have only: {known}")));
+            return Err(wrong(&format!("the supported query parameters are: {known}")));
         }
         if host.is_empty() && !names.contains(&"host") {
-            return Err(wrong(&format!("it names no host: write it as {FORMS}")));
+            return Err(wrong(&format!("the host is missing: use {FORMS}")));
         }
         let password = password.filter(|_| !login.contains(':') && !names.contains(&"password"));
         let whole = format!("{scheme}://{rest}");
-        let unread = |_| wrong(&format!("look at its host, port and sslmode; {ESCAPES}"));
-        let (way, verification) = if dialect == Dialect::Postgres {
+        let unread = |_| wrong(&format!("check the host, port and sslmode; {ESCAPES}"));
+        let (connect_options, verification) = if dialect == Dialect::Postgres {
             let options: PgConnectOptions = whole.parse().map_err(unread)?;
             let options = password.into_iter().fold(options, PgConnectOptions::password);
             let verification = postgres_verification(&options, query, &variable)?;
-            (Way::Postgres(Box::new(options)), verification)
+            (ConnectOptions::Postgres(Box::new(options)), verification)
         } else {
             let options: MySqlConnectOptions = whole.parse().map_err(unread)?;
             if options.get_database().is_none() {
-                return Err(wrong(&format!("it names no database: write it as {FORMS}")));
+                return Err(wrong(&format!("the database is missing: use {FORMS}")));
             }
             let options = password.into_iter().fold(options, MySqlConnectOptions::password);
             let verification = mysql_verification(&options, query);
-            (Way::MySql(Box::new(options)), verification)
+            (ConnectOptions::MySql(Box::new(options)), verification)
         };
         let shown = format!("{scheme}://{host}{path}");
         Ok(Address {
-            way,
+            connect_options,
             verification,
             shown,
         })
     }
 
     /// One of its tables. A dot is a part of the name.
-    pub fn table(self, schema: Option<&str>, name: &str) -> Result<Theirs> {
+    pub fn table(self, schema: Option<&str>, name: &str) -> Result<TableAddress> {
         let dialect = self.dialect();
         if schema.is_some() && dialect != Dialect::Postgres {
-            return Err(Error::Wrong("--schema is for PostgreSQL: leave it out".to_owned()));
+            bail!("--schema applies only to PostgreSQL");
         }
         if let Some(name) = schema.into_iter().chain([name]).find(|name| !dialect.takes_name(name)) {
             let name = files::quoted(name);
-            return Err(Error::Wrong(format!(
-                "{name} is too long for a name in {self}, or has what none can have: give another with --table or --schema"
-            )));
+            bail!("{name} is too long or is not a valid name in {self}: choose another with --table or --schema");
         }
-        Ok(Theirs {
+        Ok(TableAddress {
             address: self,
             schema: schema.map(str::to_owned),
             name: name.to_owned(),
@@ -140,19 +138,19 @@ impl Address {
     }
 
     pub(crate) fn dialect(&self) -> Dialect {
-        match self.way {
-            Way::Sqlite(_) => Dialect::Sqlite,
-            Way::Postgres(_) => Dialect::Postgres,
-            Way::MySql(_) => Dialect::MySql,
+        match self.connect_options {
+            ConnectOptions::Sqlite(_) => Dialect::Sqlite,
+            ConnectOptions::Postgres(_) => Dialect::Postgres,
+            ConnectOptions::MySql(_) => Dialect::MySql,
         }
     }
 }
 
-impl Theirs {
+impl TableAddress {
     /// Another table in the same place.
     pub(crate) fn beside(&self, name: &str) -> Self {
         let name = name.to_owned();
-        Theirs { name, ..self.clone() }
+        TableAddress { name, ..self.clone() }
     }
 
     /// As a statement names it.
@@ -169,7 +167,7 @@ impl fmt::Display for Address {
     }
 }
 
-impl fmt::Display for Theirs {
+impl fmt::Display for TableAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} in {}", self.sql(), self.address)
     }
@@ -180,5 +178,5 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn wrong(advice: &str) -> Error {
-    Error::Wrong(format!("the database's address cannot be read: {advice}"))
+    Error::Wrong(format!("invalid database URL: {advice}"))
 }

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use crate::condition::Scanner;
-use crate::{Error, FieldPath, Found, Result};
+use crate::condition::Lexer;
+use crate::{FieldPath, Found, Result};
 
 /// The most fields of an order.
 const MAX_FIELDS: usize = 16;
@@ -22,28 +22,26 @@ impl Order {
     /// Reads a list such as `age desc, name`: where rows are equal in the first field, the next decides. A blank text
     /// is an empty list.
     pub fn parse(text: &str) -> Result<Vec<Self>> {
-        let mut scanner = Scanner::new(text, "order")?;
+        let mut lexer = Lexer::new(text, "order")?;
         let mut orders = Vec::new();
-        if scanner.at_end() {
+        if lexer.at_end() {
             return Ok(orders);
         }
         loop {
-            let field = scanner.field()?;
-            let descending = scanner.keyword("desc");
+            let field = lexer.field()?;
+            let descending = lexer.keyword("desc");
             if !descending {
-                scanner.keyword("asc");
+                lexer.keyword("asc");
             }
             if orders.iter().any(|order: &Order| order.field == field) {
-                return Err(Error::invalid(format!(
-                    "the order has {field} twice: the first decides"
-                )));
+                bail!("the sort order lists {field} twice");
             }
             if orders.len() == MAX_FIELDS {
-                return Err(Error::invalid(format!("an order has {MAX_FIELDS} fields at most")));
+                bail!("a sort order can have at most {MAX_FIELDS} fields");
             }
             orders.push(Order { field, descending });
-            if !scanner.symbol(",") {
-                scanner.end("'asc', 'desc', ',' or the end")?;
+            if !lexer.symbol(",") {
+                lexer.end("'asc', 'desc', ',' or the end")?;
                 return Ok(orders);
             }
         }
@@ -78,6 +76,7 @@ impl fmt::Display for Order {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Error;
     use crate::Picker;
 
     #[test]
@@ -91,7 +90,7 @@ mod tests {
         };
         assert_eq!(
             reason,
-            "expected 'asc', 'desc', ',' or the end at character 5 of the order, where 'down' is"
+            "expected 'asc', 'desc', ',' or the end at character 5 of the order, found 'down'"
         );
         for text in [
             ",",

@@ -1,13 +1,13 @@
-//! JSON Schema, drafts 4 to 2020-12: [`compile`] makes nodes of it, [`check`] looks at a value, [`compare`] at another schema.
+//! JSON Schema, drafts 4 to 2020-12: [`compile`] makes nodes of it, [`validate`] looks at a value, [`compatibility`] at another schema.
 //!
 //! `format` and the keywords of contents assert nothing, as the drafts have it by default. Dynamic references lead where they point.
 
-mod check;
-mod compare;
+mod compatibility;
 mod compile;
 mod keywords;
 mod pattern;
 mod resolve;
+mod validate;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +16,9 @@ use serde::de::IgnoredAny;
 use serde_json::{Number, Value};
 
 use crate::schema::Forms;
+use crate::validation_error::{Result, invalid_json};
 use crate::wire::utf8;
-use crate::{Effort, Invalid, Misfit, Source};
+use crate::{Invalid, Source, WorkBudget};
 use pattern::Pattern;
 use value::Types;
 
@@ -108,7 +109,7 @@ impl Count {
 impl Json {
     pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, Forms), Invalid> {
         let read =
-            |text| serde_json::from_str::<Value>(text).map_err(|error| Invalid(format!("it is no JSON: {error}")));
+            |text| serde_json::from_str::<Value>(text).map_err(|error| Invalid(format!("invalid JSON: {error}")));
         let root = read(text)?;
         let others = sources.iter().map(|source| Ok((source.name, read(source.text)?)));
         let others = others.collect::<Result<Vec<_>, Invalid>>()?;
@@ -122,10 +123,10 @@ impl Json {
         Ok((json, forms))
     }
 
-    pub(crate) fn show(payload: &[u8], effort: &mut Effort) -> Result<String, Misfit> {
-        effort.spend(payload.len() as u64)?;
+    pub(crate) fn show(payload: &[u8], budget: &mut WorkBudget) -> Result<String> {
+        budget.spend(payload.len() as u64)?;
         let text = utf8(payload)?;
-        serde_json::from_str::<IgnoredAny>(text).map_err(value::no_json)?;
+        serde_json::from_str::<IgnoredAny>(text).map_err(invalid_json)?;
         Ok(value::without_blanks(text))
     }
 

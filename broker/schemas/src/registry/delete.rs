@@ -4,9 +4,9 @@ use serde_json::json;
 
 use super::record::{Key, Kind, LAST_ID, Record};
 use super::state::Version;
-use super::{Case, Code, Outcome, Refusal, changed};
+use super::{Code, Context, Outcome, Result, changed};
 
-impl Case<'_> {
+impl Context<'_> {
     pub(super) fn delete_subject(&self, subject: &str) -> Outcome {
         let (last, _) = self.find(subject, None, true)?;
         self.writable(Some(subject))?;
@@ -21,11 +21,11 @@ impl Case<'_> {
             (false, true) => vec![key.with(json!({"subject": subject, "version": last}))],
             (true, false) => [self.removals(subject, &numbers), self.state.removal(&key)].concat(),
             (false, false) => {
-                let reason = format!("Subject '{subject}' is deleted softly already: permanent=true removes it");
+                let reason = format!("Subject '{subject}' is already soft-deleted: use permanent=true to remove it");
                 return Err(Code::SubjectIsDeleted.because(reason));
             }
             (true, true) => {
-                let reason = format!("Subject '{subject}' has to be deleted without permanent=true first");
+                let reason = format!("Subject '{subject}' must be soft-deleted before it is permanently deleted");
                 return Err(Code::SubjectIsNotDeleted.because(reason));
             }
         };
@@ -47,11 +47,12 @@ impl Case<'_> {
             (true, true) => self.removals(subject, &[number]),
             (false, true) => {
                 let reason =
-                    format!("Version {number} of '{subject}' is deleted softly already: permanent=true removes it");
+                    format!("Version {number} of '{subject}' is already soft-deleted: use permanent=true to remove it");
                 return Err(Code::VersionIsDeleted.because(reason));
             }
             (true, false) => {
-                let reason = format!("Version {number} of '{subject}' has to be deleted without permanent=true first");
+                let reason =
+                    format!("Version {number} of '{subject}' must be soft-deleted before it is permanently deleted");
                 return Err(Code::VersionIsNotDeleted.because(reason));
             }
         };
@@ -71,7 +72,7 @@ impl Case<'_> {
     }
 
     /// What is deleted softly is still read by its id, and needs what it refers to. No number: all versions go.
-    fn check_unreferenced(&self, subject: &str, number: Option<i32>, is_permanent: bool) -> Result<(), Refusal> {
+    fn check_unreferenced(&self, subject: &str, number: Option<i32>, is_permanent: bool) -> Result<()> {
         let referring = self
             .state
             .referring(subject, |to| number.is_none_or(|number| number == to));
@@ -80,7 +81,7 @@ impl Case<'_> {
         };
         match referring.into_iter().find(stays) {
             Some((.., Version { id, .. })) => Err(Code::IsReferenced.because(format!(
-                "The schema with the id {id} refers to it: delete that first{}",
+                "Schema {id} references it: delete that schema first{}",
                 if is_permanent { ", permanently" } else { "" }
             ))),
             None => Ok(()),

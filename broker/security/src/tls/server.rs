@@ -13,11 +13,11 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 
-use super::certificate::Facts;
-use super::rules::{RULES, Rules};
-use super::stores::{KEY_STORE, Own, Stores, TRUST_STORE};
+use super::certificate::CertificateInfo;
+use super::principal_mapping::{RULES, Rules};
+use super::stores::{KEY_STORE, LocalIdentity, Stores, TRUST_STORE};
 use super::trust::Trust;
-use super::{TlsError, choices, client, explain};
+use super::{TlsError, cipher_suites, client, diagnostics};
 use crate::{Identity, Principal, Proof, Properties};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
@@ -31,7 +31,7 @@ pub struct Server {
 
 struct State {
     properties: Properties,
-    own: Own,
+    own: LocalIdentity,
     trust: Option<Trust>,
     rules: Rules,
     config: Arc<ServerConfig>,
@@ -65,7 +65,7 @@ impl Server {
         let Some(certificate) = chain.and_then(<[_]>::first) else {
             return Ok(Identity::anonymous());
         };
-        let subject = Facts::of(certificate).ok_or(TlsError::Unreadable)?.subject;
+        let subject = CertificateInfo::of(certificate).ok_or(TlsError::Unreadable)?.subject;
         let name = self.in_force.load().rules.apply(&subject);
         Ok(Identity {
             principal: Principal::user(name.ok_or(TlsError::NoRule(subject))?),
@@ -123,7 +123,7 @@ impl Server {
     pub fn begin_anew(&self, properties: &Properties) -> Result<(), TlsError> {
         let mut seen = self.seen.lock();
         let new = Self::open(properties, self.dialling().is_some())?;
-        let in_time = |server: &Self| server.in_force.load().own.facts.check_own_time(UnixTime::now());
+        let in_time = |server: &Self| server.in_force.load().own.info.check_own_time(UnixTime::now());
         if in_time(self).is_ok() {
             in_time(&new)?;
         }
@@ -134,13 +134,13 @@ impl Server {
 
     /// When the certificate in force ends, in milliseconds since 1970.
     pub fn expires_at(&self) -> i64 {
-        self.in_force.load().own.facts.not_after.saturating_mul(1000)
+        self.in_force.load().own.info.not_after.saturating_mul(1000)
     }
 
     fn open(properties: &Properties, between_nodes: bool) -> Result<Self, TlsError> {
         let stores = Stores::read(properties)?;
         let state = State::new(properties, &stores, between_nodes)?;
-        match state.own.facts.check_own_time(UnixTime::now()) {
+        match state.own.info.check_own_time(UnixTime::now()) {
             Ok(()) => state.check_accepts(&state)?,
             Err(error) => tracing::warn!("{error}"),
         }
@@ -154,14 +154,14 @@ impl Server {
 impl fmt::Debug for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Server")
-            .field(&self.in_force.load().own.facts.subject)
+            .field(&self.in_force.load().own.info.subject)
             .finish()
     }
 }
 
 impl State {
     fn new(properties: &Properties, stores: &Stores, between_nodes: bool) -> Result<Self, TlsError> {
-        let no_key = "a listener with TLS needs a key and its certificate; set it to a file of PEM, PKCS#12 or JKS";
+        let no_key = "a TLS listener needs a private key and its certificate; set it to a PEM, PKCS#12 or JKS file";
         let own = stores.own()?.ok_or_else(|| TlsError::setting(KEY_STORE, no_key))?;
         Self::of(properties, own, stores.trust()?, between_nodes)
     }
@@ -178,15 +178,20 @@ impl State {
         next.check_accepts(&next).is_ok().then_some(next)
     }
 
-    fn of(properties: &Properties, own: Own, trust: Option<Trust>, between_nodes: bool) -> Result<Self, TlsError> {
+    fn of(
+        properties: &Properties,
+        own: LocalIdentity,
+        trust: Option<Trust>,
+        between_nodes: bool,
+    ) -> Result<Self, TlsError> {
         let insists = match properties.get(CLIENT_AUTH).map(str::to_ascii_lowercase).as_deref() {
             _ if between_nodes => Some(true),
             None | Some("none") => None,
             Some("requested") => Some(false),
             Some("required") => Some(true),
-            Some(_) => return Err(TlsError::setting(CLIENT_AUTH, "it is required, requested or none")),
+            Some(_) => return Err(TlsError::setting(CLIENT_AUTH, "must be required, requested or none")),
         };
-        let builder = choices::begin(properties, ServerConfig::builder_with_provider)?;
+        let builder = cipher_suites::begin(properties, ServerConfig::builder_with_provider)?;
         let builder = match (insists, trust.clone()) {
             (None, _) => builder.with_no_client_auth(),
             (Some(insists), Some(mut trust)) => {
@@ -195,7 +200,7 @@ impl State {
             }
             // Kafka takes the roots of the system then, and with them whoever has bought a certificate.
             (Some(_), None) => {
-                let problem = "certificates are asked of those who connect; set it to a store with their issuers";
+                let problem = "needed to verify client certificates; set it to a store with their issuers";
                 return Err(TlsError::setting(TRUST_STORE, problem));
             }
         };
@@ -220,12 +225,8 @@ impl State {
     /// What may take its place without locking out those who connect today.
     fn successor(&self, properties: &Properties, stores: &Stores) -> Result<Self, TlsError> {
         let next = State::new(properties, stores, self.dialling.is_some())?;
-        let (old, new) = (&self.own.facts, &next.own.facts);
-        let allows = |name| {
-            self.properties
-                .get(name)
-                .is_some_and(|it| it.eq_ignore_ascii_case("true"))
-        };
+        let (old, new) = (&self.own.info, &next.own.info);
+        let allows = |name| self.properties.is_true(name);
         if !allows("ssl.allow.dn.changes") && old.subject.to_lowercase() != new.subject.to_lowercase() {
             let (old, new) = (old.subject.clone(), new.subject.clone());
             return Err(TlsError::OtherName { old, new });
@@ -256,6 +257,6 @@ impl State {
         let as_both = as_server.and_then(|_| trust.verify_client_cert(certificate, issuers, now));
         as_both
             .map(drop)
-            .map_err(|error| TlsError::NotMutual(explain::in_words(&error)))
+            .map_err(|error| TlsError::NotMutual(diagnostics::in_words(&error)))
     }
 }

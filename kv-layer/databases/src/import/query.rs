@@ -2,12 +2,12 @@
 
 use files::quoted;
 
-use super::Reach;
+use super::PollRange;
+use crate::Result;
 use crate::catalog::Table;
 use crate::dialect::Dialect;
 use crate::kind::Kind;
 use crate::value::Cell;
-use crate::{Error, Result};
 
 /// A row that exceeds the limit keeps key columns up to this size, for the error message.
 const MAX_SHOWN_KEY_BYTES: usize = 4096;
@@ -36,11 +36,11 @@ pub(super) fn all(table: &Table, key: &[usize], limit: usize) -> String {
 }
 
 /// The WHERE clause for the rows within reach by a column, and those that have NULL there.
-pub(super) fn within(table: &Table, at: usize, reach: &Reach) -> (String, Vec<Cell>) {
+pub(super) fn within(table: &Table, at: usize, reach: &PollRange) -> (String, Vec<Cell>) {
     let (sign, mark) = match reach {
-        Reach::All => return (String::new(), Vec::new()),
-        Reach::From(mark) => (">=", mark),
-        Reach::After(mark) => (">", mark),
+        PollRange::All => return (String::new(), Vec::new()),
+        PollRange::From(mark) => (">=", mark),
+        PollRange::After(mark) => (">", mark),
     };
     let (name, column) = (table.quoted(at), &table.columns[at]);
     let bound = match (table.dialect, column.kind) {
@@ -71,11 +71,11 @@ pub(super) fn highest(table: &Table, at: usize) -> Result<String> {
         (Dialect::Sqlite, Kind::Float) | (_, Kind::Whole | Kind::Decimal { .. }) => "1 = 1".to_owned(),
         _ => {
             let column = &table.columns[at];
-            return Err(Error::Wrong(format!(
-                "the column {} is of the type {}: --changed needs a timestamp or a counter that grows with each change",
+            bail!(
+                "column {} has type {}: --changed needs a timestamp or a counter that increases with each change",
                 quoted(&column.name),
                 quoted(&column.declared)
-            )));
+            );
         }
     };
     let highest = match table.dialect {

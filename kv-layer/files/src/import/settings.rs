@@ -4,7 +4,7 @@ use model::Values;
 
 use crate::columns::VALUE;
 use crate::layout::{KEYS, VALUES, has_schemas};
-use crate::{Destination, Error, Layout, Origin, Reading, Result, Settings};
+use crate::{Destination, Error, ImportOptions, Layout, Origin, Result, Settings};
 
 /// What a broker gives a table that is made by a write to it.
 const NEW_TABLE: [(&str, &str); 4] = [
@@ -22,7 +22,7 @@ const OF_THE_CLUSTER: [&str; 3] = [
 
 /// `is_bytes`: the file has the columns of a table of bytes. Rows for a table with schemas are JSON, which a broker has to encode, unless
 /// they are of a snapshot of such a table.
-pub(super) fn of_table(reading: &Reading, origin: Option<&Origin>, is_bytes: bool) -> Settings {
+pub(super) fn of_table(reading: &ImportOptions, origin: Option<&Origin>, is_bytes: bool) -> Settings {
     let mut settings = as_given(reading, origin, is_bytes);
     if has_schemas(&settings) && !origin.is_some_and(|origin| has_schemas(&origin.settings)) {
         settings.remove(VALUES);
@@ -38,19 +38,19 @@ pub(super) fn check_values(table: &Layout, origin: Option<&Origin>, is_bytes: bo
         .is_some_and(|values| values.trim() == "bytes");
     Err(Error::File(match table.values {
         Values::Json if was.is_some_and(has_schemas) => {
-            "it is a snapshot of a table with kv.value=schema, whose values are encoded, and this table takes JSON: restore it as a new \
-             table; `weir kv export` of that gives its rows as JSON"
+            "the file is a snapshot of a table with kv.value=schema, whose values are encoded, but this table takes JSON: \
+             restore it as a new table, and run `weir kv export` on that to get JSON"
                 .to_owned()
         }
         Values::Json if is_bytes || was_bytes => format!(
-            "it has the bytes of its values in a column {VALUE}, and this table takes JSON: import it into a new table, or one with \
-             kv.value=bytes; if that column is meant as a field, rename it"
+            "the file has binary values in column {VALUE}, but this table takes JSON: import into a new table or one with \
+             kv.value=bytes; if the column is an ordinary field, rename it"
         ),
         _ => return Ok(()),
     }))
 }
 
-fn as_given(reading: &Reading, origin: Option<&Origin>, is_bytes: bool) -> Settings {
+fn as_given(reading: &ImportOptions, origin: Option<&Origin>, is_bytes: bool) -> Settings {
     let given = match &reading.destination {
         Destination::Existing(settings) => return settings.clone(),
         Destination::New(given) => given,

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::claims::Expected;
+use super::claims::ExpectedClaims;
 use super::key_source::KeySource;
 use super::keys::Unverified;
 use crate::Properties;
@@ -23,18 +23,18 @@ const MAX_TOKEN_BYTES: usize = 64 * 1024;
 
 pub(in crate::sasl) struct Validator {
     pub(in crate::sasl) keys: KeySource,
-    expected: Expected,
+    expected: ExpectedClaims,
 }
 
 impl Validator {
     pub(in crate::sasl) fn new(settings: &Properties, jaas: &Jaas) -> Result<Self, SaslError> {
         check_class(settings, VALIDATOR, &["DefaultJwtValidator", "BrokerJwtValidator"])?;
         let endpoint = Endpoint::of(settings, KEYS, jaas)?.ok_or_else(|| {
-            let problem = "is not set, and OAUTHBEARER takes signed tokens only: name the identity provider's keys, as \
-                           https://HOST/PATH or file:/PATH";
+            let problem = "is not set, but OAUTHBEARER accepts only signed tokens: set it to the identity provider's key set, as \
+                 https://HOST/PATH or file:/PATH";
             SaslError::setting(KEYS, problem)
         })?;
-        let expected = Expected {
+        let expected = ExpectedClaims {
             issuer: settings.get(ISSUER).map(str::to_owned),
             audiences: settings.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
             skew_ms: i64::from(number(settings, "sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
@@ -46,13 +46,12 @@ impl Validator {
         // Keys in a file are the operator's own choice. A provider signs for many services, and often for many companies.
         if !endpoint.is_file() {
             if expected.issuer.is_none() {
-                let problem = "is not set: tokens of everybody who shares the provider's keys would be taken; set it to \
-                               the \"iss\" of your tokens";
+                let problem = "is not set, so tokens of any issuer that shares the provider's keys would be accepted: set it to the \
+                     \"iss\" of your tokens";
                 return Err(SaslError::setting(ISSUER, problem));
             }
             if expected.audiences.is_empty() {
-                let problem = "is not set: tokens that were made for other services would be taken; set it to the \
-                               \"aud\" of your tokens";
+                let problem = "is not set, so tokens issued for other services would be accepted: set it to the \"aud\" of your tokens";
                 return Err(SaslError::setting(AUDIENCE, problem));
             }
         }
@@ -68,7 +67,7 @@ impl Validator {
         let payload = self.keys.current().verify(token).map_err(|unverified| {
             // A token that names no key may be of a new one too.
             if matches!(unverified, Unverified::UnknownKey(_) | Unverified::Signature) {
-                self.keys.doubt();
+                self.keys.request_refresh();
             }
             refused(unverified.to_string())
         })?;
