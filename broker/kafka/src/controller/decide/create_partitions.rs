@@ -61,7 +61,8 @@ fn add_partitions(
     };
     if is_table(context.image, name) {
         let message = format!(
-            "'{name}' is a table (kv.enable=true), whose rows lie in the partitions of their keys: it keeps the number that it has."
+            "Cannot add partitions to '{name}': it is a table (kv.enable=true). A table's partition count is fixed, because it \
+             determines which partition holds each key. Create a table with more partitions and copy the rows into it."
         );
         return Err(Refusal::new(RefusalKind::Partitions, message).into());
     }
@@ -69,7 +70,7 @@ fn add_partitions(
     let wanted = usize::try_from(topic.count).unwrap_or(0);
     if wanted <= present {
         let message = match wanted == present {
-            true => format!("Topic '{name}' already has {present} partition(s): give more."),
+            true => format!("Topic '{name}' already has {present} partition(s)."),
             false => format!(
                 "The topic '{name}' currently has {present} partition(s): {} would not be an increase.",
                 topic.count
@@ -80,7 +81,7 @@ fn add_partitions(
     let additional = wanted - present;
     if let Some(assignments) = topic.assignments.as_ref().filter(|given| given.len() != additional) {
         let message = format!(
-            "There are to be {additional} additional partition(s), but {} assignment(s) were given.",
+            "Attempted to add {additional} additional partition(s), but {} assignment(s) were specified.",
             assignments.len()
         );
         return Err(ApiError::new(ResponseError::InvalidReplicaAssignment, message));

@@ -2,7 +2,7 @@ use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssign
 use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, CreateTopicsRequest};
 
 use crate::controller::decide::{create_partitions, create_topics};
-use crate::controller::fixture::{Cluster, name, topic};
+use crate::controller::fixture::{Cluster, config, name, topic};
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::of(3);
@@ -52,6 +52,33 @@ fn no_increase_is_37_and_no_topic_is_3() {
     assert_eq!(codes(&mut cluster, vec![more("a", i32::MAX)]), [44]);
     cluster.settings.max_partitions = 4;
     assert_eq!(codes(&mut cluster, vec![more("a", 3), more("b", 2)]), [0, 37]);
+}
+
+#[test]
+fn a_table_is_refused_with_the_reason_and_the_alternative() {
+    let mut cluster = cluster();
+    let configs = vec![
+        config("cleanup.policy", Some("compact")),
+        config("kv.enable", Some("true")),
+    ];
+    let request = CreateTopicsRequest::default().with_topics(vec![topic("t", 2, 1).with_configs(configs)]);
+    cluster.decide(|context, ids| create_topics(context, &request, ids));
+    for count in [1, 2, 4] {
+        let request = CreatePartitionsRequest::default().with_topics(vec![more("t", count)]);
+        let response = cluster.decide(|context, _| create_partitions(context, &request));
+        assert_eq!(response.results[0].error_code, 37);
+        let message = response.results[0].error_message.as_deref().unwrap();
+        // The CLI recognizes a table by "kv.enable".
+        for phrase in [
+            "kv.enable",
+            "partition count is fixed",
+            "holds each key",
+            "copy the rows",
+        ] {
+            assert!(message.contains(phrase), "{message}");
+        }
+    }
+    assert_eq!(cluster.image.topic("t").unwrap().partitions.len(), 2);
 }
 
 #[test]
