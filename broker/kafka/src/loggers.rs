@@ -114,7 +114,7 @@ pub enum LoggerError {
     #[error("Logger {0} does not exist")]
     Unknown(String),
     /// The text is no level.
-    #[error("{level:?} is no level for {logger}: use {}", Level::SETTABLE.map(Level::name).join(", "))]
+    #[error("invalid level {level:?} for logger {logger}: use {}", Level::SETTABLE.map(Level::name).join(", "))]
     NotALevel {
         /// The logger.
         logger: String,
@@ -122,10 +122,10 @@ pub enum LoggerError {
         level: String,
     },
     /// Nothing stands above the root.
-    #[error("the level of {ROOT} cannot be removed: set another")]
+    #[error("the level of {ROOT} cannot be removed; set a different level instead")]
     Root,
     /// APPEND or SUBTRACT.
-    #[error("a level is no list: set it, or delete it")]
+    #[error("a log level is not a list: use SET or DELETE")]
     NotAList,
 }
 

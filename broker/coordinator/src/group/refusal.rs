@@ -33,7 +33,7 @@ impl Refusal {
 
     /// For a member that is not there.
     pub(super) fn no_member(group_id: &str, member_id: &str) -> Self {
-        let message = format!("Group {group_id} has no member with the id {member_id}.");
+        let message = format!("Group {group_id} has no member with id {member_id}.");
         Self::new(ResponseError::UnknownMemberId, message)
     }
 
@@ -45,14 +45,16 @@ impl Refusal {
 
     /// For a member that the members' memory does not admit, with this error.
     pub(super) fn too_large(error: ResponseError) -> Self {
-        let message =
-            "The member is beyond weir.max.member.metadata.bytes, or all are beyond weir.max.group.memory.bytes.";
+        let message = "The member exceeds weir.max.member.metadata.bytes, or all members together exceed weir.max.group.memory.bytes.";
         Self::new(error, message)
     }
 
     /// For what would stay in memory without members.
     pub(super) fn no_room() -> Self {
-        Self::new(ResponseError::PolicyViolation, "weir.max.offsets.bytes is reached.")
+        Self::new(
+            ResponseError::PolicyViolation,
+            "The limit weir.max.offsets.bytes is reached.",
+        )
     }
 
     /// The code and the words of an answer.

@@ -46,7 +46,7 @@ impl Shard {
                 Err(error) => {
                     self.runtime.counters.failed_appends += 1;
                     // Who appends has told it.
-                    tracing::debug!(target: LOG_TARGET, %error, "an append to the group's log failed");
+                    tracing::debug!(target: LOG_TARGET, %error, "cannot append to the group's log");
                 }
             }
             let result = result.map(|_| ());

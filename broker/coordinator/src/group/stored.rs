@@ -118,7 +118,7 @@ impl Group {
             _ => {}
         }
         self.turn_into(kind, ResponseError::CoordinatorNotAvailable, runtime);
-        self.kind.resume(runtime, Some("a change could not be stored"));
+        self.kind.resume(runtime, Some("cannot store a group change"));
     }
 }
 

@@ -143,7 +143,7 @@ fn change<R: Send + 'static>(
         let proposed =
             tokio::task::spawn_blocking(move || (propose(&deciding, &request, |it| decide(it.image)), request));
         let Ok((change, request)) = proposed.await else {
-            return Outcome::Close("a change of the access rules broke off".into());
+            return Outcome::Close("the ACL update was aborted".into());
         };
         let (results, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
         respond(&request, results, result.err())
@@ -153,13 +153,15 @@ fn change<R: Send + 'static>(
 /// Zero is what a client sends for a word that it does not know itself: to Kafka such a request is malformed.
 fn check_numbers(context: &Context, numbers: impl IntoIterator<Item = [i8; 4]>) -> Result<(), Outcome> {
     match context.access.is_on() && numbers.into_iter().flatten().any(|number| number == 0) {
-        true => Err(Outcome::Close("a rule or a filter has a part that is UNKNOWN".into())),
+        true => Err(Outcome::Close(
+            "an ACL binding or filter contains an UNKNOWN element".into(),
+        )),
         false => Ok(()),
     }
 }
 
 fn check_authorizer(context: &Context) -> Result<(), ApiError> {
-    let message = "No Authorizer is configured: there are no ACLs.";
+    let message = "No Authorizer is configured on the broker.";
     context
         .access
         .is_on()

@@ -20,7 +20,7 @@ pub(super) const MAX_NAMES: usize = 100_000;
 pub(super) const NO_ROOM: ResponseError = ResponseError::PolicyViolation;
 
 /// The words for it, where an answer has room for some.
-pub(super) const NO_ROOM_TEXT: &str = "The answer would be too large: ask for less in one request.";
+pub(super) const NO_ROOM_TEXT: &str = "The response would be too large. Split the request into smaller ones.";
 
 /// What an answer may still take.
 #[derive(Debug)]
@@ -74,6 +74,6 @@ pub(super) fn check_names(limits: &LimitCounters, count: usize) -> Result<(), Ou
         return Ok(());
     }
     limits.reached(Limit::Answer);
-    let reason = format!("a request names {count} groups, resources or keys; {MAX_NAMES} are allowed");
+    let reason = format!("the request names {count} groups, resources or keys; the limit is {MAX_NAMES}");
     Err(Outcome::Close(reason.into()))
 }

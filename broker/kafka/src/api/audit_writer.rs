@@ -34,7 +34,7 @@ impl Context {
             if let Err(error) = &written {
                 self.audit.not_written();
                 if let Some(repeated) = self.node.may_say("the audit log", error) {
-                    tracing::error!(target: LOG_TARGET, %error, repeated, "the audit log cannot be written: see weir.audit.to");
+                    tracing::error!(target: LOG_TARGET, %error, repeated, "cannot write the audit log; check weir.audit.to");
                 }
             }
             tokio::time::sleep(if written.is_ok() { PAUSE } else { RETRY_PAUSE }).await;

@@ -75,7 +75,7 @@ pub(super) fn propose<R>(
         }
         Err(error) => {
             if let Some(repeated) = context.node.may_say("a change of the metadata", &error) {
-                tracing::warn!(target: LOG_TARGET, %error, repeated, "a change of the metadata was not appended");
+                tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot append a change to the metadata log");
             }
             Err(ApiError {
                 error: errors::of_metadata(&error),
@@ -111,7 +111,7 @@ impl<R> Change<R> {
         };
         let waiting = in_force(node, end, &self.made);
         let result = tokio::time::timeout(within, waiting).await.unwrap_or_else(|_| {
-            let message = "The change was not in force in time; it may still take place.".to_owned();
+            let message = "Timed out waiting for the metadata change. It may still be applied.".to_owned();
             Err(ApiError {
                 error: ResponseError::RequestTimedOut,
                 message: Some(message),
@@ -176,14 +176,16 @@ pub(super) async fn committed(node: &Node, end: BatchEnd) -> Result<(), ApiError
         Ok(Committed::Yes) => Ok(()),
         Ok(Committed::Overruled) => Err(ApiError {
             error: ResponseError::NotController,
-            message: Some("Another node has become the controller, and knows nothing of it: try again.".to_owned()),
+            message: Some(
+                "The controller changed, and the metadata change was not applied. Retry the request.".to_owned(),
+            ),
         }),
         Ok(Committed::Unknown) => Err(ApiError {
             error: ResponseError::RequestTimedOut,
-            message: Some("Another node is becoming the controller: the change may still take place.".to_owned()),
+            message: Some("A controller election is in progress. The metadata change may still be applied.".to_owned()),
         }),
         Ok(Committed::Never) | Err(_) => Err(storage_error(
-            "The metadata log is out of service: `weir cluster health` says why, and what helps.".to_owned(),
+            "The metadata log is offline. Run `weir cluster health` for the cause and the remedy.".to_owned(),
         )),
     }
 }

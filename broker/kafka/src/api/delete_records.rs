@@ -77,7 +77,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 .collect();
             let node = context.node.clone();
             let Ok(deleted) = tokio::task::spawn_blocking(move || node.delete_records(&targets)).await else {
-                return Outcome::Close("a deletion of records broke off".into());
+                return Outcome::Close("the DeleteRecords request was aborted".into());
             };
             let is_over = Instant::now() >= deadline;
             for (place, deleted) in open.into_iter().zip(deleted) {

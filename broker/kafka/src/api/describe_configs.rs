@@ -108,10 +108,7 @@ fn describe(
         return Ok(context.loggers.levels().into_iter().map(logger).collect());
     }
     let Some(kind) = ResourceType::from_code(resource.resource_type) else {
-        return Err(invalid(format!(
-            "Unknown resource type {}: it has no configuration.",
-            resource.resource_type
-        )));
+        return Err(invalid(format!("Unknown resource type {}.", resource.resource_type)));
     };
     let overrides = image.overrides(kind, name);
     let entries = match kind {
@@ -134,9 +131,7 @@ fn describe(
             describe_broker(config)
         }
         ResourceType::Group | ResourceType::ClientMetrics if name.is_empty() => {
-            return Err(invalid(
-                "The name of a group or subscription must not be empty.".to_owned(),
-            ));
+            return Err(invalid("The group or subscription name must not be empty.".to_owned()));
         }
         ResourceType::Group => describe_group(config, overrides),
         ResourceType::ClientMetrics => describe_client_metrics(overrides),

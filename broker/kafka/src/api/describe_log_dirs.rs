@@ -80,7 +80,7 @@ fn table_problems(tables: &Tables) -> Vec<TableProblem> {
     let memory = tables.memory();
     let full = memory.is_full().then(|| {
         let (used, bound) = (memory.used(), memory.bound());
-        let reason = format!("tables take no new keys: they use {used} bytes of weir.tables.memory.bytes={bound}");
+        let reason = format!("tables reject new keys: they use {used} bytes of weir.tables.memory.bytes={bound}");
         TableProblem::new(None, reason)
     });
     let closed = tables.closed().into_iter();
@@ -88,7 +88,7 @@ fn table_problems(tables: &Tables) -> Vec<TableProblem> {
     let skipped = tables.skipped().into_iter();
     let misplaced = skipped.filter(|((_, reason), keys)| *reason == model::SkipReason::WrongPartition && *keys > 0);
     let misplaced = misplaced.map(|((topic, _), keys)| {
-        let reason = format!("reads do not see {keys} keys that were written to the wrong partition");
+        let reason = format!("{keys} keys were written to the wrong partition and are invisible to reads");
         TableProblem::new(Some((topic.to_string(), TableProblem::MISPLACED_KEYS)), reason)
     });
     full.into_iter().chain(closed).chain(misplaced).collect()
@@ -110,7 +110,7 @@ fn describe(node: &Node, dir: &LogDir, content: Content) -> DescribeLogDirsResul
         Ok(space) => space,
         Err(_) if dir.why_offline().is_some() => return result.with_error_code(failed).with_topics(topics.collect()),
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot look at the data directory");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot inspect the data directory");
             return result.with_error_code(failed);
         }
     };

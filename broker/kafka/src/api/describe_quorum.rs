@@ -56,7 +56,7 @@ fn describe(context: &Context, listener: &str) -> DescribeQuorumResponse {
         let data = refused(
             0,
             ResponseError::NotLeaderOrFollower,
-            "This node does not lead the metadata.",
+            "This node is not the leader of the metadata quorum.",
         );
         return response(vec![topic(TopicName(METADATA_TOPIC.into()), vec![data])]);
     };
@@ -102,7 +102,7 @@ fn nothing_of(body: &DescribeQuorumRequest) -> DescribeQuorumResponse {
             refused(
                 asked.partition_index,
                 error,
-                "It has no quorum: this server does not host this topic-partition.",
+                "Not the metadata partition: this server does not host this topic-partition.",
             )
         });
         topic(asked.topic_name.clone(), refused.collect())

@@ -496,7 +496,7 @@ impl Fetch {
                     && reader.refused().is_none()
                     && let Some(repeated) = node.may_say("a fetch", &error)
                 {
-                    tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "a fetch failed");
+                    tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "fetch failed");
                 }
                 refused(index, code)
             }

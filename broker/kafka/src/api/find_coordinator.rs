@@ -74,7 +74,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             &request,
             keys,
             ResponseError::InvalidRequest,
-            "This type of coordinator is not supported.",
+            "Unsupported coordinator type.",
         ),
     }
 }
@@ -95,7 +95,7 @@ fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes
     Outcome::later(async move {
         let made = tokio::time::timeout(CREATE_TIMEOUT, make_ready(&context, of, &request, &valid)).await;
         if made.is_err() {
-            tracing::warn!(target: LOG_TARGET, "{} is not ready in time", M::TOPIC);
+            tracing::warn!(target: LOG_TARGET, "timed out waiting for topic {} to become ready", M::TOPIC);
         }
         respond(&context, of, &request, keys)
     })
@@ -182,7 +182,7 @@ async fn make_ready<M: Machine>(context: &Context, of: Of<M>, request: &Request,
         let (created, result) = change.settled(&context.node, CREATE_TIMEOUT).await;
         let refusal = created.into_iter().find_map(|topic| topic.result.err());
         if let Some(error) = refusal.or(result.err()) {
-            tracing::warn!(target: LOG_TARGET, %error, "{} cannot be created", M::TOPIC);
+            tracing::warn!(target: LOG_TARGET, %error, "cannot create topic {}", M::TOPIC);
             return;
         }
     }
@@ -223,19 +223,19 @@ fn locate<M: Machine>(context: &Context, of: Of<M>, listener: &str, key: &str) -
     if !is_valid::<M>(key) {
         return Err(Refusal {
             error: ResponseError::InvalidRequest,
-            message: "The key of a share coordinator is GROUP:TOPIC ID:PARTITION.".to_owned(),
+            message: "A share coordinator key must have the form GROUP:TOPIC_ID:PARTITION.".to_owned(),
         });
     }
     let config = context.config.load();
     let image = context.node.image();
     let index = of(context).partition_of(key);
     let partition = index.and_then(|index| image.topic(M::TOPIC)?.partition(index));
-    let partition = partition.ok_or_else(|| unavailable(&format!("there is no {} yet.", M::TOPIC)))?;
+    let partition = partition.ok_or_else(|| unavailable(&format!("topic {} does not exist yet.", M::TOPIC)))?;
     let (leader, is_believed) = match of(context).find(key) {
         Ok(local) if serves(&local) => (config.node_id, true),
         Ok(local) if local.service() != Service::Elsewhere => {
             return Err(unavailable(&format!(
-                "its partition of {} is loading or out of service.",
+                "its partition of {} is loading or offline.",
                 M::TOPIC
             )));
         }

@@ -141,7 +141,9 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
             Forwarded::Unknown if is_new(&request) && !knows_security(&context.node.image()) => {
                 handler(&context, request)
             }
-            Forwarded::Unknown => Outcome::Close("nobody knows what the controller has made of the request".into()),
+            Forwarded::Unknown => Outcome::Close(
+                "no response from the controller; the outcome of the forwarded request is unknown".into(),
+            ),
         }
     })
 }
@@ -187,7 +189,7 @@ impl Api {
                 Outcome::Large(build) => tokio::task::spawn_blocking(build)
                     .await
                     .map_err(|error| error.to_string())?,
-                Outcome::Silent => return Err("it has no answer".to_owned()),
+                Outcome::Silent => return Err("the forwarded request produced no response".to_owned()),
                 Outcome::Close(reason) => return Err(reason.into_owned()),
             };
         }

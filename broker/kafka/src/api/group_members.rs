@@ -41,9 +41,9 @@ pub(super) fn check_switches(
     feature: &str,
 ) -> Result<(), Refusal> {
     let why = if !is_enabled {
-        format!("The {family} protocol is off: group.coordinator.rebalance.protocols does not name it.")
+        format!("The {family} protocol is disabled: it is not in group.coordinator.rebalance.protocols.")
     } else if context.node.image().feature_level(feature) < 1 {
-        format!("The {family} protocol is off: the feature {feature} is 0.")
+        format!("The {family} protocol is disabled: feature {feature} is at level 0.")
     } else {
         return Ok(());
     };

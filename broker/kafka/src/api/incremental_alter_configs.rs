@@ -148,11 +148,13 @@ async fn take_unknown_hosts(body: &mut IncrementalAlterConfigsRequest) -> Vec<Al
         for host in hosts_of(&resource).take_while(|_| Instant::now() < deadline) {
             match timeout_at(deadline, lookup_host((host.as_str(), 0))).await {
                 Ok(Ok(_)) => {}
-                Ok(Err(error)) => problem = Some(format!("{PER_IP_OVERRIDES} names {host:?}: {error}")),
+                Ok(Err(error)) => {
+                    problem = Some(format!("Cannot resolve host {host:?} in {PER_IP_OVERRIDES}: {error}"))
+                }
                 Err(_) => tracing::warn!(
                     target: LOG_TARGET,
                     host,
-                    "a host of {PER_IP_OVERRIDES} was not found in time: it is set all the same"
+                    "timed out resolving a host in {PER_IP_OVERRIDES}; applying the setting anyway"
                 ),
             }
         }

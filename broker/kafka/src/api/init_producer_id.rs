@@ -203,7 +203,7 @@ fn append_block(context: &Context, remembered: &BTreeSet<i64>) -> Result<(Produc
     });
     let proposal = proposal.map_err(|error| {
         if let Some(repeated) = context.node.may_say("producer ids", &error) {
-            tracing::warn!(target: LOG_TARGET, %error, repeated, "no producer ids could be allocated");
+            tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot allocate producer IDs");
         }
         match errors::of_metadata(&error) {
             // Clients ask again for this one, and end at the other.

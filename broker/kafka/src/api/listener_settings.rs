@@ -135,7 +135,7 @@ impl Change {
         let (now, image) = (context.config.load_full(), context.node.image());
         if let Some((other, _)) = self.brokers().find(|(id, _)| *id != now.node_id) {
             return Some(format!(
-                "send what changes the TLS or SASL of broker {other} to that broker, which tries it first"
+                "send TLS or SASL changes for broker {other} to that broker, which validates them first"
             ));
         }
         let overrides = match self.is_incremental {

@@ -36,7 +36,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let version = request.header.api_version;
     if has_foreign_null(&body, version) {
-        return Outcome::Close("a null where this version has none".into());
+        return Outcome::Close("the Metadata request has a null field that its version does not allow".into());
     }
     let mut missing = match context.config.load().topics.auto_create_topics_enable {
         true => topics_to_create(&context.node.image(), &body, version),
@@ -77,7 +77,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             if let Err(error) = result
                 && let Some(repeated) = context.node.may_say("topics to be made", &error)
             {
-                tracing::warn!(target: LOG_TARGET, %error, repeated, "topics that a client asked for are not created yet");
+                tracing::warn!(target: LOG_TARGET, %error, repeated, "automatic topic creation has not completed");
             }
         }
         context.pass_on_if(!is_here && !missing.is_empty(), &request).await;
@@ -98,7 +98,7 @@ fn note(context: &Context, request: &Request, created: &[CreatedTopic], is_in_fo
         let act = Act {
             what: request.header.api.name,
             resource: &format!("Topic:{}", topic.name),
-            detail: Some("made by being named"),
+            detail: Some("auto-created"),
             client_id: request.header.client_id.as_deref(),
             ending: if is_in_force { Ending::Done } else { Ending::Unknown },
         };
@@ -201,7 +201,7 @@ fn log_refusals(created: &[CreatedTopic]) {
         .filter_map(|topic| Some((&topic.name, topic.result.as_ref().err()?)));
     if let Some((topic, error)) = refused.next() {
         let others = refused.count();
-        tracing::warn!(target: LOG_TARGET, %topic, %error, others, "topics that a client asked for are not created");
+        tracing::warn!(target: LOG_TARGET, %topic, %error, others, "automatic topic creation failed");
     }
 }
 

@@ -385,7 +385,7 @@ impl Api {
                 Some(change) => listener_settings::try_out(&self.context, request, change, handler),
                 None => forward::where_it_belongs(&self.context, request, handler),
             },
-            None => Outcome::Close(format!("{} is not served", api.name).into()),
+            None => Outcome::Close(format!("API {} is not supported", api.name).into()),
         }
     }
 }

@@ -127,7 +127,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 Outcome::Later(later) => later.await,
                 known => known,
             },
-            Err(_) => Outcome::Close("the batches of a produce could not be checked".into()),
+            Err(_) => Outcome::Close("cannot validate the batches of a Produce request".into()),
         }
     })
 }
@@ -192,7 +192,7 @@ fn finish(header: RequestHeader, work: Work, timeout_ms: i32) -> Outcome {
     if acks == 0 {
         return match first_error(&response) {
             None => Outcome::Silent,
-            Some(code) => Outcome::Close(format!("a produce with acks=0 failed with error {code}").into()),
+            Some(code) => Outcome::Close(format!("a Produce request with acks=0 failed with error {code}").into()),
         };
     }
     if waiting.is_empty() {

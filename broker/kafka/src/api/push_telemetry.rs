@@ -37,7 +37,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let Ok(_one_at_a_time) = context.telemetry_turns.acquire().await else {
-            return Outcome::Close("the broker stops".into());
+            return Outcome::Close("the broker is shutting down".into());
         };
         let telemetry = context.telemetry.clone();
         let work = tokio::task::spawn_blocking(move || {

@@ -51,7 +51,7 @@ impl RejectedRecords {
 
 impl Collector for RejectedRecords {
     fn collect(&self, out: &mut TextWriter) {
-        let help = "Produced records that a table rejected, with their batches, because they are not valid rows";
+        let help = "Produced records that a table rejected as invalid rows; the whole batch is rejected";
         out.family("weir_tables_rejected_records_total", Kind::Counter, help);
         for ((topic, reason), series) in self.0.lock().iter() {
             out.sample(&[("topic", topic), ("reason", reason)], series.records);

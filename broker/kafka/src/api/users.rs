@@ -74,7 +74,7 @@ impl Context {
         let Some(result) = response.and_then(|mut response| response.results.pop()) else {
             return Err(ApiError::new(
                 ResponseError::NotController,
-                "The controller does not answer.",
+                "The controller did not respond.",
             ));
         };
         let message = result.error_message.map(|message| message.to_string());

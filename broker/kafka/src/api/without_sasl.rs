@@ -23,7 +23,7 @@ pub(super) fn handshake(context: &Arc<Context>, request: Request) -> Outcome {
             target: LOG_TARGET,
             %peer,
             repeated,
-            "a client wants to log in with SASL, which this listener does not have: it has to connect with security.protocol={}",
+            "a client attempted SASL authentication on a listener without SASL; it must use security.protocol={}",
             protocol(context, &request)
         );
     }
@@ -42,7 +42,7 @@ pub(super) fn authenticate(context: &Arc<Context>, request: Request) -> Outcome 
         return error.into();
     }
     let message = format!(
-        "This listener has no SASL: connect with security.protocol={}.",
+        "SASL is not enabled on this listener. Connect with security.protocol={}.",
         protocol(context, &request)
     );
     let response = SaslAuthenticateResponse::default()

@@ -245,7 +245,7 @@ impl Stored {
     fn read(name: &str, overrides: &Overrides) -> Self {
         let subscription = Subscription::new(overrides);
         if let Err(error) = &subscription {
-            tracing::warn!(target: LOG_TARGET, name, %error, "a stored subscription to client metrics has no effect");
+            tracing::warn!(target: LOG_TARGET, name, %error, "ignoring an invalid client metrics subscription");
         }
         Stored {
             name: name.to_owned(),

@@ -27,7 +27,7 @@ pub const MAX_RESOURCE_ATTRIBUTES: usize = 16;
 
 /// Bytes that are no metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("these bytes are no metrics of OTLP")]
+#[error("malformed OTLP metrics")]
 pub struct MalformedMetrics;
 
 /// How a number is to be taken.

@@ -107,22 +107,28 @@ impl AllSeries {
 
     /// Writes all that is there.
     pub(super) fn collect(&self, instances: usize, out: &mut TextWriter) {
-        let (name, help) = ("weir_client_instances", "Clients that are asked for their metrics");
+        let (name, help) = ("weir_client_instances", "Client instances tracked for client telemetry");
         out.single(name, Kind::Gauge, help, instances);
-        let (name, help) = ("weir_client_metric_series", "Series of metrics that clients pushed");
+        let (name, help) = ("weir_client_metric_series", "Metric series pushed by clients");
         out.single(name, Kind::Gauge, help, self.count);
         out.single(
             "weir_client_metrics_dropped_total",
             Kind::Counter,
-            "Numbers that clients pushed and for which there was no room",
+            "Data points pushed by clients and dropped because a limit was reached",
             self.dropped,
         );
-        let (name, help) = ("weir_client_metric", "What clients pushed last, by the metric's name");
+        let (name, help) = (
+            "weir_client_metric",
+            "Latest gauge value pushed by a client, by metric name",
+        );
         out.family(name, Kind::Gauge, help);
         for (id, client) in &self.clients {
             client.write(*id, &client.gauges, out);
         }
-        let (name, help) = ("weir_client_metric_total", "What clients counted, by the metric's name");
+        let (name, help) = (
+            "weir_client_metric_total",
+            "Counter value pushed by a client, by metric name",
+        );
         out.family(name, Kind::Counter, help);
         for (id, client) in &self.clients {
             client.write(*id, &client.sums, out);

@@ -23,7 +23,7 @@ const RETRY: Duration = Duration::from_millis(200);
 
 /// Why the first user cannot be made.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot make the user {user}: {problem}")]
+#[error("cannot create the admin user {user}: {problem}")]
 pub struct FirstUserError {
     user: String,
     problem: String,
@@ -37,14 +37,14 @@ pub async fn make(context: &Arc<Context>) -> Result<(), FirstUserError> {
     };
     if has_users(context) {
         if !exists(context, &user) {
-            tracing::warn!(target: LOG_TARGET, "the super user {user} has no stored password, and is not made since there are other users");
+            tracing::warn!(target: LOG_TARGET, "super user {user} has no stored password, and was not created because other users exist");
         }
         return Ok(());
     }
     let made = async {
         let making = tokio::spawn(insist(context.clone(), user.clone(), password_of(&config)?));
         if !knows_security(&context.node.image()) {
-            tracing::warn!(target: LOG_TARGET, "the user {user} has to wait: {NOT_UPGRADED}");
+            tracing::warn!(target: LOG_TARGET, "cannot create the admin user {user} yet: {NOT_UPGRADED}");
             return Ok(());
         }
         match timeout(AWAITED, making).await {
@@ -65,7 +65,7 @@ async fn insist(context: Arc<Context>, user: String, password: Zeroizing<String>
                 Err(error) if error.error == ResponseError::UnacceptableCredential => return Err(error),
                 Err(error) => {
                     if let Some(repeated) = context.node.may_say("the first user", &error) {
-                        tracing::warn!(target: LOG_TARGET, user, %error, repeated, "the first user is not made yet");
+                        tracing::warn!(target: LOG_TARGET, user, %error, repeated, "cannot create the admin user yet; retrying");
                     }
                 }
             }
@@ -75,7 +75,7 @@ async fn insist(context: Arc<Context>, user: String, password: Zeroizing<String>
         }
     }
     if exists(&context, &user) {
-        tracing::info!(target: LOG_TARGET, user, "the first user is made; later starts do not read its password");
+        tracing::info!(target: LOG_TARGET, user, "admin user created; later starts do not read its password");
     }
     Ok(())
 }
@@ -95,7 +95,7 @@ fn password_of(config: &UsersConfig) -> Result<Zeroizing<String>, String> {
     match env::var_os(VARIABLE).filter(|it| !it.is_empty()) {
         Some(text) => password::read(text.as_encoded_bytes()).map_err(|error| format!("{VARIABLE} {error}")),
         None => Err(format!(
-            "give its password in a file, with --admin-password-file, or in the variable {VARIABLE}"
+            "provide its password with --admin-password-file or the environment variable {VARIABLE}"
         )),
     }
 }

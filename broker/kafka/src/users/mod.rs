@@ -32,7 +32,7 @@ pub fn remove_expired_tokens(node: &Node) {
         && !node.image().delegation_tokens().is_empty()
         && let Err(error) = node.propose(|image| decide::remove_expired_tokens(image, node.clock().wall_ms()))
     {
-        tracing::warn!(target: LOG_TARGET, %error, "delegation tokens that have expired are removed later");
+        tracing::warn!(target: LOG_TARGET, %error, "cannot remove expired delegation tokens; will retry");
     }
 }
 

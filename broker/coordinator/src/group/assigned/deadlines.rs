@@ -78,7 +78,7 @@ impl Deadlines {
             self.ring_by(due_ms, runtime);
             return false;
         }
-        tracing::info!(target: LOG_TARGET, group = &*self.group, member = &*self.member, missed = ?duty, "a member is out of time");
+        tracing::info!(target: LOG_TARGET, group = &*self.group, member = &*self.member, missed = ?duty, "member timed out");
         true
     }
 

@@ -54,7 +54,7 @@ pub(crate) fn check_member_epoch(
     if said == own || (said < own && said == previous && claims_only_its_own()) {
         return Ok(());
     }
-    let message = format!("The member's epoch is {own}, not {said}. It has to {remedy}.");
+    let message = format!("The member epoch is {own}, but the request has {said}. The member must {remedy}.");
     Err(Refusal::new(ResponseError::FencedMemberEpoch, message))
 }
 

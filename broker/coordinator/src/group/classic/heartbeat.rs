@@ -74,7 +74,7 @@ pub(crate) fn session_expired(group: &mut ClassicGroup, runtime: &mut Runtime, m
     rebalance::remove_member(group, runtime, member_id);
     match group.state() {
         State::Stable | State::CompletingRebalance => {
-            rebalance::prepare(group, runtime, "a session expired");
+            rebalance::prepare(group, runtime, "member session expired");
         }
         State::PreparingRebalance if group.all_joined() => {
             rebalance::complete_join(group, runtime);

@@ -195,10 +195,10 @@ pub(crate) fn resume(group: &mut ClassicGroup, runtime: &mut Runtime, reason: Op
     }
     // Where the limit was lowered, the last ones to come back will not be let in.
     let reason = reason
-        .or((group.size() > runtime.config.max_size).then_some("the loaded group is over group.max.size"))
+        .or((group.size() > runtime.config.max_size).then_some("the loaded group exceeds group.max.size"))
         .or(group
             .was_stored_unsettled
-            .then_some("the group was stored before its rebalance"));
+            .then_some("the group was stored with a rebalance pending"));
     if let Some(reason) = reason.filter(|_| group.state() == State::Stable) {
         prepare(group, runtime, reason);
     }

@@ -63,7 +63,7 @@ pub(crate) fn replace(
         }
         // Also while the leader assigns: it may have been given the old id, and what it assigns to that would be lost.
         State::Stable | State::CompletingRebalance => {
-            rebalance::prepare(group, runtime, "a static member came back");
+            rebalance::prepare(group, runtime, "a static member rejoined");
         }
         State::PreparingRebalance | State::Empty => {
             rebalance::maybe_complete_join(group, runtime);

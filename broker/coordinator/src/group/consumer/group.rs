@@ -223,12 +223,12 @@ impl ConsumerGroup {
         match self.static_member(instance_id) {
             None => Err(Refusal::new(
                 ResponseError::UnknownMemberId,
-                format!("Group {} has no member with the instance id {instance_id}.", self.id),
+                format!("Group {} has no member with instance id {instance_id}.", self.id),
             )),
             Some(member) if *member.id == *member_id => Ok(member),
             Some(member) => Err(Refusal::new(
                 ResponseError::FencedInstanceId,
-                format!("The instance id {instance_id} has gone to member {}.", member.id),
+                format!("Instance id {instance_id} now belongs to member {}.", member.id),
             )),
         }
     }

@@ -71,7 +71,7 @@ impl<'a> CheckedHeartbeat<'a> {
             && !served().any(|served| served == name)
         {
             let served = served().collect::<Vec<_>>().join(", ");
-            let message = format!("There is no assignor {name} here. There are: {served}.");
+            let message = format!("Assignor {name} is not supported. Supported assignors: {served}.");
             return Err(Refusal::new(ResponseError::UnsupportedAssignor, message));
         }
         let owned = request.topic_partitions.as_ref().map(|topics| {
@@ -98,7 +98,7 @@ impl<'a> CheckedHeartbeat<'a> {
         if request.member_epoch == JOINING_EPOCH {
             replaced = instance_id.and_then(|instance_id| group.static_member(instance_id));
             if let Some(holder) = replaced.filter(|holder| holder.current.epoch != AWAY_EPOCH && !holder.is_classic()) {
-                let message = format!("Member {} has this instance id, and has not left.", holder.id);
+                let message = format!("The instance id is still in use by member {}.", holder.id);
                 return Err(Refusal::new(ResponseError::UnreleasedInstanceId, message));
             }
             member_id = match request.member_id.as_str() {
@@ -143,7 +143,7 @@ impl<'a> CheckedHeartbeat<'a> {
             self.request.member_epoch,
             (current.epoch, current.previous_epoch),
             || self.owned.as_ref().is_some_and(is_own),
-            "give up its partitions and join again",
+            "abandon its partitions and rejoin",
         )
     }
 
@@ -358,16 +358,16 @@ fn fault(request: &ConsumerGroupHeartbeatRequest, client: Client<'_>) -> Option<
         _ if request.rack_id.as_deref().is_some_and(is_blank) => "The rack is empty.",
         _ if !are_storable(names.chain(topics)) => "A name is longer than 32767 bytes.",
         JOINING_EPOCH if request.rebalance_timeout_ms == NO_TIMEOUT => {
-            "A member that joins has to say its rebalance timeout."
+            "A joining member must provide a rebalance timeout."
         }
         JOINING_EPOCH if !request.topic_partitions.as_ref().is_some_and(Vec::is_empty) => {
-            "A member that joins has to send an empty list of partitions."
+            "A joining member must send an empty partition list."
         }
         JOINING_EPOCH if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() => {
-            "A member that joins has to subscribe to topics or to a regular expression."
+            "A joining member must subscribe to topics or to a regular expression."
         }
         AWAY_EPOCH if request.instance_id.is_none() => "Only a member with an instance id can leave with epoch -2.",
-        ..AWAY_EPOCH => "There is no member epoch below -2.",
+        ..AWAY_EPOCH => "The member epoch must be at least -2.",
         _ => return None,
     })
 }

@@ -42,15 +42,18 @@ pub(super) fn upgraded(classic: &ClassicGroup, image: &Image, config: &GroupConf
         return Ok(group);
     }
     let refused = |why: &str| {
-        let message = format!("Group {} has classic members, and stays classic: {why}.", classic.id);
+        let message = format!(
+            "Cannot upgrade classic group {} to the consumer protocol: {why}.",
+            classic.id
+        );
         Refusal::new(ResponseError::GroupIdNotFound, message)
     };
     if !config.consumer.may_upgrade {
-        return Err(refused("group.consumer.migration.policy allows no upgrade"));
+        return Err(refused("group.consumer.migration.policy does not allow upgrades"));
     } else if !classic.is_consumer_group() {
-        return Err(refused("its members are no consumers"));
+        return Err(refused("its protocol type is not consumer"));
     } else if classic.size() > config.consumer.max_size {
-        return Err(refused("it has more of them than group.consumer.max.size"));
+        return Err(refused("its size exceeds group.consumer.max.size"));
     }
     for member in classic.members() {
         take_over(&mut group, classic, member, image).map_err(refused)?;
@@ -77,16 +80,16 @@ fn take_over(
     let subscription = chosen
         .or(member.protocols.first())
         .and_then(|protocol| read_subscription(&protocol.metadata))
-        .ok_or("a member's subscription cannot be read")?;
+        .ok_or("a member's subscription is malformed")?;
     let mut held = Vec::new();
     let mut target = Vec::new();
     if member.assignment.is_empty() && classic.state() != classic::State::Stable {
         // A rebalance that was begun anew has dropped the assignments, and a cooperative member reads on.
         held = by_id(&subscription.owned, image);
     } else if !member.assignment.is_empty() {
-        let assignment = read_assignment(&member.assignment).ok_or("a member's assignment cannot be read")?;
+        let assignment = read_assignment(&member.assignment).ok_or("a member's assignment is malformed")?;
         if assignment.has_user_data {
-            return Err("its assignor gives members data of its own, which would be lost");
+            return Err("its assignor sends user data, which would be lost");
         }
         held = by_id(&assignment.partitions, image);
         target.clone_from(&held);
@@ -156,7 +159,7 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
         target: LOG_TARGET,
         group = &*group.id,
         members = classic.size(),
-        "the group is a classic one again"
+        "group downgraded to the classic protocol"
     );
     group.turn_into(Kind::Classic(classic), ResponseError::RebalanceInProgress, runtime);
     group.write(records, runtime);

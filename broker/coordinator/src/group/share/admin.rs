@@ -69,7 +69,7 @@ impl Shard {
                         answers.extend(doomed.insert(topic.id).then(|| answer.with_topic_id(topic.id)));
                     }
                     topic => {
-                        let why = topic.map_or(NO_TOPIC, |_| "The group has no offsets of this topic.");
+                        let why = topic.map_or(NO_TOPIC, |_| "The group has no offsets for this topic.");
                         let (code, message) = Refusal::new(ResponseError::UnknownTopicOrPartition, why).into_wire();
                         refused.push(answer.with_error_code(code).with_error_message(message));
                     }
@@ -141,7 +141,7 @@ impl Shard {
     }
 }
 
-const NO_TOPIC: &str = "There is no such topic or partition.";
+const NO_TOPIC: &str = "The topic or partition does not exist.";
 
 impl From<Refusal> for AlterShareGroupOffsetsResponse {
     fn from(refusal: Refusal) -> Self {
@@ -159,9 +159,12 @@ impl From<Refusal> for DeleteShareGroupOffsetsResponse {
 
 fn check_idle(group: &ShareGroup, runtime: &Runtime) -> Result<(), Refusal> {
     if group.size() > 0 {
-        Err(Refusal::new(ResponseError::NonEmptyGroup, "The group has members."))
+        Err(Refusal::new(
+            ResponseError::NonEmptyGroup,
+            "The group is not empty. Stop its members first.",
+        ))
     } else if runtime.share_orders.is_under_way(&group.id) {
-        let message = "Another change of the group's offsets is under way.";
+        let message = "Another change to the group's offsets is in progress.";
         Err(Refusal::new(ResponseError::CoordinatorLoadInProgress, message))
     } else {
         Ok(())

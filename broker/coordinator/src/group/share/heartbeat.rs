@@ -63,7 +63,7 @@ impl<'a> CheckedShareHeartbeat<'a> {
             let current = &identify(group, &request.member_id)?.current;
             let epochs = (current.epoch, current.previous_epoch);
             // Partitions are shared, so it cannot claim another's.
-            check_member_epoch(request.member_epoch, epochs, || true, "join again")?;
+            check_member_epoch(request.member_epoch, epochs, || true, "rejoin")?;
         }
         let before = before.map(|before| &before.profile);
         if before.is_some_and(|before| self.says_nothing_new(before)) {
@@ -231,8 +231,8 @@ fn fault(request: &ShareGroupHeartbeatRequest, client: Client<'_>) -> Option<&'s
         _ if !are_storable(names.chain(topics.iter().map(|topic| topic.as_str()))) => {
             "A name is longer than 32767 bytes."
         }
-        JOINING_EPOCH if topics.is_empty() => "A member that joins has to subscribe to topics.",
-        epoch if epoch < LEAVING_EPOCH => "There is no member epoch below -1.",
+        JOINING_EPOCH if topics.is_empty() => "A joining member must subscribe to topics.",
+        epoch if epoch < LEAVING_EPOCH => "The member epoch must be at least -1.",
         _ => return None,
     })
 }

@@ -73,13 +73,13 @@ pub(super) fn assign(
 ) -> Result<(), &'static str> {
     let epoch = group.epoch();
     if runtime.now.monotonic_ms < group.passing.delayed_until_ms {
-        return Err("The group waits for more members: group.streams.initial.rebalance.delay.ms.");
+        return Err("Assignment is delayed by group.streams.initial.rebalance.delay.ms.");
     } else if group.target_epoch() == epoch.number {
         return Ok(());
     }
     let interval_ms = runtime.config.streams.timing.assignment_interval_ms(&group.id, image);
     if group.targets().is_younger_than(interval_ms, runtime.now.wall_ms) {
-        return Err("The last assignment is younger than group.streams.assignment.interval.ms.");
+        return Err("Assignment is delayed by group.streams.assignment.interval.ms.");
     }
     let work = layout.tasks.iter().zip(topology.subtopologies());
     let work = work.map(|(&tasks, subtopology)| Work {
@@ -99,7 +99,7 @@ pub(super) fn assign(
     let before: usize = seats.iter().map(|seat| seat.before.len()).sum();
     let more = work.iter().map(copies).sum::<usize>().saturating_sub(before);
     if more > 0 && !runtime.config.member_memory.has_room(more * TASK_BYTES) {
-        return Err("There is no room for the tasks: weir.max.group.memory.bytes is reached.");
+        return Err("Cannot assign tasks: the limit weir.max.group.memory.bytes is reached.");
     }
     let targets = group.members().zip(assignor::assign(&seats, &work, replicas));
     let changed = targets.filter(|(member, target)| member.target != *target);
@@ -115,7 +115,7 @@ pub(super) fn assign(
         group = &*group.id,
         epoch = epoch.number,
         members = group.size(),
-        "new assignment of tasks"
+        "new task assignment"
     );
     Ok(())
 }

@@ -30,7 +30,7 @@ impl Creation {
     pub(super) fn explain(&self, problem: &Status) -> Status {
         match &self.refusal {
             Some(why) if problem.status_code == Status::MISSING_INTERNAL_TOPICS => {
-                let detail = format!("{}; they could not be made: {why}", problem.status_detail);
+                let detail = format!("{}; creation failed: {why}", problem.status_detail);
                 status(problem.status_code, detail)
             }
             _ => problem.clone(),

@@ -152,8 +152,8 @@ impl CheckedStreamsHeartbeat<'_> {
     fn topology_for(&self, group: &StreamsGroup, runtime: &Runtime) -> Result<Arc<Topology>, Refusal> {
         match (group.topology(), &self.topology) {
             (Some(own), Some((said, _))) if said.epoch() >= own.epoch() && said != own => {
-                let message = "The group has another topology, and that cannot be changed: use another application.id, \
-                               or stop the application and delete the group.";
+                let message = "The group has a different topology, and topology updates are not supported. Use another \
+                               application.id, or stop the application and delete the group.";
                 Err(Refusal::new(ResponseError::InvalidRequest, message))
             }
             (Some(own), _) => Ok(Arc::clone(own)),
@@ -258,7 +258,7 @@ fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &Current) -> Result<(
         epoch,
         (current.epoch, current.previous_epoch),
         || owned.is_some_and(is_own),
-        "give up its tasks and join again",
+        "abandon its tasks and rejoin",
     )
 }
 
@@ -275,7 +275,7 @@ fn check_tasks<'a>(
     let refusal = || {
         Refusal::new(
             ResponseError::InvalidRequest,
-            "The member has a task that the topology has not.",
+            "The member reports a task that is not in the topology.",
         )
     };
     owned
@@ -300,7 +300,7 @@ fn stop(group: &mut StreamsGroup, member_id: &Arc<str>) {
             target: LOG_TARGET,
             group = &*group.id,
             member = &**member_id,
-            "a member asks its application to stop"
+            "a member requested application shutdown"
         );
         group.passing.stopped_by = Some(Arc::clone(member_id));
     }
@@ -316,7 +316,7 @@ fn statuses(group: &StreamsGroup, layout: &Layout, is_stale: bool, delay: Option
     let delayed = delay.map(|why| status(Status::ASSIGNMENT_DELAYED, why));
     let problem = layout.problem.as_ref().map(|it| group.passing.creation.explain(it));
     let stopped = group.passing.stopped_by.as_ref().map(|member_id| {
-        let detail = format!("Member {member_id} has asked that the whole application stop.");
+        let detail = format!("Member {member_id} requested a shutdown of the application.");
         status(Status::SHUTDOWN_APPLICATION, detail)
     });
     [stale, delayed, problem, stopped].into_iter().flatten().collect()

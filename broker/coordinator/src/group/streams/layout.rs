@@ -92,7 +92,7 @@ impl Draft<'_> {
         }
         let tasks = subtopologies.iter().map(|it| {
             let most = inputs(it).map(|topic| self.count(topic)).max();
-            most.ok_or_else(|| Failure::Invalid(format!("Subtopology {} reads no topic.", it.subtopology_id)))
+            most.ok_or_else(|| Failure::Invalid(format!("Subtopology {} has no source topics.", it.subtopology_id)))
         });
         let tasks = tasks.collect::<Result<Vec<_>, _>>()?;
         for (subtopology, &count) in subtopologies.iter().zip(&tasks) {
@@ -137,7 +137,7 @@ impl Draft<'_> {
         match all.find(|name| !self.needed.contains_key(*name)) {
             None => Ok(()),
             Some(name) => Err(Failure::Invalid(format!(
-                "Nothing says how many partitions the repartition topic {name} needs: no source topic leads to it."
+                "Cannot determine the partition count of repartition topic {name}: no source topic feeds it."
             ))),
         }
     }
@@ -153,7 +153,7 @@ impl Draft<'_> {
             && let Some((other, differing)) = given.find(|(_, of_other)| *of_other != count)
         {
             let detail =
-                format!("{one} has {count} partitions and {other} has {differing}; they need the same number.");
+                format!("{one} has {count} partitions and {other} has {differing}, but they must be copartitioned.");
             return Err(Failure::Problem(Status::INCORRECTLY_PARTITIONED_TOPICS, detail));
         }
         let largest = || repartitioned().map(|topic| self.count(&topic.name)).max();
@@ -170,7 +170,7 @@ impl Draft<'_> {
             if let (Some(found), Some(&needed)) = (self.found(name), self.needed.get(name))
                 && found != needed
             {
-                let detail = format!("The internal topic {name} has {found} partitions, and needs {needed}.");
+                let detail = format!("Internal topic {name} has {found} partitions, but requires {needed}.");
                 return Err(Failure::Problem(Status::INCORRECTLY_PARTITIONED_TOPICS, detail));
             }
         }

@@ -94,13 +94,13 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
 fn unserved(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
     let mut subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
     if request.instance_id.is_some() {
-        Some("Streams groups have no static members: leave group.instance.id out.")
+        Some("Streams groups do not support static members. Unset group.instance.id.")
     } else if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
-        Some("Streams groups take no offsets of tasks.")
+        Some("Streams groups do not support task offsets.")
     } else if request.warmup_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) {
-        Some("Streams groups have no warm-up tasks.")
+        Some("Streams groups do not support warm-up tasks.")
     } else if subtopologies.any(|it| !it.source_topic_regex.is_empty()) {
-        Some("Streams groups take no regular expressions for source topics.")
+        Some("Streams groups do not support regular expressions for source topics.")
     } else {
         None
     }
@@ -123,14 +123,14 @@ fn fault(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&
             "The host in application.server is longer than 255 bytes."
         }
         JOINING_EPOCH if request.rebalance_timeout_ms == NO_TIMEOUT => {
-            "A member that joins has to say its rebalance timeout."
+            "A joining member must provide a rebalance timeout."
         }
-        JOINING_EPOCH if !are_empty => "A member that joins has to send empty lists of tasks.",
-        JOINING_EPOCH if request.topology.is_none() => "A member that joins has to send its topology.",
+        JOINING_EPOCH if !are_empty => "A joining member must send empty task lists.",
+        JOINING_EPOCH if request.topology.is_none() => "A joining member must send its topology.",
         JOINING_EPOCH => return None,
-        epoch if epoch < LEAVING_EPOCH => "There is no member epoch below -1 without static members.",
-        _ if said != 0 && said != lists.len() => "A member sends all three lists of tasks, or none.",
-        _ if request.topology.is_some() => "Only a member that joins sends its topology.",
+        epoch if epoch < LEAVING_EPOCH => "The member epoch must be at least -1.",
+        _ if said != 0 && said != lists.len() => "A member must send all three task lists, or none.",
+        _ if request.topology.is_some() => "Only a joining member may send a topology.",
         _ => return None,
     })
 }

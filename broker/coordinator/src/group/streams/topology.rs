@@ -119,7 +119,8 @@ pub(super) fn fault_of_names(said: &wire::Topology) -> Option<String> {
     });
     names.find_map(|name| match validate_topic_name(name) {
         Err(invalid) => Some(invalid.to_string()),
-        Ok(()) => is_internal_topic(name).then(|| format!("{name} is the brokers' own topic, and not for a topology.")),
+        Ok(()) => is_internal_topic(name)
+            .then(|| format!("{name} is a broker-internal topic and cannot be used in a topology.")),
     })
 }
 
@@ -143,12 +144,12 @@ pub(super) fn fault(said: &wire::Topology) -> Option<String> {
                 || is_beyond(&group.repartition_source_topics, it.repartition_source_topics.len())
         });
         if id.len() > MAX_ID_BYTES {
-            Some(format!("A subtopology's id has more than {MAX_ID_BYTES} bytes."))
+            Some(format!("A subtopology id is longer than {MAX_ID_BYTES} bytes."))
         } else if !ids.insert(id) {
             Some(format!("Two subtopologies have the id {id}."))
         } else if let Some(topic) = it.state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
             Some(format!(
-                "The changelog topic {} cannot choose its number of partitions.",
+                "Changelog topic {} must not specify a partition count.",
                 topic.name
             ))
         } else if let Some(topic) = it.repartition_source_topics.iter().find(|topic| topic.partitions < 0) {
@@ -157,9 +158,11 @@ pub(super) fn fault(said: &wire::Topology) -> Option<String> {
                 topic.name
             ))
         } else if let Some(topic) = inputs(it).find(|topic| !read.insert(*topic)) {
-            Some(format!("The topic {topic} is read twice."))
+            Some(format!("Topic {topic} is used as a source more than once."))
         } else {
-            has_stray_place.then(|| format!("Subtopology {id} copartitions a topic that it does not have."))
+            has_stray_place.then(|| {
+                format!("A copartition group of subtopology {id} refers to a topic that the subtopology does not have.")
+            })
         }
     })
 }

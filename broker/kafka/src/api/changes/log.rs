@@ -204,7 +204,7 @@ pub(in crate::api) fn log(events: &[Event], request: &Request) {
                     tracing::warn!(
                         target: LOG_TARGET,
                         topic,
-                        "two replicas survive no loss: without either of them it takes no records"
+                        "replication factor 2 tolerates no failure: writes stop if either replica is down"
                     );
                 }
             }
@@ -226,7 +226,7 @@ pub(in crate::api) fn log(events: &[Event], request: &Request) {
                 tracing::info!(target: LOG_TARGET, name, level, client, %peer, "feature level changed")
             }
             Event::GivenUp { broker } => {
-                tracing::warn!(target: LOG_TARGET, broker, client, %peer, "the data directory of a broker was given up")
+                tracing::warn!(target: LOG_TARGET, broker, client, %peer, "broker unregistered; its data directory is abandoned")
             }
         }
     }

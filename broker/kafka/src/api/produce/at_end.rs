@@ -32,7 +32,7 @@ pub(super) fn handle(context: Arc<Context>, header: RequestHeader, mut request: 
         request.topics.pop(),
         request.transactional_id.as_deref().and_then(place),
     ) else {
-        return Outcome::Close("a produce at the end names no topic or no place".into());
+        return Outcome::Close("a conditional Produce request has no topic or no expected offset".into());
     };
     let batch = topic.partitions.pop().and_then(|partition| partition.records);
     let patience = Duration::from_millis(request.timeout_ms.max(0) as u64);

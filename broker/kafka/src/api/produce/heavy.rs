@@ -230,7 +230,7 @@ impl HeavyBatches {
                 // The connection may be gone.
                 Ok(Some(result)) => drop(tell.send(result)),
                 Ok(None) => {}
-                Err(error) => tracing::error!(target: LOG_TARGET, %error, "the check of a batch failed"),
+                Err(error) => tracing::error!(target: LOG_TARGET, %error, "the batch validation task failed"),
             }
         });
         told

@@ -84,17 +84,17 @@ pub(super) fn check(
         if record.key.as_ref().is_some_and(|key| key.len() > MAX_KEY_BYTES) {
             return Some((
                 Cause::KeyTooLong,
-                format!("its key has more than {MAX_KEY_BYTES} bytes"),
+                format!("the key is longer than {MAX_KEY_BYTES} bytes"),
             ));
         }
         if !tables::says_end(&record.headers) {
-            let problem = "its header 'expires' is no time: it has milliseconds since 1970 as decimal text";
+            let problem = "the header 'expires' must be milliseconds since 1970 as decimal text";
             return Some((Cause::Expires, problem.to_owned()));
         }
         let place = layout.partition(record.key.as_deref()?);
         (place != partition.id.partition).then(|| {
             let advice = partitioner.producer_advice();
-            let problem = format!("its key belongs in partition {place} by kv.partitioner={partitioner}: {advice}");
+            let problem = format!("the key belongs in partition {place} under kv.partitioner={partitioner}: {advice}");
             (Cause::Row(SkipReason::WrongPartition), problem)
         })
     };
@@ -121,8 +121,8 @@ pub(super) fn check(
         context.rejected_records.count(&partition.topic, cause.name(), fix);
     }
     let message = format!(
-        "{} is a table, and record {} of the batch is no row of it: {}. With kv.invalid=skip on the topic such records are taken, \
-         and are no rows",
+        "{} is a table, and record {} of the batch is not a valid row: {}. Set kv.invalid=skip on the topic to accept such \
+         records without treating them as rows",
         partition.topic,
         first.batch_index,
         first.batch_index_error_message.as_deref().unwrap_or_default()

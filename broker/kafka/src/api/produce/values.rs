@@ -28,7 +28,7 @@ pub(super) fn check(
     let registry = context
         .registry
         .get()
-        .ok_or_else(|| not_yet("the broker starts".to_owned()))?;
+        .ok_or_else(|| not_yet("the broker is starting".to_owned()))?;
     let (topic, most) = (&*partition.topic, partition.settings().rules.max_decompressed_bytes);
     // What cannot be read was refused before.
     let values = || {
@@ -55,18 +55,19 @@ pub(super) fn check(
     }
     if matches!(demand, Demand::Rows) {
         let fix = || {
-            "values must be written by a schema serializer and fit their registered schema (kv.value=schema)".to_owned()
+            "values must be written by a schema serializer and match their registered schema (kv.value=schema)"
+                .to_owned()
         };
         let reason = model::SkipReason::InvalidValue.name();
         context.rejected_records.count(&partition.topic, reason, fix);
     }
     let message = match demand {
         Demand::OfTopic(_) => format!(
-            "{topic} takes only records that fit a schema (weir.schema.validation), and record {index} of the batch does not: {unfit}"
+            "record {index} of the batch failed schema validation for topic {topic} (weir.schema.validation): {unfit}"
         ),
         Demand::Rows => format!(
-            "{topic} is a table whose values have schemas (kv.value=schema), and record {index} of the batch is no row of it: {unfit}. \
-             Write it with a serializer; with kv.invalid=skip on the topic such records are taken"
+            "{topic} is a table with kv.value=schema, and record {index} of the batch is not a valid row: {unfit}. \
+             Use a schema serializer, or set kv.invalid=skip on the topic to accept such records"
         ),
     };
     let named = BatchIndexAndErrorMessage::default().with_batch_index(index);

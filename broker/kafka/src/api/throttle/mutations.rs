@@ -21,7 +21,7 @@ use crate::controller::decide::{CreatedTopic, Decision};
 
 const EXCEEDED: i16 = ResponseError::ThrottlingQuotaExceeded.code();
 const WHY: StrBytes = StrBytes::from_static_str(
-    "This client makes or deletes partitions faster than its controller_mutation_rate: try again later.",
+    "The client exceeded its controller_mutation_rate quota for creating and deleting partitions. Retry later.",
 );
 
 /// An answer to a request that makes or deletes partitions.

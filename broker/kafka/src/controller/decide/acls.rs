@@ -113,7 +113,7 @@ pub fn create_acls(
         let texts = [&rule.name, &rule.principal, &rule.host];
         if texts.iter().any(|text| text.len() > MAX_STRING_LEN) {
             return Err(ApiError::invalid_request(format!(
-                "A rule's texts have at most {MAX_STRING_LEN} bytes."
+                "ACL fields must not exceed {MAX_STRING_LEN} bytes."
             )));
         }
         if !is_upgraded {
@@ -124,7 +124,7 @@ pub fn create_acls(
         }
         if counted + count(texts) > max_rules {
             let message =
-                format!("There are as many rules as weir.max.acls allows ({max_rules}): remove some, or raise it.");
+                format!("The ACL limit is reached (weir.max.acls={max_rules}). Delete some ACLs or raise the limit.");
             return Err(ApiError::new(ResponseError::PolicyViolation, message));
         }
         counted += count(texts);
@@ -157,9 +157,8 @@ pub fn delete_acls(image: &Image, request: &DeleteAclsRequest) -> Decision<Vec<D
             .with_error_message(error.text())
     };
     let too_much = || {
-        let message = format!(
-            "One request removes at most {MAX_RECORDS_PER_OPERATION} rules: give fewer filters, or narrower ones."
-        );
+        let message =
+            format!("A request can delete at most {MAX_RECORDS_PER_OPERATION} ACLs. Use fewer or narrower filters.");
         Decision::without_records(vec![failed(ApiError::invalid_request(message)); request.filters.len()])
     };
     if request.filters.len().saturating_mul(image.acls().len()) > MAX_COMPARISONS {

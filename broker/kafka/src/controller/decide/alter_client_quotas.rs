@@ -82,7 +82,7 @@ fn alter(image: &Image, parts: &[EntityPart], ops: &[OpData], room: &mut usize) 
             let Some(kind) = Kind::of_key(key).filter(|kind| entity.can_have(*kind)) else {
                 let known = Kind::ALL.into_iter().filter(|kind| entity.can_have(*kind));
                 let known = known.map(Kind::key).collect::<Vec<_>>().join(", ");
-                let message = format!("Invalid configuration key {key}: such an entity can have {known}.");
+                let message = format!("Invalid configuration key {key}. Valid keys for this entity: {known}.");
                 return Err(ApiError::invalid_request(message));
             };
             kind.check(op.value).map_err(ApiError::invalid_request)?;
@@ -113,12 +113,12 @@ fn check_new(image: &Image, parts: &[EntityPart], room: &mut usize) -> Result<()
         .any(|name| name.len() > MAX_NAME_BYTES)
     {
         return Err(ApiError::invalid_request(format!(
-            "A name has at most {MAX_NAME_BYTES} bytes."
+            "An entity name must not exceed {MAX_NAME_BYTES} bytes."
         )));
     }
     *room = room.checked_sub(1).ok_or_else(|| {
         let message =
-            format!("{MAX_ENTITIES} entities have quotas, which is the limit: remove some, and set a default.");
+            format!("At most {MAX_ENTITIES} entities can have quotas. Remove some, and set a default quota instead.");
         ApiError::new(ResponseError::PolicyViolation, message)
     })?;
     Ok(())

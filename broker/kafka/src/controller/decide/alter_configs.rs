@@ -189,8 +189,7 @@ fn replace_resource(
 }
 
 fn kind_of(code: i8) -> Result<ResourceType, ApiError> {
-    ResourceType::from_code(code)
-        .ok_or_else(|| ApiError::invalid_request(format!("Unknown resource type {code}: it has no configuration.")))
+    ResourceType::from_code(code).ok_or_else(|| ApiError::invalid_request(format!("Unknown resource type {code}.")))
 }
 
 /// Each property at most once, with a value unless it is deleted, and none too long to be stored.
@@ -235,7 +234,7 @@ fn check_resource_name(context: &Context<'_>, kind: ResourceType, name: &str) ->
     }
     match kind {
         ResourceType::Topic if name.is_empty() => Err(ApiError::invalid_request(
-            "Default topic resources are not allowed: give the topic's name.",
+            "Default topic resources are not allowed. Specify a topic name.",
         )),
         ResourceType::Topic => validate_topic_name(name)
             .map_err(|invalid| ApiError::new(ResponseError::InvalidTopicException, invalid.to_string())),
@@ -249,14 +248,14 @@ fn check_resource_name(context: &Context<'_>, kind: ResourceType, name: &str) ->
                 )))
             }
             Err(_) => Err(ApiError::invalid_request(format!(
-                "Node id must be an integer, and '{name}' is none."
+                "Node id must be an integer, but it is '{name}'."
             ))),
         },
-        ResourceType::ClientMetrics if name.is_empty() => Err(ApiError::invalid_request(
-            "Subscription name can't be empty: give it one.",
-        )),
+        ResourceType::ClientMetrics if name.is_empty() => {
+            Err(ApiError::invalid_request("Subscription name can't be empty."))
+        }
         ResourceType::Group if name.is_empty() => Err(ApiError::invalid_request(
-            "Default group resources are not allowed: give the group's name.",
+            "Default group resources are not allowed. Specify a group name.",
         )),
         ResourceType::ClientMetrics | ResourceType::Group | ResourceType::Link => Ok(()),
     }

@@ -101,7 +101,7 @@ fn moved(
     let unknown = || {
         ApiError::new(
             ResponseError::UnknownTopicOrPartition,
-            "Unable to find this partition: see the topic's with Metadata.",
+            "Unable to find this partition in the topic.",
         )
     };
     let topic = image.topic(topic).ok_or_else(unknown)?;
@@ -121,7 +121,7 @@ fn moved(
         if before.is_empty() {
             return Err(ApiError::new(
                 ResponseError::InvalidReplicaAssignment,
-                "All replicas are on their way, and none is left to go back to: name the ones that are wanted.",
+                "Cannot cancel the reassignment: no original replica remains. Specify the target replicas instead.",
             ));
         }
         return Ok(reassign(partition, group, &before));

@@ -60,7 +60,7 @@ pub fn delete_topics(
         } else {
             existing(context, topic, &named_twice).and_then(|existing| match &*existing.name == TABLE_COMMITS_TOPIC {
                 true => Err(ApiError::invalid_request(
-                    "This topic has the transactions over several tables that are decided and may not be written yet: it stays.",
+                    "This internal topic cannot be deleted: it holds multi-table transaction decisions that may not be applied yet.",
                 )),
                 false => Ok(existing),
             })
@@ -145,10 +145,12 @@ fn existing<'a>(context: &Context<'a>, topic: &Named, named_twice: &BTreeSet<Uui
             )
         })?,
         Named::Neither => {
-            return Err(ApiError::invalid_request("Neither topic name nor id is given."));
+            return Err(ApiError::invalid_request("Neither topic name nor id was specified."));
         }
         Named::Both(..) => {
-            return Err(ApiError::invalid_request("Give one of both topic name and topic id."));
+            return Err(ApiError::invalid_request(
+                "You may not specify both topic name and topic id.",
+            ));
         }
     };
     if named_twice.contains(&existing.id) {

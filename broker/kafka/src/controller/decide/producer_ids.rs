@@ -25,7 +25,7 @@ pub struct ProducerIdBlock {
 
 /// All 2^63 producer ids have been handed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no producer ids are left: the next block of {size} would begin at {next}")]
+#[error("producer IDs are exhausted: the next block of {size} would start at {next}")]
 pub struct ProducerIdsExhausted {
     /// First id of the block that does not fit.
     pub next: i64,

@@ -67,7 +67,7 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
         _ => update.upgrade_type,
     };
     if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&kind) {
-        return Err(format!("updates of type {kind} are unknown"));
+        return Err(format!("unknown upgrade type {kind}"));
     }
     let (name, level) = (update.feature.as_str(), update.max_version_level);
     let Some(feature) = SUPPORTED.iter().chain([&WEIR]).find(|feature| feature.name == name) else {
@@ -81,13 +81,19 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
     }
     let current = image.feature_level(name);
     if level < current && name == WEIR_VERSION {
-        return Err("it cannot be lowered: the metadata may hold what earlier releases cannot read".to_owned());
+        return Err(
+            "it cannot be downgraded: the metadata may contain records that earlier releases cannot read".to_owned(),
+        );
     }
     if level < current && kind == UPGRADE {
-        return Err(format!("level {level} is below {current}: ask for a downgrade"));
+        return Err(format!(
+            "level {level} is below the current level {current}: request a downgrade"
+        ));
     }
     if level > current && kind != UPGRADE {
-        return Err(format!("level {level} is above {current}: ask for an upgrade"));
+        return Err(format!(
+            "level {level} is above the current level {current}: request an upgrade"
+        ));
     }
     Ok((level != current).then(|| {
         Record::FeatureLevel(FeatureLevelRecord {

@@ -38,7 +38,7 @@ pub fn alter_users(
     for (user, wish) in deletions.chain(upsertions) {
         let twice = |first: &mut Result<Record, ApiError>| {
             let message =
-                "A user's credentials cannot be altered twice in the same request: send one for each mechanism.";
+                "A user's credentials cannot be altered twice in the same request. Send one request per mechanism.";
             // The first error stands.
             if first.is_ok() {
                 *first = Err(ApiError::new(ResponseError::DuplicateResource, message));
@@ -52,13 +52,13 @@ pub fn alter_users(
     for (user, wish) in wishes {
         let granted = wish.and_then(|record| {
             if image.credentials().of_user(user).next().is_none() {
-                let message = format!("There are {max_users} users, as many as weir.max.users allows.");
+                let message = format!("The user limit is reached (weir.max.users={max_users}). Delete a user or raise the limit.");
                 room = (room.checked_sub(1)).ok_or(ApiError::new(ResponseError::PolicyViolation, message))?;
             }
             if matches!(record, Record::RemoveUserScramCredential(_)) {
                 if left == 1 && config.admin.is_some() {
-                    let message = "This is the last user, and the next start would make the first user again, with its first \
-                                   password: take weir.admin.user out of the settings first.";
+                    let message = "Cannot delete the last user: the next start would recreate the admin user with its initial \
+                                   password. Unset weir.admin.user first.";
                     return Err(ApiError::new(ResponseError::PolicyViolation, message));
                 }
                 left -= 1;
@@ -91,7 +91,7 @@ pub fn add_first_user(
 fn deletion(image: &Image, deletion: &ScramCredentialDeletion) -> Result<Record, ApiError> {
     let hash = hash_of(&deletion.name, deletion.mechanism)?;
     if image.credentials().get(&deletion.name, hash.id()).is_none() {
-        let message = "The credential that is to be deleted does not exist.";
+        let message = "The credential to delete does not exist.";
         return Err(ApiError::new(ResponseError::ResourceNotFound, message));
     }
     Ok(Record::RemoveUserScramCredential(RemoveUserScramCredentialRecord {
@@ -107,12 +107,12 @@ fn upsertion(upsertion: &ScramCredentialUpsertion) -> Result<Record, ApiError> {
         let (least, most) = ITERATIONS.into_inner();
         let how = if iterations < least { "few" } else { "many" };
         return Err(unacceptable(format!(
-            "Too {how} iterations: choose from {least} to {most}."
+            "Too {how} iterations: the count must be between {least} and {most}."
         )));
     }
     if upsertion.name.len().max(upsertion.salt.len()) > MAX_FIELD_BYTES {
         return Err(unacceptable(format!(
-            "A name and a salt have at most {MAX_FIELD_BYTES} bytes."
+            "The user name and the salt must not exceed {MAX_FIELD_BYTES} bytes each."
         )));
     }
     if upsertion.salted_password.is_empty() {
@@ -131,9 +131,9 @@ fn upsertion(upsertion: &ScramCredentialUpsertion) -> Result<Record, ApiError> {
 
 fn hash_of(user: &str, mechanism: i8) -> Result<Hash, ApiError> {
     if user.is_empty() {
-        return Err(unacceptable("A user's name must not be empty."));
+        return Err(unacceptable("The user name must not be empty."));
     }
-    let message = "Unknown SCRAM mechanism: there are SCRAM-SHA-256 and SCRAM-SHA-512.";
+    let message = "Unknown SCRAM mechanism. Use SCRAM-SHA-256 or SCRAM-SHA-512.";
     Hash::with_id(mechanism).ok_or_else(|| ApiError::new(ResponseError::UnsupportedSaslMechanism, message))
 }
 

@@ -73,10 +73,10 @@ fn check(components: &[ComponentData]) -> Result<(), ApiError> {
     for component in components {
         let kind = component.entity_type.as_str();
         if kind.is_empty() {
-            return invalid("A part of the filter has no entity type.".to_owned());
+            return invalid("A filter component has no entity type.".to_owned());
         }
         if types.contains(kind) {
-            return invalid(format!("Entity type {kind} stands more than once in the filter."));
+            return invalid(format!("Entity type {kind} appears more than once in the filter."));
         }
         if !ENTITY_TYPES.contains(&kind) {
             return Err(ApiError {
@@ -86,16 +86,16 @@ fn check(components: &[ComponentData]) -> Result<(), ApiError> {
         }
         match (component.match_type, &component._match) {
             (EXACT, Some(_)) | (DEFAULT | SPECIFIED, None) => {}
-            (EXACT, None) => return invalid(format!("The filter's part for {kind} names nobody.")),
+            (EXACT, None) => return invalid(format!("The filter component for {kind} requires a name.")),
             (DEFAULT | SPECIFIED, Some(_)) => {
-                return invalid(format!("The filter's part for {kind} must not give a name."));
+                return invalid(format!("The filter component for {kind} must not have a name."));
             }
             (other, _) => return invalid(format!("Unknown match type {other}.")),
         }
         types.insert(kind);
     }
     if types.contains(IP) && types.len() > 1 {
-        return invalid("A filter is for ip, or for user and client-id, not for both.".to_owned());
+        return invalid("A filter cannot combine ip with user or client-id.".to_owned());
     }
     Ok(())
 }

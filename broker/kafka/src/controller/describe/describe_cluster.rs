@@ -19,7 +19,8 @@ pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> De
     match request.endpoint_type {
         BROKERS => {}
         CONTROLLERS => {
-            let message = "This is an endpoint of type BROKER: controllers have none for clients.".to_owned();
+            let message =
+                "This is an endpoint of type BROKER. Weir has no controller endpoints for clients.".to_owned();
             return refused(ResponseError::MismatchedEndpointType, message);
         }
         other => {

@@ -90,7 +90,7 @@ fn elect_leader(
     let (error, message) = match found {
         None => (
             ResponseError::UnknownTopicOrPartition,
-            "There is no such partition.".to_owned(),
+            "The partition does not exist.".to_owned(),
         ),
         Some((topic, partition, leader)) => {
             let preferred = partition.replicas.first().copied().unwrap_or(NO_BROKER);
@@ -109,15 +109,17 @@ fn elect_leader(
                 }
                 PREFERRED if leader != preferred => (
                     ResponseError::PreferredLeaderNotAvailable,
-                    format!("Broker {preferred}, the preferred leader, is not in sync, or nobody can hand over to it."),
+                    format!(
+                        "The preferred leader, broker {preferred}, is not in sync, or no leader can transfer leadership to it."
+                    ),
                 ),
                 UNCLEAN if leader == NO_BROKER => (
                     ResponseError::EligibleLeadersNotAvailable,
-                    "No replica can lead it.".to_owned(),
+                    "No replica is eligible to lead the partition.".to_owned(),
                 ),
                 _ => (
                     ResponseError::ElectionNotNeeded,
-                    format!("Leader election not needed: broker {leader} leads it already."),
+                    format!("Leader election not needed: broker {leader} is already the leader."),
                 ),
             }
         }

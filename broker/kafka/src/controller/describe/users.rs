@@ -12,7 +12,7 @@ use node::metadata::image::Image;
 
 use super::text;
 
-const NO_CREDENTIALS: &str = "This user has no SCRAM credentials: it does not exist.";
+const NO_CREDENTIALS: &str = "The user does not exist: it has no SCRAM credentials.";
 const NAMED_TWICE: &str = "The request names the same user twice.";
 
 /// The users that are named, or all where none is, ordered by name.

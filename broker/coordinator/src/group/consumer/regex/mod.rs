@@ -66,7 +66,7 @@ impl Lookup {
                     .cloned()
                     .collect(),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, group = &*self.group, %error, "a regular expression matches no topic");
+                    tracing::warn!(target: LOG_TARGET, group = &*self.group, %error, "cannot compile a subscription's regular expression; it matches no topics");
                     Vec::new()
                 }
             };

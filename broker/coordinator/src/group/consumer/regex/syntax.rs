@@ -20,23 +20,23 @@ const MAX_COUNT: usize = 1_000;
 /// Why an expression is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(crate) enum SyntaxError {
-    #[error("Parentheses do not pair up")]
+    #[error("Unbalanced parentheses")]
     Parentheses,
-    #[error("A [ is not closed")]
+    #[error("Missing closing ]")]
     OpenClass,
-    #[error("A range or a class of characters does not exist")]
+    #[error("Invalid character range or class")]
     Class,
-    #[error("A backslash is followed by nothing that it can escape")]
+    #[error("Invalid escape sequence")]
     Escape,
-    #[error("A (? is followed by neither flags nor a name; there is no look-around")]
+    #[error("Invalid flags or group name after (? (look-around is not supported)")]
     Flags,
-    #[error("The name of a group is malformed or used twice")]
+    #[error("Invalid or duplicate capture group name")]
     Name,
-    #[error("A repetition has nothing before it, or another repetition")]
+    #[error("Repetition operator without an operand, or after another repetition")]
     Repetition,
-    #[error("A count is above 1000, or below the one before it")]
+    #[error("Invalid repeat count (above 1000, or maximum below minimum)")]
     Count,
-    #[error("There is too much nesting or repetition")]
+    #[error("Too much nesting or repetition")]
     TooLarge,
 }
 

@@ -117,7 +117,7 @@ pub(in crate::api::guard) fn delete_acls(_: &Context, request: &Request) -> Opti
         deed(
             &place.to_string(),
             format!("{resource}:{name}"),
-            Some(format!("what matches of the rules for {whose}")),
+            Some(format!("matching ACLs for {whose}")),
         )
     });
     Some(Acts::new(deeds, |answer: DeleteAclsResponse| {

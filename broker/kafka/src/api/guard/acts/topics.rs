@@ -111,7 +111,7 @@ pub(in crate::api::guard) fn write_txn_markers(_: &Context, request: &Request) -
 pub(in crate::api::guard) fn elect_leaders(_: &Context, request: &Request) -> Option<Acts> {
     let body: ElectLeadersRequest = request.decode().ok()?;
     let how = match body.unknown_tagged_fields.contains_key(&SURVIVOR_TAG) {
-        true => "found anew on a survivor: partitions",
+        true => "unclean recovery from a surviving replica: partitions",
         false => "partitions",
     };
     let all = body.topic_partitions.is_none().then(|| only("Topic:*", None));

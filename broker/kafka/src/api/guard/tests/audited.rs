@@ -131,10 +131,7 @@ async fn acts_are_noted_with_their_outcome_and_without_secrets() {
             }),
         )
         .await;
-    assert_eq!(
-        lines(&node),
-        ["User:alice | Metadata | Topic:t | made by being named | done"]
-    );
+    assert_eq!(lines(&node), ["User:alice | Metadata | Topic:t | auto-created | done"]);
     // Its client goes before the answer.
     drop(node.api().call(request(
         DeleteTopicsRequest::KEY,
