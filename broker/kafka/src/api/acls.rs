@@ -24,17 +24,14 @@ use crate::controller::decide::acls::{create_acls, delete_acls, describe_acls};
 use crate::controller::decide::{ApiError, Decision};
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeAclsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeAclsRequest = or_close!(request.decode());
     if let Err(error) = check_authorizer(context) {
         let response = DescribeAclsResponse::default()
             .with_error_code(error.code())
             .with_error_message(error.text());
         return answer(&request, &response, true);
     }
-    if let Err(close) = check_numbers(
+    or_close!(check_numbers(
         context,
         [[
             body.resource_type_filter,
@@ -42,9 +39,7 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
             body.operation,
             body.permission_type,
         ]],
-    ) {
-        return close;
-    }
+    ));
     let image = Arc::clone(&context.node.image());
     Outcome::large(move || {
         let response = describe_acls(&image, &body);
@@ -53,10 +48,7 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: CreateAclsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: CreateAclsRequest = or_close!(request.decode());
     let numbers = body.creations.iter().map(|it| {
         [
             it.resource_type,
@@ -65,9 +57,7 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
             it.permission_type,
         ]
     });
-    if let Err(close) = check_numbers(context, numbers) {
-        return close;
-    }
+    or_close!(check_numbers(context, numbers));
     let (count, max_rules) = (body.creations.len(), context.config.load().access.max_rules);
     let decide = move |image: &Image| create_acls(image, &body, max_rules, &mut Uuid::new_v4);
     let limits = context.limits.clone();
@@ -89,10 +79,7 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 pub(super) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DeleteAclsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DeleteAclsRequest = or_close!(request.decode());
     let numbers = body.filters.iter().map(|it| {
         [
             it.resource_type_filter,
@@ -101,9 +88,7 @@ pub(super) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
             it.permission_type,
         ]
     });
-    if let Err(close) = check_numbers(context, numbers) {
-        return close;
-    }
+    or_close!(check_numbers(context, numbers));
     let count = body.filters.len();
     let decide = move |image: &Image| delete_acls(image, &body);
     change(context, request, count, decide, move |request, mut results, error| {
@@ -131,9 +116,7 @@ fn change<R: Send + 'static>(
     decide: impl FnOnce(&Image) -> Decision<Vec<R>> + Send + 'static,
     respond: impl FnOnce(&Request, Vec<R>, Option<ApiError>) -> Outcome + Send + 'static,
 ) -> Outcome {
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     if let Err(error) = check_authorizer(context) {
         return respond(&request, Vec::new(), Some(error));
     }

@@ -11,13 +11,8 @@ use super::{Context, answer};
 use crate::controller::decide::alter_client_quotas;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: AlterClientQuotasRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.entries.len()) {
-        return close;
-    }
+    let body: AlterClientQuotasRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.entries.len()));
     let change = propose(context, &request, |decide| alter_client_quotas(decide.image, &body));
     let context = context.clone();
     Outcome::later(async move {

@@ -16,14 +16,9 @@ use super::{Context, answer};
 use crate::controller::decide::alter_configs;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let mut body: AlterConfigsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body: AlterConfigsRequest = or_close!(request.decode());
     let count = body.resources.iter().map(|resource| 1 + resource.configs.len()).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     let refused = context
         .gate(&request)
         .take_refused(&mut body.resources, |gate, resource| {

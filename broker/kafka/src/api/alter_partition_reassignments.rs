@@ -12,14 +12,9 @@ use super::{Context, answer};
 use crate::controller::decide::alter_partition_reassignments;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: AlterPartitionReassignmentsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: AlterPartitionReassignmentsRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     let timeout = Duration::from_millis(body.timeout_ms.max(0) as u64);
     let change = propose(context, &request, |decide| {
         alter_partition_reassignments(decide.image, &body)

@@ -19,14 +19,12 @@ use super::answer_budget::check_names;
 use super::{Context, answer};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: AlterReplicaLogDirsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: AlterReplicaLogDirsRequest = or_close!(request.decode());
     let topics = || body.dirs.iter().flat_map(|dir| &dir.topics);
-    if let Err(close) = check_names(&context.limits, topics().map(|topic| 1 + topic.partitions.len()).sum()) {
-        return close;
-    }
+    or_close!(check_names(
+        &context.limits,
+        topics().map(|topic| 1 + topic.partitions.len()).sum()
+    ));
     if context.node.log_dirs().len() == 1 {
         return alter(&context.node, &request, &body);
     }

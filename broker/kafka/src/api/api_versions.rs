@@ -31,10 +31,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             .map(|response| response.failed(true))
             .into();
     }
-    let body: ApiVersionsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ApiVersionsRequest = or_close!(request.decode());
     if header.api_version >= 3 {
         let (name, version) = (&*body.client_software_name, &*body.client_software_version);
         if !is_software_name(name) || !is_software_name(version) {

@@ -77,10 +77,7 @@ pub(super) fn propose<R>(
             if let Some(repeated) = context.node.may_say("a change of the metadata", &error) {
                 tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot append a change to the metadata log");
             }
-            Err(ApiError {
-                error: errors::of_metadata(&error),
-                message: Some(error.to_string()),
-            })
+            Err(ApiError::new(errors::of_metadata(&error), error.to_string()))
         }
     };
     let response = response.expect("a proposal is always decided, whether it can be appended or not");
@@ -112,10 +109,7 @@ impl<R> Change<R> {
         let waiting = in_force(node, end, &self.made);
         let result = tokio::time::timeout(within, waiting).await.unwrap_or_else(|_| {
             let message = "Timed out waiting for the metadata change. It may still be applied.".to_owned();
-            Err(ApiError {
-                error: ResponseError::RequestTimedOut,
-                message: Some(message),
-            })
+            Err(ApiError::new(ResponseError::RequestTimedOut, message))
         });
         (self.response, result)
     }
@@ -180,10 +174,10 @@ pub(super) async fn committed(node: &Node, end: BatchEnd) -> Result<(), ApiError
                 "The controller changed, and the metadata change was not applied. Retry the request.".to_owned(),
             ),
         }),
-        Ok(Committed::Unknown) => Err(ApiError {
-            error: ResponseError::RequestTimedOut,
-            message: Some("A controller election is in progress. The metadata change may still be applied.".to_owned()),
-        }),
+        Ok(Committed::Unknown) => Err(ApiError::new(
+            ResponseError::RequestTimedOut,
+            "A controller election is in progress. The metadata change may still be applied.",
+        )),
         Ok(Committed::Never) | Err(_) => Err(storage_error(
             "The metadata log is offline. Run `weir cluster health` for the cause and the remedy.".to_owned(),
         )),
@@ -191,10 +185,7 @@ pub(super) async fn committed(node: &Node, end: BatchEnd) -> Result<(), ApiError
 }
 
 fn storage_error(message: String) -> ApiError {
-    ApiError {
-        error: ResponseError::KafkaStorageError,
-        message: Some(message),
-    }
+    ApiError::new(ResponseError::KafkaStorageError, message)
 }
 
 /// What is answered for all that a request with a negative timeout asks for, before anything is decided: its time is over

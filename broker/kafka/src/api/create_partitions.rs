@@ -14,10 +14,7 @@ use super::{Context, answer};
 use crate::controller::decide::create_partitions;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let mut body: CreatePartitionsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body: CreatePartitionsRequest = or_close!(request.decode());
     if let Some(error) = late(body.timeout_ms) {
         let failed = |topic: &CreatePartitionsTopic| {
             CreatePartitionsTopicResult::default()

@@ -21,10 +21,7 @@ use super::{Context, answer};
 use crate::controller::decide::{ApiError, create_topics};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let mut body: CreateTopicsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body: CreateTopicsRequest = or_close!(request.decode());
     if let Some(error) = late(body.timeout_ms) {
         let named = |topic: &CreatableTopic| CreatableTopicResult::default().with_name(topic.name.clone());
         let mut response = CreateTopicsResponse::default().with_topics(body.topics.iter().map(named).collect());

@@ -35,13 +35,8 @@ use crate::controller::decide::{NewToken, TokenChange, change_token, create_toke
 const NEVER: i64 = -1;
 
 pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: CreateDelegationTokenRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.renewers.len()) {
-        return close;
-    }
+    let body: CreateDelegationTokenRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.renewers.len()));
     let requester = request.connection.identity().principal.clone();
     let other = body.owner_principal_name.as_deref().filter(|name| !name.is_empty());
     let other = other.map(|name| principal(body.owner_principal_type.as_deref().unwrap_or_default(), name));
@@ -117,10 +112,7 @@ fn created(
 }
 
 pub(super) fn renew(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: RenewDelegationTokenRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: RenewDelegationTokenRequest = or_close!(request.decode());
     change(
         context,
         request,
@@ -135,10 +127,7 @@ pub(super) fn renew(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 pub(super) fn expire(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ExpireDelegationTokenRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ExpireDelegationTokenRequest = or_close!(request.decode());
     change(
         context,
         request,
@@ -199,13 +188,8 @@ async fn find(context: &Context, config: TokenConfig, hmac: Bytes) -> Result<Str
 }
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeDelegationTokenRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.owners.as_ref().map_or(0, Vec::len)) {
-        return close;
-    }
+    let body: DescribeDelegationTokenRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.owners.as_ref().map_or(0, Vec::len)));
     let response = DescribeDelegationTokenResponse::default();
     let config = match may_ask(&request).and_then(|()| settings(context)) {
         Ok(config) => config,

@@ -17,13 +17,8 @@ use super::group_answer::{detached, encode, received};
 use super::share_groups::change_offsets;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DeleteGroupsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.groups_names.len()) {
-        return close;
-    }
+    let body: DeleteGroupsRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.groups_names.len()));
     // Kafka answers each group once (`GroupCoordinatorService.deleteGroups` gathers them in a set).
     let groups: BTreeSet<GroupId> = body.groups_names.into_iter().collect();
     let mut results = Vec::with_capacity(groups.len());

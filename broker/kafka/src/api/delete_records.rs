@@ -32,14 +32,9 @@ const FLUSH_WAIT: Duration = Duration::from_millis(2);
 type Results = Vec<Option<Result<i64, ResponseError>>>;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DeleteRecordsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DeleteRecordsRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     let asked = asked(&body);
     let mut found = Vec::with_capacity(asked.len());
     for of_topic in asked.chunk_by(|one, next| one.0 == next.0) {

@@ -16,10 +16,7 @@ use super::{Context, answer};
 use crate::controller::decide::{ApiError, delete_topics};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let mut body: DeleteTopicsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body: DeleteTopicsRequest = or_close!(request.decode());
     let version = request.header.api_version;
     if let Some(error) = late(body.timeout_ms) {
         let response = all_failed(&body, &error);

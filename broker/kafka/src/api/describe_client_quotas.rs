@@ -12,10 +12,7 @@ use crate::controller::describe::describe_client_quotas;
 const FEW: usize = 100;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeClientQuotasRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeClientQuotasRequest = or_close!(request.decode());
     let quotas = context.node.image().client_quotas().clone();
     let is_small = quotas.len() <= FEW;
     let build = move || {

@@ -9,10 +9,7 @@ use super::{Context, answer, view};
 use crate::controller::describe::describe_cluster;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeClusterRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeClusterRequest = or_close!(request.decode());
     let mut response = view::describe(context, &request, |view| describe_cluster(view, &body));
     if body.include_cluster_authorized_operations && response.error_code == 0 {
         response.cluster_authorized_operations = context.gate(&request).cluster_operations();

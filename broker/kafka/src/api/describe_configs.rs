@@ -43,15 +43,10 @@ const FIRST_FLEXIBLE: i16 = 4;
 const LOGGER_SOURCE: i8 = 6;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeConfigsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeConfigsRequest = or_close!(request.decode());
     let keys = |resource: &DescribeConfigsResource| resource.configuration_keys.as_ref().map_or(0, Vec::len);
     let count = body.resources.iter().map(|resource| 1 + keys(resource)).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     if body.resources.len() <= AT_ONCE {
         return respond(context, &request, &body);
     }

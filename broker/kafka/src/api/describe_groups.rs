@@ -21,10 +21,7 @@ const AUTHORIZED_OPERATIONS_VERSION: i16 = 3;
 const ERROR_MESSAGE_VERSION: i16 = 6;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeGroupsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeGroupsRequest = or_close!(request.decode());
     let version = request.header.api_version;
     let gate = context.gate(&request);
     let describe = |group_id: &GroupId| gate.group(group_id).and_then(|()| describe(context, group_id, version));
@@ -39,10 +36,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let in_memory = size_of::<DescribedGroup>() + group.members.len() * size_of::<DescribedGroupMember>();
         in_memory + encoded_len(group, version)
     };
-    let mut groups = match describe_each(context, &body.groups, describe, refused, bytes) {
-        Ok(groups) => groups,
-        Err(close) => return close,
-    };
+    let mut groups = or_close!(describe_each(context, &body.groups, describe, refused, bytes));
     if version >= AUTHORIZED_OPERATIONS_VERSION && body.include_authorized_operations {
         let described = groups.iter_mut().filter(|group| group.error_code == 0);
         described.for_each(|group| group.authorized_operations = gate.operations(ResourceType::Group, &group.group_id));

@@ -29,10 +29,7 @@ use super::answer_budget::check_names;
 const LOG_TARGET: &str = "broker::api::describe_log_dirs";
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body = match describe_log_dirs::decode(&request.body, request.header.api_version) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body = or_close!(describe_log_dirs::decode(&request.body, request.header.api_version));
     // Whoever asks may do so because the disk does not answer.
     let context = context.clone();
     Outcome::large(move || answer(&context, &request, &body))
@@ -45,9 +42,7 @@ fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -
         .flatten()
         .map(|topic| 1 + topic.partitions.len())
         .sum();
-    if let Err(close) = check_names(&context.limits, named) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, named));
     let mut asked: Option<BTreeMap<&str, BTreeSet<i32>>> = None;
     for topic in body.topics.iter().flatten() {
         let partitions = asked.get_or_insert_default().entry(topic.topic.as_str()).or_default();

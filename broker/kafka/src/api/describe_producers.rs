@@ -22,14 +22,9 @@ use crate::controller::decide::ApiError;
 const NO_OFFSET: i64 = -1;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeProducersRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeProducersRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partition_indexes.len()).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     let mut budget = AnswerBudget::new(&context.limits);
     let topics = body.topics.iter().map(|topic| {
         let error = check_topic(context, &request, &topic.name).err();

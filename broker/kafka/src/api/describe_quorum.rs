@@ -18,14 +18,9 @@ use super::answer_budget::check_names;
 use super::{Context, answer};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeQuorumRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeQuorumRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     let is_metadata = matches!(
         body.topics.as_slice(),
         [topic] if *topic.topic_name == *METADATA_TOPIC && matches!(topic.partitions.as_slice(), [one] if one.partition_index == 0)

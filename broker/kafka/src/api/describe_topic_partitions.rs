@@ -13,10 +13,7 @@ use super::{Context, answer, view};
 use crate::controller::describe::describe_some_topic_partitions;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeTopicPartitionsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeTopicPartitionsRequest = or_close!(request.decode());
     let limit = context.config.load().network.max_request_partition_size_limit;
     let limit = i32::try_from(limit).unwrap_or(i32::MAX);
     let (gate, mut refused) = (context.gate(&request), Vec::new());

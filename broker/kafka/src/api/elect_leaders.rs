@@ -22,14 +22,12 @@ const ERROR_CODE_FROM: i16 = 1;
 const ASKED_EACH: Duration = Duration::from_millis(500);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ElectLeadersRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ElectLeadersRequest = or_close!(request.decode());
     let topics = body.topic_partitions.iter().flatten();
-    if let Err(close) = check_names(&context.limits, topics.map(|topic| 1 + topic.partitions.len()).sum()) {
-        return close;
-    }
+    or_close!(check_names(
+        &context.limits,
+        topics.map(|topic| 1 + topic.partitions.len()).sum()
+    ));
     if body.unknown_tagged_fields.contains_key(&client::admin::SURVIVOR_TAG) {
         return super::forward::forward(context, request, recover::handle);
     }

@@ -70,10 +70,7 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
-    let mut body: FetchRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body: FetchRequest = or_close!(request.decode());
     let Some(isolation) = isolation_of(body.isolation_level) else {
         return refuse(&request.header, &body, ResponseError::UnknownServerError);
     };

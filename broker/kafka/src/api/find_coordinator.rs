@@ -51,19 +51,14 @@ struct Refusal {
 }
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: FindCoordinatorRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: FindCoordinatorRequest = or_close!(request.decode());
     let is_batched = request.header.api_version >= BATCHED_VERSION;
     let keys = if is_batched {
         body.coordinator_keys
     } else {
         vec![body.key]
     };
-    if let Err(close) = check_names(&context.limits, keys.len()) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, keys.len()));
     match body.key_type {
         GROUP => find(context, request, keys, |context| &context.coordinators.groups),
         TRANSACTION => find(context, request, keys, |context| &context.coordinators.transactions),

@@ -18,10 +18,7 @@ use crate::telemetry::ClientIdentity;
 const COMPRESSION: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: GetTelemetrySubscriptionsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: GetTelemetrySubscriptionsRequest = or_close!(request.decode());
     let client = identity(&request);
     let now_ms = context.node.clock().monotonic_ms();
     let telemetry = &context.telemetry;

@@ -11,10 +11,7 @@ use super::Context;
 use super::group_answer::{check_group_id, detached, respond};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: HeartbeatRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: HeartbeatRequest = or_close!(request.decode());
     let answer = context
         .gate(&request)
         .group(&body.group_id)

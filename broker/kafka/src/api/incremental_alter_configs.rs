@@ -40,14 +40,9 @@ const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let mut body: IncrementalAlterConfigsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body: IncrementalAlterConfigsRequest = or_close!(request.decode());
     let count = body.resources.iter().map(|resource| 1 + resource.configs.len()).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     let order = Order::of(&body);
     let mut answered = take_refused(context, &request, &mut body);
     let (loggers, resources): (Vec<_>, Vec<_>) = std::mem::take(&mut body.resources)

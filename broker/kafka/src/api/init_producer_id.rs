@@ -35,10 +35,7 @@ const FENCED_VERSION: i16 = 4;
 const SIZE_BYTES: usize = 4;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: InitProducerIdRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: InitProducerIdRequest = or_close!(request.decode());
     let gate = context.gate(&request);
     let allowed = match &body.transactional_id {
         Some(id) => gate.transactional_id(id),

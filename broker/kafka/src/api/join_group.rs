@@ -18,10 +18,7 @@ use super::group_members::Sender;
 const NULLABLE_PROTOCOL_VERSION: i16 = 7;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: JoinGroupRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: JoinGroupRequest = or_close!(request.decode());
     let (sender, version) = (Sender::of(&request), request.header.api_version);
     let answer = context
         .gate(&request)

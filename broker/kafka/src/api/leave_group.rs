@@ -10,10 +10,7 @@ use super::Context;
 use super::group_answer::{check_group_id, detached, respond};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: LeaveGroupRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: LeaveGroupRequest = or_close!(request.decode());
     let version = request.header.api_version;
     let answer = context
         .gate(&request)

@@ -9,10 +9,7 @@ use super::{Context, answer};
 use crate::controller::describe::list_config_resources;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ListConfigResourcesRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ListConfigResourcesRequest = or_close!(request.decode());
     let response = list_config_resources(&context.node.image(), &body, request.header.api_version);
     answer(&request, &response, response.error_code != 0)
 }

@@ -12,10 +12,7 @@ use super::Context;
 use super::group_answer::encode;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ListGroupsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ListGroupsRequest = or_close!(request.decode());
     let mut response = ListGroupsResponse::default();
     for coordinator in context.coordinators.groups.all() {
         match coordinator.read(|shard| shard.list_groups(&body.states_filter, &body.types_filter)) {

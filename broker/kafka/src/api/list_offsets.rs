@@ -45,10 +45,7 @@ const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body = match list_offsets::decode(&request.body, request.header.api_version) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body = or_close!(list_offsets::decode(&request.body, request.header.api_version));
     let (beginning, unsynced) = (beginning(context, &body), unsynced(context, &body));
     // A look-up by time reads from the disk: not on the connection's task.
     let by_time = asked(&body).any(|(_, asked)| needs_reading(asked));

@@ -9,10 +9,7 @@ use super::{Context, answer};
 use crate::controller::describe::list_partition_reassignments;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ListPartitionReassignmentsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ListPartitionReassignmentsRequest = or_close!(request.decode());
     let response = list_partition_reassignments(&context.node.image(), &body);
     answer(&request, &response, false)
 }

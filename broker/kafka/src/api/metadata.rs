@@ -30,10 +30,7 @@ const LOG_TARGET: &str = "broker::api::metadata";
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: MetadataRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: MetadataRequest = or_close!(request.decode());
     let version = request.header.api_version;
     if has_foreign_null(&body, version) {
         return Outcome::Close("the Metadata request has a null field that its version does not allow".into());

@@ -7,6 +7,16 @@
 //! To add an API: a file `api/<name>.rs` with `pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome`,
 //! its `mod` line, its line in [`HANDLERS`], and its row in the table of [`guard`], without which it is not served.
 
+/// Like `?` for a handler: unwraps a decoded request or a passed check, or returns the [`Outcome`] that closes the connection.
+macro_rules! or_close {
+    ($result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(error) => return error.into(),
+        }
+    };
+}
+
 mod acls;
 mod alter_client_quotas;
 mod alter_configs;

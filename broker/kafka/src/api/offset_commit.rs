@@ -27,10 +27,7 @@ const TOPIC_ID_VERSION: i16 = 10;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
-    let mut body = match offset_commit::decode(&request.body, version) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body = or_close!(offset_commit::decode(&request.body, version));
     let header = detached(&request.header);
     let gate = context.gate(&request);
     let allowed = gate.group(&body.group_id).map(|()| gate);

@@ -17,14 +17,9 @@ use super::answer_budget::check_names;
 use super::group_answer::{check_group_id, detached, respond};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let mut body: OffsetDeleteRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body: OffsetDeleteRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     let gate = context.gate(&request);
     let allowed = gate.group(&body.group_id);
     let refused = take_unknown(&mut body, &context.node.image(), |name| {

@@ -54,19 +54,14 @@ struct Asked {
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
-    let body = match offset_fetch::decode(&request.body, version) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body = or_close!(offset_fetch::decode(&request.body, version));
     let require_stable = body.require_stable;
     let groups = if version >= GROUPS_VERSION {
         body.groups
     } else {
         vec![single_group(body)]
     };
-    if let Err(close) = check_names(&context.limits, groups.len()) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, groups.len()));
     let image = context.node.image();
     let mut budget = AnswerBudget::new(&context.limits);
     let gate = context.gate(&request);

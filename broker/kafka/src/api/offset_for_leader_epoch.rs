@@ -29,10 +29,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 fn answer(context: &Context, request: &Request) -> Outcome {
-    let body: OffsetForLeaderEpochRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: OffsetForLeaderEpochRequest = or_close!(request.decode());
     let mut response = OffsetForLeaderEpochResponse::default();
     let (mut failed, mut refused) = (false, Vec::new());
     for topic in &body.topics {

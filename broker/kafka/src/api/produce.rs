@@ -51,10 +51,7 @@ const ZSTD_FROM: i16 = 7;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
-    let mut body = match produce::decode(&request.body, version) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let mut body = or_close!(produce::decode(&request.body, version));
     if body.acks == AT_END && request.connection.identity().is_node() {
         return at_end::handle(context.clone(), request.header, body);
     }

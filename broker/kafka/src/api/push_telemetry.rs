@@ -15,10 +15,7 @@ use super::{Context, answer};
 use crate::telemetry::Push;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: PushTelemetryRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: PushTelemetryRequest = or_close!(request.decode());
     let client = identity(&request);
     let now_ms = context.node.clock().monotonic_ms();
     let max_bytes = context.config.load().network.telemetry_max_bytes;

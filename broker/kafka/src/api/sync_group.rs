@@ -17,10 +17,7 @@ use super::group_answer::{check_group_id, respond_detached};
 const NAMED_PROTOCOL_VERSION: i16 = 5;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: SyncGroupRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: SyncGroupRequest = or_close!(request.decode());
     let is_named = body.protocol_type.is_some() && body.protocol_name.is_some();
     let answer = if request.header.api_version >= NAMED_PROTOCOL_VERSION && !is_named {
         Err(ResponseError::InconsistentGroupProtocol)

@@ -13,10 +13,7 @@ use super::{Context, answer};
 use crate::controller::decide::{ApiError, Decision};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: UnregisterBrokerRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: UnregisterBrokerRequest = or_close!(request.decode());
     let node_id = body.broker_id.0;
     let refusal = context.node.refuses_to_give_up(node_id);
     let change = propose(context, &request, |decide| match refusal {

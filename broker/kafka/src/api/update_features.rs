@@ -12,13 +12,8 @@ use super::{Context, answer};
 use crate::controller::decide::{refuse_features, update_features};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: UpdateFeaturesRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.feature_updates.len()) {
-        return close;
-    }
+    let body: UpdateFeaturesRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.feature_updates.len()));
     let version = request.header.api_version;
     let change = propose(context, &request, |decide| {
         let asked = body.feature_updates.iter().filter(|it| *it.feature == *WEIR_VERSION);

@@ -20,13 +20,8 @@ use crate::controller::decide::{ApiError, add_first_user, alter_users};
 use crate::controller::describe::describe_users;
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeUserScramCredentialsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.users.as_ref().map_or(0, Vec::len)) {
-        return close;
-    }
+    let body: DescribeUserScramCredentialsRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.users.as_ref().map_or(0, Vec::len)));
     let context = context.clone();
     Outcome::large(move || {
         let response = describe_users(&context.node.image(), &body);
@@ -36,13 +31,11 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: AlterUserScramCredentialsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.deletions.len() + body.upsertions.len()) {
-        return close;
-    }
+    let body: AlterUserScramCredentialsRequest = or_close!(request.decode());
+    or_close!(check_names(
+        &context.limits,
+        body.deletions.len() + body.upsertions.len()
+    ));
     let config = context.config.load_full();
     let change = propose(context, &request, |decide| {
         match request.connection.identity().is_node() {

@@ -16,10 +16,7 @@ use crate::api::group_answer::encode;
 use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, look_at};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ConsumerGroupDescribeRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ConsumerGroupDescribeRequest = or_close!(request.decode());
     let is_on = check_protocol(context).map_err(ResponseError::from);
     let gate = context.gate(&request);
     let describe = |id: &GroupId| {
@@ -37,10 +34,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let in_memory = size_of::<DescribedGroup>() + group.members.len() * size_of::<Member>();
         in_memory + 2 * encoded_len(group, request.header.api_version)
     };
-    let mut groups = match describe_each(context, &body.group_ids, describe, refused, bytes) {
-        Ok(groups) => groups,
-        Err(close) => return close,
-    };
+    let mut groups = or_close!(describe_each(context, &body.group_ids, describe, refused, bytes));
     for group in &mut groups {
         let assigned = group
             .members

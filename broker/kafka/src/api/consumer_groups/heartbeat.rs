@@ -19,10 +19,7 @@ use crate::api::group_answer::{detached, encode, respond};
 use crate::api::group_members::{Sender, heartbeat_response};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ConsumerGroupHeartbeatRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ConsumerGroupHeartbeatRequest = or_close!(request.decode());
     let sender = Sender::of(&request);
     let check = |()| {
         let gate = context.gate(&request);

@@ -20,10 +20,7 @@ use crate::api::changes::{DEFAULT_TIMEOUT, propose};
 use crate::controller::decide::{ApiError, Decision};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ElectLeadersRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ElectLeadersRequest = or_close!(request.decode());
     let refused = |code| ElectLeadersResponse::default().with_error_code(code);
     let count: usize = body
         .topic_partitions

@@ -18,10 +18,7 @@ use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, look_at};
 const BYTES_PER_SENT: usize = 6;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: StreamsGroupDescribeRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: StreamsGroupDescribeRequest = or_close!(request.decode());
     let is_on = check_protocol(context).map_err(ResponseError::from);
     let gate = context.gate(&request);
     let describe = |id: &Arc<str>| {
@@ -33,10 +30,13 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let in_memory = size_of::<DescribedGroup>() + group.members.len() * size_of::<DescribedMember>();
         in_memory + BYTES_PER_SENT * group.size()
     };
-    let mut groups = match describe_each(context, &body.group_ids, describe, DescribedGroup::refused, bytes) {
-        Ok(groups) => groups,
-        Err(close) => return close,
-    };
+    let mut groups = or_close!(describe_each(
+        context,
+        &body.group_ids,
+        describe,
+        DescribedGroup::refused,
+        bytes
+    ));
     for group in &mut groups {
         let parts = group.topology.iter().flat_map(|it| &it.subtopologies).flatten();
         let topics = parts.flat_map(|it| {

@@ -15,10 +15,7 @@ use crate::api::group_answer::{encode, respond_detached};
 use crate::api::group_members::{Sender, heartbeat_response};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: StreamsGroupHeartbeatRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: StreamsGroupHeartbeatRequest = or_close!(request.decode());
     let sender = Sender::of(&request);
     let check = |()| {
         let gate = context.gate(&request);

@@ -17,7 +17,7 @@ use node::metadata::record::{ClientQuotaRecord, EntityPart, Record};
 use security::quota::Kind;
 use weir_network::quotas::entity_of;
 
-use super::{ApiError, Decision};
+use super::{ApiError, Decision, occurrences};
 
 /// The most entities that have quotas.
 const MAX_ENTITIES: usize = 50_000;
@@ -27,10 +27,7 @@ const MAX_NAME_BYTES: usize = 1024;
 /// Decides an AlterClientQuotas request.
 pub fn alter_client_quotas(image: &Image, request: &AlterClientQuotasRequest) -> Decision<AlterClientQuotasResponse> {
     let entities: Vec<Vec<EntityPart>> = request.entries.iter().map(parts_of).collect();
-    let mut counts: BTreeMap<&[EntityPart], usize> = BTreeMap::new();
-    for parts in &entities {
-        *counts.entry(parts).or_default() += 1;
-    }
+    let mut counts = occurrences(entities.iter().map(Vec::as_slice));
     let (mut records, mut results) = (Vec::new(), Vec::new());
     let mut room = MAX_ENTITIES.saturating_sub(image.client_quotas().len());
     for (parts, entry) in entities.iter().zip(&request.entries) {

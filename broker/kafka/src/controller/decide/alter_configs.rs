@@ -4,7 +4,7 @@
 //! Each resource is changed whole or not at all; all that are changed are changed in one batch. Broker loggers (type 8)
 //! are not kept in the metadata: the request's handler answers them itself and does not pass them on.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource as LegacyResource;
@@ -20,7 +20,7 @@ use node::metadata::image::{Overrides, ResourceType};
 use node::metadata::record::{MAX_STRING_LEN, Record};
 use node::metadata::topic_name::validate_topic_name;
 
-use super::{ApiError, Context, Decision};
+use super::{ApiError, Context, Decision, occurrences};
 
 const BROKER: i8 = ResourceType::Broker as i8;
 /// The code of the operation that needs no value.
@@ -56,46 +56,51 @@ pub fn incremental_alter_configs(
     context: &Context<'_>,
     request: &IncrementalAlterConfigsRequest,
 ) -> Decision<IncrementalAlterConfigsResponse> {
-    let mut counts: BTreeMap<(i8, &str), usize> = BTreeMap::new();
-    for resource in &request.resources {
-        *counts
-            .entry((resource.resource_type, &resource.resource_name))
-            .or_default() += 1;
-    }
-    let mut room = ConfigRoom::new(&context.plain());
-    let mut records = Vec::new();
-    let mut responses = Vec::with_capacity(request.resources.len());
-    for resource in &request.resources {
-        let result = if counts[&(resource.resource_type, resource.resource_name.as_str())] > 1 {
-            Err(ApiError::invalid_request("Each resource may be named at most once."))
-        } else {
-            alter_resource(context, &mut room, resource)
-        };
-        let error = match result {
-            Ok(changes) => {
-                records.extend(changes);
-                None
-            }
-            Err(error) => Some(error),
-        };
-        responses.push(answer(resource, error));
-    }
-    if records.len() > MAX_RECORDS_PER_OPERATION {
-        let error = ApiError::too_many_records();
-        responses = request
-            .resources
-            .iter()
-            .map(|resource| answer(resource, Some(error.clone())))
-            .collect();
-        records.clear();
-    }
-    if request.validate_only {
-        records.clear();
-    }
+    let (records, errors) = decide_each(
+        context,
+        &request.resources,
+        request.validate_only,
+        |it| (it.resource_type, it.resource_name.as_str()),
+        alter_resource,
+    );
+    let responses = request
+        .resources
+        .iter()
+        .zip(errors)
+        .map(|(resource, error)| answer(resource, error));
     Decision {
         records,
-        response: IncrementalAlterConfigsResponse::default().with_responses(responses),
+        response: IncrementalAlterConfigsResponse::default().with_responses(responses.collect()),
     }
+}
+
+/// Decides each resource with `alter`. Returns the records to append, and each resource's error in request order.
+fn decide_each<R>(
+    context: &Context<'_>,
+    resources: &[R],
+    validate_only: bool,
+    key: fn(&R) -> (i8, &str),
+    alter: fn(&Context<'_>, &mut ConfigRoom, &R) -> Result<Vec<Record>, ApiError>,
+) -> (Vec<Record>, Vec<Option<ApiError>>) {
+    let counts = occurrences(resources.iter().map(key));
+    let mut room = ConfigRoom::new(&context.plain());
+    let mut records = Vec::new();
+    let mut errors = Vec::with_capacity(resources.len());
+    for resource in resources {
+        let result = match counts[&key(resource)] {
+            1 => alter(context, &mut room, resource),
+            _ => Err(ApiError::invalid_request("Each resource may be named at most once.")),
+        };
+        errors.push(result.map(|changes| records.extend(changes)).err());
+    }
+    if records.len() > MAX_RECORDS_PER_OPERATION {
+        errors.fill(Some(ApiError::too_many_records()));
+        records.clear();
+    }
+    if validate_only {
+        records.clear();
+    }
+    (records, errors)
 }
 
 /// The records that change one resource: one for each property whose value becomes another.
@@ -121,29 +126,13 @@ fn alter_resource(
 /// Decides an AlterConfigs request: what a resource is given is all that it has from then on. One answer for each
 /// resource, in the request's order.
 pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> Decision<AlterConfigsResponse> {
-    let mut counts: BTreeMap<(i8, &str), usize> = BTreeMap::new();
-    for resource in &request.resources {
-        *counts
-            .entry((resource.resource_type, &resource.resource_name))
-            .or_default() += 1;
-    }
-    let mut room = ConfigRoom::new(&context.plain());
-    let mut records = Vec::new();
-    let mut errors = Vec::with_capacity(request.resources.len());
-    for resource in &request.resources {
-        let result = match counts[&(resource.resource_type, resource.resource_name.as_str())] {
-            1 => replace_resource(context, &mut room, resource),
-            _ => Err(ApiError::invalid_request("Each resource may be named at most once.")),
-        };
-        errors.push(result.map(|changes| records.extend(changes)).err());
-    }
-    if records.len() > MAX_RECORDS_PER_OPERATION {
-        errors.fill(Some(ApiError::too_many_records()));
-        records.clear();
-    }
-    if request.validate_only {
-        records.clear();
-    }
+    let (records, errors) = decide_each(
+        context,
+        &request.resources,
+        request.validate_only,
+        |it| (it.resource_type, it.resource_name.as_str()),
+        replace_resource,
+    );
     let answers = request.resources.iter().zip(errors).map(|(resource, error)| {
         LegacyResponse::default()
             .with_resource_type(resource.resource_type)

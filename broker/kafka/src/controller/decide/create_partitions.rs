@@ -1,6 +1,6 @@
 //! CreatePartitions (api key 37), versions 0 to 3.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -14,17 +14,14 @@ use node::metadata::decide::{
 use node::metadata::record::Record;
 use node::metadata::topic_name::is_internal_topic;
 
-use super::{ApiError, Context, Decision};
+use super::{ApiError, Context, Decision, occurrences};
 
 /// Decides a CreatePartitions request. A topic that is named twice is refused once.
 pub fn create_partitions(
     context: &Context<'_>,
     request: &CreatePartitionsRequest,
 ) -> Decision<CreatePartitionsResponse> {
-    let mut counts: BTreeMap<&TopicName, usize> = BTreeMap::new();
-    for topic in &request.topics {
-        *counts.entry(&topic.name).or_default() += 1;
-    }
+    let counts = occurrences(request.topics.iter().map(|topic| &topic.name));
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(counts.len());
     let mut answered = BTreeSet::new();
@@ -33,9 +30,7 @@ pub fn create_partitions(
             continue;
         }
         let result = if counts[&topic.name] > 1 {
-            Err(ApiError::invalid_request(
-                "Duplicate topic name: the request names this topic more than once.",
-            ))
+            Err(ApiError::duplicate_topic())
         } else {
             add_partitions(context, topic, &mut records)
         };

@@ -4,7 +4,7 @@
 //! their error. As in Kafka, a request for too many partitions or records fails as a whole (44), a name given twice is
 //! refused once (42), and only validating gives the same answer without the records, topic ids included.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -18,7 +18,7 @@ use node::metadata::decide::{
 use node::metadata::image::Overrides;
 use uuid::Uuid;
 
-use super::{ApiError, Context, Decision};
+use super::{ApiError, Context, Decision, occurrences};
 
 /// Decides a CreateTopics request. `new_topic_id` gives random ids.
 pub fn create_topics(
@@ -26,10 +26,7 @@ pub fn create_topics(
     request: &CreateTopicsRequest,
     new_topic_id: &mut dyn FnMut() -> Uuid,
 ) -> Decision<CreateTopicsResponse> {
-    let mut counts: BTreeMap<&TopicName, usize> = BTreeMap::new();
-    for topic in &request.topics {
-        *counts.entry(&topic.name).or_default() += 1;
-    }
+    let counts = occurrences(request.topics.iter().map(|topic| &topic.name));
     let mut ids = TopicIds::new(context.image, new_topic_id);
     let mut records = Vec::new();
     let mut room = ConfigRoom::new(&context.plain());
@@ -44,9 +41,7 @@ pub fn create_topics(
         let result = if too_large {
             Err(too_many_partitions().into())
         } else if counts[&topic.name] > 1 {
-            Err(ApiError::invalid_request(
-                "Duplicate topic name: the request names this topic more than once.",
-            ))
+            Err(ApiError::duplicate_topic())
         } else {
             create(context, topic, partitions, &mut room, &mut ids)
         };

@@ -3,7 +3,7 @@
 //! Versions 1 to 5 name topics; version 6 gives a name or an id for each. The brokers' own topics may be deleted, as
 //! in Kafka, but for the one that Kafka lacks. Answers come in the order of the request, one for each topic, as it is named (Kafka shuffles them).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -14,7 +14,7 @@ use node::metadata::decide::{MAX_RECORDS_PER_OPERATION, Refusal, delete_topic};
 use node::metadata::image::Topic;
 use node::metadata::topic_name::TABLE_COMMITS_TOPIC;
 
-use super::{ApiError, Context, Decision};
+use super::{ApiError, Context, Decision, occurrences};
 
 /// One way in which a request names a topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,10 +32,7 @@ pub fn delete_topics(
     version: i16,
 ) -> Decision<DeleteTopicsResponse> {
     let named = topics_of(request);
-    let mut counts: BTreeMap<&Named, usize> = BTreeMap::new();
-    for topic in &named {
-        *counts.entry(topic).or_default() += 1;
-    }
+    let counts = occurrences(&named);
     let named_twice = named_by_name_and_id(context, &named);
 
     let mut records = Vec::new();
@@ -54,9 +51,7 @@ pub fn delete_topics(
         let result = if !context.settings.delete_topic_enable {
             Err(deletion_disabled(version))
         } else if counts[topic] > 1 && !is_malformed {
-            Err(ApiError::invalid_request(
-                "Duplicate topic name: the request names this topic more than once.",
-            ))
+            Err(ApiError::duplicate_topic())
         } else {
             existing(context, topic, &named_twice).and_then(|existing| match &*existing.name == TABLE_COMMITS_TOPIC {
                 true => Err(ApiError::invalid_request(

@@ -24,6 +24,8 @@ mod users;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::decide::{self, Refusal, RefusalKind, Settings, too_many_records};
@@ -98,6 +100,10 @@ impl ApiError {
         Self::new(ResponseError::InvalidRequest, message)
     }
 
+    fn duplicate_topic() -> Self {
+        Self::invalid_request("Duplicate topic name: the request names this topic more than once.")
+    }
+
     fn too_many_records() -> Self {
         too_many_records().into()
     }
@@ -119,4 +125,13 @@ impl From<Refusal> for ApiError {
         };
         ApiError::new(error, refusal.message)
     }
+}
+
+/// How often each key occurs in a request.
+fn occurrences<K: Ord>(keys: impl IntoIterator<Item = K>) -> BTreeMap<K, usize> {
+    let mut counts = BTreeMap::new();
+    for key in keys {
+        *counts.entry(key).or_default() += 1;
+    }
+    counts
 }

@@ -63,12 +63,7 @@ fn entry((parts, values): (&[EntityPart], &QuotaValues)) -> EntryData {
 }
 
 fn check(components: &[ComponentData]) -> Result<(), ApiError> {
-    let invalid = |message: String| {
-        Err(ApiError {
-            error: ResponseError::InvalidRequest,
-            message: Some(message),
-        })
-    };
+    let invalid = |message: String| Err(ApiError::new(ResponseError::InvalidRequest, message));
     let mut types = BTreeSet::new();
     for component in components {
         let kind = component.entity_type.as_str();
@@ -79,10 +74,10 @@ fn check(components: &[ComponentData]) -> Result<(), ApiError> {
             return invalid(format!("Entity type {kind} appears more than once in the filter."));
         }
         if !ENTITY_TYPES.contains(&kind) {
-            return Err(ApiError {
-                error: ResponseError::UnsupportedVersion,
-                message: Some(format!("Unsupported entity type {kind}.")),
-            });
+            return Err(ApiError::new(
+                ResponseError::UnsupportedVersion,
+                format!("Unsupported entity type {kind}."),
+            ));
         }
         match (component.match_type, &component._match) {
             (EXACT, Some(_)) | (DEFAULT | SPECIFIED, None) => {}
