@@ -24,6 +24,9 @@ use security::Principal;
 use uuid::Uuid;
 use weir_metrics::{Limit, LimitCounters};
 
+// Released names.
+pub use {PartitionRequest as Asked, ReportedOffsets as Told};
+
 /// The epoch of a request that begins a session.
 pub const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that ends or has no session.
@@ -46,9 +49,9 @@ pub struct FetchKey {
     pub partition: i32,
 }
 
-/// What is asked of one partition.
+/// The fetch parameters for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct PartitionRequest {
     /// Which.
     pub key: FetchKey,
     /// The leader epoch that the consumer believes to be current, −1 for none.
@@ -61,9 +64,9 @@ pub struct Asked {
     pub max_bytes: i32,
 }
 
-/// What the consumer was last told of a partition.
+/// The offsets of a partition that were last sent to the consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Told {
+pub struct ReportedOffsets {
     /// The high watermark.
     pub high_watermark: i64,
     /// The log start offset.
@@ -75,7 +78,7 @@ pub struct Told {
 pub struct Session {
     /// In the order in which they are read: that of the first answer; those that give data later go to the end.
     order: Vec<FetchKey>,
-    partitions: HashMap<FetchKey, (Asked, Option<Told>)>,
+    partitions: HashMap<FetchKey, (PartitionRequest, Option<ReportedOffsets>)>,
     next_epoch: i32,
     uses_topic_ids: bool,
     last_used_ms: u64,
@@ -95,7 +98,7 @@ pub struct Fetching {
     /// Whether only changes are answered.
     pub incremental: bool,
     /// The partitions, in the order of reading.
-    pub asked: Vec<Asked>,
+    pub asked: Vec<PartitionRequest>,
 }
 
 impl Fetching {
@@ -267,7 +270,7 @@ impl FetchSessions {
 
     fn create(
         &self,
-        asked: &[Asked],
+        asked: &[PartitionRequest],
         uses_topic_ids: bool,
         now_ms: u64,
         mut new_id: impl FnMut() -> i32,
@@ -325,7 +328,7 @@ impl FetchSessions {
     }
 }
 
-fn has_few_unknown(asked: &[Asked], exists: impl Fn(&FetchKey) -> bool) -> bool {
+fn has_few_unknown(asked: &[PartitionRequest], exists: impl Fn(&FetchKey) -> bool) -> bool {
     asked.iter().filter(|asked| !exists(&asked.key)).count() <= MAX_UNKNOWN
 }
 
@@ -344,7 +347,7 @@ impl Sums {
 }
 
 impl Session {
-    fn put(&mut self, asked: Asked) {
+    fn put(&mut self, asked: PartitionRequest) {
         match self.partitions.get_mut(&asked.key) {
             Some((known, _)) => *known = asked,
             None => {
@@ -366,7 +369,7 @@ impl Session {
         }
     }
 
-    fn go_on(&mut self, request: &FetchRequest, named: Vec<Asked>, now_ms: u64) -> Vec<Asked> {
+    fn go_on(&mut self, request: &FetchRequest, named: Vec<PartitionRequest>, now_ms: u64) -> Vec<PartitionRequest> {
         self.next_epoch = if self.next_epoch == i32::MAX {
             1
         } else {
@@ -394,14 +397,14 @@ impl Session {
     }
 
     /// Whether the consumer does not know this yet.
-    pub fn is_news(&self, key: &FetchKey, told: Told) -> bool {
+    pub fn is_news(&self, key: &FetchKey, told: ReportedOffsets) -> bool {
         self.partitions.get(key).is_none_or(|(_, known)| *known != Some(told))
     }
 
     /// Remembers what the consumer is told now; `None` after an error, so that the next answer tells it in any case. A
     /// partition that gave data is read last the next time, so that none starves; but after the first answer, which only
     /// sets the order, as in Kafka.
-    pub fn tell(&mut self, answers: &[(FetchKey, Option<Told>, bool)], incremental: bool) {
+    pub fn tell(&mut self, answers: &[(FetchKey, Option<ReportedOffsets>, bool)], incremental: bool) {
         for (key, told, _) in answers {
             if let Some((_, known)) = self.partitions.get_mut(key) {
                 *known = *told;
@@ -429,11 +432,12 @@ impl Session {
 }
 
 /// The partitions that a request names, each once.
-fn asked_of(request: &FetchRequest) -> Vec<Asked> {
-    let mut asked: Vec<Asked> = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
+fn asked_of(request: &FetchRequest) -> Vec<PartitionRequest> {
+    let mut asked: Vec<PartitionRequest> =
+        Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &request.topics {
         let name = own(&topic.topic);
-        asked.extend(topic.partitions.iter().map(|partition| Asked {
+        asked.extend(topic.partitions.iter().map(|partition| PartitionRequest {
             key: FetchKey {
                 topic: name.clone(),
                 topic_id: topic.topic_id,
@@ -452,9 +456,9 @@ fn asked_of(request: &FetchRequest) -> Vec<Asked> {
 }
 
 /// Leaves of each partition what was said last, where it was named first.
-fn keep_last(asked: &mut Vec<Asked>) {
+fn keep_last(asked: &mut Vec<PartitionRequest>) {
     let mut places: HashMap<FetchKey, usize> = HashMap::with_capacity(asked.len());
-    let mut kept: Vec<Asked> = Vec::with_capacity(asked.len());
+    let mut kept: Vec<PartitionRequest> = Vec::with_capacity(asked.len());
     for asked in asked.drain(..) {
         match places.entry(asked.key.clone()) {
             Entry::Occupied(place) => kept[*place.get()] = asked,

@@ -15,8 +15,8 @@ use super::classic::member::Member;
 use super::classic::{ClassicGroup, State};
 use super::deletion::append_tombstones;
 use super::group_entry::Kind;
+use super::group_error::GroupError;
 use super::offset_delete::{live_offsets, tombstone};
-use super::refusal::Refusal;
 use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
 
@@ -34,7 +34,7 @@ impl Shard {
             let dead = || DescribedGroup::default().with_group_state(StrBytes::from_static_str(DEAD));
             let not_found = |why: &str| {
                 let message = format!("Group {} {why}.", group_id.0);
-                let (code, message) = Refusal::new(ResponseError::GroupIdNotFound, message).into_wire();
+                let (code, message) = GroupError::new(ResponseError::GroupIdNotFound, message).into_wire();
                 dead().with_error_code(code).with_error_message(message)
             };
             let described = match self.groups.get(&*group_id.0).map(|group| &group.kind) {

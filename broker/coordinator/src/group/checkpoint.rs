@@ -6,7 +6,7 @@ use std::sync::Arc;
 use storage::planted::{Bug, is_planted};
 
 use super::shard::Shard;
-use super::{pending, records};
+use super::{records, txn_offsets};
 use crate::machine::checkpoint::{self, CheckpointError};
 
 impl Shard {
@@ -54,7 +54,7 @@ impl Shard {
     }
 
     fn read_checkpoint(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError> {
-        checkpoint::read(checkpoint, |offset, key, value| match pending::split_key(key) {
+        checkpoint::read(checkpoint, |offset, key, value| match txn_offsets::split_key(key) {
             Some((producer_id, key)) => self.replay_pending(producer_id, key, Some(value), offset),
             None => self.replay(key, Some(value), offset),
         })

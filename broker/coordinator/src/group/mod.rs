@@ -12,11 +12,12 @@
 //! - What a new shard learns by replaying the committed records is what this one would write into a checkpoint.
 //!
 //! Each protocol has a folder: `classic`, `consumer`, `share`, `streams`. In the last three the coordinator assigns, and what is the same
-//! in them is in `assigned`; they rest on `stored` (records, and what a failed append takes back), `topics` and `refusal`.
+//! in them is in `assigned`; they rest on `stored` (records, and what a failed append takes back), `topics` and `group_error`.
 //! `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets, `admin` with describing, listing and deleting groups.
-//! `resolve` takes the results of appends, `load` and `checkpoint` bring a shard up.
+//! `append_results` takes the results of appends, `load` and `checkpoint` bring a shard up.
 
 mod admin;
+mod append_results;
 mod appends;
 mod assigned;
 mod checkpoint;
@@ -28,6 +29,7 @@ mod deletion;
 mod errors;
 mod expiry;
 mod group_entry;
+mod group_error;
 mod load;
 mod machine;
 mod member_memory;
@@ -37,10 +39,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_memory;
 mod offsets;
-mod pending;
 pub(crate) mod records;
-mod refusal;
-mod resolve;
 mod runtime;
 mod shard;
 mod share;
@@ -48,6 +47,7 @@ mod stored;
 mod streams;
 mod timers;
 mod topics;
+mod txn_offsets;
 
 #[cfg(test)]
 mod tests;
@@ -60,11 +60,14 @@ pub use config::GroupConfig;
 pub use config::MAX_NAME_BYTES;
 pub use consumer::{Assignor, CheckedHeartbeat, ConsumerConfig, Lookup, LookupResult};
 pub use errors::append_error;
+pub use group_error::GroupError;
 pub use member_memory::MemberMemory;
 pub use metrics::{GroupMetrics, StateCounts};
 pub use offset_memory::OffsetMemory;
-pub use refusal::Refusal;
 pub use runtime::{Client, Effect, MetadataSource, Now, Response, Token, UuidSource};
 pub use shard::Shard;
 pub use share::{CheckedShareHeartbeat, ShareGroupConfig, ShareGroupSeed, StateChange, StateOrder};
 pub use streams::{CheckedStreamsHeartbeat, StreamsConfig};
+
+// Released names.
+pub use GroupError as Refusal;

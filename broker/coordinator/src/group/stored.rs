@@ -18,8 +18,8 @@ use super::config::GroupConfig;
 use super::consumer::{self, ConsumerGroup};
 use super::errors::append_error;
 use super::group_entry::{Group, Kind};
+use super::group_error::GroupError;
 use super::records::{GroupMetadata, Part};
-use super::refusal::Refusal;
 use super::runtime::{Effect, Response, Runtime, Token};
 use super::shard::Shard;
 use super::share::{self, ShareGroup};
@@ -188,15 +188,15 @@ pub(crate) fn unstored(response: Response, error: ResponseError) -> Response {
         Response::SyncGroup(_) => Response::SyncGroup(SyncGroupResponse::default().with_error_code(code)),
         Response::Heartbeat(_) => Response::Heartbeat(HeartbeatResponse::default().with_error_code(code)),
         Response::LeaveGroup(_) => Response::LeaveGroup(LeaveGroupResponse::default().with_error_code(code)),
-        Response::ShareGroupHeartbeat(_) => Response::ShareGroupHeartbeat(Refusal::from(error).into()),
-        Response::AlterShareGroupOffsets(_) => Response::AlterShareGroupOffsets(Refusal::from(error).into()),
-        Response::DeleteShareGroupOffsets(_) => Response::DeleteShareGroupOffsets(Refusal::from(error).into()),
+        Response::ShareGroupHeartbeat(_) => Response::ShareGroupHeartbeat(GroupError::from(error).into()),
+        Response::AlterShareGroupOffsets(_) => Response::AlterShareGroupOffsets(GroupError::from(error).into()),
+        Response::DeleteShareGroupOffsets(_) => Response::DeleteShareGroupOffsets(GroupError::from(error).into()),
         Response::DeleteGroups(mut results) => {
             results.iter_mut().for_each(|result| result.error_code = code);
             Response::DeleteGroups(results)
         }
-        Response::ConsumerGroupHeartbeat(_) => Response::ConsumerGroupHeartbeat(Refusal::from(error).into()),
-        Response::StreamsGroupHeartbeat(_) => Response::StreamsGroupHeartbeat(Refusal::from(error).into()),
+        Response::ConsumerGroupHeartbeat(_) => Response::ConsumerGroupHeartbeat(GroupError::from(error).into()),
+        Response::StreamsGroupHeartbeat(_) => Response::StreamsGroupHeartbeat(GroupError::from(error).into()),
         other => unreachable!("{other:?} does not wait for a group's records"),
     }
 }

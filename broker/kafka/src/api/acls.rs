@@ -17,8 +17,8 @@ use node::metadata::image::Image;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::acls::{create_acls, delete_acls, describe_acls};
 use crate::controller::decide::{ApiError, Decision};

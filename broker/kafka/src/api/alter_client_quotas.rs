@@ -5,8 +5,8 @@ use std::sync::Arc;
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::alter_client_quotas;
 

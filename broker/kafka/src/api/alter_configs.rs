@@ -9,9 +9,9 @@ use kafka_protocol::messages::AlterConfigsRequest;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{DEFAULT_TIMEOUT, propose};
 use super::guard::words;
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::alter_configs;
 
@@ -20,13 +20,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let count = body.resources.iter().map(|resource| 1 + resource.configs.len()).sum();
     or_close!(check_names(&context.limits, count));
     let refused = context
-        .gate(&request)
-        .take_refused(&mut body.resources, |gate, resource| {
+        .authorizer(&request)
+        .take_refused(&mut body.resources, |authorizer, resource| {
             let settings = resource
                 .configs
                 .iter()
                 .map(|it| (it.name.as_str(), it.value.as_deref()));
-            gate.reconfigured((resource.resource_type, &resource.resource_name), settings)
+            authorizer.reconfigured((resource.resource_type, &resource.resource_name), settings)
         });
     let change = propose(context, &request, |decide| alter_configs(decide, &body));
     let context = context.clone();

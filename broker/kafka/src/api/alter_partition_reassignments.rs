@@ -6,8 +6,8 @@ use std::time::Duration;
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::alter_partition_reassignments;
 

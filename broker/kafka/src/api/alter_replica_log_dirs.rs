@@ -15,7 +15,7 @@ use node::dirs::MoveError;
 use storage::journal::GroupId;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
+use super::response_budget::check_names;
 use super::{Context, answer};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {

@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use weir_network::connection::{Outcome, Request};
 
-use super::changes::{late, propose, timeout_of};
+use super::metadata_change::{late, propose, timeout_of};
 use super::throttle::mutations::paid;
 use super::{Context, answer};
 use crate::controller::decide::create_partitions;
@@ -27,8 +27,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return answer(&request, &response, true);
     }
     let refused = context
-        .gate(&request)
-        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.name));
+        .authorizer(&request)
+        .take_refused(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
     let refused: BTreeMap<_, _> = refused
         .into_iter()
         .map(|(topic, error)| (topic.name, error.code()))

@@ -14,8 +14,8 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::changes::{late, propose, timeout_of};
-use super::guard::Gate;
+use super::guard::Authorizer;
+use super::metadata_change::{late, propose, timeout_of};
 use super::throttle::mutations::paid;
 use super::{Context, answer};
 use crate::controller::decide::{ApiError, create_topics};
@@ -29,8 +29,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return answer(&request, &response, true);
     }
     let refused = context
-        .gate(&request)
-        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.name));
+        .authorizer(&request)
+        .take_refused(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
     let change = propose(context, &request, |decide| {
         paid(
             context,
@@ -45,7 +45,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         if let Err(error) = result {
             fail(&mut response, &error);
         }
-        restrict(context.gate(&request), &mut response, refused);
+        restrict(context.authorizer(&request), &mut response, refused);
         for topic in &response.topics {
             context.limits.named_in(topic.error_message.as_deref());
         }
@@ -55,9 +55,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 /// Tells what a new topic has only to who may see its settings, and adds the topics that were refused, each once.
-fn restrict(gate: Gate<'_>, response: &mut CreateTopicsResponse, refused: Vec<(CreatableTopic, ResponseError)>) {
+fn restrict(
+    authorizer: Authorizer<'_>,
+    response: &mut CreateTopicsResponse,
+    refused: Vec<(CreatableTopic, ResponseError)>,
+) {
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
-        if let Err(error) = gate.quiet().as_for(ApiKey::DescribeConfigs).topic(&topic.name) {
+        if let Err(error) = authorizer.quiet().as_for(ApiKey::DescribeConfigs).topic(&topic.name) {
             (topic.num_partitions, topic.replication_factor) = (-1, -1);
             (topic.configs, topic.topic_config_error_code) = (Some(Vec::new()), error.code());
         }

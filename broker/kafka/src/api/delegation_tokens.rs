@@ -26,8 +26,8 @@ use uuid::Uuid;
 use weir_config::users::TokenConfig;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{Change, DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{Change, DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::{NewToken, TokenChange, change_token, create_token};
 
@@ -69,7 +69,7 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
 fn may_create(context: &Context, request: &Request, wanted: &NewToken) -> Result<(), ResponseError> {
     may_ask(request)?;
     if wanted.owner != wanted.requester {
-        context.gate(request).user(&wanted.owner.to_string())?;
+        context.authorizer(request).user(&wanted.owner.to_string())?;
     }
     match wanted
         .renewers
@@ -203,9 +203,9 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
                 .map(|it| principal(&it.principal_type, &it.principal_name));
             names.map(|it| it.to_string()).collect()
         });
-        let (asker, gate) = (
+        let (asker, authorizer) = (
             request.connection.identity().principal.to_string(),
-            context.gate(&request).quiet(),
+            context.authorizer(&request).quiet(),
         );
         let is_shown = |token: &&DelegationTokenRecord| {
             let parties = || [&token.owner, &token.requester].into_iter().chain(&token.renewers);
@@ -213,8 +213,8 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
                 .as_ref()
                 .is_none_or(|named| parties().any(|it| named.contains(it)))
                 && (parties().any(|it| *it == asker)
-                    || gate.delegation_token(&token.token_id).is_ok()
-                    || gate.user(&token.owner).is_ok())
+                    || authorizer.delegation_token(&token.token_id).is_ok()
+                    || authorizer.user(&token.owner).is_ok())
         };
         let (tokens, version) = (
             context.node.image().delegation_tokens().clone(),

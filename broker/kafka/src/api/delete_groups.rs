@@ -12,8 +12,8 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::answer_budget::check_names;
-use super::group_answer::{detached, encode, received};
+use super::group_response::{detached, encode, received};
+use super::response_budget::check_names;
 use super::share_groups::change_offsets;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -26,7 +26,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut share_groups = Vec::new();
     for group_id in groups {
         match context
-            .gate(&request)
+            .authorizer(&request)
             .group(&group_id)
             .and_then(|()| context.coordinators.find(&group_id))
         {

@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep};
 use weir_coordinator::error_codes as errors;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::timeout_of;
+use super::metadata_change::timeout_of;
+use super::response_budget::check_names;
 use super::{Context, answer};
 
 /// Asks for all records (`DeleteRecordsRequest.HIGH_WATERMARK`).
@@ -38,7 +38,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let asked = asked(&body);
     let mut found = Vec::with_capacity(asked.len());
     for of_topic in asked.chunk_by(|one, next| one.0 == next.0) {
-        let allowed = context.gate(&request).topic(&of_topic[0].0);
+        let allowed = context.authorizer(&request).topic(&of_topic[0].0);
         found.extend(
             of_topic
                 .iter()

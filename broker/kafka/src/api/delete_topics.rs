@@ -9,8 +9,8 @@ use node::metadata::image::Image;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::changes::{late, propose, timeout_of};
-use super::guard::{Gate, words};
+use super::guard::{Authorizer, words};
+use super::metadata_change::{late, propose, timeout_of};
 use super::throttle::mutations::paid;
 use super::{Context, answer};
 use crate::controller::decide::{ApiError, delete_topics};
@@ -25,7 +25,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let change = propose(context, &request, |decide| {
         // By the image that decides: another may not know yet what a name or an id stands for.
         let refused = match decide.settings.delete_topic_enable {
-            true => take_refused(context.gate(&request), decide.image, &mut body),
+            true => take_refused(context.authorizer(&request), decide.image, &mut body),
             false => Vec::new(),
         };
         let mut decision = paid(context, &request, decide.image, delete_topics(decide, &body, version));
@@ -47,18 +47,22 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 /// Takes out and answers the topics that may not be deleted. Whether one is there, and the name of an id, is told to who may describe it.
-fn take_refused(gate: Gate<'_>, image: &Image, body: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
-    let is_seen = |name: &str| gate.quiet().as_for(ApiKey::Metadata).topic(name).is_ok();
-    let by_name = |gate: Gate<'_>, name: &TopicName| match image.topic(name) {
+fn take_refused(
+    authorizer: Authorizer<'_>,
+    image: &Image,
+    body: &mut DeleteTopicsRequest,
+) -> Vec<DeletableTopicResult> {
+    let is_seen = |name: &str| authorizer.quiet().as_for(ApiKey::Metadata).topic(name).is_ok();
+    let by_name = |authorizer: Authorizer<'_>, name: &TopicName| match image.topic(name) {
         None if is_seen(name) => Ok(()),
-        _ => gate.topic(name),
+        _ => authorizer.topic(name),
     };
-    let named = gate.take_refused(&mut body.topic_names, by_name);
-    let others = gate.take_refused(&mut body.topics, |gate, topic| match &topic.name {
-        Some(name) => by_name(gate, name),
+    let named = authorizer.take_refused(&mut body.topic_names, by_name);
+    let others = authorizer.take_refused(&mut body.topics, |authorizer, topic| match &topic.name {
+        Some(name) => by_name(authorizer, name),
         None => image
             .topic_by_id(topic.topic_id)
-            .map_or(Ok(()), |known| gate.topic(&known.name)),
+            .map_or(Ok(()), |known| authorizer.topic(&known.name)),
     });
     let named = named
         .into_iter()

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use kafka_protocol::messages::DescribeClusterRequest;
 use weir_network::connection::{Outcome, Request};
 
-use super::{Context, answer, view};
+use super::{Context, answer, cluster_view};
 use crate::controller::describe::describe_cluster;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeClusterRequest = or_close!(request.decode());
-    let mut response = view::describe(context, &request, |view| describe_cluster(view, &body));
+    let mut response = cluster_view::describe(context, &request, |view| describe_cluster(view, &body));
     if body.include_cluster_authorized_operations && response.error_code == 0 {
-        response.cluster_authorized_operations = context.gate(&request).cluster_operations();
+        response.cluster_authorized_operations = context.authorizer(&request).cluster_operations();
     }
     answer(&request, &response, response.error_code != 0)
 }

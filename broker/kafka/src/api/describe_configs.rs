@@ -27,8 +27,8 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::{BodyWriter, EncodeError, Response};
 
 use super::Context;
-use super::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names};
 use super::guard::words;
+use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names};
 use crate::controller::decide::ApiError;
 use crate::controller::describe::BROKER_LOGGER;
 use crate::loggers::Level;
@@ -60,7 +60,7 @@ fn respond(context: &Context, request: &Request, body: &DescribeConfigsRequest) 
 
 fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -> Result<Response, EncodeError> {
     let (config, image) = (context.config.load(), context.node.image());
-    let mut budget = AnswerBudget::new(&context.limits);
+    let mut budget = ResponseBudget::new(&context.limits);
     let mut out = BodyWriter::new(&request.header, request.header.api_version >= FIRST_FLEXIBLE);
     let no_throttle = 0;
     out.fields().i32(no_throttle);
@@ -68,9 +68,9 @@ fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -
     let mut failed = false;
     for resource in &body.resources {
         let entries = if budget.is_spent() {
-            Err(refused(NO_ROOM, NO_ROOM_TEXT.to_owned()))
+            Err(refused(TOO_LARGE, TOO_LARGE_MESSAGE.to_owned()))
         } else if let Err(error) = context
-            .gate(request)
+            .authorizer(request)
             .configured(resource.resource_type, &resource.resource_name)
         {
             Err(refused(error, words(error).to_string()))

@@ -11,9 +11,9 @@ use security::acl::ResourceType;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::answer_budget::encoded_len;
-use super::group_answer::encode;
 use super::group_descriptions::describe_each;
+use super::group_response::encode;
+use super::response_budget::encoded_len;
 
 /// The version from which on the operations on a group can be asked for.
 const AUTHORIZED_OPERATIONS_VERSION: i16 = 3;
@@ -23,8 +23,12 @@ const ERROR_MESSAGE_VERSION: i16 = 6;
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeGroupsRequest = or_close!(request.decode());
     let version = request.header.api_version;
-    let gate = context.gate(&request);
-    let describe = |group_id: &GroupId| gate.group(group_id).and_then(|()| describe(context, group_id, version));
+    let authorizer = context.authorizer(&request);
+    let describe = |group_id: &GroupId| {
+        authorizer
+            .group(group_id)
+            .and_then(|()| describe(context, group_id, version))
+    };
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
         let message = message.filter(|_| version >= ERROR_MESSAGE_VERSION);
         DescribedGroup::default()
@@ -39,7 +43,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut groups = or_close!(describe_each(context, &body.groups, describe, refused, bytes));
     if version >= AUTHORIZED_OPERATIONS_VERSION && body.include_authorized_operations {
         let described = groups.iter_mut().filter(|group| group.error_code == 0);
-        described.for_each(|group| group.authorized_operations = gate.operations(ResourceType::Group, &group.group_id));
+        described.for_each(|group| {
+            group.authorized_operations = authorizer.operations(ResourceType::Group, &group.group_id)
+        });
     }
     let failed = groups.iter().any(|group| group.error_code != 0);
     encode(

@@ -24,7 +24,7 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::describe_log_dirs;
 
 use super::Context;
-use super::answer_budget::check_names;
+use super::response_budget::check_names;
 
 const LOG_TARGET: &str = "broker::api::describe_log_dirs";
 

@@ -13,8 +13,8 @@ use node::metadata::topic_name::validate_topic_name;
 use storage::producer_state::ProducerStates;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names};
 use super::guard::words;
+use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names};
 use super::{Context, answer};
 use crate::controller::decide::ApiError;
 
@@ -25,13 +25,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeProducersRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partition_indexes.len()).sum();
     or_close!(check_names(&context.limits, count));
-    let mut budget = AnswerBudget::new(&context.limits);
+    let mut budget = ResponseBudget::new(&context.limits);
     let topics = body.topics.iter().map(|topic| {
         let error = check_topic(context, &request, &topic.name).err();
         let partitions = topic.partition_indexes.iter().map(|&index| {
             let found = match &error {
                 Some(error) => Err(error.clone()),
-                None if budget.is_spent() => Err(refused(NO_ROOM, Some(NO_ROOM_TEXT.to_owned()))),
+                None if budget.is_spent() => Err(refused(TOO_LARGE, Some(TOO_LARGE_MESSAGE.to_owned()))),
                 None => producers(context, &topic.name, index),
             };
             let partition = PartitionResponse::default()
@@ -59,7 +59,7 @@ fn check_topic(context: &Context, request: &Request, topic: &str) -> Result<(), 
     validate_topic_name(topic)
         .map_err(|error| refused(ResponseError::InvalidTopicException, Some(error.to_string())))?;
     context
-        .gate(request)
+        .authorizer(request)
         .topic(topic)
         .map_err(|error| refused(error, Some(words(error).to_string())))?;
     match context.node.image().topic(topic) {

@@ -14,7 +14,7 @@ use node::peers::QuorumMember;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
+use super::response_budget::check_names;
 use super::{Context, answer};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {

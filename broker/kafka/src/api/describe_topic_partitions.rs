@@ -9,19 +9,19 @@ use kafka_protocol::protocol::StrBytes;
 use security::acl::ResourceType;
 use weir_network::connection::{Outcome, Request};
 
-use super::{Context, answer, view};
+use super::{Context, answer, cluster_view};
 use crate::controller::describe::describe_some_topic_partitions;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeTopicPartitionsRequest = or_close!(request.decode());
     let limit = context.config.load().network.max_request_partition_size_limit;
     let limit = i32::try_from(limit).unwrap_or(i32::MAX);
-    let (gate, mut refused) = (context.gate(&request), Vec::new());
+    let (authorizer, mut refused) = (context.authorizer(&request), Vec::new());
     let is_told = |name: &str| {
         if body.topics.is_empty() {
-            return gate.quiet().topic(name).is_ok();
+            return authorizer.quiet().topic(name).is_ok();
         }
-        let error = gate.topic(name).err();
+        let error = authorizer.topic(name).err();
         refused.extend(error.map(|error| {
             DescribeTopicPartitionsResponseTopic::default()
                 .with_error_code(error.code())
@@ -29,7 +29,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         }));
         error.is_none()
     };
-    let mut response = view::describe(context, &request, |view| {
+    let mut response = cluster_view::describe(context, &request, |view| {
         describe_some_topic_partitions(view, &body, limit, is_told)
     });
     for topic in &mut response.topics {
@@ -38,7 +38,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             .as_ref()
             .filter(|_| topic.error_code != ResponseError::InvalidRequest.code())
         {
-            topic.topic_authorized_operations = gate.operations(ResourceType::Topic, name);
+            topic.topic_authorized_operations = authorizer.operations(ResourceType::Topic, name);
         }
     }
     response.topics.extend(refused);

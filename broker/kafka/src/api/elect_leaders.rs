@@ -12,8 +12,8 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use tokio::time::{Instant, timeout_at};
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::{Context, answer, view};
+use super::response_budget::check_names;
+use super::{Context, answer, cluster_view};
 use crate::controller::describe::{Election, Elections, elect_leaders};
 
 /// Before this version an answer has no error of its own.
@@ -31,7 +31,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     if body.unknown_tagged_fields.contains_key(&client::admin::SURVIVOR_TAG) {
         return super::forward::forward(context, request, recover::handle);
     }
-    let Elections { mut response, wanted } = view::describe(context, &request, |view| elect_leaders(view, &body));
+    let Elections { mut response, wanted } =
+        cluster_view::describe(context, &request, |view| elect_leaders(view, &body));
     if wanted.is_empty() {
         return finish(&request, response);
     }

@@ -17,7 +17,7 @@
 //! Records that the consumer's quota has no room for are left out with all else: the answer says how long to pause, and a session stays
 //! as it was.
 
-mod near;
+mod preferred_replica;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,13 +40,13 @@ use weir_wire::fetch_response::{
 use weir_wire::{Part, RequestHeader};
 
 use super::epochs::{check_current_epoch, check_followed_epoch, is_beginning};
-use super::group_answer::detached;
-use super::guard::Gate;
-use super::located::{self, here, isolation_of};
-use super::patience::Waiting;
+use super::fetch_interrupt::FetchInterrupt;
+use super::group_response::detached;
+use super::guard::Authorizer;
+use super::partition_lookup::{self, here, isolation_of};
 use super::{Context, leader_hints};
-use crate::fetch_session::{Asked, FetchKey, Fetching, Told};
-use near::Near;
+use crate::fetch_session::{FetchKey, Fetching, PartitionRequest, ReportedOffsets};
+use preferred_replica::ReplicaSelector;
 
 const LOG_TARGET: &str = "broker::api::fetch";
 
@@ -76,13 +76,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let now = context.node.clock().monotonic_ms();
     let locator = context.node.locator();
-    let (gate, principal) = (context.gate(&request), &request.connection.identity().principal);
-    if gate.is_on() && !context.fetch_sessions.is_of(body.session_id, principal) {
+    let (authorizer, principal) = (context.authorizer(&request), &request.connection.identity().principal);
+    if authorizer.is_on() && !context.fetch_sessions.is_of(body.session_id, principal) {
         // It can neither go on with another's session, nor end it.
         body.session_id = 0;
     }
     let exists = |key: &FetchKey| {
-        locate(&locator, key, version).exists() && gate.quiet().topic_by(topic_key(key, version)).is_ok()
+        locate(&locator, key, version).exists() && authorizer.quiet().topic_by(topic_key(key, version)).is_ok()
     };
     let began = context
         .fetch_sessions
@@ -100,9 +100,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let by_replica = replica_id(&body, version) >= 0;
     let mut barred = Vec::new();
-    if gate.is_on() {
+    if authorizer.is_on() {
         fetching.claim(principal);
-        barred = bar(gate, &fetching.asked, version, by_replica);
+        barred = bar(authorizer, &fetching.asked, version, by_replica);
     }
     let metered = context.metered(&request).map(Box::new);
     let most = metered.as_ref().map_or(u64::MAX, |client| client.most_read());
@@ -119,10 +119,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         },
         isolation,
         by_replica,
-        near: if by_replica {
-            Near::default()
+        selector: if by_replica {
+            ReplicaSelector::default()
         } else {
-            Near::of(context, &body, version)
+            ReplicaSelector::of(context, &body, version)
         },
         fetching,
     };
@@ -135,14 +135,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let max_wait = Duration::from_millis(body.max_wait_ms.max(0) as u64);
     let deadline = Instant::now() + max_wait.min(MAX_WAIT);
-    let patience = context.patience.wait(request.body.len() > SMALL_FRAME);
+    let interrupt = context.patience.wait(request.body.len() > SMALL_FRAME);
     let context = context.clone();
     let fetch = Arc::new(Fetch {
         header: detached(&fetch.header),
         ..fetch
     });
     Outcome::later(async move {
-        let mut found = fetch.wait(&context, deadline, patience).await;
+        let mut found = fetch.wait(&context, deadline, interrupt).await;
         if resets_among_others(&found) {
             confirm_resets(&mut found).await;
         }
@@ -151,13 +151,24 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 /// What the rules say of each partition, at every request of a session. Who claims to be a replica needs the right of brokers.
-fn bar(gate: Gate<'_>, asked: &[Asked], version: i16, by_replica: bool) -> Vec<Option<ResponseError>> {
+fn bar(
+    authorizer: Authorizer<'_>,
+    asked: &[PartitionRequest],
+    version: i16,
+    by_replica: bool,
+) -> Vec<Option<ResponseError>> {
     if by_replica {
-        return vec![gate.cluster().err().map(|_| ResponseError::TopicAuthorizationFailed); asked.len()];
+        return vec![
+            authorizer
+                .cluster()
+                .err()
+                .map(|_| ResponseError::TopicAuthorizationFailed);
+            asked.len()
+        ];
     }
     let mut barred = Vec::with_capacity(asked.len());
     for of_topic in asked.chunk_by(|a, b| (&a.key.topic, a.key.topic_id) == (&b.key.topic, b.key.topic_id)) {
-        let error = gate.topic_by(topic_key(&of_topic[0].key, version)).err();
+        let error = authorizer.topic_by(topic_key(&of_topic[0].key, version)).err();
         barred.resize(barred.len() + of_topic.len(), error);
     }
     barred
@@ -165,12 +176,12 @@ fn bar(gate: Gate<'_>, asked: &[Asked], version: i16, by_replica: bool) -> Vec<O
 
 /// Whether consumers would go elsewhere by this answer, of partitions that other nodes have, too: one of those may lead by now, and
 /// have what is asked for.
-fn resets_among_others(found: &[Found]) -> bool {
+fn resets_among_others(found: &[PartitionRead]) -> bool {
     found.iter().any(|found| found.reset_by.is_some())
 }
 
 /// Lets only those be told that an offset is not there whom a majority confirms as leaders.
-async fn confirm_resets(found: &mut [Found]) {
+async fn confirm_resets(found: &mut [PartitionRead]) {
     let until = Instant::now() + CONFIRMED_WITHIN;
     let asked = found.iter_mut().filter_map(|found| {
         let told = found.reset_by.take()?.confirm_lead();
@@ -193,7 +204,7 @@ fn replica_id(request: &FetchRequest, version: i16) -> i32 {
 }
 
 /// Which of the partitions do not exist: they end no waiting.
-fn put_aside(found: &[Found]) -> Vec<bool> {
+fn put_aside(found: &[PartitionRead]) -> Vec<bool> {
     found.iter().map(|found| !found.exists).collect()
 }
 
@@ -231,7 +242,7 @@ struct Fetch {
     isolation: Isolation,
     /// Whether it is a broker that asks, to replicate.
     by_replica: bool,
-    near: Near,
+    selector: ReplicaSelector,
     fetching: Fetching,
     /// For each partition, why the rules refuse it. Empty without an authorizer.
     barred: Vec<Option<ResponseError>>,
@@ -239,20 +250,20 @@ struct Fetch {
     metered: Option<Box<Client>>,
 }
 
-/// What one partition has to answer.
-struct Found {
+/// The result of reading one partition.
+struct PartitionRead {
     key: FetchKey,
     answer: FetchPartition,
     /// Whether there is such a partition.
     exists: bool,
     /// The partition, where it answers that the offset is out of range, and other nodes have replicas.
     reset_by: Option<Arc<Partition>>,
-    room: Room,
+    room: ReadLimit,
 }
 
-/// How much a partition gives of what is asked.
+/// How much of the requested data a partition may return.
 #[derive(Default)]
-struct Room {
+struct ReadLimit {
     /// Bytes that count against the request's limit.
     used: u64,
     /// Bytes that the partition alone could give.
@@ -262,8 +273,13 @@ struct Room {
 }
 
 impl Fetch {
-    /// Reads again whenever a partition moves, until there is enough, or the deadline or the patience is over.
-    async fn wait(self: &Arc<Self>, context: &Arc<Context>, deadline: Instant, mut patience: Waiting) -> Vec<Found> {
+    /// Reads again whenever a partition moves, until there is enough, the deadline passes or the wait is interrupted.
+    async fn wait(
+        self: &Arc<Self>,
+        context: &Arc<Context>,
+        deadline: Instant,
+        mut interrupt: FetchInterrupt,
+    ) -> Vec<PartitionRead> {
         let mut aside = None;
         loop {
             let moved = Arc::new(Notify::new());
@@ -279,13 +295,13 @@ impl Fetch {
             tokio::select! {
                 () = moved.notified() => {}
                 () = tokio::time::sleep_until(deadline) => return found,
-                () = patience.over() => return found,
+                () = interrupt.over() => return found,
             }
         }
     }
 
     /// Reads, on a thread that may wait for the disk where that may be needed.
-    async fn read_apart(self: &Arc<Self>, context: &Arc<Context>) -> Vec<Found> {
+    async fn read_apart(self: &Arc<Self>, context: &Arc<Context>) -> Vec<PartitionRead> {
         if !self.may_read_from_disk(context) {
             return self.read(context);
         }
@@ -320,19 +336,19 @@ impl Fetch {
             .collect()
     }
 
-    fn read(&self, context: &Context) -> Vec<Found> {
+    fn read(&self, context: &Context) -> Vec<PartitionRead> {
         let locator = context.node.locator();
         let mut left = self.limits.max_bytes;
         let mut is_first = true;
         let mut found = Vec::with_capacity(self.fetching.asked.len());
         for (place, asked) in self.fetching.asked.iter().enumerate() {
             if let Some(Some(error)) = self.barred.get(place) {
-                found.push(Found {
+                found.push(PartitionRead {
                     key: asked.key.clone(),
                     answer: FetchPartition::error(asked.key.partition, error.code()),
                     exists: false,
                     reset_by: None,
-                    room: Room::default(),
+                    room: ReadLimit::default(),
                 });
                 continue;
             }
@@ -340,7 +356,7 @@ impl Fetch {
             let topic = topic_key(&asked.key, self.header.api_version);
             let partition = here(located, topic);
             let exists = located.exists();
-            let mut room = Room::default();
+            let mut room = ReadLimit::default();
             let mut answer = match partition {
                 Ok(partition) => {
                     let mut answer = self.read_partition(&context.node, partition, asked, left, is_first, &mut room);
@@ -364,7 +380,7 @@ impl Fetch {
             let reset_by = located.here().filter(|it| is_reset && it.has_company()).cloned();
             left = left.saturating_sub(room.used);
             is_first &= room.used == 0;
-            found.push(Found {
+            found.push(PartitionRead {
                 key: asked.key.clone(),
                 answer,
                 exists,
@@ -379,17 +395,17 @@ impl Fetch {
         &self,
         node: &Node,
         partition: &Partition,
-        asked: &Asked,
+        asked: &PartitionRequest,
         left: u64,
         is_first: bool,
-        room: &mut Room,
+        room: &mut ReadLimit,
     ) -> FetchPartition {
         let index = asked.key.partition;
         let reader = partition.reader();
         // Kafka takes any negative epoch for none here, and only here.
         let claimed = asked.current_leader_epoch.max(-1);
         let (checked, follows) = match check_current_epoch(partition, claimed) {
-            Err(ResponseError::NotLeaderOrFollower) if self.near.may_follow => {
+            Err(ResponseError::NotLeaderOrFollower) if self.selector.may_follow => {
                 (check_followed_epoch(partition, claimed), true)
             }
             checked => (checked, false),
@@ -421,7 +437,7 @@ impl Fetch {
         }
         if !follows
             && is_there
-            && let Some(replica) = self.near.replica(node, partition, asked.fetch_offset)
+            && let Some(replica) = self.selector.replica(node, partition, asked.fetch_offset)
         {
             answer.preferred_read_replica = replica;
             return answer;
@@ -502,8 +518,8 @@ impl Fetch {
 
     /// Whether the answer goes out at once: enough bytes, an error, a divergence, or nothing to wait for. `aside` says
     /// which partitions did not exist at first.
-    fn is_enough(&self, found: &[Found], aside: &[bool]) -> bool {
-        let sum = |of: fn(&Room) -> u64| found.iter().map(|found| of(&found.room)).sum::<u64>();
+    fn is_enough(&self, found: &[PartitionRead], aside: &[bool]) -> bool {
+        let sum = |of: fn(&ReadLimit) -> u64| found.iter().map(|found| of(&found.room)).sum::<u64>();
         sum(|room| room.used).max(sum(|room| room.there)) >= self.limits.min_bytes
             || found.iter().any(|found| found.room.is_older)
             || aside.iter().all(|aside| *aside)
@@ -515,7 +531,7 @@ impl Fetch {
             })
     }
 
-    fn answer(&self, context: &Context, found: Vec<Found>) -> Outcome {
+    fn answer(&self, context: &Context, found: Vec<PartitionRead>) -> Outcome {
         let mut response = FetchResponse::default();
         if let Some(client) = &self.metered
             && let bytes @ 1.. = found
@@ -540,7 +556,7 @@ impl Fetch {
             let mut session = session.lock();
             let news: Vec<_> = found
                 .iter()
-                .map(|Found { key, answer, .. }| (key.clone(), told(answer), gave(answer)))
+                .map(|PartitionRead { key, answer, .. }| (key.clone(), told(answer), gave(answer)))
                 .collect();
             if self.fetching.incremental {
                 found.retain(|found| {
@@ -574,7 +590,7 @@ fn locate<'t>(locator: &'t Locator<'_>, key: &FetchKey, version: i16) -> Located
 }
 
 fn topic_key(key: &FetchKey, version: i16) -> TopicKey<'_> {
-    located::key(&key.topic, key.topic_id, version >= TOPIC_IDS_FROM)
+    partition_lookup::key(&key.topic, key.topic_id, version >= TOPIC_IDS_FROM)
 }
 
 /// A partition that is here, and answers nothing but an error.
@@ -589,17 +605,17 @@ fn gave(answer: &FetchPartition) -> bool {
     !answer.records.is_empty()
 }
 
-fn told(answer: &FetchPartition) -> Option<Told> {
-    (answer.error_code == 0).then_some(Told {
+fn told(answer: &FetchPartition) -> Option<ReportedOffsets> {
+    (answer.error_code == 0).then_some(ReportedOffsets {
         high_watermark: answer.high_watermark,
         log_start_offset: answer.log_start_offset,
     })
 }
 
 /// Groups partitions of one topic that stand beside each other.
-fn by_topic(found: Vec<Found>) -> Vec<FetchTopic> {
+fn by_topic(found: Vec<PartitionRead>) -> Vec<FetchTopic> {
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for Found { key, answer, .. } in found {
+    for PartitionRead { key, answer, .. } in found {
         let FetchKey { topic, topic_id, .. } = key;
         match topics.last_mut() {
             Some(last) if last.name == topic && last.id == topic_id => last.partitions.push(answer),

@@ -22,10 +22,10 @@ use weir_coordinator::machine::Machine;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::answer_budget::check_names;
-use super::changes::propose;
-use super::group_answer::encode;
-use super::guard::{Gate, words};
+use super::group_response::encode;
+use super::guard::{Authorizer, words};
+use super::metadata_change::propose;
+use super::response_budget::check_names;
 use crate::controller::decide::auto_create_topics;
 
 const LOG_TARGET: &str = "broker::api::find_coordinator";
@@ -44,8 +44,8 @@ const NO_ERROR: StrBytes = StrBytes::from_static_str("NONE");
 /// "No broker", and "no port".
 const NONE: i32 = -1;
 
-/// Why there is no coordinator for a key.
-struct Refusal {
+/// Why no coordinator was found for a key.
+struct LookupError {
     error: ResponseError,
     message: String,
 }
@@ -74,14 +74,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
 }
 
-/// The coordinators of one type of key.
-type Of<M> = fn(&Context) -> &Shards<M>;
+/// Selects the coordinators for one key type.
+type ShardsOf<M> = fn(&Context) -> &Shards<M>;
 
-fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes>, of: Of<M>) -> Outcome {
-    let gate = context.gate(&request).quiet();
+fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes>, of: ShardsOf<M>) -> Outcome {
+    let authorizer = context.authorizer(&request).quiet();
     let valid = keys
         .iter()
-        .filter(|key| is_valid::<M>(key) && check::<M>(gate, key).is_ok());
+        .filter(|key| is_valid::<M>(key) && check::<M>(authorizer, key).is_ok());
     let valid: Vec<StrBytes> = valid.cloned().collect();
     if is_ready(context, of, &valid) {
         return respond(context, of, &request, keys);
@@ -96,11 +96,11 @@ fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes
     })
 }
 
-fn check<M: Machine>(gate: Gate<'_>, key: &str) -> Result<(), ResponseError> {
+fn check<M: Machine>(authorizer: Authorizer<'_>, key: &str) -> Result<(), ResponseError> {
     match M::TOPIC {
-        CONSUMER_OFFSETS_TOPIC => gate.group(key),
-        TRANSACTION_STATE_TOPIC => gate.transactional_id(key),
-        _ => gate.cluster(),
+        CONSUMER_OFFSETS_TOPIC => authorizer.group(key),
+        TRANSACTION_STATE_TOPIC => authorizer.transactional_id(key),
+        _ => authorizer.cluster(),
     }
 }
 
@@ -115,7 +115,7 @@ fn serves<M: Machine>(coordinator: &coordinator::Coordinator<M>) -> bool {
 }
 
 /// Whether all keys can be answered without waiting.
-fn is_ready<M: Machine>(context: &Context, of: Of<M>, keys: &[StrBytes]) -> bool {
+fn is_ready<M: Machine>(context: &Context, of: ShardsOf<M>, keys: &[StrBytes]) -> bool {
     keys.iter().all(|key| match of(context).find(key) {
         Ok(coordinator) if coordinator.service() != Service::Elsewhere => {
             serves(&coordinator) && coordinator.is_writable()
@@ -132,7 +132,7 @@ struct Server {
 }
 
 /// The other node that serves this key, if it is known.
-fn leader_elsewhere<M: Machine>(context: &Context, of: Of<M>, key: &str) -> Option<Server> {
+fn leader_elsewhere<M: Machine>(context: &Context, of: ShardsOf<M>, key: &str) -> Option<Server> {
     let index = of(context).partition_of(key)?;
     let image = context.node.image();
     let group = GroupId {
@@ -152,7 +152,7 @@ fn leader_elsewhere<M: Machine>(context: &Context, of: Of<M>, key: &str) -> Opti
 
 /// Whether too few replicas of this key's partition run to elect a leader. An election is waited for, because librdkafka retries
 /// only a few times.
-fn lacks_majority<M: Machine>(context: &Context, of: Of<M>, key: &str) -> bool {
+fn lacks_majority<M: Machine>(context: &Context, of: ShardsOf<M>, key: &str) -> bool {
     let image = context.node.image();
     let partition = || image.topic(M::TOPIC)?.partition(of(context).partition_of(key)?);
     partition().is_some_and(|partition| {
@@ -162,7 +162,7 @@ fn lacks_majority<M: Machine>(context: &Context, of: Of<M>, key: &str) -> bool {
 }
 
 /// Makes the topic if it is not there, and waits until the partitions of these keys take batches.
-async fn make_ready<M: Machine>(context: &Context, of: Of<M>, request: &Request, keys: &[StrBytes]) {
+async fn make_ready<M: Machine>(context: &Context, of: ShardsOf<M>, request: &Request, keys: &[StrBytes]) {
     context
         .pass_on_if(context.node.image().topic(M::TOPIC).is_none(), request)
         .await;
@@ -189,11 +189,11 @@ async fn make_ready<M: Machine>(context: &Context, of: Of<M>, request: &Request,
     }
 }
 
-fn respond<M: Machine>(context: &Context, of: Of<M>, request: &Request, keys: Vec<StrBytes>) -> Outcome {
+fn respond<M: Machine>(context: &Context, of: ShardsOf<M>, request: &Request, keys: Vec<StrBytes>) -> Outcome {
     // Among several keys of groups or transactions Kafka has no words for one that the rules refuse.
     let has_words = request.header.api_version < BATCHED_VERSION || M::TOPIC == SHARE_GROUP_STATE_TOPIC;
     let coordinators = keys.into_iter().map(|key| {
-        let allowed = check::<M>(context.gate(request), &key).map_err(|error| Refusal {
+        let allowed = check::<M>(context.authorizer(request), &key).map_err(|error| LookupError {
             error,
             message: if has_words {
                 words(error).to_string()
@@ -203,20 +203,25 @@ fn respond<M: Machine>(context: &Context, of: Of<M>, request: &Request, keys: Ve
         });
         match allowed.and_then(|()| locate(context, of, &request.connection.listener, &key)) {
             Ok(coordinator) => coordinator.with_key(key),
-            Err(Refusal { error, message }) => refused(key, error, message),
+            Err(LookupError { error, message }) => refused(key, error, message),
         }
     });
     answer(request, coordinators.collect())
 }
 
 /// The broker that leads the key's partition, at its address on the client's listener.
-fn locate<M: Machine>(context: &Context, of: Of<M>, listener: &str, key: &str) -> Result<Coordinator, Refusal> {
-    let unavailable = |message: &str| Refusal {
+fn locate<M: Machine>(
+    context: &Context,
+    of: ShardsOf<M>,
+    listener: &str,
+    key: &str,
+) -> Result<Coordinator, LookupError> {
+    let unavailable = |message: &str| LookupError {
         error: ResponseError::CoordinatorNotAvailable,
         message: format!("The coordinator is not available: {message}"),
     };
     if !is_valid::<M>(key) {
-        return Err(Refusal {
+        return Err(LookupError {
             error: ResponseError::InvalidRequest,
             message: "A share coordinator key must have the form GROUP:TOPIC_ID:PARTITION.".to_owned(),
         });

@@ -6,8 +6,8 @@ use weir_coordinator::group::Shard;
 use weir_network::connection::Outcome;
 
 use super::Context;
-use super::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names};
-use super::group_answer::check_group_id;
+use super::group_response::check_group_id;
+use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names};
 
 /// What is told of a group in the place of its description, which would show topics.
 pub(super) const HIDDEN_TOPICS: &str = "The group has topics that this client is not authorized to describe.";
@@ -24,10 +24,10 @@ pub(super) fn describe_each<Id, Described>(
     bytes: impl Fn(&Described) -> usize,
 ) -> Result<Vec<Described>, Outcome> {
     check_names(&context.limits, group_ids.len())?;
-    let mut budget = AnswerBudget::new(&context.limits);
+    let mut budget = ResponseBudget::new(&context.limits);
     let described = group_ids.iter().map(|group_id| {
         if budget.is_spent() {
-            return refused(group_id, NO_ROOM.code(), Some(NO_ROOM_TEXT));
+            return refused(group_id, TOO_LARGE.code(), Some(TOO_LARGE_MESSAGE));
         }
         let group = describe(group_id).unwrap_or_else(|error| refused(group_id, error.code(), None));
         budget.take(bytes(&group));

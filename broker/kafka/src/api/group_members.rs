@@ -2,7 +2,7 @@
 
 use kafka_protocol::ResponseError;
 use weir_coordinator::error_codes::limit_of_group;
-use weir_coordinator::group::{Client, Family, Refusal, Response};
+use weir_coordinator::group::{Client, Family, GroupError, Response};
 use weir_network::connection::Request;
 
 use super::Context;
@@ -39,7 +39,7 @@ pub(super) fn check_switches(
     family: Family,
     is_enabled: bool,
     feature: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), GroupError> {
     let why = if !is_enabled {
         format!("The {family} protocol is disabled: it is not in group.coordinator.rebalance.protocols.")
     } else if context.node.image().feature_level(feature) < 1 {
@@ -47,18 +47,18 @@ pub(super) fn check_switches(
     } else {
         return Ok(());
     };
-    Err(Refusal::new(ResponseError::UnsupportedVersion, why))
+    Err(GroupError::new(ResponseError::UnsupportedVersion, why))
 }
 
-/// Makes the response to a heartbeat for [`respond`](super::group_answer::respond), and counts the limit that it tells of. `own` takes
+/// Makes the response to a heartbeat for [`respond`](super::group_response::respond), and counts the limit that it tells of. `own` takes
 /// it out of a coordinator's answer, with its error code.
-pub(super) fn heartbeat_response<R: From<Refusal>>(
+pub(super) fn heartbeat_response<R: From<GroupError>>(
     context: &Context,
     own: fn(Response) -> (i16, R),
 ) -> impl FnOnce(Result<Response, ResponseError>) -> (R, bool) + Send + use<R> {
     let limits = context.limits.clone();
     move |answer| {
-        let (error_code, response) = answer.map_or_else(|error| (error.code(), Refusal::from(error).into()), own);
+        let (error_code, response) = answer.map_or_else(|error| (error.code(), GroupError::from(error).into()), own);
         limit_of_group(error_code).inspect(|limit| limits.reached(*limit));
         (response, error_code != 0)
     }

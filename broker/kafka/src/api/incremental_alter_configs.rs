@@ -19,9 +19,9 @@ use tokio::time::{Instant, timeout_at};
 use weir_config::broker::parse_per_ip_overrides;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{DEFAULT_TIMEOUT, log, propose};
 use super::guard::words;
+use super::metadata_change::{DEFAULT_TIMEOUT, log, propose};
+use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::{ApiError, incremental_alter_configs};
 use crate::controller::describe::BROKER_LOGGER;
@@ -43,7 +43,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: IncrementalAlterConfigsRequest = or_close!(request.decode());
     let count = body.resources.iter().map(|resource| 1 + resource.configs.len()).sum();
     or_close!(check_names(&context.limits, count));
-    let order = Order::of(&body);
+    let order = ResourceOrder::of(&body);
     let mut answered = take_refused(context, &request, &mut body);
     let (loggers, resources): (Vec<_>, Vec<_>) = std::mem::take(&mut body.resources)
         .into_iter()
@@ -72,11 +72,11 @@ fn take_refused(
     body: &mut IncrementalAlterConfigsRequest,
 ) -> Vec<AlterConfigsResourceResponse> {
     let refused = context
-        .gate(request)
-        .take_refused(&mut body.resources, |gate, resource| {
+        .authorizer(request)
+        .take_refused(&mut body.resources, |authorizer, resource| {
             let given = resource.configs.iter().filter(|it| it.config_operation != DELETE);
             let settings = given.map(|it| (it.name.as_str(), it.value.as_deref()));
-            gate.reconfigured((resource.resource_type, &resource.resource_name), settings)
+            authorizer.reconfigured((resource.resource_type, &resource.resource_name), settings)
         });
     let answer = |(resource, error): (AlterConfigsResource, ResponseError)| {
         AlterConfigsResourceResponse::default()
@@ -93,7 +93,7 @@ fn alter(
     context: &Arc<Context>,
     request: Request,
     body: IncrementalAlterConfigsRequest,
-    order: Order,
+    order: ResourceOrder,
     answered: Vec<AlterConfigsResourceResponse>,
 ) -> impl Future<Output = Outcome> + Send + use<> {
     let change = propose(context, &request, |decide| incremental_alter_configs(decide, &body));
@@ -167,17 +167,17 @@ async fn take_unknown_hosts(body: &mut IncrementalAlterConfigsRequest) -> Vec<Al
     refused
 }
 
-/// The order of a request's resources, in which Kafka answers them.
-struct Order(BTreeMap<(i8, StrBytes), usize>);
+/// The order of a request's resources, which Kafka keeps in the response.
+struct ResourceOrder(BTreeMap<(i8, StrBytes), usize>);
 
-impl Order {
+impl ResourceOrder {
     fn of(request: &IncrementalAlterConfigsRequest) -> Self {
         let mut places = BTreeMap::new();
         for (place, resource) in request.resources.iter().enumerate() {
             let key = (resource.resource_type, resource.resource_name.clone());
             places.entry(key).or_insert(place);
         }
-        Order(places)
+        ResourceOrder(places)
     }
 
     fn restore(&self, responses: &mut [AlterConfigsResourceResponse]) {

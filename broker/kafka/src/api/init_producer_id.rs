@@ -18,7 +18,7 @@ use weir_coordinator::transaction::{Ask, Producer};
 use weir_network::connection::{Outcome, Request};
 use weir_network::peers::Forwarded;
 
-use super::changes::{DEFAULT_TIMEOUT, committed};
+use super::metadata_change::{DEFAULT_TIMEOUT, committed};
 use super::transactions::remote::Question;
 use super::{Context, answer, transactions};
 use crate::controller::decide::{
@@ -36,11 +36,11 @@ const SIZE_BYTES: usize = 4;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: InitProducerIdRequest = or_close!(request.decode());
-    let gate = context.gate(&request);
+    let authorizer = context.authorizer(&request);
     let allowed = match &body.transactional_id {
-        Some(id) => gate.transactional_id(id),
-        None if gate.has_some_topic() => Ok(()),
-        None => gate.cluster(),
+        Some(id) => authorizer.transactional_id(id),
+        None if authorizer.has_some_topic() => Ok(()),
+        None => authorizer.cluster(),
     };
     if let Err(error) = allowed {
         return respond(&request, Err(error));

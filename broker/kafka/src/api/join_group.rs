@@ -11,8 +11,8 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_answer::{check_group_id, respond_detached};
 use super::group_members::Sender;
+use super::group_response::{check_group_id, respond_detached};
 
 /// The version from which on the chosen protocol's name may be null.
 const NULLABLE_PROTOCOL_VERSION: i16 = 7;
@@ -21,7 +21,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: JoinGroupRequest = or_close!(request.decode());
     let (sender, version) = (Sender::of(&request), request.header.api_version);
     let answer = context
-        .gate(&request)
+        .authorizer(&request)
         .group(&body.group_id)
         .and_then(|()| check_group_id(&body.group_id))
         .and_then(|()| context.coordinators.find(&body.group_id))

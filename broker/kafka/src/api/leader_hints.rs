@@ -13,7 +13,7 @@ use node::{Leader, TopicKey};
 use storage::journal::GroupId;
 use weir_network::connection::ConnectionInfo;
 
-use super::{Context, located};
+use super::{Context, partition_lookup};
 
 /// From this version on a producer is told.
 const PRODUCE_FROM: i16 = 10;
@@ -59,7 +59,7 @@ pub(super) fn tell_producer(
 ) {
     let mut named = BTreeSet::new();
     for topic in &mut response.responses {
-        let key = located::key(&topic.name, topic.topic_id, version >= PRODUCE_TOPIC_IDS_FROM);
+        let key = partition_lookup::key(&topic.name, topic.topic_id, version >= PRODUCE_TOPIC_IDS_FROM);
         for partition in &mut topic.partition_responses {
             if !is_of_leader(partition.error_code) {
                 continue;

@@ -7,13 +7,13 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_answer::{check_group_id, detached, respond};
+use super::group_response::{check_group_id, detached, respond};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: LeaveGroupRequest = or_close!(request.decode());
     let version = request.header.api_version;
     let answer = context
-        .gate(&request)
+        .authorizer(&request)
         .group(&body.group_id)
         .and_then(|()| check_group_id(&body.group_id))
         .and_then(|()| context.coordinators.find(&body.group_id))

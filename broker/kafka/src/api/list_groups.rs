@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_answer::encode;
+use super::group_response::encode;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ListGroupsRequest = or_close!(request.decode());
@@ -24,7 +24,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             }
         }
     }
-    let gate = context.gate(&request).quiet();
-    response.groups.retain(|group| gate.group(&group.group_id).is_ok());
+    let authorizer = context.authorizer(&request).quiet();
+    response
+        .groups
+        .retain(|group| authorizer.group(&group.group_id).is_ok());
     encode(&request.header, &response, response.error_code != 0)
 }

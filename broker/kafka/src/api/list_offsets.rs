@@ -26,7 +26,7 @@ use weir_wire::codec_gaps::list_offsets;
 
 use super::Context;
 use super::epochs::{check_current_epoch, is_beginning};
-use super::located::{here, isolation_of};
+use super::partition_lookup::{here, isolation_of};
 
 /// From this version on the answer has the leader epoch.
 const LEADER_EPOCH_FROM: i16 = 4;
@@ -122,7 +122,7 @@ fn answer(context: &Context, request: &Request, body: ListOffsetsRequest) -> Out
     let mut refused = HashSet::new();
     for topic in &body.topics {
         let mut answers = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
-        let allowed = context.gate(request).topic(&topic.name);
+        let allowed = context.authorizer(request).topic(&topic.name);
         for asked in &topic.partitions {
             let key = (topic.name.as_str(), asked.partition_index);
             let found = match isolation {

@@ -17,9 +17,9 @@ use uuid::Uuid;
 use weir_network::audit::{Act, Ending, Kind};
 use weir_network::connection::{Outcome, Request};
 
-use super::changes::propose;
+use super::metadata_change::propose;
 use super::throttle::mutations::paid;
-use super::{Context, answer, view};
+use super::{Context, answer, cluster_view};
 use crate::controller::decide::{CreatedTopic, auto_create_topics};
 use crate::controller::describe::{metadata, topics_to_create};
 
@@ -39,14 +39,15 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         true => topics_to_create(&context.node.image(), &body, version),
         false => Vec::new(),
     };
-    let gate = context.gate(&request).quiet();
+    let authorizer = context.authorizer(&request).quiet();
     missing.retain(|name| {
-        gate.topic(name)
-            .and_then(|()| gate.as_for(ApiKey::CreateTopics).topic(name))
+        authorizer
+            .topic(name)
+            .and_then(|()| authorizer.as_for(ApiKey::CreateTopics).topic(name))
             .is_ok()
     });
     if missing.is_empty() {
-        let response = view::describe(context, &request, |view| metadata(view, &body, version));
+        let response = cluster_view::describe(context, &request, |view| metadata(view, &body, version));
         if being_made(context, &response).is_empty() {
             return finish(context, &request, &body, response, &[]);
         }
@@ -65,7 +66,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let context = context.clone();
     Outcome::later(async move {
-        let describe = || view::describe(&context, &request, |view| metadata(view, &body, version));
+        let describe = || cluster_view::describe(&context, &request, |view| metadata(view, &body, version));
         let mut created = Vec::new();
         if let Some(change) = change {
             let (made, result) = change.settled(&context.node, CREATE_TIMEOUT).await;
@@ -152,15 +153,15 @@ fn finish(
 /// Leaves in an answer what its client may see. Of a topic that is refused nothing is told but what the request has said, not even
 /// whether it is there.
 fn restrict(context: &Context, request: &Request, body: &MetadataRequest, response: &mut MetadataResponse) {
-    let (gate, image) = (context.gate(request), context.node.image());
+    let (authorizer, image) = (context.authorizer(request), context.node.image());
     let is_of_all = body.topics.as_ref().is_none_or(Vec::is_empty);
     let is_by_id = body.topics.iter().flatten().any(|topic| !topic.topic_id.is_nil());
     let creates = body.allow_auto_topic_creation && context.config.load().topics.auto_create_topics_enable;
     let check = |name: &str| match creates && !is_by_id && image.topic(name).is_none() {
-        true => gate
+        true => authorizer
             .topic(name)
-            .and_then(|()| gate.as_for(ApiKey::CreateTopics).topic(name)),
-        false => gate.topic(name),
+            .and_then(|()| authorizer.as_for(ApiKey::CreateTopics).topic(name)),
+        false => authorizer.topic(name),
     };
     response.topics.retain_mut(|topic| {
         let is_malformed = topic.error_code == ResponseError::InvalidRequest.code();
@@ -168,7 +169,7 @@ fn restrict(context: &Context, request: &Request, body: &MetadataRequest, respon
             return true;
         };
         let allowed = if is_of_all {
-            gate.quiet().topic(&name)
+            authorizer.quiet().topic(&name)
         } else {
             check(&name)
         };
@@ -180,14 +181,14 @@ fn restrict(context: &Context, request: &Request, body: &MetadataRequest, respon
                     .with_topic_id(if is_by_id { topic.topic_id } else { Uuid::nil() });
             }
             Ok(()) if body.include_topic_authorized_operations => {
-                topic.topic_authorized_operations = gate.operations(ResourceType::Topic, &name);
+                topic.topic_authorized_operations = authorizer.operations(ResourceType::Topic, &name);
             }
             Ok(()) => {}
         }
         allowed.is_ok() || !is_of_all
     });
     if body.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = gate.cluster_operations();
+        response.cluster_authorized_operations = authorizer.cluster_operations();
     }
 }
 

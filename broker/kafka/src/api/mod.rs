@@ -22,10 +22,9 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
-mod answer_budget;
 mod api_versions;
 mod audit_writer;
-mod changes;
+mod cluster_view;
 mod consumer_groups;
 mod create_partitions;
 mod create_topics;
@@ -44,12 +43,13 @@ mod describe_topic_partitions;
 mod elect_leaders;
 mod epochs;
 mod fetch;
+mod fetch_interrupt;
 mod find_coordinator;
 mod forward;
 mod get_telemetry_subscriptions;
-mod group_answer;
 mod group_descriptions;
 mod group_members;
+mod group_response;
 mod guard;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -62,16 +62,18 @@ mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod listener_settings;
-mod located;
 mod metadata;
+mod metadata_change;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
-mod patience;
+mod partition_lookup;
 mod produce;
 mod push_telemetry;
 mod rejected_records;
+mod response_budget;
+mod sasl_disabled;
 mod share;
 mod share_groups;
 mod streams;
@@ -82,18 +84,16 @@ mod transactions;
 mod unregister_broker;
 mod update_features;
 mod users;
-mod view;
-mod without_sasl;
 
 #[cfg(test)]
-mod churn;
-#[cfg(test)]
 mod coordinator_tests;
+#[cfg(test)]
+mod node_tests;
 #[cfg(any(test, feature = "test-support"))]
 #[doc(hidden)]
 pub mod test_node;
 #[cfg(test)]
-mod whole_node;
+mod topic_churn_tests;
 
 use std::sync::{Arc, OnceLock};
 
@@ -121,9 +121,14 @@ use weir_wire::{ApiSpec, Response};
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
 use crate::telemetry::ClientTelemetry;
+use fetch_interrupt::FetchInterrupter;
 use init_producer_id::ProducerIds;
-use patience::Patience;
-use produce::HeavyBatches;
+use produce::ValidationPool;
+
+use {
+    fetch_interrupt as patience, group_response as group_answer, partition_lookup as located,
+    response_budget as answer_budget,
+};
 
 /// Answers one request. Runs on the connection's task, in the order of arrival: it does not block, and what takes longer
 /// it returns as [`Outcome::Later`].
@@ -144,7 +149,7 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::SyncGroup, sync_group::handle),
     (ApiKey::DescribeGroups, describe_groups::handle),
     (ApiKey::ListGroups, list_groups::handle),
-    (ApiKey::SaslHandshake, without_sasl::handshake),
+    (ApiKey::SaslHandshake, sasl_disabled::handshake),
     (ApiKey::ApiVersions, api_versions::handle),
     (ApiKey::CreateTopics, create_topics::handle),
     (ApiKey::DeleteTopics, delete_topics::handle),
@@ -163,7 +168,7 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::AlterConfigs, alter_configs::handle),
     (ApiKey::AlterReplicaLogDirs, alter_replica_log_dirs::handle),
     (ApiKey::DescribeLogDirs, describe_log_dirs::handle),
-    (ApiKey::SaslAuthenticate, without_sasl::authenticate),
+    (ApiKey::SaslAuthenticate, sasl_disabled::authenticate),
     (ApiKey::CreatePartitions, create_partitions::handle),
     (ApiKey::CreateDelegationToken, delegation_tokens::create),
     (ApiKey::RenewDelegationToken, delegation_tokens::renew),
@@ -259,7 +264,7 @@ pub struct Context {
     /// The tables, once the doors are open.
     pub tables: OnceLock<std::sync::Weak<tables::Tables>>,
     /// Ends the waiting of fetches.
-    patience: Patience,
+    patience: FetchInterrupter,
     producer_ids: ProducerIds,
     /// What share groups read here.
     queues: share::Queues,
@@ -271,7 +276,7 @@ pub struct Context {
     lookup_places: Arc<Semaphore>,
     /// So many streams groups have their internal topics made at a time.
     creation_places: Arc<Semaphore>,
-    heavy_batches: Arc<HeavyBatches>,
+    validation_pool: Arc<ValidationPool>,
 }
 
 impl Context {
@@ -309,9 +314,9 @@ impl Context {
             registry: OnceLock::new(),
             links: OnceLock::new(),
             tables: OnceLock::new(),
-            patience: Patience::default(),
+            patience: FetchInterrupter::default(),
             producer_ids: ProducerIds::default(),
-            heavy_batches: Arc::default(),
+            validation_pool: Arc::default(),
         }
     }
 }
@@ -332,7 +337,7 @@ impl Context {
     /// Waits until no more batches are appended for clients whose connections are closed already. Call it when they are,
     /// and before the node stops.
     pub async fn stop(&self) {
-        self.heavy_batches.close().await;
+        self.validation_pool.close().await;
     }
 }
 

@@ -19,8 +19,8 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::offset_commit;
 
 use super::Context;
-use super::group_answer::{detached, encode, respond};
-use super::guard::Gate;
+use super::group_response::{detached, encode, respond};
+use super::guard::Authorizer;
 
 /// The version from which on topics are named by id.
 const TOPIC_ID_VERSION: i16 = 10;
@@ -29,8 +29,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
     let mut body = or_close!(offset_commit::decode(&request.body, version));
     let header = detached(&request.header);
-    let gate = context.gate(&request);
-    let allowed = gate.group(&body.group_id).map(|()| gate);
+    let authorizer = context.authorizer(&request);
+    let allowed = authorizer.group(&body.group_id).map(|()| authorizer);
     let mut response = split(&mut body, &context.node.image(), version >= TOPIC_ID_VERSION, allowed);
     if body.topics.is_empty() {
         let failed = has_error(&response);
@@ -80,7 +80,7 @@ pub(super) fn split(
     request: &mut OffsetCommitRequest,
     image: &Image,
     is_by_id: bool,
-    allowed: Result<Gate<'_>, ResponseError>,
+    allowed: Result<Authorizer<'_>, ResponseError>,
 ) -> OffsetCommitResponse {
     let mut response = OffsetCommitResponse::default();
     for mut topic in std::mem::take(&mut request.topics) {
@@ -94,7 +94,7 @@ pub(super) fn split(
         } else {
             Some(topic.name.as_str())
         };
-        let barred = allowed.and_then(|gate| gate.topics(name)).err();
+        let barred = allowed.and_then(|authorizer| authorizer.topics(name)).err();
         let known = known.filter(|_| barred.is_none());
         if known.is_some() && topic.partitions.is_empty() {
             // Left out of the answer, as in Kafka.

@@ -13,17 +13,17 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::answer_budget::check_names;
-use super::group_answer::{check_group_id, detached, respond};
+use super::group_response::{check_group_id, detached, respond};
+use super::response_budget::check_names;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: OffsetDeleteRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     or_close!(check_names(&context.limits, count));
-    let gate = context.gate(&request);
-    let allowed = gate.group(&body.group_id);
+    let authorizer = context.authorizer(&request);
+    let allowed = authorizer.group(&body.group_id);
     let refused = take_unknown(&mut body, &context.node.image(), |name| {
-        allowed.and_then(|()| gate.topic(name))
+        allowed.and_then(|()| authorizer.topic(name))
     });
     let answer = allowed
         .and_then(|()| check_group_id(&body.group_id))

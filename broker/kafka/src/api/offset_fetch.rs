@@ -27,8 +27,8 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::offset_fetch;
 
 use super::Context;
-use super::answer_budget::{AnswerBudget, NO_ROOM, check_names};
-use super::group_answer::{detached, encode, received};
+use super::group_response::{detached, encode, received};
+use super::response_budget::{ResponseBudget, TOO_LARGE, check_names};
 
 /// The version from which on topics are named by id.
 const TOPIC_ID_VERSION: i16 = 10;
@@ -42,8 +42,8 @@ const NONE: i32 = -1;
 /// So long the other replicas may take to confirm a coordinator.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
 
-/// A group that was asked for.
-struct Asked {
+/// One group in the request.
+struct RequestedGroup {
     request: OffsetFetchRequestGroup,
     /// What is answered already: topics that are unknown, or refused.
     unknown: Vec<OffsetFetchResponseTopics>,
@@ -63,17 +63,17 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     or_close!(check_names(&context.limits, groups.len()));
     let image = context.node.image();
-    let mut budget = AnswerBudget::new(&context.limits);
-    let gate = context.gate(&request);
+    let mut budget = ResponseBudget::new(&context.limits);
+    let authorizer = context.authorizer(&request);
     let ask = |mut group: OffsetFetchRequestGroup| {
-        let allowed = gate.group(&group.group_id);
+        let allowed = authorizer.group(&group.group_id);
         let mut unknown = if version >= TOPIC_ID_VERSION {
             name_topics(&mut group, &image)
         } else {
             Vec::new()
         };
         if let Some(topics) = group.topics.as_mut().filter(|_| allowed.is_ok()) {
-            let refused = gate.take_refused(topics, |gate, topic| gate.topic(&topic.name));
+            let refused = authorizer.take_refused(topics, |authorizer, topic| authorizer.topic(&topic.name));
             unknown.extend(refused.iter().map(|(topic, error)| failed_topic(topic, error.code())));
         }
         let mut confirmed = None;
@@ -83,7 +83,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 // What a group has committed is answered whole, be it large; what is named again and again is not.
                 let bytes = coordinator.read(|shard| shard.offset_fetch_bytes(&group))?;
                 if budget.is_spent() || (group.topics.is_some() && !budget.has_room(bytes)) {
-                    return Err(NO_ROOM);
+                    return Err(TOO_LARGE);
                 }
                 budget.take(bytes);
                 let answer =
@@ -91,14 +91,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 confirmed = Some(coordinator.confirm());
                 Ok(answer)
             });
-        Asked {
+        RequestedGroup {
             request: group,
             unknown,
             answer,
             confirmed,
         }
     };
-    let asked: Vec<Asked> = groups.into_iter().map(ask).collect();
+    let asked: Vec<RequestedGroup> = groups.into_iter().map(ask).collect();
     drop(image);
     let (header, connection) = (detached(&request.header), request.connection);
     let context = Arc::clone(context);
@@ -108,10 +108,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         for asked in asked {
             let is_of_all = asked.request.topics.is_none();
             let mut group = answered(asked, version, &context, until).await;
-            let gate = context.gate_on(&connection, header.api).quiet();
+            let authorizer = context.authorizer_on(&connection, header.api).quiet();
             group
                 .topics
-                .retain(|topic| !is_of_all || gate.topic(&topic.name).is_ok());
+                .retain(|topic| !is_of_all || authorizer.topic(&topic.name).is_ok());
             groups.push(group);
         }
         let failed = groups.iter().any(has_error);
@@ -124,8 +124,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-async fn answered(asked: Asked, version: i16, context: &Context, until: Instant) -> OffsetFetchResponseGroup {
-    let Asked {
+async fn answered(asked: RequestedGroup, version: i16, context: &Context, until: Instant) -> OffsetFetchResponseGroup {
+    let RequestedGroup {
         request,
         unknown,
         answer,

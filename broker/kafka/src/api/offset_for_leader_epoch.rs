@@ -14,7 +14,7 @@ use weir_wire::Response;
 
 use super::Context;
 use super::epochs::check_current_epoch;
-use super::located::here;
+use super::partition_lookup::here;
 
 /// In its turn, as in Kafka: a Fetch before it may still wait. With an end below what that one brings, librdkafka takes the log for cut,
 /// goes on at that end, and drops the records that it had not handed out yet.
@@ -34,7 +34,7 @@ fn answer(context: &Context, request: &Request) -> Outcome {
     let (mut failed, mut refused) = (false, Vec::new());
     for topic in &body.topics {
         let mut result = OffsetForLeaderTopicResult::default().with_topic(topic.topic.clone());
-        let allowed = context.gate(request).topic(&topic.topic);
+        let allowed = context.authorizer(request).topic(&topic.topic);
         for asked in &topic.partitions {
             let found = allowed.and_then(|()| end_offset(context, &topic.topic, asked));
             failed |= found.is_err();

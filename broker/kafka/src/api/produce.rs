@@ -2,18 +2,18 @@
 //!
 //! Every batch of a request is checked and appended before this returns, so that requests of one connection append in
 //! the order of their arrival; but for those that take long to decompress or recompress: they, and what the connection
-//! produces after them, go to a bounded pool ([`heavy`]), in that order. The same holds for those that
+//! produces after them, go to a bounded pool ([`validation_pool`]), in that order. The same holds for those that
 //! begin a transaction in their partition, and wait for its coordinator ([`transactional`]). acks=0 is not answered, and an error then closes the connection; acks=1 is answered after
 //! the leader's write; acks=all once the high watermark has passed the batch, or with REQUEST_TIMED_OUT after the
 //! request's timeout. A repeat of an idempotent batch is answered as the original, once that is committed.
 
-mod at_end;
-mod heavy;
-mod held;
-mod refusal;
-mod rows;
+mod conditional;
+mod error;
+mod row_validation;
+mod schema_validation;
+mod table_wait;
 mod transactional;
-mod values;
+mod validation_pool;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -26,10 +26,10 @@ use kafka_protocol::messages::{ProduceResponse, TopicName};
 use storage::record_batch::{BatchError, BatchHeader, TimestampType, check_front, only_batch};
 use tokio::time::Instant;
 
-pub(super) use heavy::HeavyBatches;
 use node::metadata::topic_name::is_internal_topic;
 use node::{Commit, Committed, Partition};
 use tables::Layout;
+pub(super) use validation_pool::ValidationPool;
 use weir_coordinator::error_codes as errors;
 use weir_metrics::Limit;
 use weir_network::connection::{ConnectionInfo, Outcome, Request};
@@ -37,9 +37,9 @@ use weir_registry::{AT_END, Demand};
 use weir_wire::produce::{self, ProducePartition, ProduceTopic};
 use weir_wire::{ApiSpec, RequestHeader};
 
-use super::located::{self, here};
+use super::partition_lookup::{self, here};
 use super::{Context, leader_hints};
-use refusal::{Refusal, refused, rests_on, tells_log_start};
+use error::{ProduceError, ProduceError as Refusal, refused, rests_on, tells_log_start};
 use transactional::{Transactional, Verdicts};
 
 const ALL: i16 = -1;
@@ -53,7 +53,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
     let mut body = or_close!(produce::decode(&request.body, version));
     if body.acks == AT_END && request.connection.identity().is_node() {
-        return at_end::handle(context.clone(), request.header, body);
+        return conditional::handle(context.clone(), request.header, body);
     }
     let front = look_at_fronts(&body.topics);
     settle(&mut body.topics);
@@ -71,11 +71,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         verdicts: None,
     };
     let transactional = match (front, body.transactional_id) {
-        (Ok(Front::Plain), _) => Ok(None),
-        (Ok(Front::Transactional), Some(id)) => {
-            Transactional::of(context, context.gate(&request), id, &work.topics, version)
+        (Ok(BatchKind::Plain), _) => Ok(None),
+        (Ok(BatchKind::Transactional), Some(id)) => {
+            Transactional::of(context, context.authorizer(&request), id, &work.topics, version)
         }
-        (Ok(Front::Transactional), None) => Err((ResponseError::TransactionalIdAuthorizationFailed, None)),
+        (Ok(BatchKind::Transactional), None) => Err((ResponseError::TransactionalIdAuthorizationFailed, None)),
         (Err(error), _) => Err((errors::of_batch(&error), Some(error.to_string()))),
     };
     let mut unasked = match transactional {
@@ -85,36 +85,36 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             return finish(request.header, work, timeout_ms);
         }
     };
-    let heavy = &context.heavy_batches;
+    let pool = &context.validation_pool;
     let mut weight = None;
     // Else behind what this connection has in the pool, so that its batches stay in order.
-    if !heavy.is_busy(connection) {
+    if !pool.is_busy(connection) {
         work.verdicts = unasked.as_ref().and_then(|unasked| unasked.known(context));
         unasked = unasked.filter(|_| work.verdicts.is_none());
         if unasked.is_none() {
-            weight = work.run(context, Place::Connection);
+            weight = work.run(context, ValidationSite::Connection);
             if weight.is_none() {
                 return finish(request.header, work, timeout_ms);
             }
         }
     }
-    if heavy.is_full() && unasked.is_none() {
+    if pool.is_full() && unasked.is_none() {
         // It waits for others, or is told to try again.
         context.limits.reached(Limit::HeavyBatches);
     }
-    let Some(room) = heavy.room(request.body.len()) else {
+    let Some(room) = pool.room(request.body.len()) else {
         work.refuse_rest(ResponseError::RequestTimedOut, None);
         return finish(request.header, work, timeout_ms);
     };
     work.hurry();
     let done = match unasked {
-        None => heavy.run(connection, room, weight, work, Work::run_in_pool),
+        None => pool.run(connection, room, weight, work, Work::run_in_pool),
         Some(unasked) => {
             let asked = async move {
                 work.verdicts = Some(unasked.ask(&work.context).await);
                 work
             };
-            heavy.run_prepared(connection, room, asked, Work::run_in_pool)
+            pool.run_prepared(connection, room, asked, Work::run_in_pool)
         }
     };
     let header = request.header;
@@ -155,8 +155,8 @@ fn settle(topics: &mut Vec<ProduceTopic>) {
     *topics = settled;
 }
 
-/// What the batches of a request are.
-enum Front {
+/// Whether a request contains transactional batches.
+enum BatchKind {
     Plain,
     /// One of them says that it is part of a transaction.
     Transactional,
@@ -164,15 +164,15 @@ enum Front {
 
 /// Looks at the first batch of each partition, up to one of a transaction, as Kafka does: where one is not even framed as
 /// a batch, the whole request is refused.
-fn look_at_fronts(topics: &[ProduceTopic]) -> Result<Front, BatchError> {
+fn look_at_fronts(topics: &[ProduceTopic]) -> Result<BatchKind, BatchError> {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     for batch in partitions.filter_map(|partition| partition.records.as_ref()) {
         check_front(batch)?;
         if BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional()) {
-            return Ok(Front::Transactional);
+            return Ok(BatchKind::Transactional);
         }
     }
-    Ok(Front::Plain)
+    Ok(BatchKind::Plain)
 }
 
 /// Answers, once what is to be committed is.
@@ -258,9 +258,9 @@ struct Waiting {
     commit: Commit,
 }
 
-/// Where batches are checked.
+/// Where batches are validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum ValidationSite {
     /// On the connection's task, which must not be kept for long: heavy ones are left.
     Connection,
     /// On a thread of the pool, with room for the batch.
@@ -288,7 +288,7 @@ impl Work {
     /// before one that is too heavy for that, with the bytes that it may take.
     ///
     /// `context` is passed in because all threads contend for its reference count.
-    fn run(&mut self, context: &Context, mut place: Place) -> Option<usize> {
+    fn run(&mut self, context: &Context, mut place: ValidationSite) -> Option<usize> {
         let topics = std::mem::take(&mut self.topics);
         let mut stopped = None;
         while stopped.is_none()
@@ -304,7 +304,7 @@ impl Work {
     }
 
     /// As [`Work::run`], in the pool: the rest may take its time, and nobody may look at the answer for long.
-    fn run_in_pool(&mut self, place: Place) -> Option<usize> {
+    fn run_in_pool(&mut self, place: ValidationSite) -> Option<usize> {
         let stopped = self.run(&self.context.clone(), place);
         self.hurry();
         stopped
@@ -339,10 +339,10 @@ impl Work {
         &mut self.responses[self.next.0].partition_responses
     }
 
-    fn topic(&mut self, context: &Context, topic: &ProduceTopic, place: &mut Place) -> Option<usize> {
+    fn topic(&mut self, context: &Context, topic: &ProduceTopic, place: &mut ValidationSite) -> Option<usize> {
         let locator = context.node.locator();
-        let key = located::key(&topic.name, topic.id, self.version >= TOPIC_IDS_FROM);
-        let allowed = context.gate_on(&self.connection, self.api).topic_by(key);
+        let key = partition_lookup::key(&topic.name, topic.id, self.version >= TOPIC_IDS_FROM);
+        let allowed = context.authorizer_on(&self.connection, self.api).topic_by(key);
         self.responses_of(topic);
         for produced in &topic.partitions[self.next.1..] {
             let response = match allowed.and_then(|()| here(locator.find(key, produced.index), key)) {
@@ -355,7 +355,7 @@ impl Work {
                     refused(produced.index, error, None)
                 }
             };
-            *place = Place::Connection;
+            *place = ValidationSite::Connection;
             self.responses_of(topic).push(response);
             self.next.1 += 1;
         }
@@ -368,7 +368,7 @@ impl Work {
         partition: &Arc<Partition>,
         topic: &ProduceTopic,
         produced: &ProducePartition,
-        place: Place,
+        place: ValidationSite,
     ) -> Result<PartitionProduceResponse, usize> {
         let lead = || {
             Some((
@@ -401,7 +401,7 @@ impl Work {
         &mut self,
         partition: &Arc<Partition>,
         produced: &ProducePartition,
-        place: Place,
+        place: ValidationSite,
     ) -> Result<PartitionProduceResponse, usize> {
         match self.append(partition, produced, place) {
             Ok((response, commit)) => {
@@ -415,7 +415,7 @@ impl Work {
                 Ok(response)
             }
             Err(Stop::TooHeavy(weight)) => Err(weight),
-            Err(Stop::Refused(Refusal {
+            Err(Stop::Refused(ProduceError {
                 error,
                 message,
                 records,
@@ -444,7 +444,7 @@ impl Work {
         &self,
         partition: &Arc<Partition>,
         produced: &ProducePartition,
-        place: Place,
+        place: ValidationSite,
     ) -> Result<(PartitionProduceResponse, Option<Commit>), Stop> {
         let node = &self.context.node;
         let settings = partition.settings();
@@ -468,24 +468,24 @@ impl Work {
             return Err(error.into());
         }
         if settings.link.is_some() {
-            partition.check_not_linked().map_err(|linked| Refusal {
+            partition.check_not_linked().map_err(|linked| ProduceError {
                 message: Some(linked.to_string()),
-                ..Refusal::from(errors::of_append(&linked))
+                ..ProduceError::from(errors::of_append(&linked))
             })?;
         }
         let now_ms = node.clock().wall_ms();
         let admitted = admitted.transpose()?.unwrap_or_default();
-        let mut batch = heavy::validate(records, &settings.rules, zstd_allowed, now_ms, place)?;
+        let mut batch = validation_pool::validate(records, &settings.rules, zstd_allowed, now_ms, place)?;
         batch.admitted = admitted;
-        rows::check(&self.context, partition, &batch, now_ms, || {
+        row_validation::check(&self.context, partition, &batch, now_ms, || {
             Layout::of(&node.image(), &partition.topic)
         })?;
         if settings.checks_schemas {
             let demand = Demand::OfTopic(&partition.topic);
-            values::check(&self.context, partition, &batch, now_ms, place, demand)?;
+            schema_validation::check(&self.context, partition, &batch, now_ms, place, demand)?;
         }
         if settings.row_check == node::RowCheck::Schema {
-            values::check(&self.context, partition, &batch, now_ms, place, Demand::Rows)?;
+            schema_validation::check(&self.context, partition, &batch, now_ms, place, Demand::Rows)?;
         }
         let append = || {
             if settings.row_check != node::RowCheck::None {
@@ -497,17 +497,17 @@ impl Work {
             }
         };
         let appended = match append() {
-            Err(AppendError::Held) if place == Place::Connection => return Err(Stop::TooHeavy(records.len())),
-            Err(AppendError::Held) => held::when_released(&self.context, partition, append),
+            Err(AppendError::Held) if place == ValidationSite::Connection => return Err(Stop::TooHeavy(records.len())),
+            Err(AppendError::Held) => table_wait::when_released(&self.context, partition, append),
             appended => appended,
         };
         let appended = match appended {
             Ok(appended) => appended,
             Err(error) => {
-                return Err(Stop::Refused(Refusal {
+                return Err(Stop::Refused(ProduceError {
                     error: errors::unless_deleted(errors::of_append(&error), node, partition.id.topic_id),
                     message: Some(error.to_string()),
-                    records: rows::named(&error),
+                    records: row_validation::named(&error),
                     limit: errors::limit_of_append(&error),
                     of_request: false,
                     rests_on: rests_on(&error),
@@ -541,12 +541,12 @@ impl Work {
 /// Why a batch is not appended here.
 enum Stop {
     /// It is refused.
-    Refused(Refusal),
+    Refused(ProduceError),
     /// It is for the pool, and may take so many bytes there.
     TooHeavy(usize),
 }
 
-impl<R: Into<Refusal>> From<R> for Stop {
+impl<R: Into<ProduceError>> From<R> for Stop {
     fn from(refusal: R) -> Self {
         Stop::Refused(refusal.into())
     }

@@ -11,7 +11,7 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_answer::{check_group_id, respond_detached};
+use super::group_response::{check_group_id, respond_detached};
 
 /// The version from which on type and name of the protocol are mandatory.
 const NAMED_PROTOCOL_VERSION: i16 = 5;
@@ -23,7 +23,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Err(ResponseError::InconsistentGroupProtocol)
     } else {
         context
-            .gate(&request)
+            .authorizer(&request)
             .group(&body.group_id)
             .and_then(|()| check_group_id(&body.group_id))
             .and_then(|()| context.coordinators.find(&body.group_id))

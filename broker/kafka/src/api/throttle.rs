@@ -22,7 +22,7 @@ use weir_network::quotas::Client;
 use weir_wire::RequestHeader;
 
 use super::Context;
-use super::group_answer::detached;
+use super::group_response::detached;
 
 impl Context {
     /// The client of this request, if it has any quota.

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse
 use node::metadata::decide::{GivenUp, give_up};
 use weir_network::connection::{Outcome, Request};
 
-use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
 use super::{Context, answer};
 use crate::controller::decide::{ApiError, Decision};
 

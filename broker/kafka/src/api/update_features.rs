@@ -6,8 +6,8 @@ use kafka_protocol::messages::UpdateFeaturesRequest;
 use node::metadata::features::{WEIR, WEIR_VERSION};
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::{refuse_features, update_features};
 

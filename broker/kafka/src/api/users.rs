@@ -12,8 +12,8 @@ use kafka_protocol::messages::{
 use security::sasl::{Hash, USUAL_ITERATIONS};
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::transactions::remote::{Question, ask_here};
 use super::{Context, answer};
 use crate::controller::decide::{ApiError, add_first_user, alter_users};

@@ -141,7 +141,7 @@ fn only_news_is_told_and_who_gave_data_goes_last() {
         .begin(&request(0, 0, &[(0, 0), (1, 0)]), 12, 0, |_| true, || 1)
         .unwrap();
     let (_, session) = full.session.unwrap();
-    let told = Told {
+    let told = ReportedOffsets {
         high_watermark: 3,
         log_start_offset: 0,
     };

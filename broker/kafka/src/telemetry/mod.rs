@@ -38,6 +38,9 @@ use instance::Instance;
 use otlp::MalformedMetrics;
 use series::{AllSeries, cut};
 
+// Released names.
+pub use MetricsSubscription as Asked;
+
 /// Clients that are remembered. The one that is due to be forgotten first makes room (Kafka: 16,384).
 pub const MAX_INSTANCES: usize = 16_384;
 /// A client is remembered at least this long after its last request.
@@ -60,9 +63,9 @@ pub struct ClientIdentity {
     pub source: SocketAddr,
 }
 
-/// What a client is to push.
+/// The metrics that a client should push.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct MetricsSubscription {
     /// The client's instance id: its own, or a new one.
     pub instance_id: Uuid,
     /// Changes with the subscription.
@@ -146,14 +149,14 @@ impl ClientTelemetry {
         connection: &Arc<ConnectionInfo>,
         new_id: impl FnOnce() -> Uuid,
         now_ms: u64,
-    ) -> Result<Asked, ResponseError> {
+    ) -> Result<MetricsSubscription, ResponseError> {
         let instance_id = if instance_id.is_nil() { new_id() } else { instance_id };
         let mut state = self.state.lock();
         let instance = state.instance(instance_id, client, connection, now_ms);
         instance.ask(now_ms)?;
         let (subscription_id, interval_ms) = (instance.subscription_id, instance.interval_ms);
         let matched = instance.matched.clone();
-        Ok(Asked {
+        Ok(MetricsSubscription {
             instance_id,
             subscription_id,
             metrics: state.metrics_of(&matched),

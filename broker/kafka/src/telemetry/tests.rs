@@ -115,7 +115,7 @@ impl Rig {
         }
     }
 
-    fn ask(&self, id: u128, now_ms: u64) -> Result<super::Asked, ResponseError> {
+    fn ask(&self, id: u128, now_ms: u64) -> Result<super::MetricsSubscription, ResponseError> {
         let new_id = || Uuid::from_u128(77);
         self.telemetry
             .subscription(Uuid::from_u128(id), &client(), &self.connection, new_id, now_ms)

@@ -11,9 +11,9 @@ use crate::group::timers::{Timer, TimerKey};
 
 const LOG_TARGET: &str = "broker::group::assigned::deadlines";
 
-/// What is awaited of a member.
+/// What a member must do before a deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Duty {
+pub(crate) enum DeadlineKind {
     /// Any sign of life.
     Heartbeat,
     /// That it gives up partitions.
@@ -24,7 +24,12 @@ pub(crate) enum Duty {
     Sync,
 }
 
-const DUTIES: [Duty; 4] = [Duty::Heartbeat, Duty::Revoke, Duty::Join, Duty::Sync];
+const DUTIES: [DeadlineKind; 4] = [
+    DeadlineKind::Heartbeat,
+    DeadlineKind::Revoke,
+    DeadlineKind::Join,
+    DeadlineKind::Sync,
+];
 
 /// The deadlines of one member, on the monotonic clock.
 #[derive(Debug)]
@@ -47,21 +52,21 @@ impl Deadlines {
     }
 
     /// The member has so long from now.
-    pub(crate) fn set(&mut self, duty: Duty, within_ms: u64, runtime: &mut Runtime) {
+    pub(crate) fn set(&mut self, duty: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
         let due_ms = runtime.now.monotonic_ms.saturating_add(within_ms);
         self.due_ms[duty as usize] = Some(due_ms);
         self.ring_by(due_ms, runtime);
     }
 
     /// The same, unless it has been given a time already.
-    pub(crate) fn set_once(&mut self, duty: Duty, within_ms: u64, runtime: &mut Runtime) {
+    pub(crate) fn set_once(&mut self, duty: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
         if self.due_ms[duty as usize].is_none() {
             self.set(duty, within_ms, runtime);
         }
     }
 
     /// It is done, or not needed any more.
-    pub(crate) fn clear(&mut self, duty: Duty) {
+    pub(crate) fn clear(&mut self, duty: DeadlineKind) {
         self.due_ms[duty as usize] = None;
     }
 

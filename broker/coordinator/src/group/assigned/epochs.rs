@@ -6,7 +6,7 @@ use std::fmt;
 
 use kafka_protocol::ResponseError;
 
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 
 /// The epoch of a group in which nothing has happened yet.
 pub(crate) const FIRST_EPOCH: i32 = 1;
@@ -50,12 +50,12 @@ pub(crate) fn check_member_epoch(
     (own, previous): (i32, i32),
     claims_only_its_own: impl FnOnce() -> bool,
     remedy: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), GroupError> {
     if said == own || (said < own && said == previous && claims_only_its_own()) {
         return Ok(());
     }
     let message = format!("The member epoch is {own}, but the request has {said}. The member must {remedy}.");
-    Err(Refusal::new(ResponseError::FencedMemberEpoch, message))
+    Err(GroupError::new(ResponseError::FencedMemberEpoch, message))
 }
 
 impl TargetEpoch {

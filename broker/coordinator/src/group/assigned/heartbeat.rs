@@ -3,8 +3,8 @@
 use kafka_protocol::ResponseError;
 
 use crate::group::group_entry::Kind;
+use crate::group::group_error::GroupError;
 use crate::group::records::Part;
-use crate::group::refusal::Refusal;
 use crate::group::runtime::{Response, Token};
 use crate::group::shard::Shard;
 
@@ -29,11 +29,11 @@ impl Shard {
 
     /// Writes what a heartbeat has changed, and answers once all that the group has written is committed. A refusal rests on nothing,
     /// and is answered at once.
-    pub(in crate::group) fn answer_heartbeat<R: From<Refusal>>(
+    pub(in crate::group) fn answer_heartbeat<R: From<GroupError>>(
         &mut self,
         group_id: &str,
         token: Token,
-        result: Result<R, Refusal>,
+        result: Result<R, GroupError>,
         as_response: fn(R) -> Response,
     ) {
         let runtime = &mut self.runtime;

@@ -8,9 +8,9 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 /// The version of OffsetCommit from which on a member can be told that its epoch is stale.
 const MEMBER_EPOCH_VERSION: i16 = 9;
 
-/// What counts of the member that a request names.
+/// The epoch and protocol of the member that a request names.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Standing {
+pub(crate) struct MemberEpoch {
     pub(crate) epoch: i32,
     /// It speaks the classic protocol, and knows its epoch as a generation.
     pub(crate) is_classic: bool,
@@ -26,7 +26,7 @@ pub(crate) fn needs_no_member(request: &OffsetCommitRequest, is_transactional: b
 /// Anybody may fetch who names no member; a member has to know its epoch. `find` looks for it in the group.
 pub(crate) fn check_fetch(
     request: &OffsetFetchRequestGroup,
-    find: impl FnOnce(&str) -> Option<Standing>,
+    find: impl FnOnce(&str) -> Option<MemberEpoch>,
 ) -> Result<(), ResponseError> {
     if request.member_id.is_none() && request.member_epoch < 0 {
         return Ok(());
@@ -38,7 +38,7 @@ pub(crate) fn check_fetch(
     }
 }
 
-impl Standing {
+impl MemberEpoch {
     /// A member commits with its epoch, or with an earlier one for partitions that it `has_held` since then (KIP-1251).
     pub(crate) fn check_commit(
         self,

@@ -10,18 +10,18 @@ use super::member::{Current, Member, PARTITION_BYTES, Profile};
 use super::reconcile::{self, Owned};
 use super::{assignors, migration};
 use crate::group::assigned::Family;
-use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, Progress, TargetEpoch};
 use crate::group::group_entry::{Group, Kind};
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::{Runtime, millis};
 use crate::group::topics::metadata_hash;
 
 const LOG_TARGET: &str = "broker::group::consumer::advance";
 
-/// What a member's new profile means.
+/// The effects of a change to a member's profile.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct News {
+pub(super) struct ProfileChange {
     /// It subscribes to something else.
     pub(super) has_resubscribed: bool,
     /// The group has to be assigned anew. A regular expression counts once its topics are known.
@@ -29,10 +29,10 @@ pub(super) struct News {
 }
 
 /// Whether the group can take a member of this id (`group.consumer.max.size`).
-pub(super) fn check_size(group: &ConsumerGroup, member_id: &str, runtime: &Runtime) -> Result<(), Refusal> {
+pub(super) fn check_size(group: &ConsumerGroup, member_id: &str, runtime: &Runtime) -> Result<(), GroupError> {
     let max_size = runtime.config.consumer.max_size;
     if group.size() >= max_size && group.member(member_id).is_none() {
-        return Err(Refusal::full(Family::Consumer, max_size));
+        return Err(GroupError::full(Family::Consumer, max_size));
     }
     Ok(())
 }
@@ -43,10 +43,10 @@ pub(super) fn check_memory(
     profile: &Profile,
     before: Option<&Member>,
     runtime: &Runtime,
-) -> Result<(), Refusal> {
+) -> Result<(), GroupError> {
     let before = before.map_or(0, |before| before.profile.bytes(&before.id));
     let admitted = runtime.config.member_memory.admit(profile.bytes(member_id), before);
-    admitted.map_err(Refusal::too_large)
+    admitted.map_err(GroupError::too_large)
 }
 
 /// Gives a member its profile. It joins if it is not there: in the place of `replaced`, a static member, if there is one.
@@ -56,13 +56,13 @@ pub(super) fn enter(
     profile: Profile,
     replaced: Option<&str>,
     runtime: &mut Runtime,
-) -> News {
+) -> ProfileChange {
     let before = group.member(replaced.unwrap_or(member_id));
     let before = before.map(|before| Arc::clone(&before.profile.subscription));
     let (before, after) = (before.unwrap_or_default(), &profile.subscription);
     let (other_topics, other_regex) = (before.topics != after.topics, before.regex != after.regex);
     let knows_regex = after.regex.is_empty() || group.subscriptions.resolved(&after.regex).is_some();
-    let mut news = News {
+    let mut news = ProfileChange {
         has_resubscribed: other_topics || other_regex,
         needs_epoch: other_topics || (other_regex && knows_regex),
     };
@@ -145,7 +145,7 @@ pub(super) fn step(
     group: &mut ConsumerGroup,
     member_id: &str,
     owned: Owned<'_>,
-    news: News,
+    news: ProfileChange,
     image: &Image,
     runtime: &mut Runtime,
 ) -> bool {
@@ -158,7 +158,7 @@ pub(super) fn step(
     let has_other_partitions = next.assigned != member.current.assigned;
     group.set_current(member_id, next);
     if let Some(member) = group.member_mut(member_id) {
-        member.deadlines.clear(Duty::Revoke);
+        member.deadlines.clear(DeadlineKind::Revoke);
         await_revocation(member, runtime);
     }
     has_other_partitions
@@ -202,7 +202,9 @@ pub(crate) fn resume(group: &mut ConsumerGroup, runtime: &mut Runtime) {
     {
         let classic = member.profile.classic.as_ref();
         let timeout_ms = classic.map_or(of_group_ms, |classic| classic.session_timeout_ms);
-        member.deadlines.set_once(Duty::Heartbeat, millis(timeout_ms), runtime);
+        member
+            .deadlines
+            .set_once(DeadlineKind::Heartbeat, millis(timeout_ms), runtime);
         await_revocation(member, runtime);
     }
 }
@@ -212,8 +214,8 @@ fn await_revocation(member: &mut Member, runtime: &mut Runtime) {
     let current = &member.current;
     if current.progress == Progress::Revoking && !current.revoking.is_empty() && !member.is_classic() {
         let timeout_ms = millis(member.profile.rebalance_timeout_ms);
-        member.deadlines.set_once(Duty::Revoke, timeout_ms, runtime);
+        member.deadlines.set_once(DeadlineKind::Revoke, timeout_ms, runtime);
     } else {
-        member.deadlines.clear(Duty::Revoke);
+        member.deadlines.clear(DeadlineKind::Revoke);
     }
 }

@@ -13,7 +13,7 @@ use super::group::ConsumerGroup;
 use super::member::{ClassicProfile, Member, Profile};
 use super::subscriptions::Subscription;
 use super::{advance, migration, reconcile};
-use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::Progress;
 use crate::group::classic::join::{Join, MEMBER_ID_REQUIRED_VERSION, refuse};
 use crate::group::config::MAX_PENDING_APPENDS;
@@ -69,7 +69,7 @@ fn joined(
     let replaced = before.filter(|before| before.id != *member_id);
     let replaced = replaced.map(|replaced| Arc::clone(&replaced.id));
     let news = if replaced.is_none() && before.is_some_and(|before| before.profile == profile) {
-        advance::News::default()
+        advance::ProfileChange::default()
     } else {
         advance::enter(consumer, member_id, profile, replaced.as_deref(), runtime)
     };
@@ -87,10 +87,10 @@ fn joined(
     }
     let member = consumer.member_mut(member_id).expect("it was there, or has entered");
     let deadlines = &mut member.deadlines;
-    deadlines.clear(Duty::Join);
-    deadlines.clear(Duty::Revoke);
-    deadlines.set(Duty::Heartbeat, millis(join.session_timeout_ms), runtime);
-    deadlines.set(Duty::Sync, millis(join.rebalance_timeout_ms), runtime);
+    deadlines.clear(DeadlineKind::Join);
+    deadlines.clear(DeadlineKind::Revoke);
+    deadlines.set(DeadlineKind::Heartbeat, millis(join.session_timeout_ms), runtime);
+    deadlines.set(DeadlineKind::Sync, millis(join.rebalance_timeout_ms), runtime);
     let response = JoinGroupResponse::default()
         .with_member_id(str_bytes(member_id))
         .with_generation_id(member.current.epoch)
@@ -148,8 +148,8 @@ pub(crate) fn sync(
     );
     let session_ms = millis(classic.session_timeout_ms);
     if let Some(member) = group.member_mut(&request.member_id) {
-        member.deadlines.clear(Duty::Sync);
-        member.deadlines.set(Duty::Heartbeat, session_ms, runtime);
+        member.deadlines.clear(DeadlineKind::Sync);
+        member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
     }
     Ok(SyncGroupResponse::default()
         .with_protocol_type(request.protocol_type.as_deref().map(str_bytes))
@@ -178,7 +178,7 @@ pub(crate) fn heartbeat(
         advance::assign(consumer, &image, runtime);
     }
     let member = consumer.member_mut(member_id).expect("it has just been identified");
-    member.deadlines.set(Duty::Heartbeat, session_ms, runtime);
+    member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
     let member = consumer.member(member_id).expect("it has just been identified");
     let has_step = member.current.epoch != consumer.target_epoch()
         || match member.current.progress {
@@ -239,7 +239,7 @@ fn identify<'a>(
 fn ask_to_join(group: &mut ConsumerGroup, member_id: &str, runtime: &mut Runtime) -> ResponseError {
     if let Some(member) = group.member_mut(member_id) {
         let timeout_ms = millis(member.profile.rebalance_timeout_ms);
-        member.deadlines.set_once(Duty::Join, timeout_ms, runtime);
+        member.deadlines.set_once(DeadlineKind::Join, timeout_ms, runtime);
     }
     ResponseError::RebalanceInProgress
 }

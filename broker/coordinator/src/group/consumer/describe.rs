@@ -8,7 +8,7 @@ use super::assignors;
 use super::member::Member;
 use crate::group::assigned::Family;
 use crate::group::group_entry::Kind;
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::str_bytes;
 use crate::group::shard::Shard;
 use crate::group::topics::{TopicPartition, by_name};
@@ -20,7 +20,7 @@ impl Shard {
         let group = match self.groups.get(group_id.as_str()).map(|group| &group.kind) {
             Some(Kind::Consumer(group)) => group,
             other => {
-                let (code, message) = Refusal::no_group(Family::Consumer, group_id, other.is_some()).into_wire();
+                let (code, message) = GroupError::no_group(Family::Consumer, group_id, other.is_some()).into_wire();
                 return described.with_error_code(code).with_error_message(message);
             }
         };

@@ -15,9 +15,9 @@ use super::subscriptions::{Resolved, Subscriptions, count, discount};
 use crate::group::assigned::deadlines::{self, Deadlines};
 use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::classic::member::Protocol;
+use crate::group::group_error::GroupError;
 use crate::group::member_memory::MemberMemory;
 use crate::group::records::{self, ConsumerValue, Part};
-use crate::group::refusal::Refusal;
 use crate::group::runtime::Runtime;
 use crate::group::stored::Stored;
 use crate::group::topics::TopicPartition;
@@ -214,19 +214,19 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID where another one has taken its instance id.
-    pub(super) fn identify(&self, member_id: &str, instance_id: Option<&str>) -> Result<&Member, Refusal> {
+    pub(super) fn identify(&self, member_id: &str, instance_id: Option<&str>) -> Result<&Member, GroupError> {
         let Some(instance_id) = instance_id else {
             return self
                 .member(member_id)
-                .ok_or_else(|| Refusal::no_member(&self.id, member_id));
+                .ok_or_else(|| GroupError::no_member(&self.id, member_id));
         };
         match self.static_member(instance_id) {
-            None => Err(Refusal::new(
+            None => Err(GroupError::new(
                 ResponseError::UnknownMemberId,
                 format!("Group {} has no member with instance id {instance_id}.", self.id),
             )),
             Some(member) if *member.id == *member_id => Ok(member),
-            Some(member) => Err(Refusal::new(
+            Some(member) => Err(GroupError::new(
                 ResponseError::FencedInstanceId,
                 format!("Instance id {instance_id} now belongs to member {}.", member.id),
             )),

@@ -13,20 +13,20 @@ use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, To
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use node::metadata::image::Image;
 
-use super::advance::{self, News};
+use super::advance::{self, ProfileChange};
 use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
 use super::member::{AWAY_EPOCH, Current, Held, Profile};
 use super::subscriptions::{NAME_BYTES, Subscription};
 use super::{migration, regex};
 use crate::group::assigned::Family;
-use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
 use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::consumer_protocol::CONSUMER;
 use crate::group::group_entry::{Kind, names_bytes};
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
 use crate::group::shard::{Shard, are_storable};
 use crate::group::topics::{TopicPartition, by_topic};
@@ -62,9 +62,9 @@ impl<'a> CheckedHeartbeat<'a> {
         request: &'a ConsumerGroupHeartbeatRequest,
         client: Client<'a>,
         config: &ConsumerConfig,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, GroupError> {
         if let Some(fault) = fault(request, client) {
-            return Err(Refusal::new(ResponseError::InvalidRequest, fault));
+            return Err(GroupError::new(ResponseError::InvalidRequest, fault));
         }
         let served = || config.assignors.iter().map(|assignor| assignor.name());
         if let Some(name) = request.server_assignor.as_deref()
@@ -72,7 +72,7 @@ impl<'a> CheckedHeartbeat<'a> {
         {
             let served = served().collect::<Vec<_>>().join(", ");
             let message = format!("Assignor {name} is not supported. Supported assignors: {served}.");
-            return Err(Refusal::new(ResponseError::UnsupportedAssignor, message));
+            return Err(GroupError::new(ResponseError::UnsupportedAssignor, message));
         }
         let owned = request.topic_partitions.as_ref().map(|topics| {
             let of_topics = topics.iter().flat_map(|topic| {
@@ -90,7 +90,7 @@ impl<'a> CheckedHeartbeat<'a> {
         })
     }
 
-    fn admit(&self, group: &ConsumerGroup, runtime: &mut Runtime) -> Result<Admitted, Refusal> {
+    fn admit(&self, group: &ConsumerGroup, runtime: &mut Runtime) -> Result<Admitted, GroupError> {
         let request = self.request;
         let instance_id = request.instance_id.as_deref();
         advance::check_size(group, &request.member_id, runtime)?;
@@ -99,7 +99,7 @@ impl<'a> CheckedHeartbeat<'a> {
             replaced = instance_id.and_then(|instance_id| group.static_member(instance_id));
             if let Some(holder) = replaced.filter(|holder| holder.current.epoch != AWAY_EPOCH && !holder.is_classic()) {
                 let message = format!("The instance id is still in use by member {}.", holder.id);
-                return Err(Refusal::new(ResponseError::UnreleasedInstanceId, message));
+                return Err(GroupError::new(ResponseError::UnreleasedInstanceId, message));
             }
             member_id = match request.member_id.as_str() {
                 "" => runtime.new_plain_member_id(),
@@ -114,7 +114,7 @@ impl<'a> CheckedHeartbeat<'a> {
         // Before the names are sorted, for which the coordinator is held.
         let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
         let memory = &runtime.config.member_memory;
-        memory.admit_size(named * NAME_BYTES).map_err(Refusal::too_large)?;
+        memory.admit_size(named * NAME_BYTES).map_err(GroupError::too_large)?;
         let profile = match before {
             Some(before) if replaced.is_none() && self.says_nothing_new(&before.profile) => None,
             Some(before) => {
@@ -125,7 +125,7 @@ impl<'a> CheckedHeartbeat<'a> {
         if let Some(profile) = &profile {
             if let Some(fault) = self.regex_fault {
                 let message = format!("{fault} in the regular expression `{}`", profile.subscription.regex);
-                return Err(Refusal::new(ResponseError::InvalidRegularExpression, message));
+                return Err(GroupError::new(ResponseError::InvalidRegularExpression, message));
             }
             advance::check_memory(&member_id, profile, before, runtime)?;
         }
@@ -137,7 +137,7 @@ impl<'a> CheckedHeartbeat<'a> {
     }
 
     /// A member that has missed the answer with its epoch is let through, if it reads nothing that is not its own.
-    fn check_epoch(&self, current: &Current) -> Result<(), Refusal> {
+    fn check_epoch(&self, current: &Current) -> Result<(), GroupError> {
         let is_own = |owned: &Vec<TopicPartition>| owned.iter().all(|&partition| current.assigned.contains(partition));
         check_member_epoch(
             self.request.member_epoch,
@@ -195,7 +195,7 @@ impl<'a> CheckedHeartbeat<'a> {
         runtime: &mut Runtime,
     ) -> ConsumerGroupHeartbeatResponse {
         let (request, member_id) = (self.request, &admitted.member_id);
-        let news = admitted.profile.map_or_else(News::default, |profile| {
+        let news = admitted.profile.map_or_else(ProfileChange::default, |profile| {
             advance::enter(group, member_id, profile, admitted.replaced.as_deref(), runtime)
         });
         advance::follow_topics(group, news.needs_epoch, image, runtime);
@@ -215,10 +215,12 @@ impl<'a> CheckedHeartbeat<'a> {
         if member.current.progress.is_settling(expects_another) {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
-        member.deadlines.set(Duty::Heartbeat, millis(session_ms), runtime);
+        member
+            .deadlines
+            .set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
         // It may have spoken the classic protocol until now.
-        member.deadlines.clear(Duty::Join);
-        member.deadlines.clear(Duty::Sync);
+        member.deadlines.clear(DeadlineKind::Join);
+        member.deadlines.clear(DeadlineKind::Sync);
 
         let says_all = request.rebalance_timeout_ms != NO_TIMEOUT && self.says_subscription() && self.owned.is_some();
         let tells_partitions = is_joining || says_all || has_other_partitions;
@@ -247,7 +249,7 @@ impl Shard {
         self.answer_heartbeat(&request.group_id, token, result, Response::ConsumerGroupHeartbeat);
     }
 
-    fn go_on(&mut self, heartbeat: &CheckedHeartbeat<'_>) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    fn go_on(&mut self, heartbeat: &CheckedHeartbeat<'_>) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
         let (group, runtime) = self.consumer_group(&heartbeat.request.group_id)?;
         let admitted = heartbeat.admit(group, runtime)?;
         Ok(heartbeat.carry_out(group, admitted, &runtime.image(), runtime))
@@ -257,7 +259,7 @@ impl Shard {
     fn join_consumer_group(
         &mut self,
         heartbeat: &CheckedHeartbeat<'_>,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
         let group_id: &str = &heartbeat.request.group_id;
         let image = self.runtime.image();
         let config = &self.runtime.config;
@@ -271,7 +273,7 @@ impl Shard {
             None if config.offset_memory.has_room(names_bytes(group_id, CONSUMER)) => {
                 ConsumerGroup::new(group_id.into(), &config.member_memory)
             }
-            None => return Err(Refusal::no_room()),
+            None => return Err(GroupError::no_room()),
         };
         let admitted = heartbeat.admit(&made, &mut self.runtime)?;
         advance::resume(&mut made, &mut self.runtime);
@@ -283,7 +285,7 @@ impl Shard {
     fn leave_consumer_group(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
         let (group, _) = self.consumer_group(&request.group_id)?;
         let member = group.identify(&request.member_id, request.instance_id.as_deref())?;
         let member_id = Arc::clone(&member.id);
@@ -301,7 +303,7 @@ impl Shard {
             };
             group.set_current(&member_id, away);
             if let Some(member) = group.member_mut(&member_id) {
-                member.deadlines.clear(Duty::Revoke);
+                member.deadlines.clear(DeadlineKind::Revoke);
             }
         } else if let Some(group) = self.groups.get_mut(request.group_id.as_str()) {
             advance::remove_members(group, &[member_id], &mut self.runtime);
@@ -309,16 +311,16 @@ impl Shard {
         Ok(response)
     }
 
-    fn consumer_group(&mut self, group_id: &str) -> Result<(&mut ConsumerGroup, &mut Runtime), Refusal> {
+    fn consumer_group(&mut self, group_id: &str) -> Result<(&mut ConsumerGroup, &mut Runtime), GroupError> {
         match self.groups.get_mut(group_id).map(|group| &mut group.kind) {
             Some(Kind::Consumer(group)) => Ok((group, &mut self.runtime)),
-            other => Err(Refusal::no_group(Family::Consumer, group_id, other.is_some())),
+            other => Err(GroupError::no_group(Family::Consumer, group_id, other.is_some())),
         }
     }
 }
 
-impl From<Refusal> for ConsumerGroupHeartbeatResponse {
-    fn from(refusal: Refusal) -> Self {
+impl From<GroupError> for ConsumerGroupHeartbeatResponse {
+    fn from(refusal: GroupError) -> Self {
         let (code, message) = refusal.into_wire();
         Self::default().with_error_code(code).with_error_message(message)
     }

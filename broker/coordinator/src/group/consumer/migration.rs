@@ -20,8 +20,8 @@ use crate::group::classic::{self, ClassicGroup, rebalance};
 use crate::group::config::GroupConfig;
 use crate::group::consumer_protocol::{self, read_assignment, read_subscription};
 use crate::group::group_entry::{Group, Kind};
+use crate::group::group_error::GroupError;
 use crate::group::records::Part;
-use crate::group::refusal::Refusal;
 use crate::group::runtime::Runtime;
 use crate::group::topics::{by_id, by_name, metadata_hash};
 
@@ -36,7 +36,11 @@ const TOMBSTONE_BYTES: usize = 128;
 ///
 /// # Errors
 /// GROUP_ID_NOT_FOUND: it may not, or cannot.
-pub(super) fn upgraded(classic: &ClassicGroup, image: &Image, config: &GroupConfig) -> Result<ConsumerGroup, Refusal> {
+pub(super) fn upgraded(
+    classic: &ClassicGroup,
+    image: &Image,
+    config: &GroupConfig,
+) -> Result<ConsumerGroup, GroupError> {
     let mut group = ConsumerGroup::new(Arc::clone(&classic.id), &config.member_memory);
     if classic.state() == classic::State::Empty {
         return Ok(group);
@@ -46,7 +50,7 @@ pub(super) fn upgraded(classic: &ClassicGroup, image: &Image, config: &GroupConf
             "Cannot upgrade classic group {} to the consumer protocol: {why}.",
             classic.id
         );
-        Refusal::new(ResponseError::GroupIdNotFound, message)
+        GroupError::new(ResponseError::GroupIdNotFound, message)
     };
     if !config.consumer.may_upgrade {
         return Err(refused("group.consumer.migration.policy does not allow upgrades"));

@@ -7,7 +7,7 @@ use storage::planted::{Bug, is_planted};
 
 use super::group::ConsumerGroup;
 use super::member::Member;
-use crate::group::assigned::offsets::{self, Standing};
+use crate::group::assigned::offsets::{self, MemberEpoch};
 
 /// An earlier epoch is good for partitions that the member has held since then. Topics come with their ids.
 pub(crate) fn check_commit(
@@ -27,7 +27,7 @@ pub(crate) fn check_commit(
             .since(partition)
             .or_else(|| current.revoking.since(partition))
     };
-    standing(member).check_commit(api_version, request, is_transactional, |topic, partition| {
+    epoch_of(member).check_commit(api_version, request, is_transactional, |topic, partition| {
         held_since((topic.topic_id, partition)).is_some_and(|since| since <= epoch)
             || is_planted(Bug::StaleEpochCommits)
     })
@@ -35,11 +35,11 @@ pub(crate) fn check_commit(
 
 /// See [`offsets::check_fetch`].
 pub(crate) fn check_fetch(group: &ConsumerGroup, request: &OffsetFetchRequestGroup) -> Result<(), ResponseError> {
-    offsets::check_fetch(request, |member_id| group.member(member_id).map(standing))
+    offsets::check_fetch(request, |member_id| group.member(member_id).map(epoch_of))
 }
 
-fn standing(member: &Member) -> Standing {
-    Standing {
+fn epoch_of(member: &Member) -> MemberEpoch {
+    MemberEpoch {
         epoch: member.current.epoch,
         is_classic: member.is_classic(),
     }

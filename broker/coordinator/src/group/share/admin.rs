@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::group::ShareGroup;
 use super::orders::{self, Failures};
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::{Now, Response, Runtime, Token, str_bytes};
 use crate::group::shard::{Shard, are_storable};
 use crate::group::topics::TopicPartition;
@@ -39,7 +39,7 @@ impl Shard {
             if offsets.keys().any(|(id, _)| group.states().deleting.contains_key(id)) {
                 return Err(ResponseError::CoordinatorLoadInProgress.into());
             } else if !orders::has_room(group, &offsets, &image, runtime) {
-                return Err(Refusal::no_room());
+                return Err(GroupError::no_room());
             }
             orders::initialize(group, offsets, Some((token, response)), &image, runtime);
             Ok(())
@@ -70,7 +70,7 @@ impl Shard {
                     }
                     topic => {
                         let why = topic.map_or(NO_TOPIC, |_| "The group has no offsets for this topic.");
-                        let (code, message) = Refusal::new(ResponseError::UnknownTopicOrPartition, why).into_wire();
+                        let (code, message) = GroupError::new(ResponseError::UnknownTopicOrPartition, why).into_wire();
                         refused.push(answer.with_error_code(code).with_error_message(message));
                     }
                 }
@@ -143,29 +143,29 @@ impl Shard {
 
 const NO_TOPIC: &str = "The topic or partition does not exist.";
 
-impl From<Refusal> for AlterShareGroupOffsetsResponse {
-    fn from(refusal: Refusal) -> Self {
+impl From<GroupError> for AlterShareGroupOffsetsResponse {
+    fn from(refusal: GroupError) -> Self {
         let (code, message) = refusal.into_wire();
         Self::default().with_error_code(code).with_error_message(message)
     }
 }
 
-impl From<Refusal> for DeleteShareGroupOffsetsResponse {
-    fn from(refusal: Refusal) -> Self {
+impl From<GroupError> for DeleteShareGroupOffsetsResponse {
+    fn from(refusal: GroupError) -> Self {
         let (code, message) = refusal.into_wire();
         Self::default().with_error_code(code).with_error_message(message)
     }
 }
 
-fn check_idle(group: &ShareGroup, runtime: &Runtime) -> Result<(), Refusal> {
+fn check_idle(group: &ShareGroup, runtime: &Runtime) -> Result<(), GroupError> {
     if group.size() > 0 {
-        Err(Refusal::new(
+        Err(GroupError::new(
             ResponseError::NonEmptyGroup,
             "The group is not empty. Stop its members first.",
         ))
     } else if runtime.share_orders.is_under_way(&group.id) {
         let message = "Another change to the group's offsets is in progress.";
-        Err(Refusal::new(ResponseError::CoordinatorLoadInProgress, message))
+        Err(GroupError::new(ResponseError::CoordinatorLoadInProgress, message))
     } else {
         Ok(())
     }
@@ -188,8 +188,8 @@ fn plan_offsets(
                     offsets.insert((topic.id, index), partition.start_offset);
                     (0, None)
                 }
-                Some(_) if index < 0 => Refusal::new(ResponseError::InvalidRequest, NO_TOPIC).into_wire(),
-                _ => Refusal::new(ResponseError::UnknownTopicOrPartition, NO_TOPIC).into_wire(),
+                Some(_) if index < 0 => GroupError::new(ResponseError::InvalidRequest, NO_TOPIC).into_wire(),
+                _ => GroupError::new(ResponseError::UnknownTopicOrPartition, NO_TOPIC).into_wire(),
             };
             let answer = AlteredPartition::default().with_partition_index(index);
             partitions.push(answer.with_error_code(code).with_error_message(message));

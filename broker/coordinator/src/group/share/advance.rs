@@ -6,7 +6,7 @@ use storage::planted::{Bug, is_planted};
 use super::group::ShareGroup;
 use super::member::{Current, PARTITION_BYTES};
 use super::{assignor, orders};
-use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::TargetEpoch;
 use crate::group::group_entry::{Group, Kind};
 use crate::group::runtime::{Runtime, millis};
@@ -127,7 +127,7 @@ pub(crate) fn resume(group: &mut ShareGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.share.timing;
     let timeout_ms = millis(timing.session_timeout_ms(&group.id, &runtime.image()));
     for deadlines in group.all_deadlines() {
-        deadlines.set_once(Duty::Heartbeat, timeout_ms, runtime);
+        deadlines.set_once(DeadlineKind::Heartbeat, timeout_ms, runtime);
     }
     let is_deleting = !group.states().deleting.is_empty() && !is_planted(Bug::ShareDeletionNotResumed);
     if is_deleting || !group.states().initializing.is_empty() {

@@ -10,7 +10,7 @@ use super::group::ShareGroup;
 use super::member::Member;
 use crate::group::assigned::Family;
 use crate::group::group_entry::Kind;
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::str_bytes;
 use crate::group::shard::Shard;
 use crate::group::topics::by_name;
@@ -20,7 +20,7 @@ impl Shard {
     pub fn describe_share_group(&self, group_id: &GroupId) -> DescribedGroup {
         let described = DescribedGroup::default().with_group_id(group_id.clone());
         let Some(group) = self.share_group(group_id) else {
-            let (code, message) = Refusal::no_group(Family::Share, group_id, self.has_group(group_id)).into_wire();
+            let (code, message) = GroupError::no_group(Family::Share, group_id, self.has_group(group_id)).into_wire();
             return described.with_error_code(code).with_error_message(message);
         };
         let image = self.runtime.image();

@@ -16,12 +16,12 @@ use super::group::ShareGroup;
 use super::member::{Member, NAME_BYTES, Profile};
 use super::{SHARE, advance, orders};
 use crate::group::assigned::Family;
-use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
 use crate::group::assigned::heartbeat::is_blank;
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::group_entry::{Kind, names_bytes};
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
 use crate::group::shard::{Shard, are_storable};
 use crate::group::topics::{TopicPartition, by_topic};
@@ -41,23 +41,23 @@ impl<'a> CheckedShareHeartbeat<'a> {
     ///
     /// # Errors
     /// INVALID_REQUEST.
-    pub fn new(request: &'a ShareGroupHeartbeatRequest, client: Client<'a>) -> Result<Self, Refusal> {
+    pub fn new(request: &'a ShareGroupHeartbeatRequest, client: Client<'a>) -> Result<Self, GroupError> {
         if !(1..=MAX_MEMBER_ID).contains(&request.member_id.encode_utf16().count()) {
             // Kafka has no words for this one.
             return Err(ResponseError::InvalidRequest.into());
         }
         match fault(request, client) {
-            Some(fault) => Err(Refusal::new(ResponseError::InvalidRequest, fault)),
+            Some(fault) => Err(GroupError::new(ResponseError::InvalidRequest, fault)),
             None => Ok(Self { request, client }),
         }
     }
 
     /// Whether the member is let in, and who it is from now on; `None` where it is as it was.
-    fn admit(&self, group: &ShareGroup, runtime: &Runtime) -> Result<Option<Profile>, Refusal> {
+    fn admit(&self, group: &ShareGroup, runtime: &Runtime) -> Result<Option<Profile>, GroupError> {
         let (request, config) = (self.request, &runtime.config);
         let before = group.member(&request.member_id);
         if before.is_none() && group.size() >= config.share.max_size {
-            return Err(Refusal::full(Family::Share, config.share.max_size));
+            return Err(GroupError::full(Family::Share, config.share.max_size));
         }
         if request.member_epoch != JOINING_EPOCH {
             let current = &identify(group, &request.member_id)?.current;
@@ -72,11 +72,11 @@ impl<'a> CheckedShareHeartbeat<'a> {
         // Before the names are sorted, for which the coordinator is held.
         let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
         let memory = &config.member_memory;
-        memory.admit_size(named * NAME_BYTES).map_err(Refusal::too_large)?;
+        memory.admit_size(named * NAME_BYTES).map_err(GroupError::too_large)?;
         let profile = self.profile(before.unwrap_or(&Profile::default()));
         let bytes = |profile: &Profile| profile.bytes(&request.member_id);
         let admitted = memory.admit(bytes(&profile), before.map_or(0, bytes));
-        admitted.map_err(Refusal::too_large)?;
+        admitted.map_err(GroupError::too_large)?;
         Ok(Some(profile).filter(|profile| Some(profile) != before))
     }
 
@@ -104,7 +104,11 @@ impl<'a> CheckedShareHeartbeat<'a> {
         }
     }
 
-    fn carry_out(&self, group: &mut ShareGroup, runtime: &mut Runtime) -> Result<ShareGroupHeartbeatResponse, Refusal> {
+    fn carry_out(
+        &self,
+        group: &mut ShareGroup,
+        runtime: &mut Runtime,
+    ) -> Result<ShareGroupHeartbeatResponse, GroupError> {
         let (request, member_id) = (self.request, self.request.member_id.as_str());
         let response = ShareGroupHeartbeatResponse::default().with_member_id(Some(str_bytes(member_id)));
         if request.member_epoch == LEAVING_EPOCH {
@@ -133,7 +137,7 @@ impl<'a> CheckedShareHeartbeat<'a> {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
         let deadlines = group.deadlines(member_id).expect("it was there, or has entered");
-        deadlines.set(Duty::Heartbeat, millis(session_ms), runtime);
+        deadlines.set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
         let current = &identify(group, member_id)?.current;
         let tells_partitions = request.subscribed_topic_names.is_some() || has_other_partitions;
         Ok(response
@@ -162,8 +166,8 @@ impl Shard {
         &mut self,
         group_id: &str,
         may_make: bool,
-        change: impl FnOnce(&mut ShareGroup, &mut Runtime) -> Result<T, Refusal>,
-    ) -> Result<T, Refusal> {
+        change: impl FnOnce(&mut ShareGroup, &mut Runtime) -> Result<T, GroupError>,
+    ) -> Result<T, GroupError> {
         let runtime = &mut self.runtime;
         let known = self.groups.get_mut(group_id);
         let is_being_deleted = known.as_ref().is_some_and(|it| it.is_being_deleted(&runtime.appends));
@@ -174,7 +178,7 @@ impl Shard {
             Some(Kind::Share(group)) => change(group, runtime)?,
             None if may_make => {
                 if !runtime.config.offset_memory.has_room(names_bytes(group_id, SHARE)) {
-                    return Err(Refusal::no_room());
+                    return Err(GroupError::no_room());
                 }
                 let mut made = ShareGroup::new(group_id.into(), &runtime.config);
                 let outcome = change(&mut made, runtime)?;
@@ -183,7 +187,7 @@ impl Shard {
                 group.weigh();
                 outcome
             }
-            other => return Err(Refusal::no_group(Family::Share, group_id, other.is_some())),
+            other => return Err(GroupError::no_group(Family::Share, group_id, other.is_some())),
         };
         let group = self.groups.get_mut(group_id).expect("it was there, or is made");
         orders::write(group, &mut self.runtime);
@@ -199,17 +203,17 @@ impl Shard {
     }
 }
 
-impl From<Refusal> for ShareGroupHeartbeatResponse {
-    fn from(refusal: Refusal) -> Self {
+impl From<GroupError> for ShareGroupHeartbeatResponse {
+    fn from(refusal: GroupError) -> Self {
         let (code, message) = refusal.into_wire();
         Self::default().with_error_code(code).with_error_message(message)
     }
 }
 
-fn identify<'a>(group: &'a ShareGroup, member_id: &str) -> Result<&'a Member, Refusal> {
+fn identify<'a>(group: &'a ShareGroup, member_id: &str) -> Result<&'a Member, GroupError> {
     group
         .member(member_id)
-        .ok_or_else(|| Refusal::no_member(&group.id, member_id))
+        .ok_or_else(|| GroupError::no_member(&group.id, member_id))
 }
 
 fn assignment(assigned: &[TopicPartition]) -> Assignment {

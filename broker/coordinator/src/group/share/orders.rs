@@ -19,7 +19,7 @@ use super::states::topic_bytes;
 use crate::group::appends::Waiter;
 use crate::group::errors::append_error;
 use crate::group::group_entry::{Group, Kind};
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::{Now, Response, Runtime, Token};
 use crate::group::shard::Shard;
 use crate::group::stored::unstored;
@@ -55,7 +55,7 @@ pub enum StateChange {
 }
 
 /// The changes of an order that were not made, or not for certain.
-pub(super) type Failures = BTreeMap<TopicPartition, Refusal>;
+pub(super) type Failures = BTreeMap<TopicPartition, GroupError>;
 
 /// The orders of a shard.
 #[derive(Debug, Default)]
@@ -253,7 +253,7 @@ impl Shard {
     }
 
     /// Tells what came of a group's order: the changes that were not made, or not for certain. Every order needs one call.
-    pub fn states_changed(&mut self, group_id: &str, failures: &BTreeMap<(Uuid, i32), Refusal>, now: Now) {
+    pub fn states_changed(&mut self, group_id: &str, failures: &BTreeMap<(Uuid, i32), GroupError>, now: Now) {
         self.runtime.now = now;
         let runtime = &mut self.runtime;
         let Some(Work { order, asker, .. }) = runtime.share_orders.under_way.remove(group_id) else {

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use node::metadata::image::Image;
 
-use super::assignor::{self, Seat, Work};
-use super::group::{Laid, StreamsGroup};
+use super::assignor::{self, AssignorMember, Work};
+use super::group::{CachedLayout, StreamsGroup};
 use super::layout::Layout;
 use super::member::{Member, TASK_BYTES, Tasks};
 use super::reconcile;
 use super::records::Epoch;
 use super::topology::Topology;
-use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{Progress, TargetEpoch, epoch_after};
 use crate::group::group_entry::{Group, Kind};
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::{Runtime, millis};
 use crate::group::topics::metadata_hash;
 
@@ -25,7 +25,7 @@ const LOG_TARGET: &str = "broker::group::streams::advance";
 ///
 /// # Errors
 /// STREAMS_INVALID_TOPOLOGY.
-pub(super) fn lay_out(group: &StreamsGroup, topology: &Topology, image: &Image) -> Result<Laid, Refusal> {
+pub(super) fn lay_out(group: &StreamsGroup, topology: &Topology, image: &Image) -> Result<CachedLayout, GroupError> {
     let metadata_offset = image.offset();
     let metadata_hash = match &group.laid {
         Some(laid) if laid.metadata_offset == metadata_offset => laid.metadata_hash,
@@ -35,7 +35,7 @@ pub(super) fn lay_out(group: &StreamsGroup, topology: &Topology, image: &Image) 
         Some(laid) if laid.metadata_hash == metadata_hash => Arc::clone(&laid.layout),
         _ => Arc::new(Layout::new(topology, image)?),
     };
-    Ok(Laid {
+    Ok(CachedLayout {
         metadata_offset,
         metadata_hash,
         layout,
@@ -45,7 +45,7 @@ pub(super) fn lay_out(group: &StreamsGroup, topology: &Topology, image: &Image) 
 /// Begins the next epoch if a member has changed, or topics or settings are not what they were.
 pub(super) fn follow(
     group: &mut StreamsGroup,
-    laid: Laid,
+    laid: CachedLayout,
     has_other_member: bool,
     image: &Image,
     runtime: &mut Runtime,
@@ -87,11 +87,11 @@ pub(super) fn assign(
         has_state: !subtopology.state_changelog_topics.is_empty(),
     });
     let work: Vec<Work> = work.collect();
-    let seats = group.members().map(|member| Seat {
+    let seats = group.members().map(|member| AssignorMember {
         process_id: &member.profile.process_id,
         before: &member.target,
     });
-    let seats: Vec<Seat<'_>> = seats.collect();
+    let seats: Vec<AssignorMember<'_>> = seats.collect();
     let processes: BTreeSet<&str> = seats.iter().map(|seat| seat.process_id).collect();
     let replicas = usize::try_from(epoch.standby_replicas.unwrap_or(0)).unwrap_or(0);
     let replicas = replicas.min(processes.len().saturating_sub(1));
@@ -131,7 +131,7 @@ pub(super) fn step(group: &mut StreamsGroup, member_id: &str, owned: Option<&Tas
     let has_other_tasks = next.assigned != member.current.assigned;
     group.set_current(member_id, next);
     if let Some(member) = group.member_mut(member_id) {
-        member.deadlines.clear(Duty::Revoke);
+        member.deadlines.clear(DeadlineKind::Revoke);
         await_revocation(member, runtime);
     }
     has_other_tasks
@@ -171,7 +171,9 @@ pub(crate) fn resume(group: &mut StreamsGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.streams.timing;
     let timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
     for member in group.members_mut() {
-        member.deadlines.set_once(Duty::Heartbeat, millis(timeout_ms), runtime);
+        member
+            .deadlines
+            .set_once(DeadlineKind::Heartbeat, millis(timeout_ms), runtime);
         await_revocation(member, runtime);
     }
     // It is not stored, and must not be one that a member has heard before: the clock gives one far from those.
@@ -191,8 +193,8 @@ fn next_epoch(group: &mut StreamsGroup, like: Epoch, runtime: &mut Runtime) {
 fn await_revocation(member: &mut Member, runtime: &mut Runtime) {
     if member.current.progress == Progress::Revoking {
         let timeout_ms = millis(member.profile.rebalance_timeout_ms);
-        member.deadlines.set_once(Duty::Revoke, timeout_ms, runtime);
+        member.deadlines.set_once(DeadlineKind::Revoke, timeout_ms, runtime);
     } else {
-        member.deadlines.clear(Duty::Revoke);
+        member.deadlines.clear(DeadlineKind::Revoke);
     }
 }

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::member::{Role, Task, Tasks};
 
-/// A member, as the assignor sees it.
+/// The assignor's view of a member.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Seat<'a> {
+pub(super) struct AssignorMember<'a> {
     pub(super) process_id: &'a str,
     /// Its last target.
     pub(super) before: &'a Tasks,
@@ -27,7 +27,7 @@ pub(super) struct Work {
 }
 
 /// The targets of these members, in their order.
-pub(super) fn assign(seats: &[Seat<'_>], work: &[Work], standby_replicas: usize) -> Vec<Tasks> {
+pub(super) fn assign(seats: &[AssignorMember<'_>], work: &[Work], standby_replicas: usize) -> Vec<Tasks> {
     if seats.is_empty() {
         return Vec::new();
     }
@@ -83,7 +83,7 @@ impl Process {
 }
 
 impl Table {
-    fn new(seats: &[Seat<'_>]) -> Self {
+    fn new(seats: &[AssignorMember<'_>]) -> Self {
         let mut numbers = BTreeMap::new();
         let (mut processes, mut process_of) = (Vec::new(), Vec::new());
         let mut before: BTreeMap<Task, Vec<_>> = BTreeMap::new();

@@ -18,7 +18,7 @@ use super::records::assignment;
 use super::topology::{Topology, inputs};
 use crate::group::assigned::Family;
 use crate::group::group_entry::Kind;
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::shard::Shard;
 
 impl Shard {
@@ -27,7 +27,7 @@ impl Shard {
         let group = match self.groups.get(group_id).map(|group| &group.kind) {
             Some(Kind::Streams(group)) => group,
             other => {
-                let (code, message) = Refusal::no_group(Family::Streams, group_id, other.is_some()).into_wire();
+                let (code, message) = GroupError::no_group(Family::Streams, group_id, other.is_some()).into_wire();
                 return DescribedGroup::refused(group_id, code, message.as_deref());
             }
         };

@@ -1,6 +1,6 @@
 //! A streams group: its topology, its epochs and its members.
 //!
-//! Invariants: whatever changes here is noted, and becomes a record, but for what is [`Passing`]; `holders` has every task that a member
+//! Invariants: whatever changes here is noted, and becomes a record, but for what is [`TransientState`]; `holders` has every task that a member
 //! holds, with that member's process; there are no members without a topology.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -47,9 +47,9 @@ impl State {
     }
 }
 
-/// What a group knows and does not store.
+/// Group state that is not persisted.
 #[derive(Debug, Default)]
-pub(super) struct Passing {
+pub(super) struct TransientState {
     /// Nothing is assigned before then, on the monotonic clock.
     pub(super) delayed_until_ms: u64,
     /// The member that has asked all to stop. It holds until the group is empty.
@@ -59,9 +59,9 @@ pub(super) struct Passing {
     pub(super) creation: Creation,
 }
 
-/// A layout, and what it was made of.
+/// A layout, and the inputs that it was computed from.
 #[derive(Debug, Clone)]
-pub(super) struct Laid {
+pub(super) struct CachedLayout {
     /// Of the last metadata in which the topics had this hash.
     pub(super) metadata_offset: i64,
     pub(super) metadata_hash: i64,
@@ -78,8 +78,8 @@ pub(crate) struct StreamsGroup {
     members: BTreeMap<Arc<str>, Member>,
     holders: HashMap<Task, Vec<(Role, Arc<str>)>>,
     /// Made at the first heartbeat.
-    pub(super) laid: Option<Laid>,
-    pub(super) passing: Passing,
+    pub(super) laid: Option<CachedLayout>,
+    pub(super) passing: TransientState,
     changed: BTreeSet<StreamsPart>,
     memory: MemberMemory,
     /// The topology stays as long as the group's offsets, and counts with them.
@@ -102,7 +102,7 @@ impl StreamsGroup {
             members: BTreeMap::new(),
             holders: HashMap::new(),
             laid: None,
-            passing: Passing::default(),
+            passing: TransientState::default(),
             changed: BTreeSet::new(),
             memory: config.member_memory.clone(),
             topology_charge: config.offset_memory.charge(),

@@ -12,30 +12,30 @@ use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 use storage::planted::{Bug, is_planted};
 
-use super::group::{Laid, StreamsGroup};
+use super::group::{CachedLayout, StreamsGroup};
 use super::layout::{Layout, status};
 use super::member::{Current, Member, Profile, Role, Task, Tasks};
 use super::request::CheckedStreamsHeartbeat;
 use super::topology::Topology;
 use super::{STREAMS, advance, describe};
 use crate::group::assigned::Family;
-use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::group_entry::{Kind, names_bytes};
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::{Now, Response, Runtime, Token, millis};
 use crate::group::shard::Shard;
 
 const LOG_TARGET: &str = "broker::group::streams::heartbeat";
 
-type Answer = Result<StreamsGroupHeartbeatResponse, Refusal>;
+type Answer = Result<StreamsGroupHeartbeatResponse, GroupError>;
 
 /// What a heartbeat that is let in brings.
 struct Admitted {
     /// The group's, or the one that it is about to get.
     topology: Arc<Topology>,
-    laid: Laid,
+    laid: CachedLayout,
     /// `None` where it is as it was.
     profile: Option<Profile>,
     owned: Option<Tasks>,
@@ -100,16 +100,16 @@ impl Shard {
         })
     }
 
-    pub(super) fn streams_group(&mut self, group_id: &str) -> Result<(&mut StreamsGroup, &mut Runtime), Refusal> {
+    pub(super) fn streams_group(&mut self, group_id: &str) -> Result<(&mut StreamsGroup, &mut Runtime), GroupError> {
         match self.groups.get_mut(group_id).map(|group| &mut group.kind) {
             Some(Kind::Streams(group)) => Ok((group, &mut self.runtime)),
-            other => Err(Refusal::no_group(Family::Streams, group_id, other.is_some())),
+            other => Err(GroupError::no_group(Family::Streams, group_id, other.is_some())),
         }
     }
 }
 
 impl CheckedStreamsHeartbeat<'_> {
-    fn admit(&self, group: &StreamsGroup, image: &Image, runtime: &Runtime) -> Result<Admitted, Refusal> {
+    fn admit(&self, group: &StreamsGroup, image: &Image, runtime: &Runtime) -> Result<Admitted, GroupError> {
         let (request, config) = (self.request, &runtime.config);
         let is_joining = request.member_epoch == JOINING_EPOCH;
         let before = match is_joining {
@@ -117,11 +117,14 @@ impl CheckedStreamsHeartbeat<'_> {
             false => Some(identify(group, request)?),
         };
         if before.is_none() && group.size() >= config.streams.max_size {
-            return Err(Refusal::full(Family::Streams, config.streams.max_size));
+            return Err(GroupError::full(Family::Streams, config.streams.max_size));
         }
         // Before the tasks are sorted and the topology is compared, for which the coordinator is held.
         let brought = self.owned_count() * size_of::<Task>() + self.topology.as_ref().map_or(0, |it| it.1);
-        config.member_memory.admit_size(brought).map_err(Refusal::too_large)?;
+        config
+            .member_memory
+            .admit_size(brought)
+            .map_err(GroupError::too_large)?;
         let topology = self.topology_for(group, runtime)?;
         let owned = self.owned(&topology);
         if let Some(member) = before.filter(|_| !is_joining) {
@@ -134,7 +137,7 @@ impl CheckedStreamsHeartbeat<'_> {
         if let Some(profile) = &profile {
             let before = before.map_or(0, |member| member.profile.bytes(&member.id));
             let admitted = config.member_memory.admit(profile.bytes(&request.member_id), before);
-            admitted.map_err(Refusal::too_large)?;
+            admitted.map_err(GroupError::too_large)?;
         }
         let laid = advance::lay_out(group, &topology, image)?;
         if laid.layout.is_ready() {
@@ -149,18 +152,18 @@ impl CheckedStreamsHeartbeat<'_> {
     }
 
     /// A member with an older topology is let in, and told so.
-    fn topology_for(&self, group: &StreamsGroup, runtime: &Runtime) -> Result<Arc<Topology>, Refusal> {
+    fn topology_for(&self, group: &StreamsGroup, runtime: &Runtime) -> Result<Arc<Topology>, GroupError> {
         match (group.topology(), &self.topology) {
             (Some(own), Some((said, _))) if said.epoch() >= own.epoch() && said != own => {
                 let message = "The group has a different topology, and topology updates are not supported. Use another \
                                application.id, or stop the application and delete the group.";
-                Err(Refusal::new(ResponseError::InvalidRequest, message))
+                Err(GroupError::new(ResponseError::InvalidRequest, message))
             }
             (Some(own), _) => Ok(Arc::clone(own)),
             (None, Some((said, bytes))) => {
                 let memory = &runtime.config.offset_memory;
                 let has_room = memory.has_room(bytes + names_bytes(&group.id, STREAMS));
-                has_room.then(|| Arc::clone(said)).ok_or_else(Refusal::no_room)
+                has_room.then(|| Arc::clone(said)).ok_or_else(GroupError::no_room)
             }
             (None, None) => unreachable!("who joins brings a topology, and a group with members has one"),
         }
@@ -207,7 +210,9 @@ impl CheckedStreamsHeartbeat<'_> {
         if member.current.progress.is_settling(expects_another) && !layout.has(Status::MISSING_SOURCE_TOPICS) {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
-        member.deadlines.set(Duty::Heartbeat, millis(session_ms), runtime);
+        member
+            .deadlines
+            .set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
         let tells_tasks = confirm(member, admitted.owned.as_ref(), has_other_tasks) || is_joining;
         let lists = |role| tells_tasks.then(|| topology.lists(member.current.assigned.keys(), role));
         let mut response = StreamsGroupHeartbeatResponse {
@@ -234,8 +239,8 @@ impl CheckedStreamsHeartbeat<'_> {
     }
 }
 
-impl From<Refusal> for StreamsGroupHeartbeatResponse {
-    fn from(refusal: Refusal) -> Self {
+impl From<GroupError> for StreamsGroupHeartbeatResponse {
+    fn from(refusal: GroupError) -> Self {
         let (error_code, message) = refusal.into_wire();
         Self {
             error_code,
@@ -246,13 +251,13 @@ impl From<Refusal> for StreamsGroupHeartbeatResponse {
     }
 }
 
-fn identify<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a Member, Refusal> {
+fn identify<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a Member, GroupError> {
     let member = group.member(&request.member_id);
-    member.ok_or_else(|| Refusal::no_member(&group.id, &request.member_id))
+    member.ok_or_else(|| GroupError::no_member(&group.id, &request.member_id))
 }
 
 /// A member that has missed the answer with its epoch is let through, if it has no task that is not its own.
-fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &Current) -> Result<(), Refusal> {
+fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &Current) -> Result<(), GroupError> {
     let is_own = |owned: &Tasks| owned.iter().all(|task| current.assigned.contains_key(task));
     check_member_epoch(
         epoch,
@@ -267,13 +272,13 @@ fn check_tasks<'a>(
     mut owned: impl Iterator<Item = &'a (Role, Task)>,
     member: Option<&Member>,
     layout: &Layout,
-) -> Result<(), Refusal> {
+) -> Result<(), GroupError> {
     let exists = |task: Task| (0..*layout.tasks.get(task.subtopology).unwrap_or(&0)).contains(&task.partition);
     let was_given = |task| {
         member.is_some_and(|it| it.current.assigned.contains_key(task) || it.current.revoking.contains_key(task))
     };
     let refusal = || {
-        Refusal::new(
+        GroupError::new(
             ResponseError::InvalidRequest,
             "The member reports a task that is not in the topology.",
         )

@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 
 use super::topology::{Topology, inputs};
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 
 /// So many topics are named in a status.
 const NAMED_TOPICS: usize = 3;
@@ -47,7 +47,7 @@ impl Layout {
     ///
     /// # Errors
     /// STREAMS_INVALID_TOPOLOGY.
-    pub(super) fn new(topology: &Topology, image: &Image) -> Result<Self, Refusal> {
+    pub(super) fn new(topology: &Topology, image: &Image) -> Result<Self, GroupError> {
         let mut draft = Draft {
             topology,
             image,
@@ -55,7 +55,7 @@ impl Layout {
         };
         let (tasks, problem) = match draft.decide() {
             Ok(tasks) => (tasks, None),
-            Err(Failure::Invalid(why)) => return Err(Refusal::new(ResponseError::StreamsInvalidTopology, why)),
+            Err(Failure::Invalid(why)) => return Err(GroupError::new(ResponseError::StreamsInvalidTopology, why)),
             Err(Failure::Problem(code, detail)) => (Vec::new(), Some(status(code, detail))),
         };
         Ok(Self {

@@ -7,7 +7,7 @@ use storage::planted::{Bug, is_planted};
 
 use super::group::StreamsGroup;
 use super::member::{Member, Role, Task};
-use crate::group::assigned::offsets::{self, Standing};
+use crate::group::assigned::offsets::{self, MemberEpoch};
 
 /// An earlier epoch is good for the partitions of tasks that have been active at the member since then.
 pub(crate) fn check_commit(
@@ -26,7 +26,7 @@ pub(crate) fn check_commit(
         let task = (Role::Active, Task { subtopology, partition });
         current.assigned.get(&task).or_else(|| current.revoking.get(&task))
     };
-    standing(member).check_commit(api_version, request, is_transactional, |topic, partition| {
+    epoch_of(member).check_commit(api_version, request, is_transactional, |topic, partition| {
         held_since(&topic.name, partition).is_some_and(|since| *since <= epoch)
             || is_planted(Bug::OldEpochCommitsAnyTask)
     })
@@ -34,11 +34,11 @@ pub(crate) fn check_commit(
 
 /// See [`offsets::check_fetch`].
 pub(crate) fn check_fetch(group: &StreamsGroup, request: &OffsetFetchRequestGroup) -> Result<(), ResponseError> {
-    offsets::check_fetch(request, |member_id| group.member(member_id).map(standing))
+    offsets::check_fetch(request, |member_id| group.member(member_id).map(epoch_of))
 }
 
-fn standing(member: &Member) -> Standing {
-    Standing {
+fn epoch_of(member: &Member) -> MemberEpoch {
+    MemberEpoch {
         epoch: member.current.epoch,
         is_classic: false,
     }

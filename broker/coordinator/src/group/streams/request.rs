@@ -10,7 +10,7 @@ use super::member::{Profile, Role, Tasks};
 use super::topology::{self, Topology};
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH};
 use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
-use crate::group::refusal::Refusal;
+use crate::group::group_error::GroupError;
 use crate::group::runtime::Client;
 use crate::group::shard::are_storable;
 
@@ -30,13 +30,13 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
     ///
     /// # Errors
     /// INVALID_REQUEST, STREAMS_INVALID_TOPOLOGY.
-    pub fn new(request: &'a StreamsGroupHeartbeatRequest, client: Client<'a>) -> Result<Self, Refusal> {
+    pub fn new(request: &'a StreamsGroupHeartbeatRequest, client: Client<'a>) -> Result<Self, GroupError> {
         let said = request.topology.as_ref();
-        let invalid = |why| Err(Refusal::new(ResponseError::StreamsInvalidTopology, why));
+        let invalid = |why| Err(GroupError::new(ResponseError::StreamsInvalidTopology, why));
         if let Some(fault) = said.and_then(topology::fault_of_names) {
             return invalid(fault);
         } else if let Some(fault) = unserved(request).or_else(|| fault(request, client)) {
-            return Err(Refusal::new(ResponseError::InvalidRequest, fault));
+            return Err(GroupError::new(ResponseError::InvalidRequest, fault));
         } else if let Some(fault) = said.and_then(topology::fault) {
             return invalid(fault);
         }

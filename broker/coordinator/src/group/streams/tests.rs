@@ -7,14 +7,16 @@ use client::streams::{self as wire, Subtopology};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::assignor::{Seat, Work, assign};
+use super::assignor::{AssignorMember, Work, assign};
 use super::member::{Current, Role, Task, Tasks};
 use super::records::{self, Epoch, StreamsPart, Value};
 use super::topology::Topology;
 use crate::group::assigned::epochs::Progress;
 
 fn assigned(members: &[(String, Tasks)], work: &[Work], replicas: usize) -> Vec<Tasks> {
-    let seats = members.iter().map(|(process_id, before)| Seat { process_id, before });
+    let seats = members
+        .iter()
+        .map(|(process_id, before)| AssignorMember { process_id, before });
     assign(&seats.collect::<Vec<_>>(), work, replicas)
 }
 

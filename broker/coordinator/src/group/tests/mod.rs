@@ -1,12 +1,12 @@
 //! Scripts against one shard. Each test tells a story in a group's life.
 
 mod consumer;
+mod group_errors;
 mod harness;
 mod join;
 mod lifecycle;
 mod offsets;
 mod random;
-mod refusals;
 mod share;
 mod static_members;
 mod streams;

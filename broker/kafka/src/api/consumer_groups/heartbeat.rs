@@ -15,16 +15,16 @@ use weir_wire::ApiSpec;
 
 use super::check_protocol;
 use crate::api::Context;
-use crate::api::group_answer::{detached, encode, respond};
 use crate::api::group_members::{Sender, heartbeat_response};
+use crate::api::group_response::{detached, encode, respond};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ConsumerGroupHeartbeatRequest = or_close!(request.decode());
     let sender = Sender::of(&request);
     let check = |()| {
-        let gate = context.gate(&request);
-        gate.group(&body.group_id)?;
-        gate.topics(body.subscribed_topic_names.iter().flatten().map(|name| name.as_str()))?;
+        let authorizer = context.authorizer(&request);
+        authorizer.group(&body.group_id)?;
+        authorizer.topics(body.subscribed_topic_names.iter().flatten().map(|name| name.as_str()))?;
         CheckedHeartbeat::new(&body, sender.client(), &context.config.load().groups.consumer)
     };
     let answer = match check_protocol(context).and_then(check) {
@@ -73,7 +73,7 @@ async fn look_up(
 ) {
     let _turn = context.lookup_turns.acquire().await;
     let asking = Arc::clone(&context);
-    let is_seen = move |topic: &str| asking.gate_on(&connection, api).quiet().topic(topic).is_ok();
+    let is_seen = move |topic: &str| asking.authorizer_on(&connection, api).quiet().topic(topic).is_ok();
     // It fails only when the broker stops.
     let _ = tokio::task::spawn_blocking(move || coordinator.look_up_among(lookup, is_seen)).await;
 }

@@ -16,7 +16,7 @@ use weir_network::connection::{Outcome, Request};
 
 use super::finish;
 use crate::api::Context;
-use crate::api::changes::{DEFAULT_TIMEOUT, propose};
+use crate::api::metadata_change::{DEFAULT_TIMEOUT, propose};
 use crate::controller::decide::{ApiError, Decision};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {

@@ -16,9 +16,9 @@ use uuid::Uuid;
 use crate::api::test_node::{TestNode, batch, name};
 
 /// A partition and the offset from which it is fetched.
-type Asked<'a> = (&'a str, i32, i64);
+type PartitionRequest<'a> = (&'a str, i32, i64);
 
-fn fetch(asked: &[Asked<'_>]) -> FetchRequest {
+fn fetch(asked: &[PartitionRequest<'_>]) -> FetchRequest {
     let topics = asked.iter().map(|(topic, partition, offset)| {
         let partition = FetchPartition::default()
             .with_partition(*partition)
@@ -64,7 +64,7 @@ fn errors(response: &FetchResponse) -> Vec<i16> {
 #[tokio::test]
 async fn a_partition_that_does_not_exist_does_not_end_the_wait_of_others() {
     let node = node().await;
-    let elapsed = async |asked: &[Asked<'_>], errors_wanted: &[i16], max_wait_ms: i32| {
+    let elapsed = async |asked: &[PartitionRequest<'_>], errors_wanted: &[i16], max_wait_ms: i32| {
         let began = Instant::now();
         let response = node.call(12, &fetch(asked).with_max_wait_ms(max_wait_ms)).await;
         assert_eq!(errors(&response), errors_wanted, "{asked:?}");
@@ -192,7 +192,7 @@ async fn an_epoch_that_the_log_does_not_know_is_out_of_range() {
 #[tokio::test]
 async fn transactions_are_told_of_what_is_read_and_of_what_there_is_not() {
     let node = node().await;
-    let aborted = async |asked: Asked<'_>, level: i8, epoch: i32| {
+    let aborted = async |asked: PartitionRequest<'_>, level: i8, epoch: i32| {
         let mut request = fetch(&[asked]).with_isolation_level(level);
         request.topics[0].partitions[0].current_leader_epoch = epoch;
         let response = node.call(12, &request).await;

@@ -8,20 +8,20 @@ use weir_coordinator::coordinator::Answer;
 use weir_coordinator::group::{CheckedStreamsHeartbeat, Now, Response, Shard};
 use weir_network::connection::{Outcome, Request};
 
-use super::internal_topics::Order;
+use super::internal_topics::CreationRequest;
 use super::{check_protocol, topics_of};
 use crate::api::Context;
-use crate::api::group_answer::{encode, respond_detached};
 use crate::api::group_members::{Sender, heartbeat_response};
+use crate::api::group_response::{encode, respond_detached};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: StreamsGroupHeartbeatRequest = or_close!(request.decode());
     let sender = Sender::of(&request);
     let check = |()| {
-        let gate = context.gate(&request);
-        gate.group(&body.group_id)?;
+        let authorizer = context.authorizer(&request);
+        authorizer.group(&body.group_id)?;
         let checked = CheckedStreamsHeartbeat::new(&body, sender.client())?;
-        gate.topics(body.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| {
+        authorizer.topics(body.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| {
             topics_of(
                 [&it.source_topics, &it.repartition_sink_topics],
                 [&it.repartition_source_topics, &it.state_changelog_topics],
@@ -58,7 +58,7 @@ fn ask(
     };
     let answer = coordinator.call_for_member(&body.group_id, body.member_epoch, handle);
     if let Some((topics, place)) = missing {
-        let order = Order::new(request, topics);
+        let order = CreationRequest::new(request, topics);
         let (context, group_id) = (Arc::clone(context), Arc::clone(&body.group_id));
         tokio::spawn(async move {
             let refusal = order.carry_out(context).await.err();

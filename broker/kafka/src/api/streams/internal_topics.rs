@@ -19,14 +19,14 @@ const TIMEOUT_MS: i32 = 30_000;
 /// What stands before the body of an answer: its size, the correlation id, and no tagged fields.
 const HEAD_BYTES: usize = 9;
 
-/// Topics to be made, and for whom.
-pub(super) struct Order {
+/// Internal topics to create, and the client that they are created for.
+pub(super) struct CreationRequest {
     header: RequestHeader,
     connection: Arc<ConnectionInfo>,
     body: CreateTopicsRequest,
 }
 
-impl Order {
+impl CreationRequest {
     /// It holds nothing of the heartbeat's frame.
     pub(super) fn new(heartbeat: &Request, topics: Vec<CreatableTopic>) -> Self {
         let client_id = heartbeat.header.client_id.as_deref();

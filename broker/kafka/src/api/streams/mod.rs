@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use client::streams::TopicInfo;
 use node::metadata::features::STREAMS_VERSION;
-use weir_coordinator::group::{Family, Refusal};
+use weir_coordinator::group::{Family, GroupError};
 
 use super::Context;
 use super::group_members::check_switches;
 
 /// Whether the streams protocol is spoken.
-fn check_protocol(context: &Context) -> Result<(), Refusal> {
+fn check_protocol(context: &Context) -> Result<(), GroupError> {
     let is_enabled = context.config.load().groups.streams.is_enabled;
     check_switches(context, Family::Streams, is_enabled, STREAMS_VERSION)
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use kafka_protocol::protocol::StrBytes;
 use storage::journal::GroupId;
 
-use super::{NO_BROKER, Told, View, topic_name};
+use super::{NO_BROKER, TopicDescription, View, topic_name};
 
 /// The kinds of elections.
 const PREFERRED: i8 = 0;
@@ -47,7 +47,7 @@ pub fn elect_leaders(view: &View<'_>, request: &ElectLeadersRequest) -> Election
         return refused(request, ResponseError::InvalidRequest, Some(message));
     }
     let mut wanted = Vec::new();
-    let mut elect = |told: Option<&Told<'_>>, index: i32| {
+    let mut elect = |told: Option<&TopicDescription<'_>>, index: i32| {
         let (result, election) = elect_leader(view, told, request.election_type, index);
         wanted.extend(election);
         result
@@ -78,7 +78,7 @@ pub fn elect_leaders(view: &View<'_>, request: &ElectLeadersRequest) -> Election
 
 fn elect_leader(
     view: &View<'_>,
-    told: Option<&Told<'_>>,
+    told: Option<&TopicDescription<'_>>,
     election: i8,
     index: i32,
 ) -> (PartitionResult, Option<Election>) {

@@ -16,12 +16,12 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Topi
 use uuid::Uuid;
 
 use super::authorized_operations::{NOT_ASKED, ON_CLUSTER, ON_TOPIC};
-use super::{LeaderAndEpoch, NO_BROKER, Told, View, nodes, text, topic_name};
+use super::{LeaderAndEpoch, NO_BROKER, TopicDescription, View, nodes, text, topic_name};
 use node::metadata::image::{Broker, Image, Partition, Topic};
 use node::metadata::topic_name::{SHARE_GROUP_STATE_TOPIC, is_internal_topic, validate_topic_name};
 
-/// Which topics a request asks for.
-enum Asked<'r> {
+/// The topics that a request selects.
+enum RequestedTopics<'r> {
     All,
     Names(Vec<&'r TopicName>),
     Ids(Vec<Uuid>),
@@ -29,10 +29,10 @@ enum Asked<'r> {
     Malformed(&'r [MetadataRequestTopic]),
 }
 
-fn asked(request: &MetadataRequest, version: i16) -> Asked<'_> {
+fn asked(request: &MetadataRequest, version: i16) -> RequestedTopics<'_> {
     let topics = match &request.topics {
-        None => return Asked::All,
-        Some(topics) if topics.is_empty() && version == 0 => return Asked::All,
+        None => return RequestedTopics::All,
+        Some(topics) if topics.is_empty() && version == 0 => return RequestedTopics::All,
         Some(topics) => topics,
     };
     let first_with_ids = 12;
@@ -42,11 +42,11 @@ fn asked(request: &MetadataRequest, version: i16) -> Asked<'_> {
         false => topic.name.is_none() && !by_id(topic),
     };
     if topics.iter().any(is_malformed) {
-        return Asked::Malformed(topics);
+        return RequestedTopics::Malformed(topics);
     }
     if topics.iter().any(by_id) {
         let mut seen = BTreeSet::new();
-        return Asked::Ids(
+        return RequestedTopics::Ids(
             topics
                 .iter()
                 .map(|topic| topic.topic_id)
@@ -55,7 +55,7 @@ fn asked(request: &MetadataRequest, version: i16) -> Asked<'_> {
         );
     }
     let mut seen = BTreeSet::new();
-    Asked::Names(
+    RequestedTopics::Names(
         topics
             .iter()
             .filter_map(|topic| topic.name.as_ref())
@@ -67,7 +67,7 @@ fn asked(request: &MetadataRequest, version: i16) -> Asked<'_> {
 /// The topics that a request names, that do not exist, and that it allows to be created. Those that have no valid name
 /// are not among them, nor is the one of share groups, which nobody here would write.
 pub fn topics_to_create(image: &Image, request: &MetadataRequest, version: i16) -> Vec<String> {
-    let Asked::Names(names) = asked(request, version) else {
+    let RequestedTopics::Names(names) = asked(request, version) else {
         return Vec::new();
     };
     if !request.allow_auto_topic_creation {
@@ -87,13 +87,13 @@ pub fn topics_to_create(image: &Image, request: &MetadataRequest, version: i16) 
 /// Answers a Metadata request. Topics that were to be created are in the image by now, or answered with error 3.
 pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> MetadataResponse {
     let topics: Vec<MetadataResponseTopic> = match asked(request, version) {
-        Asked::All => view.topics().map(|topic| known_topic(view, &topic, version)).collect(),
-        Asked::Names(names) => names
+        RequestedTopics::All => view.topics().map(|topic| known_topic(view, &topic, version)).collect(),
+        RequestedTopics::Names(names) => names
             .into_iter()
             .map(|name| topic_by_name(view, name, version))
             .collect(),
-        Asked::Ids(ids) => ids.into_iter().map(|id| topic_by_id(view, id, version)).collect(),
-        Asked::Malformed(topics) => {
+        RequestedTopics::Ids(ids) => ids.into_iter().map(|id| topic_by_id(view, id, version)).collect(),
+        RequestedTopics::Malformed(topics) => {
             return MetadataResponse::default().with_topics(topics.iter().map(malformed).collect());
         }
     };
@@ -169,7 +169,7 @@ fn malformed(topic: &MetadataRequestTopic) -> MetadataResponseTopic {
         .with_topic_id(topic.topic_id)
 }
 
-fn known_topic(view: &View<'_>, told: &Told<'_>, version: i16) -> MetadataResponseTopic {
+fn known_topic(view: &View<'_>, told: &TopicDescription<'_>, version: i16) -> MetadataResponseTopic {
     let topic = told.topic;
     MetadataResponseTopic::default()
         .with_name(Some(topic_name(&topic.name)))

@@ -91,14 +91,14 @@ impl LeaderAndEpoch {
     }
 }
 
-/// A topic as clients are told of it.
-struct Told<'a> {
+/// A topic as it is reported to clients.
+struct TopicDescription<'a> {
     topic: &'a Topic,
     /// Of each partition that is told.
     leaders: Vec<LeaderAndEpoch>,
 }
 
-impl<'a> Told<'a> {
+impl<'a> TopicDescription<'a> {
     /// Index, partition and leader.
     fn partitions(&self) -> impl Iterator<Item = (i32, &'a Partition, LeaderAndEpoch)> {
         let with_leaders = self.topic.partitions.iter().zip(&self.leaders);
@@ -122,21 +122,21 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    fn told(&self, topic: &'a Topic) -> Option<Told<'a>> {
+    fn told(&self, topic: &'a Topic) -> Option<TopicDescription<'a>> {
         let leaders = self.leaders.leaders(topic);
-        (!leaders.is_empty()).then_some(Told { topic, leaders })
+        (!leaders.is_empty()).then_some(TopicDescription { topic, leaders })
     }
 
     /// All topics, by name.
-    fn topics(&self) -> impl Iterator<Item = Told<'a>> {
+    fn topics(&self) -> impl Iterator<Item = TopicDescription<'a>> {
         self.image.topics().filter_map(|topic| self.told(topic))
     }
 
-    fn topic(&self, name: &str) -> Option<Told<'a>> {
+    fn topic(&self, name: &str) -> Option<TopicDescription<'a>> {
         self.told(self.image.topic(name)?)
     }
 
-    fn topic_by_id(&self, id: Uuid) -> Option<Told<'a>> {
+    fn topic_by_id(&self, id: Uuid) -> Option<TopicDescription<'a>> {
         self.told(self.image.topic_by_id(id)?)
     }
 

@@ -249,7 +249,7 @@ impl World {
     }
 
     /// A change that fails is made, is not made, or is still on its way.
-    fn try_changes(&mut self, order: &StateOrder) -> BTreeMap<TopicPartition, Refusal> {
+    fn try_changes(&mut self, order: &StateOrder) -> BTreeMap<TopicPartition, GroupError> {
         let mut failures = BTreeMap::new();
         for (&partition, &change) in &order.changes {
             let fails = self.is_unlucky(0.25);

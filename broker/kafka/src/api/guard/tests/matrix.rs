@@ -13,8 +13,8 @@ use security::acl::ResourceType::{Cluster, Group, Topic, TransactionalId as Txn}
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
-use super::{Client, Right, creation, id_of, message, rules, start};
-use crate::api::guard::table::{ROWS, row};
+use super::{Client, Right, acls, creation, id_of, message, start};
+use crate::api::guard::permissions::{ROWS, row};
 use crate::api::served;
 use crate::api::test_node::{TestNode, name, text};
 
@@ -556,7 +556,7 @@ async fn settings(m: &mut Matrix<'_>) {
 }
 
 async fn cluster(m: &mut Matrix<'_>) {
-    m.check(&[ONLOOKER], |_| rules::all()).await;
+    m.check(&[ONLOOKER], |_| acls::all()).await;
     m.check(&[ADMIN], |_| {
         message!(CreateAclsRequest {
             creations: vec![creation("nobody", Permission::Deny, READS)]
@@ -565,7 +565,7 @@ async fn cluster(m: &mut Matrix<'_>) {
     .await;
     m.check(&[ADMIN], |_| {
         message!(DeleteAclsRequest {
-            filters: vec![rules::of_topic(Some("unnamed"))]
+            filters: vec![acls::of_topic(Some("unnamed"))]
         })
     })
     .await;

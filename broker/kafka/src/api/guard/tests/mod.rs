@@ -1,9 +1,9 @@
 //! A node with an authorizer, and clients of any name.
 
+mod acls;
 mod audited;
 mod filtered;
 mod matrix;
-mod rules;
 
 use std::sync::Arc;
 

@@ -1,0 +1,175 @@
+//! Transactional offset commits (KIP-98, KIP-447): they are pending until its marker is in the log.
+//!
+//! Invariants: nobody is shown a pending offset. Of two offsets for a partition the one whose record is later in the log counts,
+//! whenever their transactions end: so a replay of the compacted log finds the same. A tombstone removes pending offsets, too.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use storage::planted::{Bug, is_planted};
+use storage::record_batch::Marker;
+
+use super::appends::{Change, InTransaction, Waiter};
+use super::config::MAX_PENDING_APPENDS;
+use super::offsets::Offsets;
+use super::records::{self, Key};
+use super::runtime::{Effect, Now, Response, Token};
+use super::shard::Shard;
+use crate::machine::checkpoint;
+use crate::machine::{RecordError, replay_once};
+
+/// In a checkpoint the key of a pending offset has this kind, which no record of a log has, and the producer id before it.
+const PENDING_KEY: [u8; 2] = (-1_i16).to_be_bytes();
+
+/// The pending offsets of one group, by producer id.
+#[derive(Debug, Default)]
+pub(crate) struct PendingOffsets(BTreeMap<i64, Offsets>);
+
+impl PendingOffsets {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether a transaction may yet change this partition's offset.
+    pub(crate) fn has(&self, topic: &str, partition: i32) -> bool {
+        self.0.values().any(|offsets| offsets.get(topic, partition).is_some())
+            && !is_planted(Bug::PendingTakenForStable)
+    }
+
+    /// The partitions of which that is so.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (&Arc<str>, i32)> {
+        let all = self.0.values().flat_map(Offsets::iter);
+        all.map(|(topic, partition, _)| (topic, partition))
+    }
+
+    pub(crate) fn remove(&mut self, topic: &str, partition: i32) {
+        self.0.retain(|_, offsets| {
+            offsets.remove(topic, partition);
+            !offsets.is_empty()
+        });
+    }
+
+    pub(super) fn put_into(&self, group_id: &str, checkpoint: &mut checkpoint::Writer) {
+        for (producer_id, offsets) in self.0.iter().filter(|_| !is_planted(Bug::PendingNotInCheckpoint)) {
+            for (topic, partition, offset) in offsets.iter() {
+                let key = records::offset_key(group_id, topic, partition);
+                let key = [&PENDING_KEY[..], &producer_id.to_be_bytes(), &key].concat();
+                checkpoint.put(offset.record_offset, &key, &records::offset_value(offset));
+            }
+        }
+    }
+}
+
+/// The producer id and the record's key, of a checkpoint's key that is of a pending offset.
+pub(super) fn split_key(key: &[u8]) -> Option<(i64, &[u8])> {
+    let (producer_id, key) = key.strip_prefix(&PENDING_KEY)?.split_first_chunk()?;
+    Some((i64::from_be_bytes(*producer_id), key))
+}
+
+impl Shard {
+    /// Ends a producer's transaction in this partition. It is answered when the marker is committed.
+    pub fn write_marker(&mut self, token: Token, marker: Marker, bumps_epoch: bool, decided_ms: i64, now: Now) {
+        self.runtime.now = now;
+        if self.runtime.appends.len() >= MAX_PENDING_APPENDS {
+            let refusal = Response::Marker(Err(ResponseError::CoordinatorLoadInProgress));
+            return self.runtime.respond(token, refusal);
+        }
+        let (part, waiter) = (InTransaction::End(marker), Waiter::Marker(token));
+        let id = self.runtime.await_in_transaction(Vec::new(), part, waiter);
+        self.runtime.effects.push_back(Effect::AppendMarker {
+            id,
+            marker,
+            bumps_epoch,
+            decided_ms,
+        });
+        // Who asks for stable offsets waits for it, and need not ask again.
+        for group_id in self.pending_groups.get(&marker.producer_id).into_iter().flatten() {
+            if let Some(group) = self.groups.get_mut(group_id) {
+                group.offsets_append = Some(id);
+            }
+        }
+    }
+
+    /// Takes a committed record of a transaction into the state.
+    pub(super) fn apply_pending(&mut self, producer_id: i64, change: Change, record_offset: i64) {
+        let Change::Offset {
+            group,
+            topic,
+            partition,
+            offset: Some(mut offset),
+        } = change
+        else {
+            return self.apply(change, record_offset);
+        };
+        offset.record_offset = record_offset;
+        let memory = self.runtime.config.offset_memory.clone();
+        let pending = self.group_or_new(&group).pending.0.entry(producer_id).or_default();
+        pending.put(&topic, partition, offset, &memory);
+        self.pending_groups.entry(producer_id).or_default().insert(group);
+    }
+
+    /// Takes a committed marker into the state.
+    pub(super) fn apply_marker(&mut self, marker: Marker, record_offset: i64) {
+        self.applied = self.applied.max(record_offset.saturating_add(1));
+        for group_id in self.pending_groups.remove(&marker.producer_id).unwrap_or_default() {
+            let Some(group) = self.groups.get_mut(&group_id) else {
+                continue;
+            };
+            let ended = group.pending.0.remove(&marker.producer_id);
+            let committed = ended
+                .filter(|_| marker.commits || is_planted(Bug::AbortedOffsetsCount))
+                .unwrap_or_default();
+            for (topic, partition, offset) in committed.iter() {
+                let before = group.offsets.get(topic, partition);
+                if before.is_none_or(|before| before.record_offset < offset.record_offset) {
+                    let memory = &self.runtime.config.offset_memory;
+                    let is_new = group.offsets.put(topic, partition, offset.clone(), memory);
+                    self.runtime.counters.offsets += usize::from(is_new);
+                }
+            }
+        }
+    }
+
+    /// As [`Shard::load_record`], for a record of this producer's transaction.
+    pub(super) fn load_pending(
+        &mut self,
+        producer_id: i64,
+        key: &[u8],
+        value: Option<&[u8]>,
+        offset: i64,
+    ) -> Result<(), RecordError> {
+        self.applied = replay_once(self.applied, offset, || {
+            self.replay_pending(producer_id, key, value, offset)
+        })?;
+        Ok(())
+    }
+
+    pub(super) fn replay_pending(
+        &mut self,
+        producer_id: i64,
+        key: &[u8],
+        value: Option<&[u8]>,
+        offset: i64,
+    ) -> Result<(), RecordError> {
+        let (
+            Some(Key::Offset {
+                group,
+                topic,
+                partition,
+            }),
+            Some(value),
+        ) = (records::read_key(key)?, value)
+        else {
+            return self.replay(key, value, offset);
+        };
+        let change = Change::Offset {
+            group: group.into(),
+            topic: topic.into(),
+            partition,
+            offset: Some(records::read_offset_value(value, offset)?),
+        };
+        self.apply_pending(producer_id, change, offset);
+        Ok(())
+    }
+}

@@ -1,0 +1,138 @@
+//! Audit events for groups and their offsets.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::*;
+use weir_network::audit::Kind;
+use weir_network::connection::Request;
+use weir_wire::codec_gaps;
+
+use super::{AuditEvents, event, listed, of_parts, result, whole};
+use crate::api::Context;
+
+fn group(id: &str) -> Arc<str> {
+    format!("Group:{id}").into()
+}
+
+pub(in crate::api::guard) fn delete_groups(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body: DeleteGroupsRequest = request.decode().ok()?;
+    let events = body.groups_names.iter().map(|id| event(id, group(id), None));
+    Some(AuditEvents::new(events, |answer: DeleteGroupsResponse| {
+        answer
+            .results
+            .iter()
+            .map(|it| result(&it.group_id, it.error_code))
+            .collect()
+    }))
+}
+
+/// Only where members are removed by another: a member names itself alone, and by its id.
+pub(in crate::api::guard) fn leave_group(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body: LeaveGroupRequest = request.decode().ok()?;
+    let is_by_admin = |it: &leave_group_request::MemberIdentity| {
+        it.member_id.is_empty() || it.reason.as_deref().is_some_and(|reason| reason.contains("admin"))
+    };
+    if body.members.len() <= 1 && !body.members.iter().any(is_by_admin) {
+        return None;
+    }
+    let members = body
+        .members
+        .iter()
+        .map(|it| it.group_instance_id.as_ref().unwrap_or(&it.member_id).as_str());
+    let removal = event("", group(&body.group_id), listed("remove", members));
+    Some(AuditEvents::new([removal], |answer: LeaveGroupResponse| {
+        let each = answer.members.iter().map(|it| result("", it.error_code));
+        each.chain([whole(answer.error_code)]).collect()
+    }))
+}
+
+/// Only those from outside the group, which have no generation.
+pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request) -> Option<AuditEvents> {
+    let body = codec_gaps::offset_commit::decode(&request.body, request.header.api_version).ok();
+    let body = body.filter(|body| body.generation_id_or_member_epoch < 0)?;
+    let (group, image) = (group(&body.group_id), context.node.image());
+    let events = body
+        .topics
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty())
+        .map(|topic| {
+            let name = image
+                .topic_by_id(topic.topic_id)
+                .map_or(topic.name.as_str(), |it| &it.name);
+            let offsets = topic
+                .partitions
+                .iter()
+                .map(|it| format!("{}={}", it.partition_index, it.committed_offset));
+            event(
+                &format!("{}{}", topic.topic_id, topic.name.as_str()),
+                group.clone(),
+                listed(name, offsets),
+            )
+        });
+    let mut events = AuditEvents::new(events, |answer: OffsetCommitResponse| {
+        let each = answer.topics.iter().flat_map(|topic| {
+            let key = format!("{}{}", topic.topic_id, topic.name.as_str());
+            of_parts(&key, topic.partitions.iter().map(|it| it.error_code))
+        });
+        each.collect()
+    });
+    events.kind = Kind::Commit;
+    Some(events)
+}
+
+pub(in crate::api::guard) fn offset_delete(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body: OffsetDeleteRequest = request.decode().ok()?;
+    let group = group(&body.group_id);
+    let events = body
+        .topics
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty())
+        .map(|topic| {
+            let partitions = topic.partitions.iter().map(|it| it.partition_index);
+            event(&topic.name, group.clone(), listed(topic.name.as_str(), partitions))
+        });
+    Some(AuditEvents::new(events, |answer: OffsetDeleteResponse| {
+        let topics = answer.topics.iter();
+        let each = topics.flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
+        each.chain([whole(answer.error_code)]).collect()
+    }))
+}
+
+pub(in crate::api::guard) fn alter_share_offsets(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body: AlterShareGroupOffsetsRequest = request.decode().ok()?;
+    let group = group(&body.group_id);
+    let events = body
+        .topics
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty())
+        .map(|topic| {
+            let offsets = topic
+                .partitions
+                .iter()
+                .map(|it| format!("{}={}", it.partition_index, it.start_offset));
+            event(
+                &topic.topic_name,
+                group.clone(),
+                listed(topic.topic_name.as_str(), offsets),
+            )
+        });
+    Some(AuditEvents::new(events, |answer: AlterShareGroupOffsetsResponse| {
+        let topics = answer.responses.iter();
+        let each =
+            topics.flat_map(|topic| of_parts(&topic.topic_name, topic.partitions.iter().map(|it| it.error_code)));
+        each.chain([whole(answer.error_code)]).collect()
+    }))
+}
+
+pub(in crate::api::guard) fn delete_share_offsets(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body: DeleteShareGroupOffsetsRequest = request.decode().ok()?;
+    let group = group(&body.group_id);
+    let events = body
+        .topics
+        .iter()
+        .map(|it| event(&it.topic_name, group.clone(), Some(it.topic_name.to_string())));
+    Some(AuditEvents::new(events, |answer: DeleteShareGroupOffsetsResponse| {
+        let each = answer.responses.iter().map(|it| result(&it.topic_name, it.error_code));
+        each.chain([whole(answer.error_code)]).collect()
+    }))
+}

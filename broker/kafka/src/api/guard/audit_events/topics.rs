@@ -1,0 +1,159 @@
+//! Audit events for topics, their records and their replicas.
+
+use client::admin::SURVIVOR_TAG;
+use kafka_protocol::messages::*;
+use node::metadata::image::ResourceType;
+use weir_coordinator::transaction::by_topic;
+use weir_network::connection::Request;
+
+use super::{AuditEvents, event, listed, of_parts, on_topic, only, result, setting, whole};
+use crate::api::Context;
+
+pub(in crate::api::guard) fn create_topics(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body = request
+        .decode::<CreateTopicsRequest>()
+        .ok()
+        .filter(|body| !body.validate_only)?;
+    let events = body.topics.iter().map(|topic| {
+        let sizes = format!(
+            "partitions={} replicas={}",
+            topic.num_partitions, topic.replication_factor
+        );
+        let settings = topic
+            .configs
+            .iter()
+            .map(|it| setting(ResourceType::Topic.code(), &it.name, it.value.as_deref()));
+        on_topic(&topic.name, listed(sizes, settings))
+    });
+    Some(AuditEvents::new(events, |answer: CreateTopicsResponse| {
+        answer.topics.iter().map(|it| result(&it.name, it.error_code)).collect()
+    }))
+}
+
+pub(in crate::api::guard) fn delete_topics(context: &Context, request: &Request) -> Option<AuditEvents> {
+    let (body, image) = (request.decode::<DeleteTopicsRequest>().ok()?, context.node.image());
+    let by_name = body.topic_names.iter().map(|name| on_topic(name, None));
+    let others = body.topics.iter().map(|topic| match &topic.name {
+        Some(name) => on_topic(name, None),
+        None => {
+            let id = topic.topic_id.to_string();
+            let name = image.topic_by_id(topic.topic_id).map_or(&*id, |topic| &topic.name);
+            event(&id, format!("Topic:{name}"), None)
+        }
+    });
+    Some(AuditEvents::new(
+        by_name.chain(others),
+        |answer: DeleteTopicsResponse| {
+            let by_id = answer
+                .responses
+                .iter()
+                .map(|it| result(&it.topic_id.to_string(), it.error_code));
+            let by_name = answer
+                .responses
+                .iter()
+                .filter_map(|it| Some(result(it.name.as_ref()?, it.error_code)));
+            by_id.chain(by_name).collect()
+        },
+    ))
+}
+
+pub(in crate::api::guard) fn create_partitions(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body = request
+        .decode::<CreatePartitionsRequest>()
+        .ok()
+        .filter(|body| !body.validate_only)?;
+    let events = body
+        .topics
+        .iter()
+        .map(|it| on_topic(&it.name, Some(format!("partitions={}", it.count))));
+    Some(AuditEvents::new(events, |answer: CreatePartitionsResponse| {
+        answer
+            .results
+            .iter()
+            .map(|it| result(&it.name, it.error_code))
+            .collect()
+    }))
+}
+
+pub(in crate::api::guard) fn delete_records(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body: DeleteRecordsRequest = request.decode().ok()?;
+    let events = body
+        .topics
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty())
+        .map(|topic| {
+            let offsets = topic
+                .partitions
+                .iter()
+                .map(|it| format!("{}={}", it.partition_index, it.offset));
+            on_topic(&topic.name, listed("before", offsets))
+        });
+    Some(AuditEvents::new(events, |answer: DeleteRecordsResponse| {
+        let topics = answer.topics.iter();
+        topics
+            .flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
+            .collect()
+    }))
+}
+
+pub(in crate::api::guard) fn write_txn_markers(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let all = weir_coordinator::codec::write_txn_markers::decode(&request.body, request.header.api_version).ok()?;
+    let events = all.iter().flat_map(|markers| {
+        let (producer, ending) = (
+            markers.marker.producer_id,
+            if markers.marker.commits { "commit" } else { "abort" },
+        );
+        let what = format!("{ending} the transaction of producer {producer} in partitions");
+        let topics = by_topic(&markers.partitions).into_iter();
+        topics.map(move |(topic, indexes)| on_topic(topic, listed(&what, indexes)))
+    });
+    Some(AuditEvents::new(events, |answer: WriteTxnMarkersResponse| {
+        let topics = answer.markers.iter().flat_map(|markers| &markers.topics);
+        topics
+            .flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
+            .collect()
+    }))
+}
+
+pub(in crate::api::guard) fn elect_leaders(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body: ElectLeadersRequest = request.decode().ok()?;
+    let how = match body.unknown_tagged_fields.contains_key(&SURVIVOR_TAG) {
+        true => "unclean recovery from a surviving replica: partitions",
+        false => "partitions",
+    };
+    let all = body.topic_partitions.is_none().then(|| only("Topic:*", None));
+    let named = body
+        .topic_partitions
+        .iter()
+        .flatten()
+        .map(|it| on_topic(&it.topic, listed(how, &it.partitions)));
+    Some(AuditEvents::new(named.chain(all), |answer: ElectLeadersResponse| {
+        let topics = answer.replica_election_results.iter();
+        let each =
+            topics.flat_map(|topic| of_parts(&topic.topic, topic.partition_result.iter().map(|it| it.error_code)));
+        each.chain([whole(answer.error_code)]).collect()
+    }))
+}
+
+pub(in crate::api::guard) fn reassign(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let body: AlterPartitionReassignmentsRequest = request.decode().ok()?;
+    let events = body.topics.iter().map(|topic| {
+        let moves = topic.partitions.iter().map(|it| match &it.replicas {
+            Some(ids) => format!(
+                "{}={:?}",
+                it.partition_index,
+                ids.iter().map(|id| id.0).collect::<Vec<_>>()
+            ),
+            None => format!("{}=cancel", it.partition_index),
+        });
+        on_topic(&topic.name, listed("replicas", moves))
+    });
+    Some(AuditEvents::new(
+        events,
+        |answer: AlterPartitionReassignmentsResponse| {
+            let topics = answer.responses.iter();
+            let each = topics.flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
+            each.chain([whole(answer.error_code)]).collect()
+        },
+    ))
+}

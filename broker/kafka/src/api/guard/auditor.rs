@@ -1,0 +1,176 @@
+//! Follows an admin request to its response, and writes the audit log.
+//!
+//! Invariant: every event is logged, even if the client disconnects before the response, because the change is already in progress.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::{Decodable, Message};
+use weir_network::audit::{Act, Audit, Ending, Kind};
+use weir_network::connection::{ConnectionInfo, Outcome, Request};
+use weir_wire::{Part, RequestHeader, Response};
+
+use crate::api::Context;
+use crate::api::group_response::detached;
+
+/// The key of an error that is of the whole request.
+pub(super) const WHOLE: Option<String> = None;
+
+/// Bytes of a name; no topic's is longer.
+const LONG_NAME: usize = 512;
+
+/// One operation in a request.
+pub(super) struct AuditEvent {
+    /// By what the answer tells of it; [`WHOLE`] where it has only one error.
+    pub(super) key: Option<Arc<str>>,
+    pub(super) resource: Arc<str>,
+    pub(super) detail: Option<String>,
+}
+
+/// The result that a response reports for an event, or for part of one.
+pub(super) struct EventResult {
+    pub(super) key: Option<String>,
+    pub(super) code: i16,
+    /// What only the answer knows. It gets a line of its own.
+    pub(super) detail: Option<String>,
+}
+
+/// Reads the body of an answer of this version.
+type ReadResponse = Box<dyn FnOnce(Bytes, i16) -> Option<Vec<EventResult>> + Send>;
+
+/// A request's audit events, and the function that reads their results from the response.
+pub(super) struct AuditEvents {
+    pub(super) kind: Kind,
+    events: Vec<AuditEvent>,
+    read: Option<ReadResponse>,
+}
+
+impl AuditEvents {
+    pub(super) fn new<R: Decodable + Message + 'static>(
+        events: impl IntoIterator<Item = AuditEvent>,
+        results: fn(R) -> Vec<EventResult>,
+    ) -> Self {
+        // The versions that the codec lacks are answered as its newest.
+        let read =
+            move |mut body: Bytes, version: i16| R::decode(&mut body, version.min(R::VERSIONS.max)).ok().map(results);
+        // What is asked for many times costs no more here than in the answer. A long name is not hashed for each event that shares it.
+        let mut seen = HashSet::new();
+        let is_new = |it: &AuditEvent| {
+            let is_long = it.key.iter().chain([&it.resource]).any(|name| name.len() > LONG_NAME);
+            is_long || seen.insert((it.key.clone(), it.resource.clone(), it.detail.clone()))
+        };
+        AuditEvents {
+            kind: Kind::Act,
+            events: events.into_iter().filter(is_new).collect(),
+            read: Some(Box::new(read)),
+        }
+    }
+}
+
+/// Writes a request's audit events when it is dropped.
+pub(super) struct Auditor {
+    audit: Arc<Audit>,
+    connection: Arc<ConnectionInfo>,
+    header: RequestHeader,
+    client_id: Option<String>,
+    events: AuditEvents,
+    results: Option<Vec<EventResult>>,
+}
+
+impl Auditor {
+    pub(super) fn new(context: &Context, request: &Request, events: AuditEvents) -> Self {
+        Auditor {
+            audit: context.audit.clone(),
+            connection: request.connection.clone(),
+            header: detached(&request.header),
+            client_id: request.header.client_id.as_deref().map(str::to_owned),
+            events,
+            results: None,
+        }
+    }
+
+    /// The same outcome, which it sees.
+    pub(super) fn watch(mut self, outcome: Outcome) -> Outcome {
+        match outcome {
+            Outcome::Later(later) => Outcome::later(async move { self.watch(later.await) }),
+            Outcome::Detached(later) => Outcome::detached(async move { self.watch(later.await) }),
+            Outcome::Large(build) => Outcome::large(move || self.watch(build())),
+            Outcome::Ready(response) => {
+                let (body, version) = (body_of(&response, &self.header), self.header.api_version);
+                self.results = self.events.read.take().and_then(|read| read(body, version));
+                Outcome::Ready(response)
+            }
+            Outcome::Silent | Outcome::Close(_) => outcome,
+        }
+    }
+
+    fn note(&self, event: &AuditEvent, detail: Option<&str>, ending: Ending<'_>) {
+        let act = Act {
+            what: self.header.api.name,
+            resource: &event.resource,
+            detail: detail.or(event.detail.as_deref()),
+            client_id: self.client_id.as_deref(),
+            ending,
+        };
+        self.audit.act_as(self.events.kind, &self.connection, act);
+    }
+}
+
+/// All results that a response reports under one key.
+#[derive(Default)]
+struct KeyResults<'a> {
+    error: Option<ResponseError>,
+    has_done: bool,
+    details: Vec<&'a str>,
+}
+
+impl Drop for Auditor {
+    fn drop(&mut self) {
+        let mut by_key: HashMap<Option<&str>, KeyResults<'_>> = HashMap::new();
+        for result in self.results.iter().flatten() {
+            let reported = by_key.entry(result.key.as_deref()).or_default();
+            reported.error = reported.error.or(ResponseError::try_from_code(result.code));
+            reported.has_done |= result.code == 0;
+            reported.details.extend(result.detail.as_deref());
+        }
+        let of_whole = by_key.get(&None).filter(|reported| reported.error.is_some());
+        // A key may be long, and shared by very many events: it is looked up once for them all.
+        let place = |event: &AuditEvent| event.key.as_deref().map(str::as_ptr);
+        for events in self.events.events.chunk_by(|one, next| place(one) == place(next)) {
+            // Answers leave out what went well, or was nothing to do.
+            let reported = of_whole.or(by_key.get(&events[0].key.as_deref())).or(by_key.get(&None));
+            let error = reported.and_then(|reported| reported.error);
+            let name = error.map(|error| format!("{error:?}")).unwrap_or_default();
+            let ending = match error {
+                _ if self.results.is_none() => Ending::Unknown,
+                None => Ending::Done,
+                Some(_) if reported.is_some_and(|reported| reported.has_done) => Ending::Partly(&name),
+                Some(ResponseError::RequestTimedOut) => Ending::Unknown,
+                Some(_) => Ending::Failed(&name),
+            };
+            for event in events {
+                match reported
+                    .map(|reported| &reported.details)
+                    .filter(|details| !details.is_empty())
+                {
+                    Some(details) => details.iter().for_each(|detail| self.note(event, Some(detail), ending)),
+                    None => self.note(event, None, ending),
+                }
+            }
+        }
+    }
+}
+
+/// What follows the size, the correlation id and, in a flexible version, no tagged fields.
+fn body_of(response: &Response, header: &RequestHeader) -> Bytes {
+    let mut frame = BytesMut::from(&response.head[..]);
+    for part in &response.rest {
+        if let Part::Bytes(part) = part {
+            frame.extend_from_slice(part);
+        }
+    }
+    let head = 2 * size_of::<i32>() + usize::from(header.is_flexible());
+    frame.split_off(head.min(frame.len())).freeze()
+}

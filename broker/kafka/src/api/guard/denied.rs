@@ -1,0 +1,240 @@
+//! Responses that deny a whole request, with CLUSTER_AUTHORIZATION_FAILED in the fields that Kafka's clients check.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
+use kafka_protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use kafka_protocol::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use kafka_protocol::messages::create_acls_response::AclCreationResult;
+use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
+use kafka_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
+use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
+use kafka_protocol::messages::list_partition_reassignments_response::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
+};
+use kafka_protocol::messages::*;
+use kafka_protocol::protocol::{Encodable, StrBytes};
+use weir_network::connection::{Outcome, Request};
+use weir_wire::codec_gaps;
+
+use crate::api::response_budget::check_names;
+use crate::api::{Context, answer};
+
+/// The answer, or why the connection is closed.
+type Refusal = Result<Outcome, Outcome>;
+/// Refuses a request.
+pub(super) type Refuse = fn(&Context, &Request) -> Refusal;
+
+const CODE: i16 = ResponseError::ClusterAuthorizationFailed.code();
+
+/// Gives a part of an answer the error and its words.
+macro_rules! refused {
+    ($part:ty) => {
+        <$part>::default()
+            .with_error_code(CODE)
+            .with_error_message(Some(StrBytes::from_static_str("Cluster authorization failed.")))
+    };
+}
+
+fn with(request: &Request, response: impl Encodable) -> Refusal {
+    Ok(answer(request, &response, true))
+}
+
+pub(super) fn describe_acls(_: &Context, request: &Request) -> Refusal {
+    with(request, refused!(DescribeAclsResponse))
+}
+
+pub(super) fn create_acls(context: &Context, request: &Request) -> Refusal {
+    let count = request.decode::<CreateAclsRequest>()?.creations.len();
+    check_names(&context.limits, count)?;
+    with(
+        request,
+        CreateAclsResponse::default().with_results(vec![refused!(AclCreationResult); count]),
+    )
+}
+
+pub(super) fn delete_acls(context: &Context, request: &Request) -> Refusal {
+    let count = request.decode::<DeleteAclsRequest>()?.filters.len();
+    check_names(&context.limits, count)?;
+    with(
+        request,
+        DeleteAclsResponse::default().with_filter_results(vec![refused!(DeleteAclsFilterResult); count]),
+    )
+}
+
+pub(super) fn alter_replica_log_dirs(context: &Context, request: &Request) -> Refusal {
+    let body: AlterReplicaLogDirsRequest = request.decode()?;
+    let topics = || body.dirs.iter().flat_map(|dir| &dir.topics);
+    check_names(&context.limits, topics().map(|topic| 1 + topic.partitions.len()).sum())?;
+    let partition = |index: &i32| {
+        AlterReplicaLogDirPartitionResult::default()
+            .with_partition_index(*index)
+            .with_error_code(CODE)
+    };
+    let results = topics().map(|topic| {
+        AlterReplicaLogDirTopicResult::default()
+            .with_topic_name(topic.name.clone())
+            .with_partitions(topic.partitions.iter().map(partition).collect())
+    });
+    with(
+        request,
+        AlterReplicaLogDirsResponse::default().with_results(results.collect()),
+    )
+}
+
+/// Before version 3 the answer has no place for an error: it has no directory.
+pub(super) fn describe_log_dirs(_: &Context, request: &Request) -> Refusal {
+    let code = if request.header.api_version >= 3 { CODE } else { 0 };
+    let response = DescribeLogDirsResponse::default().with_error_code(code);
+    let encoded = codec_gaps::describe_log_dirs::encode(&request.header, &response, &[]);
+    Ok(encoded.map(|response| response.failed(true)).into())
+}
+
+/// In version 0 only the partitions have a place for it.
+pub(super) fn elect_leaders(context: &Context, request: &Request) -> Refusal {
+    let topics = request
+        .decode::<ElectLeadersRequest>()?
+        .topic_partitions
+        .unwrap_or_default();
+    check_names(
+        &context.limits,
+        topics.iter().map(|topic| 1 + topic.partitions.len()).sum(),
+    )?;
+    let results = topics.into_iter().map(|topic| {
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|index| refused!(PartitionResult).with_partition_id(*index));
+        ReplicaElectionResult::default()
+            .with_partition_result(partitions.collect())
+            .with_topic(topic.topic)
+    });
+    let code = if request.header.api_version >= 1 { CODE } else { 0 };
+    with(
+        request,
+        ElectLeadersResponse::default()
+            .with_error_code(code)
+            .with_replica_election_results(results.collect()),
+    )
+}
+
+pub(super) fn reassign(context: &Context, request: &Request) -> Refusal {
+    let topics = request.decode::<AlterPartitionReassignmentsRequest>()?.topics;
+    check_names(
+        &context.limits,
+        topics.iter().map(|topic| 1 + topic.partitions.len()).sum(),
+    )?;
+    let results = topics.into_iter().map(|topic| {
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        let partitions = indexes.map(|index| refused!(ReassignablePartitionResponse).with_partition_index(index));
+        ReassignableTopicResponse::default()
+            .with_partitions(partitions.collect())
+            .with_name(topic.name)
+    });
+    with(
+        request,
+        refused!(AlterPartitionReassignmentsResponse).with_responses(results.collect()),
+    )
+}
+
+pub(super) fn list_reassignments(context: &Context, request: &Request) -> Refusal {
+    let topics = request
+        .decode::<ListPartitionReassignmentsRequest>()?
+        .topics
+        .unwrap_or_default();
+    check_names(
+        &context.limits,
+        topics.iter().map(|topic| 1 + topic.partition_indexes.len()).sum(),
+    )?;
+    let results = topics.into_iter().map(|topic| {
+        let partition = |index: &i32| OngoingPartitionReassignment::default().with_partition_index(*index);
+        OngoingTopicReassignment::default()
+            .with_partitions(topic.partition_indexes.iter().map(partition).collect())
+            .with_name(topic.name)
+    });
+    with(
+        request,
+        refused!(ListPartitionReassignmentsResponse).with_topics(results.collect()),
+    )
+}
+
+pub(super) fn describe_quotas(_: &Context, request: &Request) -> Refusal {
+    with(
+        request,
+        refused!(DescribeClientQuotasResponse)
+            .with_error_message(None)
+            .with_entries(None),
+    )
+}
+
+pub(super) fn alter_quotas(context: &Context, request: &Request) -> Refusal {
+    let entries = request.decode::<AlterClientQuotasRequest>()?.entries;
+    check_names(
+        &context.limits,
+        entries.iter().map(|entry| 1 + entry.entity.len()).sum(),
+    )?;
+    let results = entries.into_iter().map(|entry| {
+        let parts = entry.entity.into_iter();
+        let parts = parts.map(|it| {
+            EntityData::default()
+                .with_entity_type(it.entity_type)
+                .with_entity_name(it.entity_name)
+        });
+        refused!(EntryData).with_entity(parts.collect())
+    });
+    with(
+        request,
+        AlterClientQuotasResponse::default().with_entries(results.collect()),
+    )
+}
+
+pub(super) fn describe_users(context: &Context, request: &Request) -> Refusal {
+    let count = request
+        .decode::<DescribeUserScramCredentialsRequest>()?
+        .users
+        .map_or(0, |users| users.len());
+    check_names(&context.limits, count)?;
+    let results = vec![refused!(DescribeUserScramCredentialsResult).with_error_message(None); count];
+    with(
+        request,
+        refused!(DescribeUserScramCredentialsResponse)
+            .with_error_message(None)
+            .with_results(results),
+    )
+}
+
+pub(super) fn alter_users(context: &Context, request: &Request) -> Refusal {
+    let body: AlterUserScramCredentialsRequest = request.decode()?;
+    check_names(&context.limits, body.deletions.len() + body.upsertions.len())?;
+    let deleted = body.deletions.into_iter().map(|it| it.name);
+    let users: BTreeSet<StrBytes> = deleted.chain(body.upsertions.into_iter().map(|it| it.name)).collect();
+    let results = users
+        .into_iter()
+        .map(|user| refused!(AlterUserScramCredentialsResult).with_user(user));
+    with(
+        request,
+        AlterUserScramCredentialsResponse::default().with_results(results.collect()),
+    )
+}
+
+pub(super) fn describe_quorum(_: &Context, request: &Request) -> Refusal {
+    with(request, refused!(DescribeQuorumResponse))
+}
+
+pub(super) fn update_features(_: &Context, request: &Request) -> Refusal {
+    with(request, refused!(UpdateFeaturesResponse))
+}
+
+pub(super) fn unregister_broker(_: &Context, request: &Request) -> Refusal {
+    with(request, refused!(UnregisterBrokerResponse))
+}
+
+pub(super) fn list_config_resources(_: &Context, request: &Request) -> Refusal {
+    with(request, ListConfigResourcesResponse::default().with_error_code(CODE))
+}

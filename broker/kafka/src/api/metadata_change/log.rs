@@ -1,0 +1,329 @@
+//! Logs each change to topics and settings, with the client that requested it.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
+use node::metadata::image::{ConfigResource, Image, ResourceType};
+use node::metadata::record::{ConfigRecord, Record, RegisterBrokerRecord, UnregisterBrokerRecord};
+use uuid::Uuid;
+use weir_config::is_secret;
+use weir_network::connection::Request;
+
+const LOG_TARGET: &str = "broker::api::changes::log";
+
+/// What is shown of a password.
+const HIDDEN: &str = "(hidden)";
+/// Of a text that a client chooses, so much is shown.
+const MAX_CHARACTERS: usize = 300;
+
+/// A change, as people see it.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::api) enum Event {
+    Created {
+        topic: String,
+        partitions: usize,
+        replicas: usize,
+        /// Those that it was given.
+        settings: String,
+    },
+    Deleted {
+        topic: Arc<str>,
+    },
+    Grown {
+        topic: Arc<str>,
+        before: usize,
+        partitions: usize,
+    },
+    Set {
+        of: String,
+        name: String,
+        value: String,
+    },
+    Unset {
+        of: String,
+        name: String,
+    },
+    Feature {
+        name: String,
+        level: i16,
+    },
+    /// The data directory of a broker was given up.
+    GivenUp {
+        broker: i32,
+    },
+}
+
+/// What these records change of the image.
+pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
+    let mut events = Vec::new();
+    // Partitions and settings follow their topic.
+    let mut created: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut places: BTreeMap<Uuid, usize> = BTreeMap::new();
+    for record in records {
+        match record {
+            Record::Topic(topic) => {
+                created.insert(&topic.name, events.len());
+                places.insert(topic.topic_id, events.len());
+                events.push(Event::Created {
+                    topic: topic.name.clone(),
+                    partitions: 0,
+                    replicas: 0,
+                    settings: String::new(),
+                });
+            }
+            Record::Partition(partition) => {
+                if !places.contains_key(&partition.topic_id)
+                    && let Some(topic) = image.topic_by_id(partition.topic_id)
+                {
+                    let before = topic.partitions.len();
+                    places.insert(topic.id, events.len());
+                    events.push(Event::Grown {
+                        topic: topic.name.clone(),
+                        before,
+                        partitions: before,
+                    });
+                }
+                match places.get(&partition.topic_id).map(|place| &mut events[*place]) {
+                    Some(Event::Created {
+                        partitions, replicas, ..
+                    }) => {
+                        *partitions += 1;
+                        *replicas = partition.replicas.len();
+                    }
+                    Some(Event::Grown { partitions, .. }) => *partitions += 1,
+                    _ => {}
+                }
+            }
+            Record::RemoveTopic(removed) => {
+                let topic = image.topic_by_id(removed.topic_id);
+                events.extend(topic.map(|topic| Event::Deleted {
+                    topic: topic.name.clone(),
+                }));
+            }
+            Record::Config(config) => {
+                let place = created
+                    .get(&*config.resource_name)
+                    .filter(|_| config.resource_type == ResourceType::Topic.code());
+                match place.and_then(|place| events.get_mut(*place)) {
+                    Some(Event::Created { settings, .. }) => {
+                        let separator = if settings.is_empty() { "" } else { "," };
+                        let value = shown(config).unwrap_or_default();
+                        settings.push_str(&format!("{separator}{}={value}", config.name));
+                    }
+                    _ => events.push(setting(config)),
+                }
+            }
+            Record::FeatureLevel(feature) => events.push(Event::Feature {
+                name: feature.name.clone(),
+                level: feature.feature_level,
+            }),
+            Record::RegisterBroker(RegisterBrokerRecord { broker_id, .. })
+            | Record::UnregisterBroker(UnregisterBrokerRecord { broker_id, .. }) => {
+                events.push(Event::GivenUp { broker: *broker_id });
+            }
+            Record::PartitionChange(_) | Record::ProducerIds(_) | Record::NoOp => {}
+            // The audit log tells of these.
+            Record::DelegationToken(_)
+            | Record::UserScramCredential(_)
+            | Record::ClientQuota(_)
+            | Record::AccessControlEntry(_)
+            | Record::RemoveAccessControlEntry(_)
+            | Record::RemoveUserScramCredential(_)
+            | Record::RemoveDelegationToken(_) => {}
+        }
+    }
+    events
+}
+
+/// What these configurations change of the process's loggers.
+pub(in crate::api) fn levels(configs: &[AlterableConfig]) -> Vec<Event> {
+    let event = |config: &AlterableConfig| {
+        let (of, name) = ("loggers".to_owned(), config.name.to_string());
+        match &config.value {
+            Some(level) => Event::Set {
+                of,
+                name,
+                value: level.to_string(),
+            },
+            None => Event::Unset { of, name },
+        }
+    };
+    configs.iter().map(event).collect()
+}
+
+fn setting(config: &ConfigRecord) -> Event {
+    let of = match ResourceType::from_code(config.resource_type) {
+        Some(kind) => ConfigResource {
+            kind,
+            name: config.resource_name.clone(),
+        }
+        .to_string(),
+        None => config.resource_name.clone(),
+    };
+    let name = config.name.clone();
+    match shown(config) {
+        Some(value) => Event::Set { of, name, value },
+        None => Event::Unset { of, name },
+    }
+}
+
+/// The value that a setting gets, unless nobody is to see it. Of a broker's settings that are not known, nobody is.
+pub(in crate::api) fn shown(config: &ConfigRecord) -> Option<String> {
+    let value = config.value.as_ref()?;
+    Some(if is_secret(config) {
+        HIDDEN.to_owned()
+    } else {
+        beginning(value).into_owned()
+    })
+}
+
+/// A client's text, as far as a line has room for it.
+fn beginning(text: &str) -> Cow<'_, str> {
+    match text.char_indices().nth(MAX_CHARACTERS) {
+        Some((end, _)) => Cow::Owned(format!("{}…", &text[..end])),
+        None => Cow::Borrowed(text),
+    }
+}
+
+/// Logs them, with the client that asked for them.
+pub(in crate::api) fn log(events: &[Event], request: &Request) {
+    let peer = request.connection.peer;
+    let client = &*beginning(request.header.client_id.as_deref().unwrap_or_default());
+    for event in events {
+        match event {
+            Event::Created {
+                topic,
+                partitions,
+                replicas,
+                settings,
+            } => {
+                tracing::info!(target: LOG_TARGET, topic, partitions, replicas, settings, client, %peer, "topic created");
+                if *replicas == 2 {
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        topic,
+                        "replication factor 2 tolerates no failure: writes stop if either replica is down"
+                    );
+                }
+            }
+            Event::Deleted { topic } => {
+                tracing::info!(target: LOG_TARGET, topic = &**topic, client, %peer, "topic deleted")
+            }
+            Event::Grown {
+                topic,
+                before,
+                partitions,
+            } => {
+                tracing::info!(target: LOG_TARGET, topic = &**topic, before, partitions, client, %peer, "partitions added")
+            }
+            Event::Set { of, name, value } => {
+                tracing::info!(target: LOG_TARGET, of, name, value, client, %peer, "setting changed")
+            }
+            Event::Unset { of, name } => tracing::info!(target: LOG_TARGET, of, name, client, %peer, "setting removed"),
+            Event::Feature { name, level } => {
+                tracing::info!(target: LOG_TARGET, name, level, client, %peer, "feature level changed")
+            }
+            Event::GivenUp { broker } => {
+                tracing::warn!(target: LOG_TARGET, broker, client, %peer, "broker unregistered; its data directory is abandoned")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use node::metadata::record::{PartitionRecord, RemoveTopicRecord, TopicRecord};
+
+    const ID: Uuid = Uuid::from_u128(7);
+
+    fn partition(partition_id: i32) -> Record {
+        Record::Partition(PartitionRecord {
+            partition_id,
+            topic_id: ID,
+            replicas: vec![1],
+            isr: vec![1],
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            leader: 1,
+            leader_epoch: 0,
+            partition_epoch: 0,
+            moved: None,
+        })
+    }
+
+    fn config(kind: ResourceType, of: &str, name: &str, value: Option<&str>) -> Record {
+        Record::Config(ConfigRecord {
+            resource_type: kind.code(),
+            resource_name: of.to_owned(),
+            name: name.to_owned(),
+            value: value.map(str::to_owned),
+        })
+    }
+
+    #[test]
+    fn a_topic_is_one_event_with_its_partitions_and_settings() {
+        let topic = Record::Topic(TopicRecord {
+            name: "orders".to_owned(),
+            topic_id: ID,
+        });
+        let settings = [("cleanup.policy", "compact"), ("retention.ms", "5")];
+        let [policy, retention] =
+            settings.map(|(name, value)| config(ResourceType::Topic, "orders", name, Some(value)));
+        let records = [topic, partition(0), partition(1), policy, retention];
+        let empty = Image::empty("cluster");
+        let created = Event::Created {
+            topic: "orders".to_owned(),
+            partitions: 2,
+            replicas: 1,
+            settings: "cleanup.policy=compact,retention.ms=5".to_owned(),
+        };
+        assert_eq!(events(&empty, &records), [created]);
+
+        let image = empty.after(&records, 4, 1).unwrap();
+        let grown = Event::Grown {
+            topic: "orders".into(),
+            before: 2,
+            partitions: 4,
+        };
+        assert_eq!(events(&image, &[partition(2), partition(3)]), [grown]);
+        let deleted = Event::Deleted { topic: "orders".into() };
+        let remove = Record::RemoveTopic(RemoveTopicRecord { topic_id: ID });
+        assert_eq!(events(&image, &[remove]), [deleted]);
+    }
+
+    #[test]
+    fn settings_are_told_and_passwords_hidden() {
+        let image = Image::empty("cluster");
+        let told = |kind, of: &str, name: &str, value| events(&image, &[config(kind, of, name, value)]).remove(0);
+        let set = |of: &str, name: &str, value: &str| Event::Set {
+            of: of.to_owned(),
+            name: name.to_owned(),
+            value: value.to_owned(),
+        };
+        use ResourceType::{Broker, Topic};
+        let retention = "retention.ms";
+        assert_eq!(told(Topic, "t", retention, Some("5")), set("topic 't'", retention, "5"));
+        let unset = Event::Unset {
+            of: "topic 't'".to_owned(),
+            name: retention.to_owned(),
+        };
+        assert_eq!(told(Topic, "t", retention, None), unset);
+        let threads = "log.cleaner.threads";
+        assert_eq!(told(Broker, "1", threads, Some("2")), set("broker '1'", threads, "2"));
+        for secret in [
+            "ssl.key.password",
+            "listener.name.tls.ssl.key.password",
+            "nobody.knows.it",
+        ] {
+            assert_eq!(told(Broker, "1", secret, Some("x")), set("broker '1'", secret, HIDDEN));
+        }
+        let long = "ö".repeat(5000);
+        let Event::Set { value, .. } = told(Topic, "t", retention, Some(&long)) else {
+            panic!("it is set")
+        };
+        assert_eq!(value.chars().count(), MAX_CHARACTERS + 1);
+    }
+}

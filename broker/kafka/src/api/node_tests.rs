@@ -1,0 +1,22 @@
+//! Tests of a whole node on failing disks and in leftover data directories.
+
+mod disk_errors;
+mod node_zero;
+mod stray_directories;
+
+use consensus::Append;
+
+use super::test_node::{TestNode, batch};
+
+/// Appends a record to the first partition of the topic `t`, and answers its offset once it is committed.
+async fn append(node: &TestNode, value: &[u8]) -> i64 {
+    let partition = node.context.node.topics().partition("t", 0).expect("it is open");
+    partition.writable().await.expect("it takes batches");
+    match node.context.node.append(&partition, &batch(value)).expect("appended") {
+        Append::Written(written) => {
+            partition.committed(partition.end()).await.expect("told");
+            written.header.base_offset
+        }
+        other => panic!("{other:?}"),
+    }
+}

@@ -1,0 +1,293 @@
+//! Temporary disk and system errors corrupt nothing, and the node recovers by itself.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{CreateTopicsRequest, DescribeLogDirsRequest, ListOffsetsRequest, MetadataRequest};
+use storage::compression::Codec;
+use storage::disk::simulated::{Fault, SimulatedDisk};
+use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
+
+use super::append;
+use crate::api::test_node::{NODE_ID, TestNode, batch, name};
+use node::{Trouble, TroubleKind};
+
+const STORAGE_ERROR: i16 = 56;
+
+/// A disk with a topic of two partitions and a record in the first.
+async fn written(disk: &SimulatedDisk) {
+    let node = TestNode::restart(disk.clone(), &[]);
+    node.create_topic("t", 2, &[]).await;
+    assert_eq!(append(&node, b"before").await, 0);
+    drop(node); // in order
+    disk.kill(false);
+}
+
+async fn told(node: &TestNode) -> Vec<(i32, Trouble)> {
+    let request = DescribeLogDirsRequest::default().with_topics(None);
+    let response = node.call(4, &request).await;
+    let partitions = response.results[0].topics.iter().flat_map(|topic| &topic.partitions);
+    let trouble = |fields| Trouble::from_tagged(fields);
+    partitions
+        .filter_map(|it| Some((it.partition_index, trouble(&it.unknown_tagged_fields)?)))
+        .collect()
+}
+
+async fn latest(node: &TestNode, partition: i32) -> (i16, i64) {
+    let partition = ListOffsetsPartition::default()
+        .with_partition_index(partition)
+        .with_timestamp(-1);
+    let topic = ListOffsetsTopic::default()
+        .with_name(name("t"))
+        .with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default().with_topics(vec![topic]);
+    let answer = node.call(7, &request).await;
+    let partition = &answer.topics[0].partitions[0];
+    (partition.error_code, partition.offset)
+}
+
+async fn until_healed(node: &TestNode) {
+    let began = Instant::now();
+    while !node.context.node.out_of_service().is_empty() {
+        assert!(began.elapsed() < Duration::from_secs(60), "it does not heal");
+        node.context.node.housekeep();
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_partition_that_cannot_be_opened_says_why_and_is_opened_once_it_can_be() {
+    for fault in [Fault::NoDescriptor, Fault::ReadError] {
+        let disk = SimulatedDisk::new(1);
+        written(&disk).await;
+        disk.fail_next(fault, Path::new("/data/t-0"), u32::MAX);
+        let node = TestNode::restart(disk.clone(), &[]);
+        let partition = node.context.node.topics().partition("t", 0).expect("it is shown");
+        let trouble = partition.trouble().expect("it cannot be opened");
+        assert_eq!(trouble.kind, TroubleKind::Unavailable, "{trouble:?}");
+        assert!(trouble.reason.contains("/data/t-0"), "{trouble:?}");
+        assert_eq!(told(&node).await, [(0, trouble)]);
+        assert_eq!(latest(&node, 0).await.0, STORAGE_ERROR);
+        assert_eq!(latest(&node, 1).await, (0, 0));
+        // Tried again, and again in vain.
+        std::thread::sleep(Duration::from_millis(1_100));
+        node.context.node.housekeep();
+        assert_eq!(node.context.node.out_of_service().len(), 1);
+        disk.clear_faults();
+        until_healed(&node).await;
+        assert_eq!(told(&node).await, []);
+        assert_eq!(append(&node, b"after").await, 1);
+    }
+}
+
+/// It is there like any other that the disk refuses: clients that ask for all topics would else fail by it.
+#[tokio::test]
+async fn a_partition_that_cannot_be_made_is_shown_and_is_made_once_it_can_be() {
+    let disk = SimulatedDisk::new(1);
+    let node = TestNode::restart(disk.clone(), &[]);
+    disk.fail_next(Fault::NoDescriptor, Path::new("/data/t-0"), u32::MAX);
+    let topic = CreatableTopic::default()
+        .with_name(name("t"))
+        .with_num_partitions(1)
+        .with_replication_factor(1);
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(10_000);
+    assert_eq!(node.call(7, &request).await.topics[0].error_code, STORAGE_ERROR);
+    let metadata = node.call(12, &MetadataRequest::default().with_topics(None)).await;
+    let partition = &metadata.topics[0].partitions[0];
+    assert_eq!((partition.error_code, partition.leader_id.0), (0, NODE_ID));
+    assert_eq!(latest(&node, 0).await.0, STORAGE_ERROR);
+    let told = told(&node).await;
+    assert!(
+        matches!(&told[..], [(0, trouble)] if trouble.kind == TroubleKind::Unavailable),
+        "{told:?}"
+    );
+    disk.clear_faults();
+    until_healed(&node).await;
+    assert_eq!(append(&node, b"first").await, 0);
+}
+
+#[tokio::test]
+async fn the_name_of_a_partition_that_the_disk_has_lost_is_written_anew() {
+    let disk = SimulatedDisk::new(1);
+    written(&disk).await;
+    let named = Path::new("/data/t-0/partition.metadata");
+    disk.fail_next(Fault::ReadError, named, u32::MAX);
+    let node = TestNode::restart(disk.clone(), &[]);
+    assert_eq!(node.context.node.out_of_service(), []);
+    assert_eq!(append(&node, b"after").await, 1);
+    disk.clear_faults();
+    let text = storage::disk::read_file(&disk, named).unwrap();
+    assert!(text.starts_with(b"version: 0\ntopic_id: "), "{text:?}");
+}
+
+#[tokio::test]
+async fn metadata_that_cannot_be_read_for_now_is_no_damage() {
+    let disk = SimulatedDisk::new(1);
+    written(&disk).await;
+    disk.fail_next(Fault::NoDescriptor, Path::new("/data/__cluster_metadata-0"), u32::MAX);
+    let started = std::thread::spawn({
+        let disk = disk.clone();
+        move || drop(TestNode::restart(disk, &[]))
+    })
+    .join();
+    let panic = started.expect_err("it cannot start");
+    let text = panic.downcast_ref::<String>().cloned().unwrap_or_default();
+    assert!(text.contains("Unavailable") && !text.contains("Damaged"), "{text}");
+    disk.kill(false);
+    disk.clear_faults();
+    let node = TestNode::restart(disk, &[]);
+    assert_eq!(append(&node, b"after").await, 1);
+}
+
+#[tokio::test]
+async fn a_quota_that_is_used_up_is_a_full_disk() {
+    use consensus::{AppendError, ReplicaError};
+    use storage::disk::NoRoom;
+    use storage::log::LogError;
+    // As the disk says it, in the journal and in a log.
+    let quota = || std::io::Error::from(std::io::ErrorKind::QuotaExceeded);
+    assert!(storage::disk::is_full(&quota()));
+    assert!(storage::disk::is_full(&std::io::Error::from_raw_os_error(122)));
+    let error = storage::journal::JournalError::Io {
+        operation: "write",
+        path: "journal".into(),
+        source: quota(),
+    };
+    assert!(matches!(ReplicaError::from(error), ReplicaError::Unavailable(_)));
+    let full = AppendError::Log(LogError::Full {
+        path: "log".into(),
+        room: NoRoom::of(&quota()).unwrap(),
+    });
+    assert_eq!(
+        full.to_string(),
+        "disk quota exceeded for log: free some, or raise the quota, writes then go on by themselves"
+    );
+}
+
+/// What the broker says of its metadata log.
+async fn told_of_metadata(node: &TestNode) -> Option<Trouble> {
+    let request = DescribeLogDirsRequest::default().with_topics(None);
+    let response = node.call(4, &request).await;
+    Trouble::from_tagged(&response.results[0].unknown_tagged_fields)
+}
+
+#[tokio::test]
+async fn a_log_that_takes_no_writes_until_a_restart_is_out_of_service() {
+    let disk = SimulatedDisk::new(1);
+    written(&disk).await;
+    let node = TestNode::restart(disk.clone(), &[]);
+    let partition = node.context.node.topics().partition("t", 0).unwrap();
+    partition.writable().await.unwrap();
+    let failures = &node.context.node.flusher().counters().failures;
+    assert_eq!((partition.trouble(), failures.load(Ordering::Relaxed)), (None, 0));
+    disk.fail_next(Fault::WriteError, Path::new("/data/t-0"), 1);
+    disk.fail_next(Fault::SyncDataError, Path::new("/data/t-0"), 1);
+    node.context.node.append(&partition, &batch(b"refused")).unwrap_err();
+    let trouble = partition.trouble().expect("it takes no writes");
+    assert_eq!(trouble.kind, TroubleKind::Failed, "{trouble:?}");
+    assert!(
+        trouble.reason.contains("sync") && trouble.reason.contains("/data/t-0"),
+        "{trouble:?}"
+    );
+    assert_eq!(told(&node).await, [(0, trouble)]);
+    assert_eq!(failures.load(Ordering::Relaxed), 1);
+    assert_eq!(told_of_metadata(&node).await, None);
+}
+
+#[tokio::test]
+async fn a_metadata_log_that_takes_no_writes_is_told() {
+    let disk = SimulatedDisk::new(1);
+    written(&disk).await;
+    let node = TestNode::restart(disk.clone(), &[]);
+    let metadata = Path::new("/data/__cluster_metadata-0");
+    disk.fail_next(Fault::WriteError, metadata, 1);
+    disk.fail_next(Fault::SyncDataError, metadata, 1);
+    let partition = &node.context.node.metadata_partition();
+    node.context.node.append(partition, &batch(b"refused")).unwrap_err();
+    let trouble = told_of_metadata(&node).await.expect("it takes no writes");
+    assert_eq!(trouble.kind, TroubleKind::Failed, "{trouble:?}");
+    assert_eq!(node.context.node.troubled().len(), 1);
+}
+
+#[tokio::test]
+async fn writes_that_fail_are_told_until_the_disk_takes_them_again() {
+    let disk = SimulatedDisk::new(1);
+    written(&disk).await;
+    let node = TestNode::restart(disk.clone(), &[]);
+    let partition = node.context.node.topics().partition("t", 0).unwrap();
+    partition.writable().await.unwrap();
+    disk.fail_next(Fault::WriteError, Path::new("/data/t-0"), 2);
+    node.context.node.append(&partition, &batch(b"refused")).unwrap_err();
+    let [(0, trouble)] = &told(&node).await[..] else {
+        panic!("nothing is told")
+    };
+    assert_eq!(trouble.kind, TroubleKind::Unavailable, "{trouble:?}");
+    assert_eq!(partition.out_of_service(), None, "what is there can be read");
+    node.context.node.retry_refused();
+    assert_eq!(told(&node).await.len(), 1);
+    // No client has to try.
+    node.context.node.retry_refused();
+    assert_eq!(told(&node).await, []);
+    assert_eq!(append(&node, b"after").await, 1);
+}
+
+/// A record that needs a new segment is refused, and comes no more: what has expired goes all the same, for it makes room.
+#[tokio::test]
+async fn what_has_expired_goes_though_writes_are_refused() {
+    let node = TestNode::start(&[]);
+    let broker = node.context.node.clone();
+    node.create_topic("t", 1, &[]).await;
+    let partition = broker.topics().partition("t", 0).unwrap();
+    partition.writable().await.unwrap();
+    // Its record is as old as time itself.
+    broker.append(&partition, &batch(b"old")).unwrap();
+    let mut fresh = BatchBuilder::new(Codec::None);
+    fresh.push(broker.clock().wall_ms(), None, Some(b"new"), &[]);
+    let bytes = fresh.build();
+    let header = BatchHeader::parse(&bytes).unwrap();
+    node.disk.fail_next(Fault::WriteError, Path::new("/data/t-0"), 1);
+    broker
+        .append(&partition, &ProducedBatch::new(header, bytes))
+        .unwrap_err();
+    broker.retry_refused();
+    assert_eq!(partition.reader().refused(), None);
+    assert!(
+        partition.reader().segments().len() > 1,
+        "the second try began a segment"
+    );
+    let began = Instant::now();
+    while partition.reader().start_offset() != 1 {
+        assert!(began.elapsed() < Duration::from_secs(60), "it does not go");
+        broker.run_retention();
+        broker.housekeep();
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// What producers wrote behind damage a repair would have to give up.
+#[tokio::test]
+async fn damage_that_a_reader_meets_refuses_producers_too() {
+    let disk = SimulatedDisk::new(1);
+    let node = TestNode::restart(disk.clone(), &[]);
+    node.create_topic("t", 1, &[]).await;
+    for value in [b"one", b"two", b"six"] {
+        append(&node, value).await;
+    }
+    let partition = node.context.node.topics().partition("t", 0).unwrap();
+    let reader = partition.reader();
+    // The magic byte of the second of three batches that are as long as each other.
+    let path = Path::new("/data/t-0/00000000000000000000.log");
+    disk.flip_bit(path, reader.size() / 3 + 16, 0).unwrap();
+    disk.drop_cache();
+    reader.read(1, reader.high_watermark(), 1).unwrap_err();
+    assert_eq!(partition.out_of_service(), None, "nobody has verified it yet");
+    node.context.node.retry_refused();
+    assert!(partition.out_of_service().is_some() && reader.suspected().is_none());
+    node.context.node.append(&partition, &batch(b"new")).unwrap_err();
+    assert!(reader.read(0, reader.high_watermark(), 1).unwrap().is_some());
+}
