@@ -15,10 +15,7 @@ use super::{Context, answer};
 use crate::telemetry::Push;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: PushTelemetryRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: PushTelemetryRequest = or_close!(request.decode());
     let client = identity(&request);
     let now_ms = context.node.clock().monotonic_ms();
     let max_bytes = context.config.load().network.telemetry_max_bytes;
@@ -37,7 +34,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let Ok(_one_at_a_time) = context.telemetry_turns.acquire().await else {
-            return Outcome::Close("the broker stops".into());
+            return Outcome::Close("the broker is shutting down".into());
         };
         let telemetry = context.telemetry.clone();
         let work = tokio::task::spawn_blocking(move || {

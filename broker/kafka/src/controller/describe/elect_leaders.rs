@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use kafka_protocol::protocol::StrBytes;
 use storage::journal::GroupId;
 
-use super::{NO_BROKER, Told, View, topic_name};
+use super::{NO_BROKER, TopicDescription, View, topic_name};
 
 /// The kinds of elections.
 const PREFERRED: i8 = 0;
@@ -47,7 +47,7 @@ pub fn elect_leaders(view: &View<'_>, request: &ElectLeadersRequest) -> Election
         return refused(request, ResponseError::InvalidRequest, Some(message));
     }
     let mut wanted = Vec::new();
-    let mut elect = |told: Option<&Told<'_>>, index: i32| {
+    let mut elect = |told: Option<&TopicDescription<'_>>, index: i32| {
         let (result, election) = elect_leader(view, told, request.election_type, index);
         wanted.extend(election);
         result
@@ -78,7 +78,7 @@ pub fn elect_leaders(view: &View<'_>, request: &ElectLeadersRequest) -> Election
 
 fn elect_leader(
     view: &View<'_>,
-    told: Option<&Told<'_>>,
+    told: Option<&TopicDescription<'_>>,
     election: i8,
     index: i32,
 ) -> (PartitionResult, Option<Election>) {
@@ -90,7 +90,7 @@ fn elect_leader(
     let (error, message) = match found {
         None => (
             ResponseError::UnknownTopicOrPartition,
-            "There is no such partition.".to_owned(),
+            "The partition does not exist.".to_owned(),
         ),
         Some((topic, partition, leader)) => {
             let preferred = partition.replicas.first().copied().unwrap_or(NO_BROKER);
@@ -109,15 +109,17 @@ fn elect_leader(
                 }
                 PREFERRED if leader != preferred => (
                     ResponseError::PreferredLeaderNotAvailable,
-                    format!("Broker {preferred}, the preferred leader, is not in sync, or nobody can hand over to it."),
+                    format!(
+                        "The preferred leader, broker {preferred}, is not in sync, or no leader can transfer leadership to it."
+                    ),
                 ),
                 UNCLEAN if leader == NO_BROKER => (
                     ResponseError::EligibleLeadersNotAvailable,
-                    "No replica can lead it.".to_owned(),
+                    "No replica is eligible to lead the partition.".to_owned(),
                 ),
                 _ => (
                     ResponseError::ElectionNotNeeded,
-                    format!("Leader election not needed: broker {leader} leads it already."),
+                    format!("Leader election not needed: broker {leader} is already the leader."),
                 ),
             }
         }
