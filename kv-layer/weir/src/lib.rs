@@ -33,8 +33,12 @@
 
 /// The manual's programs.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/tables/overview.md")]
+#[doc = include_str!("../../../docs/tables/rust.md")]
 struct Manual;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/tables/transactions.md")]
+struct Transactions;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/tables/rust-queries.md")]

@@ -9,17 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::{Request, header};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use axum::http::header;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use security::http_client;
 use tokio::sync::mpsc;
-use tokio_rustls::TlsConnector;
 
 use super::config::{TraceConfig, TraceError, wrong};
 use super::watch::Trace;
@@ -39,7 +34,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 /// The way to the collector.
 pub(super) struct Exporter {
     config: TraceConfig,
-    tls: Option<TlsConnector>,
+    client: http_client::Client,
     counts: Arc<Counts>,
 }
 
@@ -47,8 +42,9 @@ impl Exporter {
     /// Reads the certificates that are needed.
     pub(super) fn new(config: TraceConfig, counts: Arc<Counts>) -> Result<Self, TraceError> {
         let is_secured = config.endpoint.scheme_str() == Some("https");
-        let tls = is_secured.then(|| connector(&config)).transpose()?;
-        Ok(Exporter { config, tls, counts })
+        let tls = is_secured.then(|| tls_config(&config)).transpose()?;
+        let client = http_client::new(tls).map_err(|error| wrong(TRUSTED, format!("cannot be used: {error}")))?;
+        Ok(Exporter { config, client, counts })
     }
 
     /// Ends with the queue.
@@ -60,12 +56,12 @@ impl Exporter {
             let traces: Vec<Trace> = std::iter::once(first).chain(more).collect();
             let body = encode::request(&self.config.resource, &traces, rand::random);
             let sent = tokio::time::timeout(self.config.timeout, self.send(body)).await;
-            let sent = sent.unwrap_or_else(|_| Err("it does not answer in time".into()));
+            let sent = sent.unwrap_or_else(|_| Err("the request timed out".into()));
             let collector = self.authority();
             match &sent {
-                Ok(()) if fails => tracing::info!(target: LOG_TARGET, collector, "the collector takes traces again"),
+                Ok(()) if fails => tracing::info!(target: LOG_TARGET, collector, "the trace collector is reachable again"),
                 Err(error) if !fails => {
-                    tracing::warn!(target: LOG_TARGET, collector, %error, "traces are lost until the collector takes them")
+                    tracing::warn!(target: LOG_TARGET, collector, %error, "cannot export traces; they are dropped until the collector accepts them")
                 }
                 _ => {}
             }
@@ -80,52 +76,25 @@ impl Exporter {
     }
 
     async fn send(&self, body: Vec<u8>) -> Result<(), Failure> {
-        let endpoint = &self.config.endpoint;
-        let host = endpoint.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = endpoint.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
-        let mut request = Request::post(endpoint.path_and_query().map_or("/", |it| it.as_str()))
-            .header(header::HOST, self.authority())
+        let request = (self.client.post(self.config.endpoint.to_string()))
             .header(header::CONTENT_TYPE, "application/x-protobuf")
             .header(header::USER_AGENT, concat!("weir/", env!("CARGO_PKG_VERSION")))
-            .body(Body::from(body))?;
-        request.headers_mut().extend(self.config.headers.clone());
-        let stream = TcpStream::connect((host, port)).await?;
-        match &self.tls {
-            Some(tls) => {
-                post(
-                    tls.connect(ServerName::try_from(host.to_owned())?, stream).await?,
-                    request,
-                )
-                .await
-            }
-            None => post(stream, request).await,
+            .headers(self.config.headers.clone());
+        match http_client::send(request.body(body)).await?.status() {
+            status if status.is_success() => Ok(()),
+            status => Err(format!("the collector returned {status}").into()),
         }
     }
 }
 
-/// One request on a connection of its own, which ends with this future.
-async fn post(stream: impl AsyncRead + AsyncWrite + Unpin, request: Request<Body>) -> Result<(), Failure> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let mut answer = std::pin::pin!(sender.send_request(request));
-    let response = tokio::select! {
-        response = &mut answer => response,
-        // It may have brought the answer before it ended.
-        _ = connection => answer.await,
-    };
-    match response?.status() {
-        status if status.is_success() => Ok(()),
-        status => Err(format!("it answers {status}").into()),
-    }
-}
-
-fn connector(config: &TraceConfig) -> Result<TlsConnector, TraceError> {
+fn tls_config(config: &TraceConfig) -> Result<ClientConfig, TraceError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(match &config.trusted {
         Some(path) => certificates(TRUSTED, path)?,
         None => rustls_native_certs::load_native_certs().certs,
     });
     if roots.is_empty() {
-        let problem = "has to name a PEM file with the collector's authority: no certificate of one was found";
+        let problem = "must name a PEM file with the collector's CA certificate: none was found";
         return Err(wrong(TRUSTED, problem));
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -135,12 +104,12 @@ fn connector(config: &TraceConfig) -> Result<TlsConnector, TraceError> {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {
             let key = PrivateKeyDer::from_pem_file(key);
-            let key = key.map_err(|_| wrong(OWN_KEY, "names no readable PEM file with a key that has no password"))?;
+            let key = key.map_err(|_| wrong(OWN_KEY, "must name a readable PEM file with an unencrypted private key"))?;
             let client = builder.with_client_auth_cert(certificates(OWN, chain)?, key);
-            client.map_err(|error| wrong(OWN_KEY, format!("does not go with the certificate: {error}")))?
+            client.map_err(|error| wrong(OWN_KEY, format!("does not match the certificate: {error}")))?
         }
     };
-    Ok(TlsConnector::from(Arc::new(client)))
+    Ok(client)
 }
 
 fn certificates(name: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TraceError> {
