@@ -33,18 +33,18 @@ fn rules_are_made_explained_obeyed_removed_and_noted() {
         (
             "ANONYMOUS write topic:orders",
             1,
-            "refused: Deny User:* Write on Topic:orders",
+            "denied: Deny User:* Write on Topic:orders",
         ),
         (
             "ANONYMOUS read topic:orders --host 10.0.0.1",
             1,
-            "refused: no rule allows it",
+            "denied: no ACL allows it",
         ),
-        ("root write topic:orders", 0, "allowed: a super user may do everything"),
+        ("root write topic:orders", 0, "allowed: super users are allowed every operation"),
         (
             "bob read group:g",
             0,
-            "allowed: no rule is about it, and allow.everyone.if.no.acl.found is true",
+            "allowed: the resource has no ACLs, and allow.everyone.if.no.acl.found is true",
         ),
     ] {
         assert_eq!(said(&format!("acl check {question}")), (Some(code), answer.to_owned()));

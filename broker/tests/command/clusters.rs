@@ -12,7 +12,7 @@ use crate::starter::{Weir, said, weir};
 fn without_a_broker_it_is_said_what_to_do() {
     let alone = said(weir().args(["topic", "list", "-b", "127.0.0.1:1"]).output().unwrap());
     assert_eq!(alone.code, Some(1));
-    assert!(alone.err.contains("no broker answers at 127.0.0.1:1") && alone.err.contains("--bootstrap-server"));
+    assert!(alone.err.contains("cannot connect to a broker at 127.0.0.1:1") && alone.err.contains("--bootstrap-server"));
     assert_eq!(weir().args(["topic", "lst"]).output().unwrap().status.code(), Some(2));
 }
 
@@ -38,10 +38,10 @@ fn a_wrong_advertised_address_is_told_at_once() {
     let mut data = std::mem::replace(&mut first.data, tempfile::tempdir().unwrap());
     drop(first);
     for (advertised, reason) in [
-        (unknown.as_str(), "does not resolve"),
+        (unknown.as_str(), "cannot resolve host"),
         ("127.0.0.1:1", "refused"),
         (&other.kafka, "another cluster"),
-        (&other.admin, "does not speak Kafka's protocol"),
+        (&other.admin, "does not speak the Kafka protocol"),
     ] {
         let mut weir = Weir::open(data, &["--advertise", advertised]);
         let begin = Instant::now();
@@ -90,7 +90,7 @@ fn an_advertised_address_of_another_cluster_is_told_at_the_start() {
             .stderr(log.reopen().unwrap());
     });
     let expected = format!(
-        "clients are told to connect to {}, and a broker of another cluster",
+        "the advertised address is {}, but it leads to a broker of another cluster",
         other.kafka
     );
     let began = Instant::now();
@@ -135,7 +135,7 @@ fn options_may_stand_before_the_command_and_profiles_name_clusters() {
     assert!(
         run(&["topic", "list"], &[])
             .err
-            .contains("no broker answers at 127.0.0.1:1")
+            .contains("cannot connect to a broker at 127.0.0.1:1")
     );
     assert!(listed(&["--output", "json"], &[("WEIR_BOOTSTRAP", &broker.kafka)]));
     assert_eq!(run(&["profile", "use", "here"], &[]).code, Some(0));
@@ -172,7 +172,7 @@ fn a_watch_tells_what_has_changed() {
     };
     until(&out, "healthy");
     weir.process.kill().unwrap();
-    until(&err, "no broker answers");
+    until(&err, "cannot connect to a broker");
     kill_process(Pid::from_child(&watch), Signal::INT).unwrap();
     assert_eq!(watch.wait().unwrap().code(), Some(1));
     let said = std::fs::read_to_string(&out).unwrap();

@@ -57,7 +57,7 @@ fn files_are_dumped_and_verified() {
     for path in [&partition, &segment] {
         let damaged = log(&["verify"], path);
         assert!(
-            damaged.code == Some(1) && damaged.out.contains("damaged at byte 0"),
+            damaged.code == Some(1) && damaged.out.contains("corrupt at byte 0"),
             "{}",
             damaged.out
         );
@@ -228,7 +228,7 @@ fn a_group_gets_every_record_after_a_repair() {
         assert!(
             log(&["repair", "--accept-loss"], &partition)
                 .out
-                .contains("nothing is damaged")
+                .contains("no corruption found")
         );
         assert_eq!(log(&["verify"], data.path()).code, Some(0));
         let weir = Weir::open(data, &[]);
@@ -286,7 +286,7 @@ fn records_of_a_forgotten_topic_come_back() {
     assert!(
         verified
             .out
-            .contains("may have lost this partition: its records are kept"),
+            .contains("may have lost this partition; its records are kept"),
         "{}",
         verified.out
     );

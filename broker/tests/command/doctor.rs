@@ -49,7 +49,7 @@ fn the_doctor_finds_what_was_planted_in_settings_topics_and_the_process() {
     let before = parsed(&look());
     assert!(kinds(&before, "advice").contains(&"scrub_off"), "{before}");
     assert!(
-        before["looked_at"][1].as_str().unwrap().contains("a sync takes"),
+        before["looked_at"][1].as_str().unwrap().contains("fsync takes"),
         "{before}"
     );
     let unseen = before["not_looked_at"].to_string();
@@ -88,7 +88,7 @@ fn a_broker_that_does_not_run_has_a_machine_and_a_bundle() {
     };
     let found = parsed(&said(run(&["doctor", "--host-only", "--output", "json"])));
     assert!(
-        found["not_looked_at"][0].as_str().unwrap().contains("none runs"),
+        found["not_looked_at"][0].as_str().unwrap().contains("no broker process is visible"),
         "{found}"
     );
     let files = unpacked(&run(&["debug", "bundle", "-", "--host-only"]).stdout);
@@ -101,7 +101,7 @@ fn a_broker_that_does_not_run_has_a_machine_and_a_bundle() {
             .unwrap(),
     );
     assert!(
-        missing.code == Some(1) && missing.err.contains("cannot look into /no/such"),
+        missing.code == Some(1) && missing.err.contains("cannot read /no/such"),
         "{}",
         missing.err
     );
@@ -182,7 +182,7 @@ fn a_bundle_has_no_secret_and_no_record() {
         ("groups.json", "billing"),
         ("log-1.txt", "the partitions are open"),
         ("log-2.txt", "and goes on"),
-        ("broker-1/settings.json", "\"ssl.keystore.password\": \"(left out)\""),
+        ("broker-1/settings.json", "\"ssl.keystore.password\": \"(redacted)\""),
         ("broker-1/settings.json", "\"num.partitions\": \"2\""),
         ("broker-1/settings.json", "collector.invalid"),
         ("broker-1/host.json", "median_ms"),

@@ -37,7 +37,7 @@ async fn tables_of_a_program_are_topics_of_the_broker_and_the_other_way_round() 
     weir.ok(&["produce", "sessions", "--key-delimiter", ":"], "9:cy\n7:anna\n");
     let refused = weir.say(&["config", "set", "cleanup.policy=delete", "--topic", "sessions"]);
     assert!(
-        refused.err.contains("set cleanup.policy=compact as well"),
+        refused.err.contains("also set cleanup.policy=compact"),
         "{}",
         refused.err
     );

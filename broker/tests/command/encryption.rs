@@ -131,9 +131,9 @@ fn nothing_plain_is_stored_and_all_is_there_after_a_kill_and_under_a_new_key() {
     let data = data_of(weir);
     assert_eq!(with_marker(&data), [] as [PathBuf; 0]);
 
-    assert!(refused(&data, &[]).contains("is encrypted: `weir serve` opens it with its key"));
+    assert!(refused(&data, &[]).contains("is encrypted: set weir.encryption.key.file"));
     assert!(refused(&data, &[&setting(&new)]).contains("is encrypted with another key"));
-    assert!(refused(&data, &["weir.encryption.key.command=false"]).contains("the key command gives no key"));
+    assert!(refused(&data, &["weir.encryption.key.command=false"]).contains("cannot get a key from the key command"));
     assert!(refused(&data, &["weir.encryption.key.file="]).contains("is empty"));
     let beside = format!("weir.encryption.key.file={}/weir.meta", data.path().display());
     assert!(refused(&data, &[&beside]).contains("protects nothing"));

@@ -27,7 +27,7 @@ fn topics_in_three_formats() {
     let missing = weir.say(&["topic", "describe", "tt"]);
     assert_eq!((missing.code, missing.out.as_str()), (Some(1), ""));
     assert!(
-        missing.err.contains("there is no topic tt; did you mean t?"),
+        missing.err.contains("topic tt does not exist; did you mean t?"),
         "{}",
         missing.err
     );

@@ -48,7 +48,7 @@ fn who_reads_a_topic_that_is_deleted_is_told() {
     weir.ok(&["topic", "delete", "t", "--yes"], "");
     let ended = process.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert!(!ended.status.success() && said.contains("deleted meanwhile"), "{said}");
+    assert!(!ended.status.success() && said.contains("was just deleted"), "{said}");
 }
 
 #[test]

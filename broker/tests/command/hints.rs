@@ -17,36 +17,36 @@ fn a_refusal_says_what_to_write() {
         ),
         (
             &["topic", "create", "x", "--config", "retention.ms=3d"],
-            "it is a number of milliseconds: 3d is 259200000",
+            "the unit is milliseconds: write 3d as 259200000",
         ),
         (
             &["config", "set", "retention.ms=1h", "--topic", "t.a"],
-            "it is a number of milliseconds: 1h is 3600000",
+            "the unit is milliseconds: write 1h as 3600000",
         ),
         (
             &["config", "set", "num.partition=1", "--broker", "1"],
             "did you mean num.partitions?",
         ),
         (&["topic", "create", "t_a"], "differs from that topic's in more than"),
-        (&["topic", "create", "--topic", "x"], "a topic is named without --topic"),
+        (&["topic", "create", "--topic", "x"], "pass the topic without --topic"),
         (
             &["topic", "--create", "x"],
-            "a word of its own, as in `weir topic create NAME`",
+            "actions are subcommands, as in `weir topic create NAME`",
         ),
-        (&["consume", "t.a", "--from-beginning"], "begins there unless --offset"),
-        (&["consume", "t.a", "--max-messages", "3"], "write --count N"),
+        (&["consume", "t.a", "--from-beginning"], "starts at the beginning unless --offset"),
+        (&["consume", "t.a", "--max-messages", "3"], "use --count N"),
         (
             &["group", "describe", "--group", "g"],
-            "a group is named without --group",
+            "pass the group without --group",
         ),
-        (&["config", "set", "--entity-type", "topics"], "write --topic NAME"),
+        (&["config", "set", "--entity-type", "topics"], "use --topic NAME"),
         (
             &["produce", "t.a", "--compression-level", "9"],
             "no effect with --compression none",
         ),
         (
             &["produce", "t.a", "-z", "gzip", "--compression-level", "99"],
-            "gzip has levels from 1 to 9",
+            "gzip supports levels 1 to 9",
         ),
     ] {
         let said = weir.say(command);
@@ -97,7 +97,7 @@ fn an_empty_list_says_why() {
             &["config", "list", "--all-brokers", "--all"],
             "`weir config list --all --broker ID`",
         ),
-        (&["config", "list", "--topic", "t"], "--all shows the defaults"),
+        (&["config", "list", "--topic", "t"], "--all includes the defaults"),
     ] {
         let said = weir.say(command);
         assert!(
@@ -142,11 +142,11 @@ fn a_listener_that_wants_a_login_is_told_at_once() {
         let begin = Instant::now();
         let said = said(weir().args(command).args(["-b", &address]).output().unwrap());
         assert!(
-            said.code == Some(1) && said.err.contains("wants a login (SASL)"),
+            said.code == Some(1) && said.err.contains("requires SASL authentication"),
             "{command:?}: {}",
             said.err
         );
-        assert!(!said.err.contains("look whether a change was made"), "{}", said.err);
+        assert!(!said.err.contains("check whether the change was applied"), "{}", said.err);
         // Half of the time that anything may take.
         assert!(begin.elapsed() < Duration::from_secs(15), "{:?}", begin.elapsed());
     }

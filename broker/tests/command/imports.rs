@@ -27,7 +27,7 @@ fn a_second_file_keeps_the_types_of_the_first() {
         "{\"id\":7,\"zip\":\"5003\",\"n\":2,\"new\":3}\n"
     );
     let problem = refused(&weir, "t", "id,n\n8,1\n9,n/a\n");
-    assert!(problem.contains("line 3: the column \"n\" has \"n/a\""), "{problem}");
+    assert!(problem.contains("line 3: column \"n\" contains \"n/a\""), "{problem}");
 }
 
 #[test]

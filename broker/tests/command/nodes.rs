@@ -161,7 +161,7 @@ fn a_node_is_drained_and_another_one_replaced() {
     assert!(
         demo.say(&["cluster", "replace", "3", "--yes"])
             .err
-            .contains("stop it first")
+            .contains("stop it, and retry")
     );
     kill_process(demo.process_of(3), Signal::KILL).unwrap();
     // It may still be renaming something.

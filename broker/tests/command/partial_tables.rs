@@ -148,7 +148,7 @@ fn a_failed_log_directory_takes_no_key_of_a_replicated_table_along() {
     }
     std::fs::remove_file(brokers[0].data.path().join("second/weir.meta")).unwrap();
     eventually(|| match brokers[0].say(&["cluster", "health"]).out {
-        said if said.contains("the directory is out of service") => Ok(()),
+        said if said.contains("the directory is offline") => Ok(()),
         said => Err(said),
     });
     for (broker, round) in brokers[..2].iter().zip(0..) {

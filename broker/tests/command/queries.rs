@@ -48,20 +48,20 @@ fn endings_are_asked_for_by_words() {
     let bytes = ["Content-Type: application/octet-stream"];
     assert_eq!(ask(&weir, "PUT /kv/blobs/a", &bytes, r#"{"n":1}"#).status, 200);
     for (words, reason) in [
-        ("users?sum=city", "has no number at city"),
-        ("users?group=home", "has no single value at home"),
+        ("users?sum=city", "does not have a number in field city"),
+        ("users?group=home", "does not have a scalar value in field home"),
         ("users?sum=", "expected a field"),
         ("users?sum=age&sum=home", "say 'sum' once"),
         ("users?select=age&select=city", "say 'select' once"),
         ("users?sum=age&all", "ends in one way"),
         ("users?sum=age&sample=1", "ends in one way"),
         ("users?sample=few", "is a number of rows"),
-        ("users?sample=10001", "10000 rows at most"),
+        ("users?sample=10001", "at most 10000 rows"),
         ("users?select=age+or+1", "leave out 'or'"),
         ("users?watch&where=age", "expected"),
-        ("blobs?sum=n", "are bytes"),
-        ("blobs?select=n", "are bytes"),
-        ("blobs?watch&where=n=1", "are bytes"),
+        ("blobs?sum=n", "are opaque bytes"),
+        ("blobs?select=n", "are opaque bytes"),
+        ("blobs?watch&where=n=1", "are opaque bytes"),
     ] {
         let refused = ask(&weir, &format!("GET /kv/{words}"), &[], "");
         assert!(
@@ -103,9 +103,9 @@ fn a_search_that_cannot_match_works_or_says_why() {
         assert_eq!(get("count&key=key&where=key='ana'"), json!({"count": 1}));
         for (words, expected) in [
             ("where=tags='vip'", "use `tags has VALUE`"),
-            ("where=key='ana'", "does not mean the row's key"),
-            ("where=key!='ana'&count", "does not mean the row's key"),
-            ("order=key+desc", "does not mean the row's key"),
+            ("where=key='ana'", "does not refer to the row's key"),
+            ("where=key!='ana'&count", "does not refer to the row's key"),
+            ("order=key+desc", "does not refer to the row's key"),
             ("where=age='31'&explain", "`age` is a number"),
         ] {
             let answer = get(words);

@@ -61,7 +61,7 @@ fn json_records_say_for_themselves_what_is_null() {
     assert_eq!(said.code, Some(1));
     assert!(
         said.err
-            .contains("record 2 of standard input is no JSON record: unknown field `val`"),
+            .contains("record 2 of standard input is not a valid JSON record: unknown field `val`"),
         "{}",
         said.err
     );

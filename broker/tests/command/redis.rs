@@ -98,7 +98,7 @@ fn rows_are_the_same_for_redis_and_for_kafka() {
     weir.ok(&["topic", "create", "plain"], "");
     redis.check(&[(
         "SELECT plain",
-        "-ERR topic 'plain' is no table: set cleanup.policy=compact",
+        "-ERR topic 'plain' is not a table: set cleanup.policy=compact",
     )]);
     assert!(weir.ok(&["topic", "list"], "").contains("redis-1"));
     weir.stop();

@@ -92,7 +92,7 @@ fn a_cluster_of_each_release_goes_on_and_is_finalized() {
         for command in [&["cluster", "upgrade"][..], &["cluster", "upgrade", "--dry-run"]] {
             until(command, |said| {
                 assert_ne!(said.code, Some(0), "{}", said.out);
-                said.err.contains("node 3 is not heard")
+                said.err.contains("node 3 is unreachable")
             });
         }
         cluster.start(3);

@@ -124,7 +124,7 @@ fn exports_continue_only_if_the_restored_log_has_all_that_they_read() {
     let continues = |weir: &Weir, name: &str| {
         let (appended, followed) = (iceberg(weir, name), follow(weir, name));
         assert_eq!(appended.code, Some(0), "{}", appended.err);
-        assert!(followed.contains("follows t from"), "{followed}");
+        assert!(followed.contains("is following t from"), "{followed}");
     };
     put(&old, "kept");
     continues(&old, "before");
@@ -138,7 +138,7 @@ fn exports_continue_only_if_the_restored_log_has_all_that_they_read() {
     }
     for refusal in [iceberg(&new, "after").err, follow(&new, "after")] {
         assert!(
-            refusal.contains("lost the records that were read at the offsets 1 to 1"),
+            refusal.contains("lost the records that were read at offsets 1 to 1"),
             "{refusal}"
         );
     }

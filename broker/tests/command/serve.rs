@@ -81,7 +81,7 @@ fn a_signal_ends_a_start_that_takes_long() {
     let output = process.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
-        output.status.code() == Some(0) && said.contains("while the logs were opened"),
+        output.status.code() == Some(0) && said.contains("while opening the logs"),
         "{said}"
     );
 }

@@ -66,7 +66,7 @@ async fn rows_lie_where_the_partitioner_puts_them() {
     for setting in ["kv.partitioner=murmur2", "kv.key=string", "kv.value=bytes"] {
         let refused = weir.say(&["config", "set", setting, "--topic", "c"]);
         assert!(
-            refused.err.contains("set kv.enable=false first"),
+            refused.err.contains("set kv.enable=false, then change them"),
             "{setting}: {}",
             refused.err
         );
@@ -105,14 +105,14 @@ async fn keys_are_what_the_table_says() {
     assert_eq!(scan("lines", &["--prefix", "a/", "-n", "1"]), ["a/9"]);
     let refused = weir.run(&["produce", "lines", "-K", ":"], b"a:{}\n");
     let refused = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(refused.contains("does not fit kv.key=string/int"), "{refused}");
+    assert!(refused.contains("does not match kv.key=string/int"), "{refused}");
     let refused = weir.say(&["kv", "put", "lines", "a/x", "{}"]);
-    assert!(refused.err.contains("a whole number"), "{}", refused.err);
+    assert!(refused.err.contains("an integer"), "{}", refused.err);
 
     // One that is made by a write has text as keys; what is no format is told.
     put("made", &["a"]);
     assert_eq!(weir.ok(&["config", "get", "kv.key", "--topic", "made"], ""), "bytes\n");
     let refused = weir.say(&["topic", "create", "x", "-c", "kv.key=number"]);
-    assert!(refused.err.contains("kv.key is string, int"), "{}", refused.err);
+    assert!(refused.err.contains("kv.key must be string, int"), "{}", refused.err);
     weir.stop();
 }

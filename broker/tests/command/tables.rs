@@ -211,7 +211,7 @@ async fn rows_are_written_changed_and_found_over_http() {
         ),
         (
             json!([{"topic": "users", "key": "a", "delete": true}, {"topic": "users", "key": "a", "put": {}}]),
-            "named twice",
+            "appears twice",
         ),
         (
             json!([{"topic": "users", "key": "a", "put": {}, "ttl": -1}]),
@@ -241,7 +241,7 @@ async fn rows_are_written_changed_and_found_over_http() {
 
     let own = ask(&weir, "PUT /kv/__consumer_offsets/a", &[], "{}");
     assert!(
-        own.status == 400 && own.body.contains("is the cluster's own"),
+        own.status == 400 && own.body.contains("is internal and cannot be a table"),
         "{}",
         own.body
     );
@@ -258,7 +258,7 @@ async fn rows_are_written_changed_and_found_over_http() {
         (&json!("a/b \"<c>/é"), &json!("\r\n</script>"))
     );
     let own = weir.say(&["topic", "delete", "__table_commits", "--yes"]);
-    assert!(own.code != Some(0) && own.err.contains("it stays"), "{}", own.err);
+    assert!(own.code != Some(0) && own.err.contains("internal topic cannot be deleted"), "{}", own.err);
     weir.stop();
 }
 
@@ -298,9 +298,9 @@ async fn what_cannot_be_done_is_told_with_what_to_do() {
         &[],
         "",
         400,
-        "is no table: set cleanup.policy=compact and kv.enable=true on it (compaction then deletes",
+        "is not a table: set cleanup.policy=compact and kv.enable=true on it (compaction then deletes",
     );
-    refused("PUT /kv/users/x", &[], "[1]", 400, "is no JSON object");
+    refused("PUT /kv/users/x", &[], "[1]", 400, "is not a JSON object");
     refused(
         "PUT /kv/users/x",
         &[],
@@ -316,7 +316,7 @@ async fn what_cannot_be_done_is_told_with_what_to_do() {
         400,
         "at the end of the condition",
     );
-    refused("GET /kv/users?after=x", &[], "", 400, "is no cursor");
+    refused("GET /kv/users?after=x", &[], "", 400, "invalid cursor");
     refused(
         "PUT /kv/users/x?ttl=soon",
         &[],
@@ -381,7 +381,7 @@ async fn rows_are_read_and_written_by_the_command_line() {
     );
     let refused = weir.say(&["kv", "put", "users", "ana", "{}", "--if-absent"]);
     assert!(
-        refused.code == Some(1) && refused.err.contains("there is a row 'ana' already"),
+        refused.code == Some(1) && refused.err.contains("row 'ana' already exists"),
         "{}",
         refused.err
     );
@@ -404,7 +404,7 @@ async fn rows_are_read_and_written_by_the_command_line() {
     );
     assert_eq!(serde_json::from_str::<Value>(&lines).unwrap()["key"], "b/o %");
     let refused = weir.say(&["config", "set", "kv.indexes=city;age", "--topic", "users"]);
-    assert!(refused.err.contains("where ';age' is"), "{}", refused.err);
+    assert!(refused.err.contains("found ';age'"), "{}", refused.err);
 
     // More than a page.
     let rows: String = (0..2_500).map(|n| format!("n{n:04}:{{\"n\":{n}}}\n")).collect();
@@ -420,7 +420,7 @@ async fn rows_are_read_and_written_by_the_command_line() {
     let refused = weir.run(&["produce", "users", "-K", ":"], b"ok:{}\nbad:[1]\n");
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
-        !refused.status.success() && said.contains("record 1 of the batch is no row of it"),
+        !refused.status.success() && said.contains("record 1 of the batch is not a valid row"),
         "{said}"
     );
     weir.ok(&["config", "set", "kv.invalid=skip", "--topic", "users"], "");
@@ -432,7 +432,7 @@ async fn rows_are_read_and_written_by_the_command_line() {
     assert!(
         weir.say(&["kv", "get", "users", "ana"])
             .err
-            .contains("there is no row 'ana'")
+            .contains("row 'ana' not found")
     );
     weir.ok(&["kv", "put", "users", "soon", "{}", "--ttl", "1"], "");
     weir.ok(&["kv", "put", "users", "late", "{}", "--ttl", "30d"], "");

@@ -50,7 +50,7 @@ async fn a_second_row_with_the_same_is_refused_whoever_writes_it() {
         assert_eq!(done.status.success(), taken.is_none(), "{rows}: {said}");
         assert!(said.contains(taken.unwrap_or_default()), "{said}");
     };
-    let taken = "record 1 of the batch: row 'fay' has the same email as another one, and that index of users is unique";
+    let taken = "record 1 of the batch: row 'fay' violates unique index email of table users";
     produce(&weir, "ed:{\"email\":\"e@x\"}\nfay:{\"email\":\"a@x\"}\n", Some(taken));
     produce(&weir, "ed:{\"email\":\"e@x\"}\nfay:{\"email\":\"e@x\"}\n", Some(taken));
     assert_eq!(ask(&weir, "GET /kv/users/ed", &[], "").status, 404);
@@ -62,7 +62,7 @@ async fn a_second_row_with_the_same_is_refused_whoever_writes_it() {
     weir.process.wait().unwrap();
     let data = std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap());
     let mut weir = Weir::start_as(data, |_| {});
-    produce(&weir, "gus:{\"email\":\"e@x\"}\n", Some("row 'gus' has the same email"));
+    produce(&weir, "gus:{\"email\":\"e@x\"}\n", Some("row 'gus' violates unique index email"));
     produce(&weir, "gus:{\"email\":\"g@x\"}\n", None);
     assert_eq!(ask(&weir, "PUT /kv/users/hal", &[], r#"{"email":"g@x"}"#).status, 409);
     weir.stop();

@@ -82,9 +82,9 @@ fn who_is_kept_out_is_named_in_the_log_with_the_reason() {
     }
     let mut alert = broker.plain("BOTH");
     alert.write_all(&frame(12, &fetch("first", 1))).unwrap();
-    broker.await_log("the client does not speak TLS, this listener is SASL_SSL");
+    broker.await_log("the client does not use TLS, but this listener is SASL_SSL");
     assert!(!Wire::encrypted(&broker.address("LOGIN"), &broker.authority.0.pem(), None).is_served());
-    broker.await_log("the client speaks TLS, this listener is SASL_PLAINTEXT");
+    broker.await_log("the client uses TLS, but this listener is SASL_PLAINTEXT");
 
     for (sent, told) in [
         ("GET /kv/a/b HTTP/1.1\r\n\r\n", "use https://.\n"),
@@ -117,7 +117,7 @@ fn a_new_certificate_is_for_new_connections_and_a_bad_one_for_none() {
     );
 
     fs::write(broker.file("broker.pem"), "half a file").unwrap();
-    broker.await_log("it goes on with what it had");
+    broker.await_log("the previous configuration stays in effect");
     assert!(shows(&second));
 
     let set = |file: &str| {
@@ -144,7 +144,7 @@ fn a_new_certificate_is_for_new_connections_and_a_bad_one_for_none() {
     fs::write(broker.file("broker.pem"), &second).unwrap();
     fs::rename(broker.file("third.pem"), broker.file("lost.pem")).unwrap();
     let broker = broker.restarted();
-    broker.await_log("it lets nobody in until that is mended");
+    broker.await_log("the listener rejects all connections until this is fixed");
     let is_answered = || broker.encrypted("BOTH", None).ask(1, &handshake("PLAIN")).is_ok();
     assert!(!is_answered());
     fs::rename(broker.file("lost.pem"), broker.file("third.pem")).unwrap();

@@ -131,11 +131,11 @@ fn the_tool_takes_passwords_from_a_pipe_or_a_file_and_says_what_is_amiss() {
     );
     for (args, input, words) in [
         (&["user", "add", "alice"][..], "x", "weir user passwd alice"),
-        (&["user", "add", "bob"], "", "standard input has no password"),
+        (&["user", "add", "bob"], "", "standard input contains no valid password"),
         (
             &["user", "add", "bob"],
             "two\nlines\n",
-            "standard input has no password",
+            "standard input contains no valid password",
         ),
         (&["user", "passwd", "alicee"], "x", "did you mean alice?"),
         (&["user", "delete", "alice"], "", "--yes"),

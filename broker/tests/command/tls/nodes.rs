@@ -128,7 +128,7 @@ async fn a_cluster_is_moved_to_tls_while_it_serves() {
 
     nodes.tls(0);
     await_that("a new certificate is taken", || {
-        nodes.log(0).contains("for the other nodes were read anew")
+        nodes.log(0).contains("reloaded certificates and keys for peer connections")
     });
 }
 
@@ -152,14 +152,14 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
     brokers[0] = nodes.start(0, data, &settings);
     await_that("health names the relay", || {
         let health = brokers[1].say(&["cluster", "health"]).out;
-        health.contains("broker 1: it cannot connect to broker 2; broker 3 relays")
+        health.contains("broker 1: cannot connect to broker 2; broker 3 relays")
     });
     assert!(brokers[0].metrics().contains(r#"weir_peer_relayed{node="2"} 1"#));
     await_that("all replicas are in sync", || is_whole(&brokers[0]));
     await_that("the relay cannot be spared", || {
         let spare = brokers[2].say(&["cluster", "status", "--spare", "3"]);
         assert_eq!(spare.code, Some(1));
-        spare.err.contains("node 3 relays between nodes 1 and 2")
+        spare.err.contains("node 3 is not safe to stop: it relays traffic between nodes 1 and 2")
     });
     // Some of these keys are in partitions that the second node leads.
     let mut client = redis::Client::connect(&brokers[0]);
@@ -190,12 +190,12 @@ fn a_node_that_could_not_speak_tls_with_the_others_does_not_start() {
     for (settings, why) in [
         (
             nodes.tls(0)[..1].to_vec(),
-            "as the listener SSL does: ssl.keystore.location",
+            "from the settings of listener SSL: ssl.keystore.location",
         ),
         (nodes.tls(0)[..2].to_vec(), "ssl.truststore.location"),
         (
             [nodes.tls(0), of_controllers.map(String::from).into(), vec![stranger]].concat(),
-            "CONTROLLER does: nodes with these stores would not accept each other",
+            "listener CONTROLLER: nodes with these stores would not accept each other",
         ),
     ] {
         let said = said(serve(data.path()).args(nodes.arguments(0, &settings)).output().unwrap());
@@ -231,7 +231,7 @@ fn nodes_come_back_with_a_certificate_that_a_request_has_named_and_with_their_ke
     let setting = format!("listener.name.ssl.ssl.keystore.location={renewed}");
     brokers[0].ok(&["config", "set", &setting, "--broker", "1"], "");
     await_that("it is taken", || {
-        nodes.log(0).contains("for the other nodes were read anew")
+        nodes.log(0).contains("reloaded certificates and keys for peer connections")
     });
     // The file that its settings name.
     nodes.root.issue("node-0", &[&nodes.hosts[0]], 2021);

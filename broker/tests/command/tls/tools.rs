@@ -111,24 +111,24 @@ fn a_tool_says_what_keeps_it_out() {
     let (root, other) = (Authority::new("root"), Authority::new("other"));
     let keys = root.issue("broker", &["127.0.0.1"], 2999);
     let broker = start("SASL_SSL", &root, &keys, &[]);
-    assert_refused(&broker, &client(&root, "PLAINTEXT", ""), "speaks TLS");
-    assert_refused(&broker, &client(&root, "SSL", ""), "wants a login");
+    assert_refused(&broker, &client(&root, "PLAINTEXT", ""), "the listener uses TLS");
+    assert_refused(&broker, &client(&root, "SSL", ""), "authentication");
     assert_refused(&broker, &client(&root, "SASL_SSL", &format!("{LOGIN}s")), "password");
     assert_refused(
         &broker,
         &client(&other, "SASL_SSL", LOGIN),
-        "not trusted here (CN=root)",
+        "untrusted issuer (CN=root)",
     );
     let scram = client(&root, "SASL_SSL", &LOGIN.replace("PLAIN", "SCRAM-SHA-256"));
     assert!(
         broker
             .say(&["topic", "list", "--command-config", &scram])
             .err
-            .contains("it takes PLAIN")
+            .contains("the broker supports PLAIN")
     );
 
     let broker = start("SSL", &root, &keys, &["ssl.client.auth=required"]);
-    assert_refused(&broker, &client(&root, "SSL", ""), "it asks for a certificate");
+    assert_refused(&broker, &client(&root, "SSL", ""), "requires a client certificate");
     let own = |keys| format!("ssl.keystore.location={keys}");
     assert_refused(
         &broker,
@@ -147,14 +147,14 @@ fn a_tool_says_what_keeps_it_out() {
         broker
             .say(&["topic", "list", "--command-config", &needless])
             .err
-            .contains("has no login")
+            .contains("does not use SASL")
     );
 
     for (protocol, keys, why) in [
         (
             "SSL",
             root.issue("elsewhere", &["b.example"], 2999),
-            "not for 127.0.0.1, but for b.example",
+            "not valid for 127.0.0.1, but for b.example",
         ),
         ("SSL", root.issue("old", &["127.0.0.1"], 2020), "expired on 2020-01-01"),
         ("PLAINTEXT", keys, "security.protocol"),

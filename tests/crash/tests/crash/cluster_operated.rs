@@ -118,7 +118,7 @@ fn nodes_come_in_any_order_and_only_into_their_own_cluster() {
     cluster.end(4);
     with_list(&mut cluster, 4);
     let said = refusal(&mut cluster, 4);
-    assert!(said.contains("nodes that have been apart cannot join"), "{said}");
+    assert!(said.contains("separate clusters cannot be merged"), "{said}");
     std::fs::remove_dir_all(&cluster.options(4).data_dir).unwrap();
     cluster.restart(4);
     create_topic(cluster.address(4), "t", (1, 4), &[]);
@@ -128,7 +128,7 @@ fn nodes_come_in_any_order_and_only_into_their_own_cluster() {
         cluster.end(id);
         without_list(&mut cluster, id);
         let said = refusal(&mut cluster, id);
-        assert!(said.contains("belongs to a node of a cluster"), "{said}");
+        assert!(said.contains("belongs to a cluster node"), "{said}");
         with_list(&mut cluster, id);
         cluster.restart(id);
     }

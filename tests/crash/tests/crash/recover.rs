@@ -90,7 +90,7 @@ fn one_node_of_three_is_left_and_the_cluster_is_made_of_it_again() {
         "it runs"
     );
     cluster.kill(3);
-    until_said(&cluster, "cluster recover --data-dir data-3", "nothing was done");
+    until_said(&cluster, "cluster recover --data-dir data-3", "nothing was changed");
     weir(&cluster, "cluster recover --data-dir data-3 --accept-loss", "").unwrap();
     cluster.restart(3);
 
@@ -106,7 +106,7 @@ fn one_node_of_three_is_left_and_the_cluster_is_made_of_it_again() {
     await_metric(&cluster, 3, r#"weir_in_sync_replicas{topic="orders",partition="0"} 1"#);
     await_metric(&cluster, 3, r#"weir_peer_connected{node="1"} 0"#);
     for id in [1, 2] {
-        until_said(&cluster, &format!("cluster replace {id} --yes"), "given up");
+        until_said(&cluster, &format!("cluster replace {id} --yes"), "is discarded");
         cluster.restart(id);
     }
     await_whole(&cluster);
@@ -127,7 +127,7 @@ fn a_node_that_was_given_up_for_lost_comes_back_and_keeps_its_log_aside() {
     weir(&cluster, "produce pair", "a\n").unwrap();
     await_whole(&cluster);
     let refused = weir(&cluster, "cluster recover other --accept-loss", "").unwrap_err();
-    assert!(refused.contains("nothing that lacks a leader"), "{refused}");
+    assert!(refused.contains("matches no partition without a leader"), "{refused}");
     let away = cluster.describe(1, "pair").partitions[0].replica_nodes[0].0;
     cluster.kill(away);
     until_said(&cluster, "cluster recover pair-0 --accept-loss", "pair-0");

@@ -280,14 +280,14 @@ impl World {
                 count(api, version, |fates| &mut fates.silent);
             }
             Outcome::Close(reason) => {
-                let is_malformed = reason.starts_with("malformed") || reason.contains("cannot be encoded");
+                let is_malformed = reason.starts_with("malformed") || reason.contains("cannot encode the");
                 assert!(
                     asked.is_damaged || !is_malformed,
                     "{} {version}, which was valid: {reason}",
                     api.name
                 );
                 assert!(
-                    !reason.contains("cannot be encoded"),
+                    !reason.contains("cannot encode the"),
                     "{} {version}: {reason}",
                     api.name
                 );

@@ -137,7 +137,11 @@ fn a_full_disk_refuses_until_there_is_room() {
     for _ in 0..2 {
         let filler = disk.fill().unwrap();
         test.refused_but_readable();
-        test.says(&[&disk.mount_point().display().to_string(), "free some"]);
+        test.says(&[&disk.mount_point().display().to_string()]);
+        // The first comes from the check of the reserve, the second from a write that failed.
+        let advice = ["until space is freed", "free disk space; writes then resume"];
+        let log = test.scene.options.log_tail();
+        assert!(advice.iter().any(|text| log.contains(text)), "{log}");
         std::thread::sleep(WHILE);
         drop(filler);
         test.goes_on();
@@ -169,7 +173,7 @@ fn a_disk_that_becomes_read_only_refuses_until_it_is_mended() {
     // A partition that had a sync under way is out of service, another one is refused its writes: there may be only the one kind.
     let log = test.scene.options.log_tail();
     assert!(
-        log.contains("refuse") || log.contains("out of service until a restart"),
+        log.contains("writes are failing") || log.contains("out of service until a restart"),
         "{log}"
     );
     assert!(test.is_troubled());

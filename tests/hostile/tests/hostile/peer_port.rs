@@ -44,7 +44,7 @@ fn nobody_is_let_in_without_the_secret() {
                     false_proofs(scene, to, purpose);
                 }
             }
-            let lines = scene.log(id).matches("the port between nodes was refused").count();
+            let lines = scene.log(id).matches("rejected a connection to the peer port").count();
             assert!(
                 (1..=MAX_LINES).contains(&lines),
                 "{lines} lines of the log tell of one address"

@@ -77,7 +77,7 @@ fn too_few_descriptors_are_no_damage_and_it_goes_on_once_there_are_enough() {
         "{}",
         scene.tell("no advice")
     );
-    for word in ["quarantined", "is damaged", "until a restart"] {
+    for word in ["quarantined", "is damaged", "is corrupt", "until a restart"] {
         assert!(!log.contains(word), "{}", scene.tell(word));
     }
     broker.stop(&scene.options).unwrap();
@@ -130,7 +130,7 @@ fn writes_that_find_no_descriptor_are_refused_until_there_are_some() {
             .map_err(|problem| problem.to_string())
     });
     let log = std::fs::read_to_string(&scene.options.log).unwrap();
-    for word in ["quarantined", "is damaged", "until a restart", "out of service"] {
+    for word in ["quarantined", "is damaged", "is corrupt", "until a restart", "out of service"] {
         assert!(!log.contains(word), "{}", scene.tell(word));
     }
     broker.stop(&scene.options).unwrap();
@@ -236,7 +236,7 @@ fn a_sector_of_an_index_that_cannot_be_read_ends_nothing() {
     broker.stop(&scene.options).unwrap();
     let log = std::fs::read_to_string(&scene.options.log).unwrap();
     assert!(
-        log.contains("the indexes of a segment were made anew"),
+        log.contains("rebuilt the indexes of a segment"),
         "{}",
         scene.tell("not so")
     );

@@ -101,7 +101,8 @@ fn long_requests_do_not_hold_a_stop_up() {
         running = signals.peek().map(|_| scene.start().unwrap());
     }
     let log = std::fs::read_to_string(&scene.options.log).unwrap();
-    assert!(!log.contains("broken off"), "{log}");
+    assert!(!log.contains("shutdown timed out and is aborted"), "{log}");
+    assert!(!log.contains("runs crash recovery"), "{log}");
     assert!(!log.contains("as after a kill"), "{log}");
 }
 
@@ -134,7 +135,7 @@ fn the_log_names_who_came_and_what_they_changed() {
     let lines = |text: &str| log.lines().filter(|line| line.contains(text)).count();
     for text in [
         "the client speaks TLS",
-        "a Kafka client came to the admin listener",
+        "a Kafka client connected to the admin listener",
         "topic created topic=\"named\" partitions=2",
         "settings=\"retention.ms=4711000\"",
         "partitions added topic=\"named\" before=2 partitions=3",

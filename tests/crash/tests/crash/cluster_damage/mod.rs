@@ -77,7 +77,7 @@ fn a_repair_gives_up_nothing_that_others_have() {
     let output = repair.output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
-        !output.status.success() && said.contains("other nodes have a replica of it"),
+        !output.status.success() && said.contains("other nodes have replicas"),
         "{output:?}"
     );
     assert!(files::batches(&data_dir, &name) == before);
