@@ -52,8 +52,8 @@ def impatient(stack: ExitStack, *words: str) -> Running:
     for _ in range(STARTS - 1):
         running = Running(stack, *words, "--timeout=1")
         with suppress(Ended):
-            return running.says("follows")
-    return Running(stack, *words, "--timeout=1").says("follows")
+            return running.says("following")
+    return Running(stack, *words, "--timeout=1").says("following")
 
 
 class Counts:
@@ -101,15 +101,15 @@ def exactly_once(database: Database) -> str:
             for _ in range(counts.random.randint(1, 3)):
                 counts.write()
             follower.process.kill()
-        follower = Running(stack, *counts.follow(wire.port if wire else 0)).says("follows")
+        follower = Running(stack, *counts.follow(wire.port if wire else 0)).says("following")
         if wire:
             wire.loses_a_commit = True
             counts.write()
-            follower.says("it is tried again")
+            follower.says("retrying")
         counts.arrive(follower)
-        second = Running(stack, *counts.follow()).says("follows")
+        second = Running(stack, *counts.follow()).says("following")
         counts.write()
-        until("one is overtaken", lambda: "goes on from there" in follower.said() + second.said())
+        until("one is overtaken", lambda: "resuming from its position" in follower.said() + second.said())
         counts.write()
         counts.arrive(follower, second)
         follower.process.kill()
@@ -120,15 +120,15 @@ def exactly_once(database: Database) -> str:
             produce(counts.name, {str(2 ** 40): {"n": 0}})
             has(said(*counts.follow(), status=1).lower(), "out of range")
             produce(counts.name, {str(2 ** 40): None})
-            Running(stack, *counts.follow()).says("follows").stop()
-        has(said(*counts.follow()[:-1], status=1), "a follower keeps its offsets")
+            Running(stack, *counts.follow()).says("following").stop()
+        has(said(*counts.follow()[:-1], status=1), "has offsets from an export with --follow")
 
         # Offsets of a topic that is gone say nothing of the new one.
         call("topic", "delete", counts.name, "--yes")
         make(counts.name)
         counts.rows = {}
         counts.write()
-        has(said(*counts.follow(), status=1), "has followed another", "--replace")
+        has(said(*counts.follow(), status=1), "followed a different", "--replace")
         counts.arrive(Running(stack, *counts.follow(), "--replace"))
     return f"{KILLS} kills of seed {SEED}"
 
@@ -140,7 +140,7 @@ def later_rows(database: Database) -> str:
     with ExitStack() as stack:
         follower = Running(stack, "kv", "export", name, database.address(), "--table", "later", "--follow").says("when")
         produce(name, {"a": {"n": 1, "at": "2026-05-01T09:30:00Z"}})
-        follower.says("follows")
+        follower.says("following")
         produce(name, {"b": {"n": "many", "new": [1]}, "c": {"n": "3", "at": "2026-05-01T11:30:00.25+02:00"}})
         follower.says('"new" has no column')
         until("all are there", lambda: database.one("select count(*) from later") == "3")
@@ -165,7 +165,7 @@ def polling(database: Database) -> str:
         until(f"it has {expected}", lambda: poller.said() and {key: row["n"] for key, row in rows(name).items()} == expected, 0.1)
 
     with ExitStack() as stack:
-        poller = Running(stack, *words, "at", "--overlap", "1h").says("it does not see deletions")
+        poller = Running(stack, *words, "at", "--overlap", "1h").says("this misses deletions")
         database.ask("update polled set n = 10, at = '2020-01-01 00:00:30' where id = 1; update polled set n = 20 where id = 2")
         arrive(poller, {"1": 10, "2": 20, "3": 3})
         database.ask("insert into polled values (4, 4, '2020-01-01 00:00:20', null); delete from polled where id = 2")
@@ -192,8 +192,8 @@ def broker_lost() -> str:
         follower = impatient(stack, *counts.follow())
         poller = impatient(stack, "kv", "import", "echo", database.address(), "--table", "lost", "--follow", "--changed=n", "--every=100ms", *at)
         broker.process.kill()
-        follower.says("it is tried again")
-        poller.says("it is tried again")
+        follower.says("retrying")
+        poller.says("retrying")
         Running(stack, *serve).says("weir ready")
         counts.write()
         counts.arrive(follower)
@@ -224,7 +224,7 @@ def cluster() -> str:
     with ExitStack() as stack:
         counts = Counts(Sqlite(), "spread")
         counts.write()
-        follower = Running(stack, *counts.follow()).says("follows")
+        follower = Running(stack, *counts.follow()).says("following")
         counts.write()
         os.kill(int(os.environ["WEIR_COMPAT_NODES"].split(",")[0]), signal.SIGKILL)
         counts.write()

@@ -69,7 +69,7 @@ def other_tables(database: Database) -> str:
         replace("searched", 0)
     for table, other, sql in cases:
         database.ask(sql)
-        has(replace(table), "to empty it", "no row was written", *([f'"{other}"'] if other in ("cut", "fts5", "fts4", "rtree") else []))
+        has(replace(table), "emptying the table", "no row was written", *([f'"{other}"'] if other in ("cut", "fts5", "fts4", "rtree") else []))
         same(database.ask(f"select id from {other} order by id"), [["1"], ["2"]])
     database.ask("create table audit (id int);" + _trigger(database, "harmless", "insert into audit values (old.id)"))
     replace("harmless", 0)
@@ -89,7 +89,7 @@ def other_tables(database: Database) -> str:
         produce(name, {"1": {"a": "a"}})
         has(said("kv", "export", name, database.address(), "--table", "greedy", status=1), "UNIQUE")
     with ExitStack() as stack:
-        Running(stack, "kv", "export", name, database.address(), "--table", "nulling", "--follow").says('rows of "nulled", by a foreign key')
+        Running(stack, "kv", "export", name, database.address(), "--table", "nulling", "--follow").says('rows of "nulled" through a foreign key')
     return f"{len(cases)} ways to another table"
 
 
@@ -115,7 +115,7 @@ def colliding_keys(database: Database) -> str:
         has(said(*export, table, status=1), "two different keys")
     produce(name, {"ana": None, "bo": {"n": 3}})
     with ExitStack() as stack:
-        Running(stack, *export, "folded", "--follow").says("follows")
+        Running(stack, *export, "folded", "--follow").says("following")
         produce(name, {"ana": None, "bo": None})
         until("bo is deleted", lambda: not database.ask("select n from folded where n = 3"))
     same(database.ask("select * from folded"), [["Ana", "1"]])
@@ -156,7 +156,7 @@ def changed_values(database: Database) -> str:
         database.ask(f"create table narrow{at} (id int primary key, field {declared})")
         produce(name, {"1": {"field": value}})
         told = said("kv", "export", name, address, "--table", f"narrow{at}", status=int(at >= len(rounded)))
-        has(told, "may round or cut" if at < len(rounded) else "no row was written")
+        has(told, "may round or truncate" if at < len(rounded) else "no row was written")
     return f"{len(rounded)} rounded, {len(refused[database.name])} refused"
 
 
@@ -178,8 +178,8 @@ def large_rows(database: Database) -> str:
     database.ask(f"create table wide (id {long}, n int, {', '.join(f'{it} {long}' for it in columns)});"
                  "insert into wide (id, n) values ('small', 1), ('large', 2);"
                  f"update wide set {', '.join(f'{it} = {text(15)}' for it in columns)} where n = 2")
-    has(refusal("wide"), f'the row "large" {limit}', "max.message.bytes")
-    has(refusal("wide", "--follow", "--changed", "n"), f'the row "large" {limit}')
+    has(refusal("wide"), f'row "large" {limit}', "max.message.bytes")
+    has(refusal("wide", "--follow", "--changed", "n"), f'row "large" {limit}')
     database.ask(f"update wide set id = c0, {', '.join(f'{it} = null' for it in columns[2:])} where n = 2")
     has(refusal("wide"), f"row number 2 {limit}")
     database.ask("update wide set id = 'large' where n = 2")
@@ -187,7 +187,7 @@ def large_rows(database: Database) -> str:
         "would import 2 rows")
     if database.name != "mariadb":
         database.ask(f"update wide set c0 = {text(150)} where n = 2")
-        has(refusal("wide"), f'the row "large" {limit}')
+        has(refusal("wide"), f'row "large" {limit}')
     database.ask("drop table wide")
     return "one large cell, many cells, a large key"
 
@@ -245,19 +245,19 @@ def certificates(database: Server) -> str:
 
     for mode in ("", f"sslmode={require}&", f"sslmode={by_ca}&", f"sslmode={by_host}&"):
         connect(f"{base}?{mode}{ca}={right}", wrong)
-        connect(f"{base}?{mode}{ca}={wrong}", right, f"certificate into {ca}")
+        connect(f"{base}?{mode}{ca}={wrong}", right, f"certificate to {ca}")
     connect(f"{base}?sslmode={by_ca}&{ca}={empty}", right, ca)
     connect(f"{base}?sslmode={by_ca}&{ca}=absent.pem", right, "cannot read absent.pem")
     connect(f"{renamed}?sslmode={by_ca}&{ca}={right}", wrong)
-    connect(f"{renamed}?sslmode={by_host}&{ca}={right}", wrong, "is not for localhost")
-    connect(f"{renamed}?sslmode={by_ca}", right, "is not for localhost")
+    connect(f"{renamed}?sslmode={by_host}&{ca}={right}", wrong, "is not valid for localhost")
+    connect(f"{renamed}?sslmode={by_ca}", right, "is not valid for localhost")
     connect(f"{base}?sslmode={by_host}", right)
-    connect(f"{base}?sslmode={by_host}", wrong, "not trusted")
+    connect(f"{base}?sslmode={by_host}", wrong, "untrusted issuer")
     connect(f"{base}?sslmode={require}", wrong)
 
     database.as_admin("create user carl superuser" if database.name == "postgres" else
                       f"create user carl@'127.0.0.1' identified by '{PASSWORD}' require x509; grant all on shop.* to carl@'127.0.0.1'")
     as_carl = f"{base.replace('ana@', 'carl@')}?{ca}={right}"
-    connect(as_carl, wrong, "the database says")
+    connect(as_carl, wrong, "database error")
     connect(f"{as_carl}&sslcert={files / 'carl.pem'}&sslkey={files / 'carl.key'}", wrong)
     return "each mode with the right and a wrong CA; host names; a client certificate"

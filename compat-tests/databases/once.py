@@ -47,7 +47,7 @@ def there_and_back(database: Database) -> str:
     make(name, partitions=3)
     call("produce", name, "-K", "\t", given="".join(f"{key}\t{value}\n" for key, value in ROWS.items()))
     call("kv", "put", name, "ends", "{}", "--ttl", "1h")
-    has(said("kv", "export", name, address, "--table", ODD), "exported 5 rows", "stands in _rest")
+    has(said("kv", "export", name, address, "--table", ODD), "exported 5 rows", "is stored in _rest")
     table = '"' + ODD.replace('"', '""') + '"'
     same(database.ask(f"select big - 1, huge, exact, {table} from {table} where ok and float < 1 and day = '2026-05-01' and at > '2130-05-01'".replace("float", '"float"')),
          [["9223372036854775806", "123456789012345678901234567890", "0.12345678901234567890123", "1"]])
@@ -93,12 +93,12 @@ def their_table(database: Database) -> str:
                  "insert into people values (1, 'old', 1, 'gold', 'theirs'), (9, 'nine', 9, 'gold', null)")
     make(name)
     produce(name, {"1": {"id": 1, "email": "a", "hobby": "tea"}, "2": {"email": "b", "age": "44", "plan": "pro"}})
-    has(said(*export), '"hobby" has no column, and is left out')
+    has(said(*export), '"hobby" has no column, and is omitted')
     expected = [["1", "a", "NULL", "free", "theirs"], ["2", "b", "44", "pro", "NULL"], ["9", "nine", "9", "gold", "NULL"]]
     same(database.ask("select * from people order by id"), expected)
     wrong: list[tuple[str, dict[str, Any], str]] = [
-        ("3", {"age": 1.5}, 'the row "3": it has "1.5" for the column "age"'), ("03", {}, 'the row "03"'),
-        ("3", {"id": 4}, "its key says otherwise"), ("3", {"email": "a"}, "unique")]
+        ("3", {"age": 1.5}, 'row "3": cannot store "1.5" in column "age"'), ("03", {}, 'row "03"'),
+        ("3", {"id": 4}, "differs from the row's key"), ("3", {"email": "a"}, "unique")]
     if database.port:
         wrong.append(("3", {"email": "far too long"}, "too long"))
     for key, value, words in wrong:
@@ -113,13 +113,13 @@ def their_table(database: Database) -> str:
     same(database.ask("select * from people order by id"), expected)
     has(said("kv", "import", f"{name}-pets", database.address(), "--table", "pets", status=1), "no primary key")
     has(said(*export[:-1], "pets", "--key", "owner", status=1).lower(), "unique")
-    has(said("kv", "import", f"{name}-none", database.address(), status=1), "no such table")
+    has(said("kv", "import", f"{name}-none", database.address(), status=1), "the table does not exist")
     database.ask("drop table pets")
     call(*export, "--replace")
     same(database.ask("select id from people order by id"), [["1"], ["2"]])
     if database.name == "mariadb":
         database.ask("create table loose (id int primary key) engine=MyISAM")
-        has(said(*export[:-1], "loose", status=1), "no transactions")
+        has(said(*export[:-1], "loose", status=1), "does not support transactions")
     if database.name == "postgres":
         database.ask('create schema "a.b"')
         call(*export, "--schema", "a.b")

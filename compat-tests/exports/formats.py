@@ -41,7 +41,7 @@ def round_trip() -> str:
     produce("people", {"p2": {"city": "ended"}}, "--header=expires=1000000000000")
     produce("people", {"last": {"late": 0.1}}, "--header=expires=4102444800123")
     _back_again("people")
-    has(said("kv", "export", "people", "-"), f"exported {ROWS + 3} rows", "offsets 0:", " 2:", "left out: 1 key")
+    has(said("kv", "export", "people", "-"), f"exported {ROWS + 3} rows", "offsets 0:", " 2:", "skipped 1 key")
     same([setting("people-parquet", name) for name in ("kv.indexes", "kv.partitioner")], ["city", "crc32"])
     has(said("kv", "export", "people-parquet", "-"), " 2:")
     expected = entries("people")
@@ -49,7 +49,7 @@ def round_trip() -> str:
         call("kv", "import", f"piped-{kind}", "-", given=call("kv", "export", "people", "-", "--format", kind).stdout)
         same(entries(f"piped-{kind}"), expected)
     changed = Path("people.parquet").read_bytes().replace(b"unknown", b"unknowN")
-    has(said("kv", "import", "changed", "-", given=changed, status=1), "damaged", "nothing was written")
+    has(said("kv", "import", "changed", "-", given=changed, status=1), "corrupt", "nothing was written")
     with open("people.csv", newline="") as file:
         cells = [cell for row in csv.reader(file) for cell in row]
     same([cell for cell in cells if "1+1" in cell], ["'" + ODD["text/ü"]["city"]])
@@ -89,9 +89,9 @@ def sheets() -> str:
     table = "sheet-cp1252"
     has(said("kv", "import", table, "-", "--key", "Nr", given=text + "3;c;1;1\r\n4;d\r\n", status=1), "line 5", "nothing was written")
     has(said("kv", "import", table, "-", given=text, status=1), "--key COLUMN", '"Zip"')
-    has(said("kv", "import", table, "-", "--key", "Nr", "--dry-run", given=text + "1;c;1;1\r\n"), "1 row whose key", "would import 2")
+    has(said("kv", "import", table, "-", "--key", "Nr", "--dry-run", given=text + "1;c;1;1\r\n"), "1 row with a duplicate key", "would import 2")
     has(said("kv", "import", "keys-new", "-", "--key=Name", "-c", "kv.key=int", given=text, status=1), "line 2", "kv.key=int")
-    has(said("kv", "export", "keys-new", "x.csv", status=1), "there is no table")
+    has(said("kv", "export", "keys-new", "x.csv", status=1), "table keys-new does not exist")
     same(rows(table), expected)
     make("unique", "kv.indexes=mail:unique")
     call("kv", "put", "unique", "a", '{"mail":"m"}')

@@ -58,7 +58,7 @@ def restore() -> str:
     until("a millisecond has passed", lambda: time.time_ns() // 10**6 > moment + 1, 0.001)
     produce("stock", {"b": None, "c": None})
     told = said("kv", "restore", "kept/stock", "stock-now")
-    has(told, newest, "offsets 0:4", "adds 4 records")
+    has(told, newest, "offsets 0:4", "replayed 4 records")
     assert "weir:" not in told, told
     same(rows("stock-now"), rows("stock"))
     same(tool.setting("stock-now", "kv.indexes"), "code:unique")
@@ -67,10 +67,10 @@ def restore() -> str:
     call("kv", "restore", newest, "stock-only", "--snapshot-only")
     same(rows("stock-only"), first)
     has(said("kv", "restore", "kept/stock", "stock", status=1), "has records")
-    has(said("kv", "restore", "kept/nothing", "other", status=1), "there is no snapshot")
+    has(said("kv", "restore", "kept/nothing", "other", status=1), "no snapshot found")
     call("topic", "delete", "stock", "--yes")
     call("kv", "put", "stock", "stranger", "{}")
-    has(said("kv", "restore", "kept/stock", "stock-lost"), "what was written after the snapshot is not restored")
+    has(said("kv", "restore", "kept/stock", "stock-lost"), "writes after the snapshot are not restored")
     same(rows("stock-lost"), first)
     return "4 ways to restore"
 
@@ -82,7 +82,7 @@ def lost_deletions() -> str:
     call("kv", "snapshot", "brief", "kept/brief")
     produce("brief", {"a": None})
     _clean("brief", 2)
-    has(said("kv", "restore", "kept/brief", "brief-again"), "no longer has all records", "MAY BE BACK")
+    has(said("kv", "restore", "kept/brief", "brief-again"), "no longer has all records", "MAY REAPPEAR")
     same(set(rows("brief-again")), {"a", "tick"})
     return "it is said"
 

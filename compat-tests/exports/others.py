@@ -131,7 +131,7 @@ def s3() -> str:
     make("stored-empty")
     call("kv", "export", "stored-empty", "s3://tables/empty.jsonl")
     has(said("kv", "import", "stored-empty", "s3://tables/empty.jsonl"), "imported 0 rows")
-    has(said("kv", "import", "x", "s3://tables/missing.csv", status=1), "no such object")
+    has(said("kv", "import", "x", "s3://tables/missing.csv", status=1), "the object does not exist")
     has(said("kv", "export", "stored", "s3://missing/x.csv", status=1), "cannot write s3://missing/x.csv")
     return "export, import, 3 snapshots, restore"
 

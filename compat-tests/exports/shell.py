@@ -80,9 +80,9 @@ def shell_script() -> str:
     same(call("shell", given=script).stdout.decode().splitlines(), [
         *["OK"] * 4, '{"kind":"cat"}', 'rex\t{"kind": "dog; old"}', *['"tom cat"\t{"kind":"cat"}'] * 2, "2"])
     has(call("shell", given="LIST\nSTATS pets\nHELP\nSNAPSHOT pets kept/pets").stdout.decode(), "pets\n", "indexes", "SIZE TABLE", "kept/pets/pets-")
-    has(said("shell", given="LIST pets LIMIT 1"), "there are more")
-    for line, advice in {"GET pets": "GET TABLE KEY", "SIZ pets": "did you mean SIZE", "GET pets 'a": "not closed",
-                         "delete from pets": "SQL only reads", "GET pets nobody": "nobody", "PUT pets a [1]": "JSON"}.items():
+    has(said("shell", given="LIST pets LIMIT 1"), "showing the first 1 rows")
+    for line, advice in {"GET pets": "GET TABLE KEY", "SIZ pets": "did you mean SIZE", "GET pets 'a": "unclosed single quote",
+                         "delete from pets": "SQL is read-only", "GET pets nobody": "nobody", "PUT pets a [1]": "JSON"}.items():
         has(said("shell", given=f"\n{line}\nPUT pets never {{}}", status=1), "line 2", advice)
     same(set(rows("pets")), {"rex", "tom cat"})
     return "9 commands, 6 mistakes"

@@ -140,7 +140,7 @@ def _cluster(directory: Path) -> str:
                 broker.kill()
             acknowledged = bank.lines(0)
     first, *others = [broker.data for broker in kafka.brokers.values()]
-    assert "may have later records" in weir.run("adopt", first, "--data-dir", directory / "none", status=1)
+    assert "may contain newer records" in weir.run("adopt", first, "--data-dir", directory / "none", status=1)
     new = Cluster("weir", directory / "weir", SETTINGS | three)
     notes = weir.json("adopt", first, "--from", *others, "--data-dir", new.brokers[1].data)["notes"]
     assert any("node 1 is behind" in note for note in notes) and any("min.insync.replicas" in note for note in notes), notes

@@ -163,7 +163,7 @@ def _node(directory: Path) -> str:
                 assert producer.lines(3) == ["0", "1", "1"], producer.lines(3)
                 weir.ask("fill", "orders", 600)
                 assert len(weir.values("orders")) == 900 - 27, "new producers have lost records"
-                assert "a place of its own" in weir.run("backup", place, status=1)
+                assert "a separate location for each cluster" in weir.run("backup", place, status=1)
     assert not [path for path in place.rglob("*") if stat.S_IMODE(path.stat().st_mode) & 0o077], "others can read the backup"
     return f"{len(expected['read']['records'])} records, {first['bytes']} + {second['new_bytes']} bytes"
 
@@ -344,7 +344,7 @@ def _kills(directory: Path) -> str:
         if "unfinished" in (half / "weir.meta").read_text():
             break
     refusal = weir.run("serve", "--data-dir", half, "--listen=127.0.0.1:0", "--admin-listen=127.0.0.1:0", status=1)
-    assert "has not finished" in refusal, refusal
+    assert "unfinished restore" in refusal, refusal
     with _restored(directory / "new", {}, place) as new:
         assert sorted(map(int, new.values("events"))) == list(range(500))
         assert new.values(LONGEST_NAME) == ["long"]
@@ -354,7 +354,7 @@ def _kills(directory: Path) -> str:
     assert not (directory / "damaged").exists()
     files[0].unlink()
     problems = weir.run("backup", "verify", place, status=1)
-    assert f"{files[0]} is missing" in problems and f"{files[-1]} is damaged" in problems, problems
+    assert f"{files[0]} is missing" in problems and f"{files[-1]} is corrupt" in problems, problems
     return f"{len(files)} files"
 
 

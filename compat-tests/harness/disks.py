@@ -119,7 +119,7 @@ def _moves(directory: Path) -> str:
         weir.run("consume", "users", "-e", "--group=readers")
         offsets, rows = weir.json("group", "describe", "readers")[0]["offsets"], weir.rows("users")
         assert min(_gauge(broker, "weir_log_dir_partitions").values()) >= 1
-        assert "none of log.dirs" in weir.run("config", "set", "cordoned.log.dirs=/nowhere", "--broker=1", status=1)
+        assert "not in log.dirs" in weir.run("config", "set", "cordoned.log.dirs=/nowhere", "--broker=1", status=1)
         weir.run("config", "set", f"cordoned.log.dirs={broker.data},{second}", "--broker=1")
         wished = {(path.name.rpartition("-")[0], int(path.name.rpartition("-")[2])): third
                   for top in (broker.data, second) for path in top.glob("*-[0-9]") if "metadata" not in path.name}

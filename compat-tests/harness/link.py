@@ -37,7 +37,7 @@ def _problems(weir: Tool, link: str = "prod") -> dict[str, str]:
 def _await_copied(weir: Tool, link: str = "prod") -> None:
     def is_copied() -> bool:
         status = _status(weir, link)
-        topics = [] if any("an earlier one" in obstacle for obstacle in status["obstacles"]) else status["topics"]
+        topics = [] if any("from an earlier check" in obstacle for obstacle in status["obstacles"]) else status["topics"]
         return bool(topics) and all(topic["lag"] == 0 and not topic["problem"] for topic in topics)
 
     wait_until("all is copied", is_copied)
@@ -188,7 +188,7 @@ def _disaster(directory: Path) -> str:
         assert all("--take-over" in problem for problem in _problems(old, "back").values())
         old.run("link", "alter", "back", "--take-over")
         wait_until("they have stopped", lambda: sorted(name for name, problem in _problems(old, "back").items()
-                                                       if "copied anew" in problem) == ["held", "tail"])
+                                                       if "mirrored again" in problem) == ["held", "tail"])
         assert old.values("tail") == ["never copied"]
         old.run("topic", "delete", "held", "tail", "--yes")
         old.run("link", "promote", "back", "--wait=120")
@@ -236,8 +236,8 @@ def _troubles(directory: Path) -> str:
     with _Secured(directory / "source", SETTINGS | secured) as source, Weir(directory / "copy", SETTINGS) as copy:
         old, weir = Tool(source.bootstrap, {"WEIR_COMMAND_CONFIG": str(logins["right"])}), Tool(copy.bootstrap)
         create = ["link", "create", "prod", "--topics=*", "--bootstrap"]
-        assert "cannot log in" in weir.run(*create, source.bootstrap, "--source-config", logins["wrong"], status=1)
-        assert "this very cluster" in weir.run(*create, copy.bootstrap, status=1)
+        assert "authentication failed" in weir.run(*create, source.bootstrap, "--source-config", logins["wrong"], status=1)
+        assert "this same cluster" in weir.run(*create, copy.bootstrap, status=1)
         assert weir.json("link", "list") == []
 
         old.run("topic", "create", "slow", "cut", "anew")
@@ -248,7 +248,7 @@ def _troubles(directory: Path) -> str:
         wait_until("the first has come", lambda: weir.values("slow"))
         time.sleep(1)
         assert len(weir.values("slow")) == 1 and 'weir_link_lag_offsets{link="prod",topic="slow"} 2' in _metrics(copy)
-        assert "there is no link" in weir.run("topic", "create", "marked", "--config=weir.link=none", status=1)
+        assert "link none does not exist" in weir.run("topic", "create", "marked", "--config=weir.link=none", status=1)
         weir.run("link", "alter", "prod", "--max-rate=0")
         _await_copied(weir)
         _is_not_spliced(old, weir, None)
@@ -270,8 +270,8 @@ def _troubles(directory: Path) -> str:
         old.run("topic", "create", "anew")
         old.run("produce", "anew", lines="of another topic\n")
         copy.start()
-        wait_until("both are noticed", lambda: sum("copied anew" in problem for problem in _problems(weir).values()) == 2)
-        assert "cut back" in _problems(weir)["cut"] and "made anew" in _problems(weir)["anew"]
+        wait_until("both are noticed", lambda: sum("mirrored again" in problem for problem in _problems(weir).values()) == 2)
+        assert "truncated" in _problems(weir)["cut"] and "recreated" in _problems(weir)["anew"]
         assert (weir.values("cut"), weir.values("anew")) == (["stays", "is lost"], [])
         assert 'weir_link_problems{link="prod"} 2' in _metrics(copy)
         weir.run("topic", "delete", "cut", "anew", "--yes")
@@ -299,12 +299,12 @@ def _is_not_spliced(old: Tool, weir: Tool, stalled: Broker | None) -> None:
     if stalled:
         stalled.process.send_signal(signal.SIGCONT)
     wait_until("the link goes on", lambda: weir.values("slow") == old.values("slow"))
-    wait_until("it is noticed", lambda: "made anew" in _problems(weir).get("paused", ""))
+    wait_until("it is noticed", lambda: "recreated" in _problems(weir).get("paused", ""))
     assert len(weir.values("paused")) == 1
     weir.run("link", "alter", "prod", "--max-rate=0")
     old.run("topic", "delete", "paused", "--yes")
     # Else a look that began before would make it here once more.
-    wait_until("it is missed", lambda: "has it no more" in _problems(weir).get("paused", ""))
+    wait_until("it is missed", lambda: "deleted at the source" in _problems(weir).get("paused", ""))
     weir.run("topic", "delete", "paused", "--yes")
     _await_copied(weir)
 

@@ -90,7 +90,7 @@ def _command(broker: Broker) -> str:
     query = "select key, score, '=1,\"2\"' as odd, null as nothing from users where age = 1"
     _same(json.loads(_weir(broker, "sql", "--output=json", query))["rows"], [["u1", 0.25, '=1,"2"', None]])
     _same(_weir(broker, "sql", "--output=csv", "-", given=query), 'key,score,odd,nothing\nu1,0.25,"\'=1,""2""",\n')
-    _weir(broker, "sql", "drop table users", refusal="only reads")
+    _weir(broker, "sql", "drop table users", refusal="read-only")
     return "as JSON and CSV"
 
 

@@ -104,9 +104,9 @@ def past(directory: Path) -> str:
                 broker.start()
         assert json.loads(_weir(at, "kv", "get", "t", "k060", f"--as-of={then}"))["turn"] == 3
         assert len(_weir(at, "kv", "scan", "t", "--as-of=0:399", "--prefix=k00").splitlines()) == 10
-        for path, words in (("t?as_of=2001-01-01T00:00:00+01:00", "keeps its past"), ("t?as_of=41", "no moment"),
+        for path, words in (("t?as_of=2001-01-01T00:00:00+01:00", "ms of history"), ("t?as_of=41", "invalid point in time"),
                             ("t?as_of=0:9&follower", "say one of"), ("t?as_of=0:699&stats", "go without"),
-                            ("t?watch&as_of=0:699", "means nothing"), ("t/k000?as_of=1:0", "name a time")):
+                            ("t?watch&as_of=0:699", "means nothing"), ("t/k000?as_of=1:0", "use a time")):
             _refused(_ask(at, path), 400, words)
         _refused(_ask(at, "t", {"writes": [{"key": "a", "delete": True}], "as_of": then}), 400, "beside get or find")
         _refused(_ask(at, f"t?as_of={then}", {"get": ["k060"]}), 400, "in the body")
@@ -129,8 +129,8 @@ def groups(directory: Path) -> str:
         _weir(at, "group", "reset", "mailer", "--topic=t", "--to-offset=1", "--execute")
         assert _watched(at, "t", 4) == ["k001", "k002", "k003", "k004"]
         place = _good(at, "t", {"group": "mailer"})["confirmed"]
-        _refused(_ask(at, "t", {"group": "mailer", "confirm": place.replace("-5-", "-5.5-")}), 400, "another table")
-        _refused(_ask(at, "t", {"group": "", "confirm": place}), 400, "a group's name")
+        _refused(_ask(at, "t", {"group": "mailer", "confirm": place.replace("-5-", "-5.5-")}), 400, "is not from table t")
+        _refused(_ask(at, "t", {"group": "", "confirm": place}), 400, "a group name")
 
         subprocess.run([str(broker.binary), "user", "add", "ana", "-b", at], input=b"secret\n", capture_output=True, timeout=SECONDS, check=True)
         _weir(at, "acl", "allow", "ana", "read", "topic:t")
@@ -182,7 +182,7 @@ def replicas(directory: Path) -> str:
         _write(second, "t", range(20, 30), 1)
         for at in (first, second, last):
             assert _turns(at, f"t?as_of={then}") == rows
-        _refused(_ask(last, "t?as_of=0:0"), 400, "name a time")
+        _refused(_ask(last, "t?as_of=0:0"), 400, "use a time")
 
         cluster.brokers[1].kill()
         told += _watched(last, "t", 22)

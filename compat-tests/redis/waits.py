@@ -33,7 +33,7 @@ def typed(address: str) -> str:
             weir.send(request + b"\r\nDEL typed\r\n")
             while (answer := weir.answer()) == "PONG":
                 pass
-            equal("ERR Protocol error: this is HTTP", answer, "the answer")
+            equal("ERR Protocol error: HTTP request on a Redis connection", answer, "the answer")
     with Connection(address) as weir:
         equal(1, _ask(weir, "EXISTS typed"), "the key that the requests had named")
     return "four lines, three requests"
@@ -46,7 +46,7 @@ def limits(address: str) -> str:
         equal(1, _ask(weir, "SADD set a"), "members")
         equal(1, weir.ask([b"MSETNX", *(word for key in keys for word in (key, b"v"))]), "the answer")
         equal(len(keys), weir.ask([b"DEL", *keys]), "keys")
-        true(weir.ask([b"SADD", b"set", *keys]).startswith("ERR too much at once"), "each element counts")
+        true(weir.ask([b"SADD", b"set", *keys]).startswith("ERR command or transaction too large"), "each element counts")
         equal([b"a"], _ask(weir, "SMEMBERS set"), "members")
     return f"{len(keys)} keys"
 

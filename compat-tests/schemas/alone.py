@@ -27,7 +27,8 @@ def validation(broker: Broker) -> str:
         assert all(sender.takes("checked", value) for value in (framed(own, b"\2"), text, None))
     ran = subprocess.run([str(Weir.binary), "produce", "checked", "-b", broker.bootstrap], input=framed(own, b"\x80\n"),
                          capture_output=True, timeout=SECONDS)
-    assert f"record 0 of the batch does not: its value does not fit the schema {own}: at a: " in ran.stderr.decode(), ran.stderr
+    why = f"failed schema validation for topic checked (weir.schema.validation): its value does not match schema {own}: at a: "
+    assert f"record 0 of the batch {why}" in ran.stderr.decode(), ran.stderr
     site.done("DELETE", "/subjects/checked-value/versions/1")
     until("a deleted version is refused", lambda: not sender.takes("checked", framed(own, b"\2")))
     weir(broker, "config", "set", "weir.schema.validation=false", "--topic", "checked")

@@ -139,7 +139,7 @@ def other_tables(broker: Broker) -> str:
     first = JSONSerializer(schema, _client(broker))({"n": 1}, of)
     notes.produce({"a": first})
     notes.row("PUT", "b", {"n": 2})
-    assert JSONDeserializer(schema)(notes.consumed("b"), of) == {"n": 2} and "at n: it is required" in notes.refusal("c", {})
+    assert JSONDeserializer(schema)(notes.consumed("b"), of) == {"n": 2} and "at n: required" in notes.refusal("c", {})
     exported = weir(broker, "kv", "export", "t-json", "-")
     assert sorted(json.loads(line)["n"] for line in exported.splitlines()) == [1, 2], exported
     folder = broker.directory / "snapshots"
@@ -159,10 +159,10 @@ def other_tables(broker: Broker) -> str:
     as_json = str(broker.directory / "notes.parquet")
     weir(broker, "kv", "export", "t-json", as_json)
     Table(broker, "t-empty").make()
-    for arguments, why in [(["import", "t-json", "-"], "at n: "), (["add-index", "t-json", "n:unique"], "no unique indexes"),
+    for arguments, why in [(["import", "t-json", "-"], "at n: "), (["add-index", "t-json", "n:unique"], "supports only plain indexes"),
                            (["restore", as_json, "t-empty", "--snapshot-only"], "weir kv import"),
-                           (["export", *there, "--follow"], "leave out --follow"),
-                           (["import", *there, "--follow", "--changed=n"], "leave out --follow")]:
+                           (["export", *there, "--follow"], "omit --follow"),
+                           (["import", *there, "--follow", "--changed=n"], "omit --follow")]:
         ran = subprocess.run([str(Weir.binary), "kv", *arguments, "-b", broker.bootstrap], input='{"_key":"c","n":"x"}', capture_output=True,
                              text=True, timeout=SECONDS)
         assert ran.returncode and why in ran.stderr, ran.stderr

@@ -121,7 +121,7 @@ class Traces(unittest.TestCase):
         until(lambda: counted(broker, "failed"), broker.said)
         collector.status = 200
         until(lambda: broker.tool("topic", "list") and counted(broker, "sent"), broker.said)
-        self.assertEqual((broker.said().count("it answers 503"), broker.said().count("takes traces again")), (1, 1))
+        self.assertEqual((broker.said().count("collector returned 503"), broker.said().count("is reachable again")), (1, 1))
 
     def test_over_tls_to_a_collector_that_is_trusted(self) -> None:
         own, other = secrets.make(self.folder / "own", "localhost"), secrets.make(self.folder / "other", "localhost")

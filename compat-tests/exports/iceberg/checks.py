@@ -47,7 +47,7 @@ def iceberg_columns() -> str:
     same((opaque["_kafka_value"], fields(opaque)), (b"\x00\xfe\xfd\xfc\xfb no JSON", {}))
     same(fields(late), {"id_string": "x", "ID_2": 2, "a_b": 1, "_partition_2": 7, "to": {"city": None, "zip": 9},
                         "lines": [{"n": None, "sku": "k"}], "_rest": '{"mixed":[1, "a"]}'})
-    has(append("orders", "--column=id=double", status=1), "has a column of the type long")
+    has(append("orders", "--column=id=double", status=1), "has a column of type long")
     return f"{len(one)} columns after three schemas, the same in PyIceberg and DuckDB"
 
 
@@ -153,7 +153,7 @@ def iceberg_catalog() -> str:
         found = RestCatalog("lake", uri=served.url, token=catalog.TOKEN).load_table(catalog.NAME)
         same(sorted(found.scan().to_arrow()["n"].to_pylist()), list(range(6)))
         same((len(found.snapshots()), found.schema().column_names[-1], found.properties["gc.enabled"]), (2, "f5", "false"))
-        has(append("listed", *served.options(), place="lake/db/second", status=1), "another table of that name")
+        has(append("listed", *served.options(), place="lake/db/second", status=1), "a different table with that name")
         has(append("listed", *served.options()[:4], status=1), "401", "who are you")
     return "read by its name"
 
@@ -191,20 +191,20 @@ def iceberg_refusals() -> str:
         call("topic", "create", topic)
     send("short", {"n": 0})
     append("short")
-    has(append("other", place="lake/db/short", status=1), "has the records of short")
+    has(append("other", place="lake/db/short", status=1), "contains records of topic short")
     shutil.copytree(folder("short"), "moved")
-    has(append("short", place="moved", status=1), "was made as")
+    has(append("short", place="moved", status=1), "was created as")
     Path("moved/metadata/v2.metadata.json").write_text("{")
-    has(append("short", place="moved", status=1), "v2.metadata.json of the table cannot be read")
+    has(append("short", place="moved", status=1), "v2.metadata.json of the table: ")
     send("short", {"n": 1}, {"n": 2})
     admin = AdminClient(CLIENT)
     for deleted in admin.delete_records([TopicPartition("short", 0, 2)]).values():
         deleted.result()
-    has(append("short", status=1), "the offsets 1 to 1 of short-0", "--accept-gaps")
-    has(append("short", "--accept-gaps"), "THE TABLE LACKS THEM")
+    has(append("short", status=1), "offsets 1 to 1 of short-0", "--accept-gaps")
+    has(append("short", "--accept-gaps"), "THEY ARE MISSING FROM THE TABLE")
     call("topic", "delete", "short", "--yes")
     call("topic", "create", "short")
-    has(append("short", status=1), "deleted and made anew")
+    has(append("short", status=1), "the topic was recreated")
     same([row["n"] for row in rows("short")], [0, 2])
     return "another topic, a table that was moved or is damaged, a gap"
 

@@ -75,14 +75,14 @@ def topic_life(tools: Tools) -> str:
     tools.fail("TOPIC_ALREADY_EXISTS", "topic", "create", name)
     equal("exists", tools.json("topic", "create", name, "--if-not-exists")[0]["outcome"], "second creation")
     tools.succeed("topic", "add-partitions", name, "--add", "1")
-    tools.fail("they can only become more", "topic", "add-partitions", name, "--total", "2")
+    tools.fail("the count can only be increased", "topic", "add-partitions", name, "--total", "2")
     eventually("it has grown", lambda: tools.json("topic", "list", name)[0]["partitions"] == 3)
     tools.succeed("topic", "alter", name, "--unset", "retention.ms", "--append", "cleanup.policy=delete")
     eventually("the settings are changed", lambda: tools.json("topic", "describe", name)[0]["configs"]
                == {"cleanup.policy": "compact,delete"})
     tools.succeed("topic", "delete", name, "--yes")
     eventually("the topic is gone", lambda: not tools.json("topic", "list", name))
-    tools.fail("there is no topic", "topic", "delete", name, "--yes")
+    tools.fail(f"topic {name} does not exist", "topic", "delete", name, "--yes")
     tools.succeed("topic", "delete", name, "--yes", "--if-exists")
     return "made, described, altered, grown, deleted"
 
@@ -94,10 +94,10 @@ def topic_refused(tools: Tools) -> str:
     tools.fail("INVALID_TOPIC_EXCEPTION", "topic", "create", "no spaces")
     tools.fail("INVALID_REPLICATION_FACTOR", "topic", "create", tools.name("x"), "-r", "9")
     tools.fail(f"did you mean {name}?", "topic", "describe", name + "x")
-    tools.fail("agree with --yes", "topic", "delete", name, code=2)
+    tools.fail("confirm with --yes", "topic", "delete", name, code=2)
     tools.fail("required", "topic", "create", code=2)
     equal("would be created", tools.json("topic", "create", tools.name("dry"), "--dry-run")[0]["outcome"], "dry run")
-    tools.fail("there is no topic", "topic", "describe", tools.name("dry"))
+    tools.fail(f"topic {tools.name('dry')} does not exist", "topic", "describe", tools.name("dry"))
     return "9 refusals"
 
 
@@ -187,8 +187,8 @@ def positions(tools: Tools) -> str:
         (["-o", "5", "--to-time", middle, "-c", "2"], every[5:7]), (["-c", "4"], every[:4]),
     ]:
         equal(expected, tools.succeed("consume", topic, "-e", *arguments).split(), f"records with {arguments}")
-    tools.fail("it has 0 to 20", "consume", topic, "-o", "21", "-e")
-    tools.fail("more than one place to begin", "consume", topic, "-o", "1", "-o", "2", code=2)
+    tools.fail("the range is 0 to 20", "consume", topic, "-o", "21", "-e")
+    tools.fail("more than one start position", "consume", topic, "-o", "1", "-o", "2", code=2)
     tools.fail("has no partition 1", "consume", f"{topic}:1", "-e")
     return "9 positions"
 
@@ -221,7 +221,7 @@ def partitioner(tools: Tools) -> str:
 
 def produce_refused(tools: Tools) -> str:
     topic = tools.topic("produce-refused", 1)
-    tools.fail("there is no topic", "produce", tools.name("missing"))
+    tools.fail(f"topic {tools.name('missing')} does not exist", "produce", tools.name("missing"))
     tools.fail("has no partition 1", "produce", topic, "-p", "1")
     done = tools.run("produce", topic, stdin=b"x" * 2_000_000)
     true(done.returncode == 1 and b"MESSAGE_TOO_LARGE" in done.stderr and b"max.message.bytes" in done.stderr,
@@ -240,7 +240,7 @@ def group_reset(tools: Tools) -> str:
     middle = str(int(time.time() * 1000))
     time.sleep(0.05)
     tools.produce(topic, [str(number) for number in range(10)], "-p", "0")
-    tools.fail("there is no group", "group", "describe", group)
+    tools.fail(f"group {group} does not exist", "group", "describe", group)
 
     def reset(*arguments: str) -> list:
         return [one["to"] for one in tools.json("group", "reset", group, *arguments)["partitions"]]
@@ -249,7 +249,7 @@ def group_reset(tools: Tools) -> str:
         return [one["committed"] for one in tools.json("group", "describe", group)[0]["offsets"]]
 
     equal([20, 0], reset("--topic", topic, "--to-latest"), "the plan")
-    tools.fail("there is no group", "group", "describe", group)
+    tools.fail(f"group {group} does not exist", "group", "describe", group)
     for arguments, expected in [
         (["--to-latest"], [20, 0]), (["--to-earliest"], [0, 0]), (["--to-offset", "15"], [15, 0]),
         (["--to-time", middle], [10, 0]), (["--shift-by", "3"], [13, 0]), (["--shift-by", "-100"], [0, 0]),
@@ -266,7 +266,7 @@ def group_reset(tools: Tools) -> str:
     tools.fail("required", "group", "reset", group, "--topic", topic, code=2)
     tools.succeed("group", "delete", group, "--yes")
     equal([], tools.json("group", "list", group), "the list")
-    tools.fail("there is no group", "group", "delete", group, "--yes")
+    tools.fail(f"group {group} does not exist", "group", "delete", group, "--yes")
     return "7 ways, planned and done; described, listed, deleted"
 
 
@@ -313,7 +313,7 @@ def bench(tools: Tools) -> str:
 def no_broker(tools: Tools) -> str:
     lost = Tools("127.0.0.1:1", tools._binary)
     for command in (["topic", "list"], ["group", "list"], ["cluster"], ["consume", "t"], ["produce", "t"]):
-        lost.fail("no broker answers at 127.0.0.1:1", *command)
+        lost.fail("cannot connect to a broker at 127.0.0.1:1", *command)
     return "5 commands"
 
 

@@ -116,7 +116,8 @@ def observe(sandbox: Sandbox) -> Iterator[str]:
     yield from (f"three nodes, {entry}" for entry in _script(nodes[0], CLUSTER))
     nodes[0].weir("topic create unreplicated --partitions 3 --replication-factor 1")
     nodes[2].stop()
-    wait_for("node 3 to be fenced", lambda: any("is fenced" in node.log.read_text(errors="replace") for node in nodes[:2]))
+    fenced = "fencing a broker after"
+    wait_for("node 3 to be fenced", lambda: any(fenced in node.log.read_text(errors="replace") for node in nodes[:2]))
     yield from (f"one node down, {entry}" for entry in _script(nodes[0], DEGRADED))
     for node in nodes:
         node.process.kill()
