@@ -194,7 +194,7 @@ def late_schema(directory: Path) -> str:
             with socket.create_connection(("127.0.0.1", int(broker.bootstrap.rsplit(":")[1])), SECONDS) as redis, redis.makefile("rb") as lines:
                 redis.sendall(b"*2\r\n$6\r\nSELECT\r\n$4\r\nlate\r\n*2\r\n$3\r\nGET\r\n$5\r\nnever\r\n")
                 assert lines.readline() == b"+OK\r\n"
-                assert b"cannot be read: its schema" in (line := lines.readline()), line
+                assert b"cannot decode row 'never' of table late: its schema" in (line := lines.readline()), line
     return "refused until it is registered, found after that"
 
 

@@ -59,9 +59,9 @@ fn endings_are_asked_for_by_words() {
         ("users?sample=10001", "at most 10000 rows"),
         ("users?select=age+or+1", "leave out 'or'"),
         ("users?watch&where=age", "expected"),
-        ("blobs?sum=n", "are opaque bytes"),
-        ("blobs?select=n", "are opaque bytes"),
-        ("blobs?watch&where=n=1", "are opaque bytes"),
+        ("blobs?sum=n", "are bytes"),
+        ("blobs?select=n", "are bytes"),
+        ("blobs?watch&where=n=1", "are bytes"),
     ] {
         let refused = ask(&weir, &format!("GET /kv/{words}"), &[], "");
         assert!(
