@@ -40,7 +40,11 @@ fn rules_are_made_explained_obeyed_removed_and_noted() {
             1,
             "denied: no ACL allows it",
         ),
-        ("root write topic:orders", 0, "allowed: super users are allowed every operation"),
+        (
+            "root write topic:orders",
+            0,
+            "allowed: super users are allowed every operation",
+        ),
         (
             "bob read group:g",
             0,

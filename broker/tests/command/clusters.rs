@@ -12,7 +12,9 @@ use crate::starter::{Weir, said, weir};
 fn without_a_broker_it_is_said_what_to_do() {
     let alone = said(weir().args(["topic", "list", "-b", "127.0.0.1:1"]).output().unwrap());
     assert_eq!(alone.code, Some(1));
-    assert!(alone.err.contains("cannot connect to a broker at 127.0.0.1:1") && alone.err.contains("--bootstrap-server"));
+    assert!(
+        alone.err.contains("cannot connect to a broker at 127.0.0.1:1") && alone.err.contains("--bootstrap-server")
+    );
     assert_eq!(weir().args(["topic", "lst"]).output().unwrap().status.code(), Some(2));
 }
 

@@ -121,7 +121,12 @@ fn skipped_and_rejected_records_are_logged_counted_and_fail_exports() {
     assert!(hidden > 700, "{stats}");
     assert_eq!(stats["skipped"], json!({"wrong_partition": hidden}));
     let health = weir.say(&["cluster", "health"]).out;
-    assert!(health.contains(&format!("{hidden} keys were written to the wrong partition and are invisible to reads")), "{health}");
+    assert!(
+        health.contains(&format!(
+            "{hidden} keys were written to the wrong partition and are invisible to reads"
+        )),
+        "{health}"
+    );
 
     // murmur2 puts "abc" in partition 3.
     for _ in 0..3 {

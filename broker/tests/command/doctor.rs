@@ -88,7 +88,10 @@ fn a_broker_that_does_not_run_has_a_machine_and_a_bundle() {
     };
     let found = parsed(&said(run(&["doctor", "--host-only", "--output", "json"])));
     assert!(
-        found["not_looked_at"][0].as_str().unwrap().contains("no broker process is visible"),
+        found["not_looked_at"][0]
+            .as_str()
+            .unwrap()
+            .contains("no broker process is visible"),
         "{found}"
     );
     let files = unpacked(&run(&["debug", "bundle", "-", "--host-only"]).stdout);

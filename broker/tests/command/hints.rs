@@ -33,12 +33,12 @@ fn a_refusal_says_what_to_write() {
             &["topic", "--create", "x"],
             "actions are subcommands, as in `weir topic create NAME`",
         ),
-        (&["consume", "t.a", "--from-beginning"], "starts at the beginning unless --offset"),
-        (&["consume", "t.a", "--max-messages", "3"], "use --count N"),
         (
-            &["group", "describe", "--group", "g"],
-            "pass the group without --group",
+            &["consume", "t.a", "--from-beginning"],
+            "starts at the beginning unless --offset",
         ),
+        (&["consume", "t.a", "--max-messages", "3"], "use --count N"),
+        (&["group", "describe", "--group", "g"], "pass the group without --group"),
         (&["config", "set", "--entity-type", "topics"], "use --topic NAME"),
         (
             &["produce", "t.a", "--compression-level", "9"],
@@ -146,7 +146,11 @@ fn a_listener_that_wants_a_login_is_told_at_once() {
             "{command:?}: {}",
             said.err
         );
-        assert!(!said.err.contains("check whether the change was applied"), "{}", said.err);
+        assert!(
+            !said.err.contains("check whether the change was applied"),
+            "{}",
+            said.err
+        );
         // Half of the time that anything may take.
         assert!(begin.elapsed() < Duration::from_secs(15), "{:?}", begin.elapsed());
     }

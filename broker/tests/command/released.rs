@@ -54,7 +54,10 @@ fn older_data_keeps_its_features_until_they_are_raised() {
         (Some(json!(2)), Some(json!(1)))
     );
     assert_eq!(level("streams.version"), Some(json!(1)));
-    assert_eq!(weir.ok(&["cluster", "upgrade"], ""), "all feature levels are up to date\n");
+    assert_eq!(
+        weir.ok(&["cluster", "upgrade"], ""),
+        "all feature levels are up to date\n"
+    );
 }
 
 fn unpacked(file: &PathBuf) -> Vec<u8> {

@@ -258,7 +258,11 @@ async fn rows_are_written_changed_and_found_over_http() {
         (&json!("a/b \"<c>/é"), &json!("\r\n</script>"))
     );
     let own = weir.say(&["topic", "delete", "__table_commits", "--yes"]);
-    assert!(own.code != Some(0) && own.err.contains("internal topic cannot be deleted"), "{}", own.err);
+    assert!(
+        own.code != Some(0) && own.err.contains("internal topic cannot be deleted"),
+        "{}",
+        own.err
+    );
     weir.stop();
 }
 

@@ -82,7 +82,11 @@ async fn an_open_transaction_is_shown_and_aborted_by_its_id() {
         "0",
         "-y",
     ];
-    assert!(weir.say(&past_it).err.contains("abort a transaction that its coordinator knows by its id"));
+    assert!(
+        weir.say(&past_it)
+            .err
+            .contains("abort a transaction that its coordinator knows by its id")
+    );
     weir.ok(&["transaction", "abort", "billing", "--yes"], "");
     assert_eq!(committed(&weir), "behind\n");
     assert_eq!(weir.json(&["transaction", "list", "--open"]), json!([]));

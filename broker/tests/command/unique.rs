@@ -62,7 +62,11 @@ async fn a_second_row_with_the_same_is_refused_whoever_writes_it() {
     weir.process.wait().unwrap();
     let data = std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap());
     let mut weir = Weir::start_as(data, |_| {});
-    produce(&weir, "gus:{\"email\":\"e@x\"}\n", Some("row 'gus' violates unique index email"));
+    produce(
+        &weir,
+        "gus:{\"email\":\"e@x\"}\n",
+        Some("row 'gus' violates unique index email"),
+    );
     produce(&weir, "gus:{\"email\":\"g@x\"}\n", None);
     assert_eq!(ask(&weir, "PUT /kv/users/hal", &[], r#"{"email":"g@x"}"#).status, 409);
     weir.stop();

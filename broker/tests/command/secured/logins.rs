@@ -26,7 +26,9 @@ fn nothing_but_the_versions_is_answered_before_a_login() {
         let request = [&api.api_key.to_be_bytes()[..], &version.to_be_bytes(), &[0; 64]].concat();
         assert!(broker.plain("LOGIN").exchange(&request).is_err(), "{}", api.api_key);
     }
-    broker.await_log("received Metadata before authentication: set the client's security.protocol=SASL_SSL or SASL_PLAINTEXT");
+    broker.await_log(
+        "received Metadata before authentication: set the client's security.protocol=SASL_SSL or SASL_PLAINTEXT",
+    );
     let mut halfway = broker.encrypted("BOTH", None);
     assert_eq!(halfway.ask(1, &handshake("PLAIN")).unwrap().error_code, 0);
     assert!(!halfway.is_served());

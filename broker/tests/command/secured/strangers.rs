@@ -45,7 +45,8 @@ fn strangers_are_few_and_their_frames_small() {
         wire.write_all(large).unwrap();
         await_end(wire);
     }
-    broker.await_log("frames are limited to 16384 bytes at this stage of authentication (sasl.server.max.receive.size)");
+    broker
+        .await_log("frames are limited to 16384 bytes at this stage of authentication (sasl.server.max.receive.size)");
 
     let await_strangers = |count| {
         let line = format!("\nweir_handshakes {count}\n");

@@ -128,7 +128,9 @@ async fn a_cluster_is_moved_to_tls_while_it_serves() {
 
     nodes.tls(0);
     await_that("a new certificate is taken", || {
-        nodes.log(0).contains("reloaded certificates and keys for peer connections")
+        nodes
+            .log(0)
+            .contains("reloaded certificates and keys for peer connections")
     });
 }
 
@@ -159,7 +161,9 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
     await_that("the relay cannot be spared", || {
         let spare = brokers[2].say(&["cluster", "status", "--spare", "3"]);
         assert_eq!(spare.code, Some(1));
-        spare.err.contains("node 3 is not safe to stop: it relays traffic between nodes 1 and 2")
+        spare
+            .err
+            .contains("node 3 is not safe to stop: it relays traffic between nodes 1 and 2")
     });
     // Some of these keys are in partitions that the second node leads.
     let mut client = redis::Client::connect(&brokers[0]);
@@ -231,7 +235,9 @@ fn nodes_come_back_with_a_certificate_that_a_request_has_named_and_with_their_ke
     let setting = format!("listener.name.ssl.ssl.keystore.location={renewed}");
     brokers[0].ok(&["config", "set", &setting, "--broker", "1"], "");
     await_that("it is taken", || {
-        nodes.log(0).contains("reloaded certificates and keys for peer connections")
+        nodes
+            .log(0)
+            .contains("reloaded certificates and keys for peer connections")
     });
     // The file that its settings name.
     nodes.root.issue("node-0", &[&nodes.hosts[0]], 2021);

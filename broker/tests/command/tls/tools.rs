@@ -112,7 +112,7 @@ fn a_tool_says_what_keeps_it_out() {
     let keys = root.issue("broker", &["127.0.0.1"], 2999);
     let broker = start("SASL_SSL", &root, &keys, &[]);
     assert_refused(&broker, &client(&root, "PLAINTEXT", ""), "the listener uses TLS");
-    assert_refused(&broker, &client(&root, "SSL", ""), "authentication");
+    assert_refused(&broker, &client(&root, "SSL", ""), "SASL_SSL or SASL_PLAINTEXT");
     assert_refused(&broker, &client(&root, "SASL_SSL", &format!("{LOGIN}s")), "password");
     assert_refused(
         &broker,

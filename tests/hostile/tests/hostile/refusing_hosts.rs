@@ -130,7 +130,13 @@ fn writes_that_find_no_descriptor_are_refused_until_there_are_some() {
             .map_err(|problem| problem.to_string())
     });
     let log = std::fs::read_to_string(&scene.options.log).unwrap();
-    for word in ["quarantined", "is damaged", "is corrupt", "until a restart", "out of service"] {
+    for word in [
+        "quarantined",
+        "is damaged",
+        "is corrupt",
+        "until a restart",
+        "out of service",
+    ] {
         assert!(!log.contains(word), "{}", scene.tell(word));
     }
     broker.stop(&scene.options).unwrap();
