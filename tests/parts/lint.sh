@@ -18,6 +18,7 @@ part_lint() {
     check format_go
     check lint_go
     check python3 -B -m unittest discover -q -s tests/parts
+    check python3 -B -m unittest discover -q -s tests/structure
 }
 
 lint_shell() { git grep -lzE '^#!.*sh$' | xargs -0 "$tools/bin/shellcheck" --external-sources --check-sourced; }
