@@ -1,4 +1,4 @@
-"""Every link of the manual leads somewhere: to a file of this repository, and to a heading in it."""
+"""Every link of the manual leads to an existing file and heading, and every source path in the developer pages exists."""
 
 import re
 import subprocess
@@ -8,6 +8,10 @@ from pathlib import Path
 PROJECT = Path(__file__).resolve().parents[2]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 CODE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
+INLINE_CODE = re.compile(r"`([^`]+)`")
+DEVELOPER_PAGES = ("ARCHITECTURE.md", "docs/contributing.md", "docs/internals/")
+# A relative path with a directory, or the name of a source file. One that does not start at the root matches too, and fails.
+SOURCE_PATH = re.compile(r"[\w.-]+(/[\w.-]+)+/?|[\w-]+\.(rs|py|sh|md|toml)")
 
 
 def pages() -> list[Path]:
@@ -35,6 +39,13 @@ def broken(page: Path) -> list[str]:
     return found
 
 
+def source_paths(text: str) -> list[str]:
+    """The repository paths in backticks. A pattern such as `broker/cli/src/<command>` stands for its directory."""
+    words = [word for span in INLINE_CODE.findall(CODE.sub("", text)) for word in span.split()]
+    names = [re.sub(r"/[^/]*[<*].*", "", word) for word in words]
+    return [name for name in names if SOURCE_PATH.fullmatch(name) and not name.startswith("target/")]
+
+
 class LinksTest(unittest.TestCase):
     """See the module."""
 
@@ -42,6 +53,17 @@ class LinksTest(unittest.TestCase):
         all_pages = pages()
         self.assertGreater(len(all_pages), 10)
         self.assertEqual([], [link for page in all_pages for link in broken(page)])
+
+    def test_every_source_path_exists(self) -> None:
+        names = [name for page in pages() if (name := page.relative_to(PROJECT).as_posix()).startswith(DEVELOPER_PAGES)]
+        paths = [(name, path) for name in names for path in source_paths((PROJECT / name).read_text())]
+        self.assertGreater(len(paths), 100)
+        self.maxDiff = None
+        self.assertEqual([], [f"{name}: {path}" for name, path in paths if not (PROJECT / path).exists()])
+
+    def test_source_paths_are_told_from_other_code(self) -> None:
+        text = "`a/b.rs` `lib.rs` `a/run.py --page c/d.md` `a/src/<name>.rs` `Log::append` `weir.meta` `tmp/` `target/x` `/tmp/x`"
+        self.assertEqual(["a/b.rs", "lib.rs", "a/run.py", "c/d.md", "a/src"], source_paths(text))
 
 
 if __name__ == "__main__":
