@@ -17,7 +17,7 @@ pub(crate) async fn rows_are_written_under_conditions(db: Weir) {
     assert!(!kv.delete("a").await.unwrap());
     assert_eq!(kv.put("a", "1").await.unwrap(), at(0));
     let exists = kv.insert("a", "2").await.unwrap_err();
-    assert_eq!(exists.to_string(), "there is a row 'a' already");
+    assert_eq!(exists.to_string(), "row 'a' already exists");
     assert_eq!(kv.insert("b", "2").await.unwrap(), at(1));
     assert_eq!(kv.replace("a", "3", at(0)).await.unwrap(), at(2));
     let conflict = kv.replace("a", "4", at(0)).await.unwrap_err();
