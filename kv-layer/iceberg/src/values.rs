@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use client::admin::OffsetSpec;
 use client::{ClientError, Cluster, ErrorCode};
-use schemas::registry::{self, Parsed, State, Unfit};
+use schemas::registry::{self, SchemaCache, State, ValueError};
 
 use crate::append::{consume, offsets};
 use crate::{Error, Result};
@@ -29,7 +29,7 @@ pub enum Values {
 pub(crate) struct Decoder {
     values: Values,
     state: State,
-    parsed: Parsed,
+    parsed: SchemaCache,
     /// Whether the state has all that was registered before the records that are being read were written.
     is_current: bool,
 }
@@ -39,7 +39,7 @@ impl Decoder {
         Decoder {
             values,
             state: State::default(),
-            parsed: Parsed::default(),
+            parsed: SchemaCache::default(),
             is_current: false,
         }
     }
@@ -56,7 +56,7 @@ impl Decoder {
         }
         loop {
             match registry::Values::new(&self.state, &self.parsed, value.len()).json_of(value) {
-                Err(Unfit::Unknown { .. }) if !self.is_current => {
+                Err(ValueError::Unknown { .. }) if !self.is_current => {
                     self.state = registered(cluster).await.map_err(Error::Registry)?;
                     self.is_current = true;
                 }

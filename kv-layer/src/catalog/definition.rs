@@ -5,7 +5,7 @@ use node::config::topic::{self, TopicKind};
 use node::config::{Origin, Settings, TopicConfig};
 use node::metadata::Decision;
 use node::metadata::decide::{
-    self, ConfigRoom, ConfigRules, Context, InternalTopicSettings, MadeTopic, NewTopic, Refusal, RefusalKind,
+    self, ConfigBudget, ConfigRules, Context, InternalTopicSettings, MadeTopic, NewTopic, Refusal, RefusalKind,
     Registration, TopicIds, create_topic, is_table, register_broker,
 };
 use node::metadata::image::{Image, Overrides, ResourceType};
@@ -236,7 +236,7 @@ fn alter<'a>(
     if is_internal_topic(topic) {
         return Err(own_topic(topic));
     }
-    let mut room = ConfigRoom::new(context);
+    let mut room = ConfigBudget::new(context);
     decide::configure(context, &mut room, ResourceType::Topic, topic, overrides, changed)
 }
 
@@ -270,7 +270,7 @@ fn create(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: 
         }
     };
     let mut ids = TopicIds::new(context.image, &mut random);
-    let made = create_topic(context, &new, existing, &mut ConfigRoom::new(context), &mut ids);
+    let made = create_topic(context, &new, existing, &mut ConfigBudget::new(context), &mut ids);
     made.map(|MadeTopic { records, .. }| records)
 }
 

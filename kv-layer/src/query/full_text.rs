@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use model::{Census, Condition, FieldPath, Find, Index, Result, Sought, Weights};
+use model::{Condition, FieldPath, Find, Index, Result, SearchTerms, TermStatistics, Weights};
 
 use crate::store::{KeyHash, Row};
 use crate::table::{IS_THERE, Table, TextMatches};
@@ -15,7 +15,7 @@ pub(super) const UNKNOWN: u64 = u64::MAX;
 
 /// Text indexes that together cover every row that can match a condition.
 pub(super) struct TextPlan {
-    pub(super) sought: Vec<Sought>,
+    pub(super) sought: Vec<SearchTerms>,
     /// For each its index, if it has one.
     indexes: Vec<Option<Index>>,
     need: RequiredTerms,
@@ -53,7 +53,7 @@ pub(super) struct PartitionHits {
 
 impl RequiredTerms {
     /// `None` where a row can meet the condition without any words that an index knows of.
-    fn of(condition: &Condition, place: &impl Fn(&Sought) -> Option<usize>) -> Option<Self> {
+    fn of(condition: &Condition, place: &impl Fn(&SearchTerms) -> Option<usize>) -> Option<Self> {
         match condition {
             Condition::And(parts) => {
                 let needs: Vec<_> = parts.iter().filter_map(|part| RequiredTerms::of(part, place)).collect();
@@ -63,7 +63,7 @@ impl RequiredTerms {
                 let needs = parts.iter().map(|part| RequiredTerms::of(part, place));
                 needs.collect::<Option<_>>().map(RequiredTerms::Any)
             }
-            single => place(&Sought::of(single)?).map(RequiredTerms::One),
+            single => place(&SearchTerms::of(single)?).map(RequiredTerms::One),
         }
     }
 
@@ -79,17 +79,17 @@ impl RequiredTerms {
 impl TextPlan {
     /// The way by those of a topic's indexes that serve, if there is one.
     pub(super) fn choose(find: &Find, topic: &Topic) -> Option<Self> {
-        let sought = Sought::all(&find.condition);
+        let sought = SearchTerms::all(&find.condition);
         if sought.is_empty() || !IS_THERE {
             return None;
         }
         let known = topic.indexes();
-        let index = |sought: &Sought| {
+        let index = |sought: &SearchTerms| {
             let index = Index::of_words(sought.field.clone());
             (known.contains(&index) && !find.in_key.paths().contains(&sought.field)).then_some(index)
         };
         let indexes: Vec<_> = sought.iter().map(index).collect();
-        let place = |one: &Sought| sought.iter().position(|other| other == one);
+        let place = |one: &SearchTerms| sought.iter().position(|other| other == one);
         let need = RequiredTerms::of(&find.condition, &|one| {
             place(one).filter(|place| indexes[*place].is_some())
         })?;
@@ -126,7 +126,7 @@ impl TextPlan {
         for index in self.indexes() {
             try_join_all(tables.iter().map(|table| table.await_text(index))).await?;
         }
-        let mut all: Vec<_> = self.sought.iter().map(Census::new).collect();
+        let mut all: Vec<_> = self.sought.iter().map(TermStatistics::new).collect();
         let mut partitions = Vec::with_capacity(tables.len());
         for table in tables.iter() {
             let mut looked = Vec::new();
@@ -142,7 +142,7 @@ impl TextPlan {
                 seen: HashSet::new(),
             });
         }
-        Ok((partitions, all.iter().map(Census::weights).collect()))
+        Ok((partitions, all.iter().map(TermStatistics::weights).collect()))
     }
 
     /// The rows of a partition, which has this number, that can meet the condition.

@@ -16,7 +16,7 @@ mod top_n;
 
 use std::ops::Deref;
 
-use model::{Condition, Find, Matcher, Page, Ranking, Relevance, Result, Seen, Shape};
+use model::{Condition, Find, Matcher, Page, QuerySnapshot, Ranking, Relevance, Result, Shape};
 
 use crate::topic::Topic;
 use plan::Plan;
@@ -88,8 +88,8 @@ impl Topic {
     }
 
     /// The same with what the search has surely seen.
-    pub async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, Seen)> {
-        let seen = Seen {
+    pub async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
+        let seen = QuerySnapshot {
             keys: self.key_format().await?,
             ends: self.ends().await?,
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::{Mutex, PoisonError};
 
-use model::{Condition, Error, FieldPath, Find, Index, Lookup, Order, Result, Sought};
+use model::{Condition, Error, FieldPath, Find, Index, Lookup, Order, Result, SearchTerms};
 
 use super::full_text::TextPlan;
 use crate::store::{UniqueState, checksum};
@@ -161,7 +161,7 @@ fn asks(find: &Find) -> bool {
 /// The fields of the index that would serve a condition best: those whose value is known first, then one with a range. None
 /// where no index serves it.
 fn helpful_index(condition: &Condition, in_key: &[FieldPath]) -> Vec<String> {
-    let sought = Sought::all(condition).into_iter().map(|sought| sought.field);
+    let sought = SearchTerms::all(condition).into_iter().map(|sought| sought.field);
     if let Some(index) = TextPlan::missing(condition, sought.filter(|field| !in_key.contains(field)).collect()) {
         return vec![index];
     }

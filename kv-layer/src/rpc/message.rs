@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use model::{Condition, End, Error, Find, Order, Result, Revision, Searched};
+use model::{Condition, End, Error, Find, Order, PredicateRead, Result, Revision};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use storage::journal::GroupId;
@@ -137,7 +137,7 @@ pub(crate) struct FoundRow {
     ends_ms: Option<i64>,
 }
 
-/// The fields of a [`Searched`] that a leader needs.
+/// The fields of a [`PredicateRead`] that a leader needs.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SearchRequest {
     condition: (String, Vec<Value>),
@@ -219,7 +219,7 @@ impl PartRequest {
     }
 
     /// It rests on this search, too.
-    pub(crate) fn add_search(&mut self, searched: &Searched) {
+    pub(crate) fn add_search(&mut self, searched: &PredicateRead) {
         let (find, partition) = (&searched.find, self.id.1);
         let here = |all: &[Revision]| {
             let here = all.iter().filter(|at| at.partition == partition);
@@ -240,7 +240,7 @@ impl PartRequest {
 }
 
 impl SearchRequest {
-    pub(crate) fn read(&self, partition: i32) -> Result<Searched> {
+    pub(crate) fn read(&self, partition: i32) -> Result<PredicateRead> {
         let revisions = |all: &[i64]| all.iter().map(|&offset| Revision { partition, offset }).collect();
         let find = Find {
             in_key: self.in_key.as_deref().map(str::parse).transpose()?.unwrap_or_default(),
@@ -250,7 +250,7 @@ impl SearchRequest {
             skip_invalid: self.skip_invalid,
             ..Find::all(Condition::parse(&self.condition.0, &self.condition.1)?)
         };
-        Ok(Searched {
+        Ok(PredicateRead {
             find,
             until: self.until.as_deref().map(str::parse).transpose()?,
             ends: revisions(&self.ends),

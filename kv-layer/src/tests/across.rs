@@ -14,7 +14,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use consensus::AppendError;
-use model::{Condition, Error, FieldPath, Find, Index, Result, Revision, Searched, Values};
+use model::{Condition, Error, FieldPath, Find, Index, PredicateRead, Result, Revision, Values};
 use node::Partition;
 use node::metadata::topic_name::TABLE_COMMITS_TOPIC;
 use parking_lot::Mutex;
@@ -431,7 +431,7 @@ struct Plan {
 }
 
 /// Finds all rows of a table: which ones, where, and what a commit has to say of that.
-async fn search(life: &Life, place: usize) -> (BTreeMap<u8, (i64, u64)>, Searched) {
+async fn search(life: &Life, place: usize) -> (BTreeMap<u8, (i64, u64)>, PredicateRead) {
     let table = life.table((place, 0)).await;
     let end = table.reader.high_watermark().offset;
     pause().await;
@@ -446,7 +446,7 @@ async fn search(life: &Life, place: usize) -> (BTreeMap<u8, (i64, u64)>, Searche
         .values()
         .map(|(offset, _)| *offset)
         .filter(|offset| *offset >= end);
-    let searched = Searched {
+    let searched = PredicateRead {
         find: Find::all(Condition::All),
         until: None,
         ends: vec![revision(end)],

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use model::{AsStored, Error, Matcher, Ranking, Result, Revision, Searched, Shape, Values};
+use model::{AsStored, Error, Matcher, PredicateRead, Ranking, Result, Revision, Shape, Values};
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::Records;
 
@@ -20,7 +20,13 @@ const TIME_ALLOWED: Duration = Duration::from_secs(5);
 
 impl PredicateReads {
     /// Adds a search of a table whose values are these.
-    pub(crate) fn add(&mut self, searched: &Searched, values: Values, table: &Table, partition: i32) -> Result<()> {
+    pub(crate) fn add(
+        &mut self,
+        searched: &PredicateRead,
+        values: Values,
+        table: &Table,
+        partition: i32,
+    ) -> Result<()> {
         let (find, keys) = (&searched.find, &table.layout.keys);
         let shape = AsStored::new(values, find.in_key.clone());
         let order = shape.whole_order(&find.order);

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use model::{Census, Found, Result, Weights, each_word};
+use model::{Found, Result, TermStatistics, Weights, each_word};
 use tantivy::directory::{OwnedBytes, RamDirectory};
 use tantivy::fastfield::{AliveBitSet, write_alive_bitset};
 use tantivy::indexer::merge_filtered_segments;
@@ -155,7 +155,7 @@ impl Segment {
     }
 
     /// Adds its rows to what is known of some words, dead rows among them.
-    pub fn count(&self, words: &[String], census: &mut Census) -> Result<()> {
+    pub fn count(&self, words: &[String], census: &mut TermStatistics) -> Result<()> {
         census.rows += self.rows.len() as u64;
         census.length += self.length;
         for (word, rows) in words.iter().zip(&mut census.each) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{Census, Found, Sought};
+use model::{Found, SearchTerms, TermStatistics};
 use proptest::prelude::*;
 
 use super::*;
@@ -40,9 +40,9 @@ proptest! {
     ) {
         let (mut shelf, mut rows, mut offset) = (Shelf::default(), Rows::new(), 0);
         steps.into_iter().for_each(|writes| write(&mut shelf, &mut rows, &mut offset, writes));
-        let sought = Sought::of(&format!("a matches '{words}'").parse().unwrap()).unwrap();
+        let sought = SearchTerms::of(&format!("a matches '{words}'").parse().unwrap()).unwrap();
         let again = shelf.segments().iter().map(|it| Segment::from_bytes(&it.to_bytes().unwrap()).unwrap());
-        let (shelf, mut census, mut found) = (Shelf::of(again.collect()), Census::new(&sought), Vec::new());
+        let (shelf, mut census, mut found) = (Shelf::of(again.collect()), TermStatistics::new(&sought), Vec::new());
         shelf.segments().iter().for_each(|it| it.count(&sought.words, &mut census).unwrap());
         let weights = census.weights();
         for segment in shelf.segments() {

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use model::{
-    AsStored, Change, Commit, End, Entry, Find, From, Index, KvRow, Matcher, Page, Precondition, Result, Revision,
-    Seen, Shape, Summary, WatchPlace,
+    AsStored, Change, Commit, End, Entry, Find, From, Index, KvRow, Matcher, Page, Precondition, QuerySnapshot, Result,
+    Revision, Shape, Summary, WatchPlace,
 };
 
 #[cfg(feature = "embedded")]
@@ -170,7 +170,7 @@ impl Table {
     }
 
     /// The same with what the search has surely seen.
-    pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, Seen)> {
+    pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
         backend!(Table, self, table => table.page_seen(find, shape).await)
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join;
-use model::{Commit, Condition, End, Error, Find, KvRow, Precondition, Result, RowWrite, Searched, Values};
+use model::{Commit, Condition, End, Error, Find, KvRow, Precondition, PredicateRead, Result, RowWrite, Values};
 use node::Committed;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -163,7 +163,7 @@ impl Client {
             return Ok(());
         }
         let mut commits = vec![Commit::default(); TABLES.len()];
-        commits[table].searches.push(Searched {
+        commits[table].searches.push(PredicateRead {
             find: Find {
                 prefix: vec![key],
                 ..Find::all(Condition::All)

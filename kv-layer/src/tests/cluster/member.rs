@@ -10,7 +10,7 @@ use std::task::{Context, Wake, Waker};
 use bytes::Bytes;
 use node::config::{NodeConfig, Settings};
 use node::peers::Outbox;
-use node::{Clock, Meta, Node, Place, write_meta};
+use node::{Clock, ClusterIdentity, Meta, Node, write_meta};
 use parking_lot::Mutex;
 use storage::disk::{Disk, SimulatedDisk};
 use tokio::sync::oneshot;
@@ -81,7 +81,7 @@ impl Network for Wires {
 }
 
 impl Member {
-    pub(super) fn new(id: i32, place: Place, seed: u64, ahead_ms: i64) -> Self {
+    pub(super) fn new(id: i32, place: ClusterIdentity, seed: u64, ahead_ms: i64) -> Self {
         let (disk, clock) = (SimulatedDisk::new(seed), Arc::<TestClock>::default());
         clock.pass(ahead_ms);
         disk.create_dir_all(Path::new("/data")).unwrap();

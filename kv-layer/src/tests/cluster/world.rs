@@ -16,7 +16,7 @@ use node::metadata::decide::{Registration, admit, register_broker};
 use node::metadata::image::{Partition as Assignment, ResourceType};
 use node::metadata::record::{BrokerEndpoint, ConfigRecord, Record, TopicRecord};
 use node::peers::{Frame, Manifest};
-use node::{Node, Place};
+use node::{ClusterIdentity, Node};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::simulated::{CrashOptions, Keep};
@@ -395,8 +395,12 @@ impl World {
         let admitted = (id > 1).then(|| self.node(1).propose(|image| admit(image, id, directory)).unwrap());
         let own = admitted.map_or(first, |it| member_of(id, it.response.unwrap().epoch));
         let (seed, ahead_ms) = (self.random.random(), self.random.random_range(0..2_000));
-        self.members
-            .push(Member::new(id, Place { directory, first, own }, seed, ahead_ms));
+        self.members.push(Member::new(
+            id,
+            ClusterIdentity { directory, first, own },
+            seed,
+            ahead_ms,
+        ));
         self.await_controller();
         let registration = Registration {
             node_id: id,

@@ -1,6 +1,6 @@
 //! What becomes of the rows of a collection.
 
-use model::{Change as KvChange, Condition, Find, Result, Revision, Sieve};
+use model::{Change as KvChange, Condition, Find, Result, Revision, WatchFilter};
 
 use super::shape::Typed;
 use super::{Collection, Row, Where, key_fields, stored, version};
@@ -35,7 +35,7 @@ pub struct Changes<T> {
     /// Which rows are meant, or why a value in it cannot be compared with.
     condition: Result<Condition>,
     /// It is there from the beginning on, if not all rows are meant.
-    sieve: Option<Sieve<Typed<T>>>,
+    sieve: Option<WatchFilter<Typed<T>>>,
     has_failed: bool,
 }
 
@@ -153,7 +153,7 @@ impl<T: Row> Changes<T> {
                 true => &model::From::Now,
                 false => &self.changes.from,
             };
-            self.sieve = Some(Sieve::new(condition, Typed::converted(condition), from));
+            self.sieve = Some(WatchFilter::new(condition, Typed::converted(condition), from));
             self.changes.only = Some(Find::keyed(version::or_older::<T>(condition), key_fields::<T>()));
         }
         Ok(())

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{Change, Result, WatchPlace};
-use tables::breathe;
+use tables::yield_now;
 
 use super::Database;
 
@@ -23,7 +23,7 @@ impl Watch {
             }
             self.watch.wait().await?;
             self.watch.read()?;
-            breathe().await;
+            yield_now().await;
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use model::{Commit, End, Error, KvRow, Precondition, Result, Revision, RowWrite, Searched};
+use model::{Commit, End, Error, KvRow, Precondition, PredicateRead, Result, Revision, RowWrite};
 
 use crate::Weir;
 use crate::backend::Table;
@@ -38,7 +38,7 @@ struct Part {
     table: Table,
     /// What was read: the value, the revision, the end.
     reads: BTreeMap<Bytes, Option<ReadRow>>,
-    searches: Vec<Searched>,
+    searches: Vec<PredicateRead>,
     writes: BTreeMap<Bytes, Option<BufferedWrite>>,
 }
 

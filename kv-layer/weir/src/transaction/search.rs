@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use model::{Error, Find, KvRow, Matcher, Page, Ranking, Result, Revision, Searched, Shape};
+use model::{Error, Find, KvRow, Matcher, Page, PredicateRead, Ranking, Result, Revision, Shape};
 
 use super::{BufferedWrite, KvIn, ReadRow};
 
@@ -41,7 +41,7 @@ impl<S: Shape> Shape for Stored<'_, S> {
 }
 
 /// Whether a row was written after a search began that has seen this.
-fn is_late(at: &Revision, seen: &model::Seen) -> bool {
+fn is_late(at: &Revision, seen: &model::QuerySnapshot) -> bool {
     let end = seen.ends.iter().find(|end| end.partition == at.partition);
     end.is_none_or(|end| at.offset >= end.offset)
 }
@@ -92,7 +92,7 @@ impl KvIn {
             )));
         }
         let revisions = found.rows.iter().map(|row| row.revision);
-        let mut searched = Searched {
+        let mut searched = PredicateRead {
             find: find.clone(),
             until: found.next.clone(),
             found: revisions.filter(|at| is_late(at, &seen)).collect(),
@@ -140,7 +140,7 @@ impl KvIn {
     }
 
     /// What a search has found has to hold when the transaction is written: these rows, and no others.
-    fn rest_on(&self, searched: Searched, rows: &[KvRow]) {
+    fn rest_on(&self, searched: PredicateRead, rows: &[KvRow]) {
         self.with(|part| {
             part.searches.push(searched);
             for row in rows.iter().filter(|row| row.revision != UNWRITTEN) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{Census, Counts, Index, Result, Sought, Weights};
+use model::{Counts, Index, Result, SearchTerms, TermStatistics, Weights};
 use text::Shelf;
 
 use super::follow::field;
@@ -46,8 +46,8 @@ impl Table {
     pub(crate) async fn look_for_words(
         self: &Arc<Self>,
         index: &Index,
-        sought: &Sought,
-        census: &mut Census,
+        sought: &SearchTerms,
+        census: &mut TermStatistics,
     ) -> Result<TextMatches> {
         let State { shelf, mut upto, .. } = self.text(index)?.state.borrow().clone();
         // Only now: a row that the shelf has left out for a later record has that below the end.
@@ -85,7 +85,7 @@ impl TextMatches {
     /// Tells each row with the offset of its record, and its score.
     pub(crate) async fn each(
         &self,
-        sought: &Sought,
+        sought: &SearchTerms,
         weights: &Weights,
         mut tell: impl FnMut(KeyHash, i64, u64),
     ) -> Result<()> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Census, Condition, Index, Sought};
+use model::{Condition, Index, SearchTerms, TermStatistics};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
@@ -34,8 +34,8 @@ fn write(life: &Life, random: &mut StdRng) {
 
 fn check(life: &Life, seed: u64) {
     let (table, condition) = (&life.table, "body matches 'tea rust'".parse::<Condition>().unwrap());
-    let sought = Sought::of(&condition).unwrap();
-    let (mut census, mut found) = (Census::new(&sought), Vec::new());
+    let sought = SearchTerms::of(&condition).unwrap();
+    let (mut census, mut found) = (TermStatistics::new(&sought), Vec::new());
     let looked = wait(&life.node, table.look_for_words(&index(), &sought, &mut census)).unwrap();
     let tell = |hash, offset, _| found.extend(table.keydir.is_latest(hash, offset).then_some(offset));
     wait(&life.node, looked.each(&sought, &census.weights(), tell)).unwrap();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{Census, Error, Index, Result, Sought, Weights};
+use model::{Error, Index, Result, SearchTerms, TermStatistics, Weights};
 
 use crate::store::KeyHash;
 use crate::table::Table;
@@ -29,7 +29,7 @@ pub(crate) struct TextMatches {
 }
 
 impl TextMatches {
-    pub(crate) async fn each(&self, _: &Sought, _: &Weights, _: impl FnMut(KeyHash, i64, u64)) -> Result<()> {
+    pub(crate) async fn each(&self, _: &SearchTerms, _: &Weights, _: impl FnMut(KeyHash, i64, u64)) -> Result<()> {
         match self.never {}
     }
 }
@@ -45,7 +45,12 @@ impl Table {
         Ok(())
     }
 
-    pub(crate) async fn look_for_words(&self, index: &Index, _: &Sought, _: &mut Census) -> Result<TextMatches> {
+    pub(crate) async fn look_for_words(
+        &self,
+        index: &Index,
+        _: &SearchTerms,
+        _: &mut TermStatistics,
+    ) -> Result<TextMatches> {
         Err(Error::invalid(format!("index {index} needs the `text` feature")))
     }
 }
