@@ -150,7 +150,7 @@ impl Core {
         match self.journal.append(&[(self.group, Record::Caching(noted))]) {
             Ok(position) => (self.cache.noted, self.cache.noted_at) = (noted, position),
             Err(error) => {
-                tracing::debug!(group = ?self.group, %error, "cannot record the write caching state in the journal; will retry")
+                tracing::debug!(group = %self.group, %error, "cannot record the write caching state in the journal; will retry")
             }
         }
     }

@@ -35,7 +35,7 @@ impl Replica {
                 Ok(has_rolled) => has_rolled,
                 Err(error) if log.is_poisoned() => return Err(error.into()),
                 Err(error) => {
-                    tracing::warn!(group = ?core.group, %error, "cannot roll the active segment for max.compaction.lag.ms");
+                    tracing::warn!(group = %core.group, %error, "cannot roll the active segment for max.compaction.lag.ms");
                     false
                 }
             };
@@ -89,7 +89,7 @@ impl Replica {
             records.push(Record::Cleaned(replacement.cleaned()));
             let records: Vec<_> = records.into_iter().map(|record| (core.group, record)).collect();
             if let Err(error) = core.journal.append(&records) {
-                tracing::warn!(group = ?core.group, %error, "cannot record that a segment was compacted");
+                tracing::warn!(group = %core.group, %error, "cannot record that a segment was compacted");
                 core.mark_refused();
                 return Ok(Readiness::Later);
             }

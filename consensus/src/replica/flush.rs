@@ -92,7 +92,7 @@ impl Replica {
                 .map(|record| (core.group, record))
                 .collect();
             if let Err(error) = core.journal.append(&records) {
-                tracing::warn!(group = ?core.group, %error, "cannot record the partition's synced offset");
+                tracing::warn!(group = %core.group, %error, "cannot record the partition's synced offset");
                 core.mark_refused();
                 return Ok(None);
             }
@@ -123,7 +123,7 @@ impl Replica {
             let expired = match log.expired_before(now_ms) {
                 Ok(expired) => expired,
                 Err(error) if !log.is_poisoned() => {
-                    tracing::warn!(group = ?core.group, %error, "cannot determine which segments have expired");
+                    tracing::warn!(group = %core.group, %error, "cannot determine which segments have expired");
                     return Ok(None);
                 }
                 Err(error) => return Err(error.into()),

@@ -200,7 +200,7 @@ impl Core {
         }
         let descriptor = Descriptor::of(&appended.header).encode();
         if let Err(error) = self.node.propose(Vec::new(), descriptor) {
-            tracing::debug!(group = ?self.group, %error, "Raft rejected a proposal");
+            tracing::debug!(group = %self.group, %error, "Raft rejected a proposal");
             self.raft_log()
                 .log
                 .truncate_to(appended.start)

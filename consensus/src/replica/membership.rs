@@ -31,6 +31,23 @@ pub enum MembershipChange {
     Refound(u64),
 }
 
+impl std::fmt::Display for MembershipChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let broker = |member: &u64| crate::node_of(*member).unwrap_or(-1);
+        match self {
+            Self::AddLearner(member) => write!(f, "add broker {} as a learner", broker(member)),
+            Self::RemoveLearner(member) => write!(f, "remove the learner on broker {}", broker(member)),
+            Self::Enter(voters) => write!(
+                f,
+                "make brokers {:?} the voters",
+                Vec::from_iter(voters.iter().map(broker))
+            ),
+            Self::Leave => f.write_str("remove the outgoing voters"),
+            Self::Refound(member) => write!(f, "make broker {} the only member", broker(member)),
+        }
+    }
+}
+
 /// The members of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Membership {
@@ -83,7 +100,7 @@ impl Replica {
             let proposed = core.node.propose_conf_change(encode(change), in_raft);
             core.pump()?;
             Ok(proposed.map_err(|error| {
-                tracing::debug!(group = ?core.group, %error, "Raft rejected a membership change");
+                tracing::debug!(group = %core.group, %error, "Raft rejected a membership change");
                 MembershipError::NotLeader
             }))
         })?
@@ -183,12 +200,12 @@ impl Core {
                     self.raft_log().conf_state = state;
                 }
                 Err(error) => {
-                    tracing::warn!(group = ?self.group, ?change, %error, "cannot apply a membership change");
+                    tracing::warn!(group = %self.group, %change, %error, "cannot apply a membership change");
                     return Ok(());
                 }
             }
         }
-        tracing::info!(group = ?self.group, ?change, "the Raft group's membership changed");
+        tracing::info!(group = %self.group, %change, "the Raft group's membership changed");
         self.resign_if_removed();
         let record = self.checkpoint_record(entry.index);
         self.write_journal(&[(self.group, record)])?;

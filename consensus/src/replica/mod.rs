@@ -517,7 +517,7 @@ impl Replica {
     /// Damage was found in the log while it served: from now on it is only read, up to `end`, where the good batches end.
     pub fn quarantine(&mut self, damage: Corruption, end: LogPosition) {
         if let State::Up(core) = &mut self.state {
-            tracing::error!(group = ?self.group, %damage, "the partition is quarantined");
+            tracing::error!(group = %self.group, %damage, "the partition is quarantined");
             let committed = self.reader.high_watermark();
             core.raft_log().log.quarantine_noted(damage.clone(), end);
             if committed.offset < end.offset {
@@ -530,7 +530,7 @@ impl Replica {
     /// Takes the replica out of service for good.
     pub fn poison(&mut self, reason: String) {
         if let State::Up(_) = self.state {
-            tracing::error!(group = ?self.group, reason, "the partition is out of service until a restart");
+            tracing::error!(group = %self.group, reason, "the partition is out of service until a restart");
             self.end(State::Failed(ReplicaError::Poisoned(reason)));
         }
     }
@@ -567,7 +567,7 @@ impl Replica {
             _ => result,
         };
         if let Err(error) = &result {
-            tracing::error!(group = ?self.group, %error, "a replica failed");
+            tracing::error!(group = %self.group, %error, "a replica failed");
             self.end(State::Failed(error.clone()));
         }
         result

@@ -80,7 +80,7 @@ impl Core {
         let (producers, producers_from) = match raft_log.log.producers_below(end) {
             Ok(producers) => producers,
             Err(error) => {
-                tracing::warn!(group = ?self.group, %error, "cannot offer the log to another replica yet");
+                tracing::warn!(group = %self.group, %error, "cannot offer the log to another replica yet");
                 return None;
             }
         };

@@ -74,7 +74,7 @@ impl Replica {
             let (from, is_of_leader) = (peer.message.from, is_of_leader(&peer.message));
             // A refused message (an unknown peer's, say) changes nothing.
             if let Err(error) = core.step_in_doubt(peer.message) {
-                tracing::debug!(group = ?core.group, %error, "Raft rejected a message");
+                tracing::debug!(group = %core.group, %error, "Raft rejected a message");
             } else if is_of_leader && core.node.raft.leader_id == from {
                 core.heard_leader();
             }
@@ -146,7 +146,7 @@ impl Core {
         let message = &peer.message;
         let own = self.node.raft.id;
         if message.to != own {
-            tracing::debug!(group = ?self.group, to = message.to, own, "dropping a message addressed to a former member on this node");
+            tracing::debug!(group = %self.group, to = message.to, own, "dropping a message addressed to a former member on this node");
             return false;
         }
         let is_kept_away = match message.msg_type {
@@ -160,7 +160,7 @@ impl Core {
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;
         if is_heartbeat && message.commit > self.node.store().last() {
             // Raft would not survive it: a tail that was reported to that leader is gone.
-            tracing::error!(group = ?self.group, commit = message.commit, "the leader's commit index is beyond the end of this replica's log");
+            tracing::error!(group = %self.group, commit = message.commit, "the leader's commit index is beyond the end of this replica's log");
             return false;
         }
         let is_full = self.queued.len() >= MAX_QUEUED || self.queued_bytes >= MAX_QUEUED_BYTES;
@@ -174,7 +174,7 @@ impl Core {
             let is_sound = entry.index == index && (1..=message.term).contains(&entry.term);
             let is_sound = is_sound && (is_batch(entry) || is_own(entry));
             if !is_sound {
-                tracing::warn!(group = ?self.group, index, from = message.from, "a peer sent an invalid entry");
+                tracing::warn!(group = %self.group, index, from = message.from, "a peer sent an invalid entry");
                 return false;
             }
             if !is_batch(entry) {
@@ -184,7 +184,7 @@ impl Core {
                 return false;
             };
             if !names(&descriptor, entry.term, bytes) {
-                tracing::warn!(group = ?self.group, index, from = message.from, "a peer sent a batch that does not match its entry");
+                tracing::warn!(group = %self.group, index, from = message.from, "a peer sent a batch that does not match its entry");
                 return false;
             }
             self.incoming.insert(index, bytes.clone());
@@ -240,7 +240,7 @@ impl Core {
             let appended = match log.append(&header, &queued.bytes, header.leader_epoch, came_ms) {
                 Ok(appended) => appended,
                 Err(error @ (LogError::Full { .. } | LogError::Io { .. })) if !log.is_poisoned() => {
-                    tracing::debug!(group = ?self.group, %error, "a batch is waiting for the disk");
+                    tracing::debug!(group = %self.group, %error, "a batch is waiting for the disk");
                     self.is_refused = true;
                     self.note_roll(before, index - 1);
                     break;
@@ -281,7 +281,7 @@ impl Core {
             let from = self.node.store().log.end().offset;
             if to.offset < from {
                 self.lower_mark(index - 1, to)?;
-                tracing::info!(group = ?self.group, index, to = to.offset, from, "truncating entries that conflict with the leader's log");
+                tracing::info!(group = %self.group, index, to = to.offset, from, "truncating entries that conflict with the leader's log");
                 self.raft_log().log.truncate_to(to)?;
             }
         }

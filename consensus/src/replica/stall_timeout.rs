@@ -36,7 +36,7 @@ impl Core {
         count(&mut self.stall_timeout.overtaken, is_overtaken);
         count(&mut self.stall_timeout.cut_off, !leads && self.is_refused);
         if self.stall_timeout.overtaken > OVERTAKEN_TICKS {
-            tracing::warn!(target: LOG_TARGET, group = ?self.group, "the leader's disk is stalled; stepping down so that the other replicas can continue");
+            tracing::warn!(target: LOG_TARGET, group = %self.group, "the leader's disk is stalled; stepping down so that the other replicas can continue");
             self.resign();
         }
         if self.stall_timeout.cut_off > ELECTION_TICKS && !is_planted(Bug::RefusedBatchesKept) {

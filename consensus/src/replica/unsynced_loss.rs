@@ -91,7 +91,7 @@ impl Core {
         if voters.all(|id| *id == raft.id || self.ballot.granted.contains(id)) {
             if raft.state == StateRole::Candidate && self.may_lack(self.cache.noted.lost_in) {
                 let end = self.node.store().log.end().offset;
-                tracing::warn!(target: LOG_TARGET, group = ?self.group, end, "elected the longest log after a power loss with write.caching; records after its end may be lost");
+                tracing::warn!(target: LOG_TARGET, group = %self.group, end, "elected the longest log after a power loss with write.caching; records after its end may be lost");
             }
             let granted = std::mem::take(&mut self.ballot.granted).into_iter();
             return granted.map(|from| Message { from, ..vote.clone() }).collect();

@@ -51,6 +51,12 @@ pub struct GroupId {
     pub partition: i32,
 }
 
+impl std::fmt::Display for GroupId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.topic_id, self.partition)
+    }
+}
+
 /// Term and vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HardState {

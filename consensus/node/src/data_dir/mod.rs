@@ -266,16 +266,18 @@ pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirErro
     write_as(disk, dir, meta, format)
 }
 
-/// Keeps releases out that do not read this format; on return that is durable.
-pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(), DataDirError> {
+/// Keeps releases out that do not read this format; on return that is durable. Logs the upgrade unless the directory is new.
+pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32, is_new: bool) -> Result<(), DataDirError> {
     if format_of(disk, dir)?.version >= format {
         return Ok(());
     }
     change_format(disk, dir, |stored| stored.version = format)?;
-    log::info!(
-        format,
-        "upgraded the data directory format; releases that do not support it can no longer open the directory"
-    );
+    if !is_new {
+        log::info!(
+            format,
+            "upgradedthe data directory format; releases that do not support it can no longer open the directory"
+        );
+    }
     Ok(())
 }
 

@@ -130,7 +130,7 @@ impl Metadata {
         let mut noted = self.format.lock();
         if *noted < format {
             let _only_writer = context.meta_lock.lock();
-            raise_format(&*context.disk, &context.data_dir, format)?;
+            raise_format(&*context.disk, &context.data_dir, format, context.is_new)?;
             *noted = format;
         }
         Ok(())

@@ -19,6 +19,8 @@ use crate::store::ring::marker::MetaLock;
 pub(crate) struct NodeContext {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) data_dir: PathBuf,
+    /// Whether this start created the data directory.
+    pub(crate) is_new: bool,
     /// That one, and the others of `log.dirs`.
     pub(crate) dirs: Dirs,
     pub(crate) clock: Arc<dyn Clock>,

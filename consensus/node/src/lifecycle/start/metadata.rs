@@ -154,6 +154,7 @@ impl RecoverMetadata {
             disk,
             data_dir,
             clock: Arc::new(SystemClock::default()),
+            is_new: recovered.is_new,
             journal: Arc::new(journal),
             lease: MetadataLease::new(true),
             meta_lock: Default::default(),

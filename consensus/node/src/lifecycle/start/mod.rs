@@ -199,6 +199,7 @@ impl OpenNode {
             disk: self.disk.clone(),
             data_dir: self.data_dir.clone(),
             clock: self.clock.clone(),
+            is_new: recovered.is_new,
             journal: Arc::new(journal),
             lease: MetadataLease::new(meta.place.is_none()),
             repeats: Mutex::default(),

@@ -145,7 +145,7 @@ impl Node {
             let next: Option<MembershipChange> = replica.membership().next_change(&voters, &followers, has_caught_up);
             if let Some(change) = next {
                 if let Err(error) = replica.propose_membership(&change) {
-                    log::debug!(?change, %error, "metadata quorum membership change postponed");
+                    log::debug!(%change, %error, "metadata quorum membership change postponed");
                 }
                 self.flusher.push(&metadata, Urgency::Now);
             }

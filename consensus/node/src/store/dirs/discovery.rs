@@ -59,7 +59,7 @@ impl Dirs {
             });
             let found = identify(&roster, &further.dirs)?;
             if known.is_none() {
-                raise_format(&**disk, first, WITH_SEVERAL_DIRS)?;
+                raise_format(&**disk, first, WITH_SEVERAL_DIRS, journal.is_new)?;
                 roster.write(&**disk, first)?;
             }
             dirs.enter(&mut roster, further.dirs, found, &homes)?;

@@ -342,7 +342,7 @@ impl Partition {
             if let Some(change) = members.next_change(target, &[], has_caught_up) {
                 *confirmation = None;
                 if let Err(error) = replica.propose_membership(&change) {
-                    log::debug!(partition = %self, ?change, %error, "membership change postponed");
+                    log::debug!(partition = %self, %change, %error, "membership change postponed");
                 }
                 return Ok(false);
             }
