@@ -221,9 +221,7 @@ impl Clean {
                 Some(group) => {
                     let producers = producers().ok_or(CleanError::Gone)?;
                     let writing = self.begin(group, producers)?;
-                    if let Phase::Write { at, .. } = &mut self.phase {
-                        *at = Some(Box::new(writing));
-                    }
+                    self.phase_write(Box::new(writing));
                     Ok(Progress::More)
                 }
                 None => {
@@ -269,10 +267,7 @@ impl Clean {
         };
         let mut left = budget;
         let mut is_full = false;
-        while left > 0 && !is_full {
-            if place >= self.segments.len() {
-                break;
-            }
+        while left > 0 && !is_full && place < self.segments.len() {
             let end = self.end_of(place);
             let reading = match &mut batches {
                 Some(reading) => reading,
@@ -347,24 +342,16 @@ impl Clean {
             0 => return Vec::new(),
             below => self.end_of(below - 1),
         };
-        let CleanOptions {
-            segment_bytes,
-            segment_index_bytes,
-            index_interval_bytes,
-            ..
-        } = self.options;
-        group(&sizes, end, segment_bytes, segment_index_bytes, index_interval_bytes)
+        let (max_bytes, max_index_bytes) = (self.options.segment_bytes, self.options.segment_index_bytes);
+        let interval = self.options.index_interval_bytes;
+        group(&sizes, end, max_bytes, max_index_bytes, interval)
     }
 
     fn begin(&mut self, group: Range<usize>, producers: BTreeMap<i64, LastBatch>) -> Result<Writing, CleanError> {
         let base = self.segments[group.start].base_offset();
         self.aborted = self.aborted_in(group.start)?;
-        let CleanOptions {
-            index_interval_bytes,
-            sync_bytes,
-            ..
-        } = self.options;
-        let writer = CleanedWriter::create(self.reader.files(), base, index_interval_bytes, sync_bytes)?;
+        let (interval, sync_bytes) = (self.options.index_interval_bytes, self.options.sync_bytes);
+        let writer = CleanedWriter::create(self.reader.files(), base, interval, sync_bytes)?;
         let writer = writer.ok_or(CleanError::Gone)?;
         Ok(Writing {
             place: group.start,
@@ -390,10 +377,7 @@ impl Clean {
                 let end = self.end_of(writing.group.end - 1);
                 let old = self.segments[writing.group.clone()].to_vec();
                 self.stats.bytes_replaced += old.iter().map(|segment| segment.size()).sum::<u64>();
-                match writing.writer.finish(old, end) {
-                    Ok(replacement) => Ok(Progress::Replace(Box::new(replacement))),
-                    Err(error) => Err(error),
-                }
+                Ok(Progress::Replace(Box::new(writing.writer.finish(old, end)?)))
             }
             Err(error) => {
                 writing.writer.discard();

@@ -6,13 +6,7 @@
 use std::ops::Range;
 
 /// A segment to be cleaned.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SegmentSize {
-    /// Its base offset.
-    pub base_offset: i64,
-    /// Its bytes.
-    pub size: u64,
-}
+pub type SegmentSize = super::SegmentFacts;
 
 /// Bytes of an entry of the larger of the two indexes.
 const ENTRY_BYTES: u64 = 12;

@@ -32,6 +32,7 @@ const SYNC_PAUSE: Duration = Duration::from_millis(10);
 pub(super) type DescriptorGuard = Guard<Option<Arc<OwnedFd>>>;
 
 /// The descriptor of one handle, and what decides whether it may be closed.
+#[derive(Default)]
 pub(super) struct Slot {
     /// The place in the ring; unique in one disk.
     pub(super) id: u64,
@@ -56,15 +57,8 @@ impl Slot {
     pub(super) fn new(id: u64, device: u64) -> Self {
         Slot {
             id,
-            descriptor: ArcSwapOption::empty(),
-            recently_used: AtomicBool::new(false),
-            detached: AtomicBool::new(false),
-            kept_open: AtomicBool::new(false),
-            written: AtomicU64::new(0),
-            synced: AtomicU64::new(0),
-            sync_failed: AtomicBool::new(false),
-            in_doubt: AtomicBool::new(false),
             device,
+            ..Slot::default()
         }
     }
 

@@ -174,14 +174,8 @@ fn now() -> u32 {
 }
 
 /// The maps of one file, made as they are needed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Maps([OnceLock<Option<Map>>; 32]);
-
-impl Default for Maps {
-    fn default() -> Self {
-        Maps([const { OnceLock::new() }; 32])
-    }
-}
 
 impl Maps {
     /// Copies bytes of the file that `open` gives; `false` where they are to be read otherwise.

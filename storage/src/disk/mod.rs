@@ -41,7 +41,7 @@ mod writeback;
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 pub use descriptors::is_out_of_descriptors;
@@ -242,16 +242,19 @@ pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 /// synced under a temporary name, renamed over the old, the directory synced.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("."));
-    let mut temporary = PathBuf::from(path).into_os_string();
-    temporary.push(".tmp");
-    let temporary = PathBuf::from(temporary);
-    match disk.remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    let temporary = path.with_added_extension("tmp");
+    remove_if_there(disk, &temporary)?;
     let file = disk.create(&temporary)?;
     write_all_at(&*file, &[content], 0)?;
     file.sync_data()?;
     disk.rename(&temporary, path)?;
     disk.sync_dir(dir)
+}
+
+/// Removes a file. A missing file is not an error.
+pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    match disk.remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }

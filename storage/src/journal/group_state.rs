@@ -89,11 +89,7 @@ impl GroupState {
             }
             Record::SyncedMark(mark) => self.synced_mark = Some(*mark),
             Record::Cleaned(cleaned) => {
-                let CleanedSegment {
-                    base_offset,
-                    end_offset,
-                    ..
-                } = *cleaned;
+                let (base_offset, end_offset) = (cleaned.base_offset, cleaned.end_offset);
                 self.keep_epochs_below(end_offset);
                 self.drop_anchors_below(end_offset);
                 self.cleaned.retain(|base, _| !(base_offset..end_offset).contains(base));

@@ -358,13 +358,10 @@ impl State {
 
     fn begin_sync(&mut self) -> Covers {
         self.lazy_in_sync = self.lazy_since.take();
-        let OpenFile {
-            file, generation, len, ..
-        } = &self.file;
         Covers {
-            file: file.clone(),
-            generation: *generation,
-            len: *len,
+            file: self.file.file.clone(),
+            generation: self.file.generation,
+            len: self.file.len,
             written: self.written(),
         }
     }

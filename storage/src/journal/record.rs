@@ -51,6 +51,13 @@ pub struct GroupId {
     pub partition: i32,
 }
 
+impl GroupId {
+    /// The group of a topic's partition.
+    pub const fn new(topic_id: Uuid, partition: i32) -> Self {
+        GroupId { topic_id, partition }
+    }
+}
+
 impl std::fmt::Display for GroupId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:{}", self.topic_id, self.partition)
@@ -504,10 +511,7 @@ pub(super) fn decode(bytes: &mut &[u8]) -> Result<Decoded, &'static str> {
         18 => Decoded::Node(NodeRecord::Complete),
         _ => {
             let topic_id = Uuid::from_bytes(fields.array()?);
-            let group = GroupId {
-                topic_id,
-                partition: i32::from_be_bytes(fields.array()?),
-            };
+            let group = GroupId::new(topic_id, i32::from_be_bytes(fields.array()?));
             Decoded::Group(group, decode_fields(kind, &mut fields)?)
         }
     };

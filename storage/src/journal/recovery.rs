@@ -10,7 +10,7 @@ use super::frame::{self, HEAD, HEADER, Header};
 use super::group_state::Mirror;
 use super::record::NodeRecord;
 use super::{Journal, OpenFile, RecoveredJournal, State};
-use crate::disk::{Disk, DiskFile, write_all_at};
+use crate::disk::{Disk, DiskFile, remove_if_there, write_all_at};
 
 const DIRECTORY: &str = "journal";
 const SUFFIX: &str = ".journal";
@@ -288,12 +288,8 @@ fn remove(disk: &dyn Disk, dir: &Path, generations: &[u64], keep: Option<u64>) -
     let mut removed = false;
     for &generation in generations.iter().filter(|generation| Some(**generation) != keep) {
         let path = file_path(dir, generation);
-        match disk.remove_file(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(JournalError::io("remove", &path, error));
-            }
-            _ => removed = true,
-        }
+        remove_if_there(disk, &path).map_err(|error| JournalError::io("remove", &path, error))?;
+        removed = true;
     }
     if removed {
         disk.sync_dir(dir)

@@ -28,7 +28,7 @@ pub(super) struct Aborts {
     pub(super) loading: Mutex<()>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     /// `None`: not in memory.
     entries: Option<Vec<Aborted>>,
@@ -63,12 +63,7 @@ impl Default for Aborts {
             state: Mutex::new(State {
                 entries: Some(Vec::new()),
                 tally: Some(Tally::default()),
-                longest: 0,
-                stale_from: None,
-                has_file: false,
-                is_pinned: false,
-                is_used: false,
-                changes: 0,
+                ..State::default()
             }),
             loading: Mutex::new(()),
         }

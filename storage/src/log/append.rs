@@ -264,7 +264,7 @@ impl Log {
             .create(&path)
             .map_err(|error| LogError::io("create", &path, error))?;
         self.begin_index(end.offset);
-        let segment = Arc::new(Segment::active(end.offset, file.clone(), 0, LiveIndex::new(end.offset)));
+        let segment = Arc::new(Segment::active(end.offset, file.clone(), 0));
         let mut segments = (**self.reader.segments.load()).clone();
         segments.push(segment.clone());
         self.swap_segments(segments);

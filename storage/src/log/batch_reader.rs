@@ -179,11 +179,7 @@ impl BatchReader {
 
     fn damaged(&self, reader: &LogReader, reason: String) -> NextBatch<'static> {
         let path = reader.files().path(self.segment.base_offset(), LOG);
-        let end = LogPosition {
-            offset: self.place.offset,
-            segment_base: self.segment.base_offset(),
-            position: self.position,
-        };
+        let end = self.segment.place(self.place.offset, self.position);
         let damage = Corruption::new(&path, end.position, end.offset, reason);
         NextBatch::Damaged(damage, end)
     }

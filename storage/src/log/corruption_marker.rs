@@ -40,12 +40,12 @@ impl LogFiles {
             segment_base,
             position: value("position")?.parse().ok()?,
         };
-        let damage = Corruption {
-            file: self.dir.join(segment).display().to_string(),
-            position: end.position,
-            offset: end.offset,
-            reason: value("reason")?.to_string(),
-        };
+        let damage = Corruption::new(
+            &self.dir.join(segment),
+            end.position,
+            end.offset,
+            value("reason")?.to_string(),
+        );
         Some((damage, end))
     }
 }

@@ -9,7 +9,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::error::LogError;
 use super::segment::create_or_empty;
-use crate::disk::{Disk, DiskFile, is_lost, read_file, write_all_at};
+use crate::disk::{Disk, DiskFile, is_lost, read_file, remove_if_there, write_all_at};
 
 /// Suffix of a segment's batches.
 pub const LOG: &str = "log";
@@ -167,10 +167,7 @@ impl LogFiles {
 
     /// Removes a file, if it is there.
     pub(super) fn remove(&self, path: &Path) -> Result<(), LogError> {
-        match self.disk.remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(LogError::io("remove", path, error)),
-            _ => Ok(()),
-        }
+        remove_if_there(&*self.disk, path).map_err(|error| LogError::io("remove", path, error))
     }
 }
 

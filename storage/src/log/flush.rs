@@ -12,7 +12,7 @@ use super::files::{INDEX, LEADER_EPOCH_CHECKPOINT, SNAPSHOT, TIME_INDEX, parse_n
 use super::reader::LogPosition;
 use super::segment::create_or_empty;
 use super::shared::Shared;
-use super::{Dirty, Log, LogFiles};
+use super::{Log, LogFiles};
 use crate::disk::{DiskFile, write_all_at};
 use crate::planted::{Bug, is_planted};
 use crate::{offset_index, time_index};
@@ -228,17 +228,11 @@ impl Log {
             return None;
         }
         let dirty = std::mem::take(&mut self.dirty);
-        let Dirty {
-            files,
-            directory,
-            bytes,
-            ..
-        } = dirty;
         Some(LogFlush {
             files: self.files.clone(),
-            dirty: files,
-            directory,
-            bytes,
+            dirty: dirty.files,
+            directory: dirty.directory,
+            bytes: dirty.bytes,
             end: self.reader.end(),
             after,
             obsolete,

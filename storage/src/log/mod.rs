@@ -82,7 +82,6 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::producer_state::{ProducerStates, SequenceCheck};
 use crate::record_batch::BatchHeader;
 use io_failures::IoFailures;
-use segment::LiveIndex;
 use shared::Shared;
 use unstable::Unstable;
 
@@ -184,12 +183,7 @@ impl Log {
             .disk
             .create(&path)
             .map_err(|error| LogError::io("create", &path, error))?;
-        let segment = Arc::new(Segment::active(
-            base_offset,
-            file.clone(),
-            0,
-            LiveIndex::new(base_offset),
-        ));
+        let segment = Arc::new(Segment::active(base_offset, file.clone(), 0));
         let at = LogPosition::segment_start(base_offset);
         let mut log = Log::assemble(
             files,

@@ -20,7 +20,7 @@ use super::io_failures::IoFailures;
 use super::segment::Segment;
 use super::walk::{HeaderWalk, Step};
 use crate::disk::{DiskFile, read_exact_at};
-use crate::journal::EpochStart;
+use crate::journal::{EpochStart, SyncedMark};
 use crate::leader_epochs::LeaderEpochs;
 use crate::record_batch::{BatchHeader, HEADER_LEN};
 use crate::txn_index::Aborted;
@@ -36,7 +36,27 @@ pub struct LogPosition {
     pub position: u64,
 }
 
+impl From<SyncedMark> for LogPosition {
+    fn from(mark: SyncedMark) -> Self {
+        LogPosition {
+            offset: mark.next_offset,
+            segment_base: mark.segment_base,
+            position: mark.position,
+        }
+    }
+}
+
 impl LogPosition {
+    /// The journal's mark for a log that is synced up to here, with `last_index` as its last Raft index.
+    pub fn synced_mark(self, last_index: u64) -> SyncedMark {
+        SyncedMark {
+            segment_base: self.segment_base,
+            position: self.position,
+            next_offset: self.offset,
+            last_index,
+        }
+    }
+
     /// The start of the segment with this base offset.
     pub const fn segment_start(base: i64) -> Self {
         LogPosition {
@@ -181,11 +201,7 @@ impl LogReader {
     /// A limit for reads at an offset between two batches.
     pub fn unplaced(&self, offset: i64) -> LogPosition {
         let segments = self.segments.load();
-        LogPosition {
-            offset,
-            segment_base: segments[super::aborted::place_of(&segments, offset)].base_offset(),
-            position: UNPLACED,
-        }
+        segments[super::aborted::place_of(&segments, offset)].place(offset, UNPLACED)
     }
 
     /// The offset of [`Self::high_watermark`].
@@ -592,23 +608,15 @@ impl LogReader {
             tracing::warn!(%damage, "a read found possible corruption; rereading from disk to verify");
             self.suspected.store(Some(Arc::new(Suspected {
                 damage: damage.clone(),
-                at: LogPosition {
-                    offset,
-                    segment_base: segment.base_offset(),
-                    position,
-                },
+                at: segment.place(offset, position),
             })));
         }
         error
     }
 
     fn found_damage(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
-        LogError::Damaged(Corruption {
-            file: file_name(&self.files, segment),
-            position,
-            offset,
-            reason,
-        })
+        let path = self.files.path(segment.base_offset(), LOG);
+        LogError::Damaged(Corruption::new(&path, position, offset, reason))
     }
 }
 

@@ -24,7 +24,7 @@ use super::files::{
 use super::reader::LogPosition;
 use super::recovery::{has_dropped, has_synced, log_start, start, synced_mark, term_at};
 use super::segment::create_or_empty;
-use super::verify::{Expected, check, check_mark};
+use super::verify::{Expected, check, check_mark, offsets_of};
 use super::walk::{HeaderWalk, Step};
 use crate::disk::{read_exact_at, read_file, write_all_at};
 use crate::journal::{Anchor, CleanedSegment, GroupState, Record};
@@ -117,7 +117,7 @@ pub fn plan_with(
         false => LastEntry::ever_known(group),
     };
     let (end, filler) = match is_all_lost {
-        true => (at_start_of(given.next_offset), Bytes::new()),
+        true => (LogPosition::segment_start(given.next_offset), Bytes::new()),
         false => fill(from, given.next_offset, last.term),
     };
     let end_index = last.index + u64::from(!filler.is_empty());
@@ -159,9 +159,7 @@ fn fill(from: LogPosition, until: i64, term: u64) -> (LogPosition, Bytes) {
 impl RepairPlan {
     /// Cuts the files. Everything is synced when it returns.
     pub fn apply(&self, files: &LogFiles) -> Result<(), LogError> {
-        let LogPosition {
-            offset, segment_base, ..
-        } = self.from;
+        let (offset, segment_base) = (self.from.offset, self.from.segment_base);
         let io = |operation: &'static str, path: &std::path::Path| {
             let path = path.to_path_buf();
             move |error| LogError::io(operation, path, error)
@@ -253,16 +251,11 @@ fn segments(files: &LogFiles) -> Result<Vec<(i64, u64)>, LogError> {
         listed => listed.map_err(|error| LogError::io("list", &files.dir, error))?,
     };
     let mut segments = Vec::new();
-    for (base, _) in entries
-        .iter()
-        .filter_map(|entry| parse_name(&entry.name))
-        .filter(|(_, suffix)| *suffix == LOG)
-    {
+    for base in offsets_of(&entries, LOG) {
         let path = files.path(base, LOG);
         let size = files.disk.open(&path).and_then(|file| file.len());
         segments.push((base, size.map_err(|error| LogError::io("measure", &path, error))?));
     }
-    segments.sort_unstable();
     Ok(segments)
 }
 
@@ -312,16 +305,14 @@ fn first_damage(
 ) -> Result<(LogPosition, Option<String>), LogError> {
     let mark = synced_mark(group);
     let Some(&(first, _)) = segments.first() else {
-        return Ok(match mark.filter(|_| has_synced(group)) {
-            Some(_) => (at_start_of(log_start(group)), Some("no segment is left".to_string())),
-            None => (at_start_of(log_start(group)), None),
-        });
+        let reason = (mark.is_some() && has_synced(group)).then(|| "no segment is left".to_string());
+        return Ok((LogPosition::segment_start(log_start(group)), reason));
     };
-    let mut end = at_start_of(first);
+    let mut end = LogPosition::segment_start(first);
     let is_gone = mark.is_some_and(|mark| !segments.iter().any(|&(base, _)| base == mark.segment_base));
     if let Some(mark) = mark.filter(|mark| is_gone && mark.segment_base < first) {
         let reason = format!("the segment at offset {} is missing", mark.segment_base);
-        return Ok((at_start_of(log_start(group).min(first)), Some(reason)));
+        return Ok((LogPosition::segment_start(log_start(group).min(first)), Some(reason)));
     }
     let mut epoch = -1;
     for &(base, size) in segments {
@@ -331,7 +322,7 @@ fn first_damage(
         if base != end.offset {
             return Ok((end, Some(format!("the next segment begins at offset {base}"))));
         }
-        end = at_start_of(base);
+        end = LogPosition::segment_start(base);
         let path = files.path(base, LOG);
         let io = |error| LogError::io("read", &path, error);
         let file = files.disk.open(&path).map_err(io)?;
@@ -375,7 +366,7 @@ fn first_damage(
             if (size, stamps.stamps()) != (cleaned.size, cleaned.stamps) {
                 // Any of its batches may be the wrong one.
                 let reason = "it differs from what the cleaner wrote";
-                return Ok((at_start_of(base), Some(reason.to_string())));
+                return Ok((LogPosition::segment_start(base), Some(reason.to_string())));
             }
             end.offset = cleaned.end_offset;
         }
@@ -388,10 +379,6 @@ fn first_damage(
     let missing = has_synced(group) && (is_gone || is_short(end));
     let is_bad = missing || end.offset > limit;
     Ok((end, is_bad.then(|| "synced data after it is missing".to_string())))
-}
-
-fn at_start_of(base: i64) -> LogPosition {
-    LogPosition::segment_start(base)
 }
 
 /// In a segment that the cleaner wrote Raft has no entries: what is good of it stays, and Raft begins anew in a segment
@@ -417,5 +404,5 @@ fn cut_cleaned(
         stamps: stamps.stamps(),
         ..*cleaned
     };
-    Ok((at_start_of(end.offset), Some(cut)))
+    Ok((LogPosition::segment_start(end.offset), Some(cut)))
 }

@@ -237,11 +237,7 @@ impl Log {
     /// Whether the log still has what is to be replaced, and all of that is committed.
     pub fn can_replace(&self, replacement: &Replacement) -> bool {
         let segments = self.reader.segments.load();
-        let CleanedSegment {
-            base_offset,
-            end_offset,
-            ..
-        } = replacement.cleaned;
+        let (base_offset, end_offset) = (replacement.cleaned.base_offset, replacement.cleaned.end_offset);
         let first = segments.partition_point(|segment| segment.base_offset() < base_offset);
         let there = segments.get(first..first + replacement.old.len());
         let is_same = there.is_some_and(|there| there.iter().zip(&replacement.old).all(|(a, b)| Arc::ptr_eq(a, b)));
@@ -260,11 +256,7 @@ impl Log {
         let Some(_present) = files.hold() else {
             return Ok(Vec::new());
         };
-        let CleanedSegment {
-            base_offset,
-            end_offset,
-            ..
-        } = replacement.cleaned;
+        let (base_offset, end_offset) = (replacement.cleaned.base_offset, replacement.cleaned.end_offset);
         let mark = self.reader.high_watermark().offset;
         assert!(
             end_offset <= mark,

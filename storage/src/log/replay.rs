@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use super::aborted::place_of;
 use super::error::{Corruption, LogError};
 use super::files::{LOG, SNAPSHOT};
-use super::reader::LogPosition;
 use super::unstable::Unstable;
 use super::walk::{HeaderWalk, Step};
 use super::{Log, Segment};
@@ -193,11 +192,7 @@ impl Log {
                 }
             }
             None if header.attributes.is_transactional() && !header.attributes.is_control() => {
-                self.unstable.begin(LogPosition {
-                    offset: header.base_offset,
-                    segment_base: segment.base_offset(),
-                    position,
-                });
+                self.unstable.begin(segment.place(header.base_offset, position));
             }
             _ => return,
         }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::aborted::place_of;
 use super::batch_reader::BatchCursor;
 use super::error::{Corruption, LogError};
 use super::files::LOG;
@@ -140,10 +141,7 @@ impl Scrub {
                 return Some(place);
             }
         }
-        let place = segments
-            .partition_point(|segment| segment.base_offset() <= offset)
-            .max(1)
-            - 1;
+        let place = place_of(segments, offset);
         let segment = &segments[place];
         // In the middle only where it was told to begin there.
         let is_resumed = self.at.is_none()

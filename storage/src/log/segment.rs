@@ -16,6 +16,7 @@ use super::bookmarks::Bookmarks;
 use super::error::LogError;
 use super::files::{INDEX, LOG, LogFiles, TIME_INDEX, TXN_INDEX};
 use super::index_file::IndexFile;
+use super::reader::LogPosition;
 use super::walk::{HeaderWalk, Step};
 use crate::disk::{Disk, DiskFile, is_lost, read_exact_at};
 use crate::journal::CleanedSegment;
@@ -135,24 +136,22 @@ impl LiveIndex {
 }
 
 impl Segment {
-    pub(super) fn active(base_offset: i64, file: Arc<dyn DiskFile>, size: u64, index: LiveIndex) -> Self {
-        let aborts = Aborts::default();
-        aborts.pin(true);
-        Segment {
-            base_offset,
-            file,
-            size: AtomicU64::new(size),
-            live: RwLock::new(Some(index)),
-            sealed: ArcSwapOption::empty(),
-            sealed_newest: Mutex::new(None),
-            used: AtomicBool::new(false),
-            rebuilding: Mutex::new(()),
+    pub(super) fn active(base_offset: i64, file: Arc<dyn DiskFile>, size: u64) -> Self {
+        let segment = Segment {
+            live: RwLock::new(Some(LiveIndex::new(base_offset))),
             owns_files: Mutex::new(false),
-            remakes: AtomicU64::new(0),
-            is_distrusted: AtomicBool::new(false),
-            cleaned: None,
-            bookmarks: Bookmarks::default(),
-            aborts,
+            ..Segment::sealed(base_offset, file, size, None)
+        };
+        segment.aborts.pin(true);
+        segment
+    }
+
+    /// The place of `offset`, at byte `position` of this segment.
+    pub(super) fn place(&self, offset: i64, position: u64) -> LogPosition {
+        LogPosition {
+            offset,
+            segment_base: self.base_offset,
+            position,
         }
     }
 

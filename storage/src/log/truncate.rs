@@ -39,11 +39,7 @@ impl Log {
         let mut to = to;
         if let Some(next) = segments.get(keep).filter(|next| next.base_offset() == to.offset) {
             keep += 1;
-            to = LogPosition {
-                offset: to.offset,
-                segment_base: next.base_offset(),
-                position: 0,
-            };
+            to = next.place(to.offset, 0);
         }
         let segment = segments[keep - 1].clone();
         let was_active = keep == segments.len();
@@ -172,14 +168,8 @@ impl Log {
                 Step::Batch { position, header } => see(&header, position),
                 Step::End => return Ok(()),
                 Step::Bad { position, reason } => {
-                    let file = super::files::display_name(&path());
-                    let offset = segment.base_offset();
-                    return Err(LogError::Damaged(super::Corruption {
-                        file,
-                        position,
-                        offset,
-                        reason,
-                    }));
+                    let damage = super::Corruption::new(&path(), position, segment.base_offset(), reason);
+                    return Err(LogError::Damaged(damage));
                 }
             }
         }

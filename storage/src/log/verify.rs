@@ -143,7 +143,7 @@ fn run(files: &LogFiles, journaled: Option<Journaled<'_>>) -> Result<Verified, L
 }
 
 /// The offsets in the names of the files of one kind, in order.
-fn offsets_of(entries: &[Entry], wanted: &str) -> Vec<i64> {
+pub(super) fn offsets_of(entries: &[Entry], wanted: &str) -> Vec<i64> {
     let named = entries.iter().filter_map(|entry| parse_name(&entry.name));
     let mut offsets: Vec<i64> = named
         .filter_map(|(at, suffix)| (suffix == wanted).then_some(at))

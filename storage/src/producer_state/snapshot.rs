@@ -30,6 +30,7 @@
 use crate::txn_index::{Tally, Witness};
 
 use super::{BATCHES_KEPT, BatchMetadata, NO_SEQUENCE, ProducerEntry, ProducerStates};
+use crate::record_batch::Fields;
 
 const VERSION: i16 = 1;
 const CRC_START: usize = 6;
@@ -268,15 +269,4 @@ fn decode_entry(bytes: &[u8]) -> (i64, ProducerEntry, bool) {
         });
     }
     (producer_id, entry, sound)
-}
-
-/// Takes big-endian fields off the front of a slice whose length was checked.
-struct Fields<'a>(&'a [u8]);
-
-impl Fields<'_> {
-    fn take<const N: usize>(&mut self) -> [u8; N] {
-        let (field, rest) = self.0.split_first_chunk().expect("the length was checked");
-        self.0 = rest;
-        *field
-    }
 }

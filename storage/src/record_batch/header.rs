@@ -58,19 +58,19 @@ impl BatchHeader {
         };
         let mut fields = Fields(header);
         let header = Self {
-            base_offset: i64::from_be_bytes(fields.next()),
-            batch_length: i32::from_be_bytes(fields.next()),
-            leader_epoch: i32::from_be_bytes(fields.next()),
-            magic: i8::from_be_bytes(fields.next()),
-            crc: u32::from_be_bytes(fields.next()),
-            attributes: Attributes(i16::from_be_bytes(fields.next())),
-            last_offset_delta: i32::from_be_bytes(fields.next()),
-            base_timestamp: i64::from_be_bytes(fields.next()),
-            max_timestamp: i64::from_be_bytes(fields.next()),
-            producer_id: i64::from_be_bytes(fields.next()),
-            producer_epoch: i16::from_be_bytes(fields.next()),
-            base_sequence: i32::from_be_bytes(fields.next()),
-            record_count: i32::from_be_bytes(fields.next()),
+            base_offset: i64::from_be_bytes(fields.take()),
+            batch_length: i32::from_be_bytes(fields.take()),
+            leader_epoch: i32::from_be_bytes(fields.take()),
+            magic: i8::from_be_bytes(fields.take()),
+            crc: u32::from_be_bytes(fields.take()),
+            attributes: Attributes(i16::from_be_bytes(fields.take())),
+            last_offset_delta: i32::from_be_bytes(fields.take()),
+            base_timestamp: i64::from_be_bytes(fields.take()),
+            max_timestamp: i64::from_be_bytes(fields.take()),
+            producer_id: i64::from_be_bytes(fields.take()),
+            producer_epoch: i16::from_be_bytes(fields.take()),
+            base_sequence: i32::from_be_bytes(fields.take()),
+            record_count: i32::from_be_bytes(fields.take()),
         };
         check_magic(header.magic)?;
         if header.batch_length < LEAST_LENGTH {
@@ -166,15 +166,12 @@ impl BatchHeader {
     }
 }
 
-/// The fields of a header, one after the other; the header's length is the sum of theirs.
-struct Fields<'a>(&'a [u8]);
+/// Takes big-endian fields off the front of a slice whose length was checked.
+pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl Fields<'_> {
-    fn next<const N: usize>(&mut self) -> [u8; N] {
-        let (field, rest) = self
-            .0
-            .split_first_chunk()
-            .expect("the fields are as long as the header");
+    pub(crate) fn take<const N: usize>(&mut self) -> [u8; N] {
+        let (field, rest) = self.0.split_first_chunk().expect("the length was checked");
         self.0 = rest;
         *field
     }

@@ -43,6 +43,7 @@ mod verification;
 pub use attributes::{Attributes, TimestampType};
 pub use builder::{BatchBuilder, skipping, without_records};
 pub use error::{BatchError, ErrorClass, RecordRejection};
+pub(crate) use header::Fields;
 pub use header::{BatchHeader, MAGIC, prefix, verify_crc};
 pub use keyed::{KeyedRecord, KeyedRecords};
 pub use marker::Marker;

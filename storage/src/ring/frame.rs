@@ -156,10 +156,7 @@ pub(super) fn entries(mut bytes: &[u8]) -> impl Iterator<Item = (EntryHeader, u6
     std::iter::from_fn(move || {
         let (mut fields, rest) = bytes.split_at_checked(ENTRY_HEADER_LEN)?;
         let header = EntryHeader {
-            group: GroupId {
-                topic_id: Uuid::from_u128(fields.get_u128()),
-                partition: fields.get_i32(),
-            },
+            group: GroupId::new(Uuid::from_u128(fields.get_u128()), fields.get_i32()),
             first_index: fields.get_u64(),
             term: fields.get_u64(),
         };

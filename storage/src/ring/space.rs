@@ -32,7 +32,7 @@ impl Reservation {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Space {
     size: u64,
     head: u64,
@@ -49,11 +49,7 @@ impl Space {
     pub(super) fn new(size: u64) -> Self {
         Space {
             size,
-            head: 0,
-            tail: 0,
-            reusable: 0,
-            in_flight: BTreeSet::new(),
-            has_failed: false,
+            ..Space::default()
         }
     }
 

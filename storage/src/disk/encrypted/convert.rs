@@ -13,7 +13,7 @@ use super::file::EncryptedFile;
 use super::{
     EncryptedDisk, EncryptionError, Entropy, KEYRING, Keyring, MasterKey, TEMPORARY, is_encrypted_name, is_plain,
 };
-use crate::disk::{Disk, DiskFile, LOCK_FILE, read_exact_at, replace_file, write_all_at};
+use crate::disk::{Disk, DiskFile, LOCK_FILE, read_exact_at, remove_if_there, replace_file, write_all_at};
 use crate::planted::{Bug, is_planted};
 use crate::ring::{RingName, recode};
 
@@ -206,12 +206,5 @@ impl Walk {
                  decrypt` first; otherwise start the broker once, then run `weir log verify`",
             )),
         }
-    }
-}
-
-fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    match disk.remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
     }
 }

@@ -58,18 +58,13 @@ impl DiskFile for SimulatedFile {
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.operate(
-            Operation::Read {
-                position,
-                len: buf.len(),
-            },
-            |state| {
-                let present = state.names.content(self.node)?.read(position).len().min(buf.len());
-                let n = self.read_len(state, present)?;
-                buf[..n].copy_from_slice(&state.names.content(self.node)?.read(position)[..n]);
-                Ok(n)
-            },
-        )
+        let len = buf.len();
+        self.operate(Operation::Read { position, len }, |state| {
+            let present = state.names.content(self.node)?.read(position).len().min(buf.len());
+            let n = self.read_len(state, present)?;
+            buf[..n].copy_from_slice(&state.names.content(self.node)?.read(position)[..n]);
+            Ok(n)
+        })
     }
 
     fn copy_resident(&self, buf: &mut [u8], position: u64) -> bool {
@@ -87,18 +82,13 @@ impl DiskFile for SimulatedFile {
     }
 
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.operate(
-            Operation::ReadUncached {
-                position,
-                len: buf.len(),
-            },
-            |state| {
-                let bytes = state.names.content(self.node)?.read_device(position, buf.len());
-                let n = self.read_len(state, bytes.len())?;
-                buf[..n].copy_from_slice(&bytes[..n]);
-                Ok(n)
-            },
-        )
+        let len = buf.len();
+        self.operate(Operation::ReadUncached { position, len }, |state| {
+            let bytes = state.names.content(self.node)?.read_device(position, buf.len());
+            let n = self.read_len(state, bytes.len())?;
+            buf[..n].copy_from_slice(&bytes[..n]);
+            Ok(n)
+        })
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
@@ -148,15 +138,9 @@ impl DiskFile for SimulatedFile {
     fn sync_data(&self) -> io::Result<()> {
         self.operate(Operation::SyncData, |state| {
             let fails = state.strikes(Fault::SyncDataError, &self.path);
-            let State {
-                names,
-                random,
-                failed_sync_keeps,
-                ..
-            } = state;
-            let content = names.content(self.node)?;
+            let content = state.names.content(self.node)?;
             if fails {
-                content.fail_sync(*failed_sync_keeps, random);
+                content.fail_sync(state.failed_sync_keeps, &mut state.random);
             } else {
                 content.sync();
             }

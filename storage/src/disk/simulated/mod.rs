@@ -44,32 +44,24 @@ use super::{Disk, DiskFile, Entry};
 pub const MAX_FILE_LEN: u64 = 4 << 30;
 
 /// What a crash leaves of changes that were not synced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Keep {
     /// Nothing.
     Nothing,
     /// Any part.
+    #[default]
     Random,
     /// All.
     Everything,
 }
 
 /// What a power cut leaves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CrashOptions {
     /// Of bytes and lengths.
     pub data: Keep,
     /// Of names.
     pub names: Keep,
-}
-
-impl Default for CrashOptions {
-    fn default() -> Self {
-        CrashOptions {
-            data: Keep::Random,
-            names: Keep::Random,
-        }
-    }
 }
 
 /// A disk in memory. Cheap to clone; clones are the same disk.
@@ -148,12 +140,10 @@ impl SimulatedDisk {
     /// Cuts the power and brings it back: another boot id, all handles dead, and of what was not synced whatever the
     /// options leave.
     pub fn crash(&self, options: CrashOptions) {
-        let mut state = self.state.lock();
-        let State {
-            names, random, faults, ..
-        } = &mut *state;
-        names
-            .crash(options.data, options.names, random, faults)
+        let state = &mut *self.state.lock();
+        state
+            .names
+            .crash(options.data, options.names, &mut state.random, &mut state.faults)
             .expect("changes of names refer to directories that exist");
         state.boots += 1;
         state.end_process();
@@ -162,19 +152,12 @@ impl SimulatedDisk {
     /// Kills the process: its handles are dead, the page cache survives. With `cut_last_write`, the last write was still
     /// under way if nothing came after it, and any part of its end is missing.
     pub fn kill(&self, cut_last_write: bool) {
-        let mut state = self.state.lock();
-        let State {
-            names,
-            random,
-            faults,
-            last_write,
-            ..
-        } = &mut *state;
-        if let (true, Some((node, last))) = (cut_last_write, last_write)
-            && let Ok(content) = names.content(*node)
+        let state = &mut *self.state.lock();
+        if let (true, Some((node, last))) = (cut_last_write, &state.last_write)
+            && let Ok(content) = state.names.content(*node)
         {
-            content.cut_last_write(last, random.below(last.len() as u64 + 1) as usize);
-            faults.count(Fault::CutWrite);
+            content.cut_last_write(last, state.random.below(last.len() as u64 + 1) as usize);
+            state.faults.count(Fault::CutWrite);
         }
         state.names.close_all();
         state.end_process();
@@ -239,10 +222,7 @@ impl SimulatedDisk {
     ) -> io::Result<T> {
         let mut state = self.state.lock();
         state.last_write = None;
-        let result = match state.begin() {
-            Ok(()) => run(&mut state),
-            Err(error) => Err(error),
-        };
+        let result = state.begin().and_then(|()| run(&mut state));
         if let Some(trace) = &mut state.trace {
             trace.operation(operation, path, result.as_ref().err());
         }

@@ -149,15 +149,9 @@ impl State {
         }
         let dirty = self.names.contents().filter(|content| content.is_dirty()).count() as u64;
         let victim = self.random.below(dirty);
-        let State {
-            names,
-            random,
-            failed_sync_keeps,
-            ..
-        } = self;
-        for (index, content) in names.contents().filter(|content| content.is_dirty()).enumerate() {
-            if index as u64 == victim || random.chance(500_000) {
-                content.fail_sync(*failed_sync_keeps, random);
+        for (index, content) in self.names.contents().filter(|content| content.is_dirty()).enumerate() {
+            if index as u64 == victim || self.random.chance(500_000) {
+                content.fail_sync(self.failed_sync_keeps, &mut self.random);
             }
         }
         self.names.fail_sync_all();

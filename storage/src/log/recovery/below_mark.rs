@@ -11,7 +11,7 @@ use super::super::files::{INDEX, LOG, TIME_INDEX};
 use super::super::replay::read_marker;
 use super::super::segment::{LiveIndex, Segment};
 use super::super::walk::{HeaderWalk, Step};
-use super::tail::{Fault, read_batch};
+use super::tail::{Fault, read_batch, stopped};
 use super::{Recovery, StopKind, Stopped};
 use crate::journal::SyncedMark;
 
@@ -30,25 +30,19 @@ impl Recovery<'_> {
         let marked = segments.partition_point(|segment| segment.base_offset() < mark.segment_base);
         let size = segments[marked].size();
         if size < mark.position {
-            return Ok(Some(Stopped {
-                segment: marked,
-                position: size,
-                reason: format!("found {size} bytes, but {} were synced", mark.position),
-            }));
+            let reason = format!("found {size} bytes, but {} were synced", mark.position);
+            return Ok(Some(stopped(marked, size, reason)));
         }
         let remembered = log.newest_snapshot(mark.next_offset)?;
         let from = remembered.from.max(log.reader.start_offset());
         match log.resume(remembered) {
             Err(LogError::Damaged(damage)) => {
-                return Ok(Some(Stopped {
-                    segment: place_of(&segments, damage.offset),
-                    position: damage.position,
-                    reason: damage.reason,
-                }));
+                let place = place_of(&segments, damage.offset);
+                return Ok(Some(stopped(place, damage.position, damage.reason)));
             }
             resumed => resumed?,
         }
-        let mut first = segments.partition_point(|segment| segment.base_offset() <= from).max(1) - 1;
+        let mut first = place_of(&segments, from);
         if first > 0 && segments[first].base_offset() == from && self.stop != StopKind::Clean {
             // The snapshot may be older than the roll, which added to the indexes of the segment before.
             first -= 1;
@@ -75,18 +69,11 @@ impl Recovery<'_> {
                 expected.offset = Some(segment.base_offset());
             }
             if let Some((position, reason)) = self.walk_headers(log, segment, start..end, from, &mut expected)? {
-                return Ok(Some(Stopped {
-                    segment: place,
-                    position,
-                    reason,
-                }));
+                return Ok(Some(stopped(place, position, reason)));
             }
             if let Some(found) = expected.offset.filter(|&found| found != next) {
-                return Ok(Some(Stopped {
-                    segment: place,
-                    position: end,
-                    reason: format!("it ends at offset {found}, expected {next}"),
-                }));
+                let reason = format!("it ends at offset {found}, expected {next}");
+                return Ok(Some(stopped(place, end, reason)));
             }
         }
         Ok(None)

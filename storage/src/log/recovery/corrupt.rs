@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use super::super::error::{Corruption, LogError};
-use super::super::files::{DAMAGE, LOG, LogFiles, parse_name};
+use super::super::files::{DAMAGE, LOG, LogFiles};
 use super::super::reader::LogPosition;
 use super::super::scrub::{Scrub, Scrubbed};
-use super::super::segment::LiveIndex;
-use super::super::verify::{Expected, check};
+use super::super::verify::{Expected, check, offsets_of};
 use super::super::walk::{HeaderWalk, Step};
 use super::super::{Log, LogConfig, LogReader, Segment};
 use super::missing::MissingFile;
@@ -39,12 +38,7 @@ pub fn still_damaged(files: &LogFiles, group: &GroupState) -> Result<Option<Corr
 impl Recovery<'_> {
     /// Stands in for a log that is damaged so that nothing of it can be read: it and the journal do not fit, say.
     pub fn unreadable(self, reason: String) -> Recovered {
-        let damage = Corruption {
-            file: self.files.dir.display().to_string(),
-            position: 0,
-            offset: 0,
-            reason,
-        };
+        let damage = Corruption::new(&self.files.dir, 0, 0, reason);
         let mut log = self.stand_in();
         log.quarantine(damage.clone(), LogPosition::default());
         self.only_readable(log, damage)
@@ -61,7 +55,7 @@ impl Recovery<'_> {
 
     /// A log without a file.
     fn stand_in(&self) -> Log {
-        let segment = Arc::new(Segment::active(0, Arc::new(MissingFile), 0, LiveIndex::new(0)));
+        let segment = Arc::new(Segment::active(0, Arc::new(MissingFile), 0));
         let mut epochs = self.with_epochs_of_journal(LeaderEpochs::default());
         let term = self.group.hard_state.term as i32;
         if epochs.latest().map_or(0, |latest| latest.epoch) < term {
@@ -133,14 +127,10 @@ impl Recovery<'_> {
     fn reads_right(&self, place: LogPosition) -> Result<bool, LogError> {
         let entries = self.files.disk.list(&self.files.dir);
         let entries = entries.map_err(|error| LogError::io("list", &self.files.dir, error))?;
-        let named = entries.iter().filter_map(|entry| parse_name(&entry.name));
-        let mut listing = Listing {
-            segments: named
-                .filter_map(|(base, suffix)| (suffix == LOG).then_some(base))
-                .collect(),
+        let listing = Listing {
+            segments: offsets_of(&entries, LOG),
             ..Listing::default()
         };
-        listing.segments.sort_unstable();
         let is_gap = place.position == 0 && place.segment_base != place.offset;
         let Some(&base) = listing.segments.iter().rfind(|&&base| base <= place.offset) else {
             return Ok(false);
@@ -186,13 +176,7 @@ impl Recovery<'_> {
         let mut segments = self.open_segments(listing)?;
         segments.retain(|segment| segment.base_offset() <= at.segment_base);
         if segments.is_empty() {
-            let index = LiveIndex::new(damage.offset);
-            segments.push(Arc::new(Segment::active(
-                damage.offset,
-                Arc::new(MissingFile),
-                0,
-                index,
-            )));
+            segments.push(Arc::new(Segment::active(damage.offset, Arc::new(MissingFile), 0)));
         }
         let mut log = self.assemble(segments, at)?;
         log.snapshots.clone_from(&listing.snapshots);

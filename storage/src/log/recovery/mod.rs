@@ -27,7 +27,6 @@ use super::files::{
 };
 use super::reader::LogPosition;
 use super::replace::IN_ORDER;
-use super::segment::LiveIndex;
 use super::{Log, LogConfig, Segment};
 use crate::journal::{GroupState, SyncedMark};
 use crate::leader_epochs::LeaderEpochs;
@@ -167,11 +166,7 @@ impl Recovery<'_> {
         };
         self.drop_old_snapshots(&mut listing, first)?;
         let mark = self.mark_or_start(first);
-        let end = LogPosition {
-            offset: mark.next_offset,
-            segment_base: mark.segment_base,
-            position: mark.position,
-        };
+        let end = LogPosition::from(mark);
         let segments = self.open_segments(&listing)?;
         if let Some((damage, end)) = self.cut_short(&segments) {
             return self.quarantined(&listing, damage, end);
@@ -314,12 +309,7 @@ impl Recovery<'_> {
     /// The synced mark, or where the log begins if there is none yet.
     fn mark_or_start(&self, first: i64) -> SyncedMark {
         let index = self.group.anchors.get(&first).map_or(0, |anchor| anchor.index);
-        let at_start = SyncedMark {
-            segment_base: first,
-            position: 0,
-            next_offset: first,
-            last_index: index,
-        };
+        let at_start = LogPosition::segment_start(first).synced_mark(index);
         synced_mark(self.group).unwrap_or(at_start)
     }
 
@@ -390,7 +380,7 @@ impl Recovery<'_> {
             let file = file.map_err(|error| LogError::io("open", &path, error))?;
             let len = file.len().map_err(|error| LogError::io("measure", &path, error))?;
             let segment = match Some(base) == last {
-                true => Segment::active(*base, file, len, LiveIndex::new(*base)),
+                true => Segment::active(*base, file, len),
                 false => Segment::sealed(*base, file, len, self.group.cleaned.get(base).copied()),
             };
             if listing.txn_indexes.binary_search(base).is_ok() {

@@ -78,11 +78,7 @@ impl Recovery<'_> {
                 }
                 self.seal(&mut log, &segments[place - 1]);
                 self.open_index(&mut log, segment, segment.base_offset(), 0)?;
-                end = LogPosition {
-                    offset: end.offset,
-                    segment_base: segment.base_offset(),
-                    position: 0,
-                };
+                end = segment.place(end.offset, 0);
             }
             let is_last = place + 1 == segments.len();
             let reason = match self.verify(&mut log, segment, is_last, &mut end, &mut terms, &mut tail)? {
@@ -238,7 +234,7 @@ impl Recovery<'_> {
     }
 }
 
-fn stopped(segment: usize, position: u64, reason: String) -> Stopped {
+pub(super) fn stopped(segment: usize, position: u64, reason: String) -> Stopped {
     Stopped {
         segment,
         position,

@@ -5,7 +5,7 @@ use super::super::files::{LOG, LogFiles};
 use super::super::reader::LogPosition;
 use super::super::recovery::Terms;
 use super::super::walk::{HeaderWalk, Step};
-use crate::journal::{Anchor, Checkpoint, CleanedSegment, GroupState, Record, SyncedMark};
+use crate::journal::{Anchor, Checkpoint, CleanedSegment, GroupState, Record};
 
 /// The last of Raft's entries that stays, or that there was.
 #[derive(Debug, Clone, Copy)]
@@ -64,7 +64,7 @@ pub(super) fn records_anew(
     records.extend(group.start_offset.map(|offset| Record::StartOffset {
         offset: offset.min(end.offset),
     }));
-    records.push(marked(end, end_index));
+    records.push(Record::SyncedMark(end.synced_mark(end_index)));
     records
 }
 
@@ -91,17 +91,8 @@ pub(super) fn records(group: &GroupState, last: LastEntry, end: LogPosition, end
             membership_index: checkpoint.membership_index.min(index),
         }));
     }
-    records.push(marked(end, end_index));
+    records.push(Record::SyncedMark(end.synced_mark(end_index)));
     records
-}
-
-fn marked(end: LogPosition, last_index: u64) -> Record {
-    Record::SyncedMark(SyncedMark {
-        segment_base: end.segment_base,
-        position: end.position,
-        next_offset: end.offset,
-        last_index,
-    })
 }
 
 /// The last entry before `end`, counted from the last anchor before it.
@@ -117,12 +108,7 @@ pub(super) fn last_before(
     let from = anchor.map_or(first, |anchor| anchor.segment_base);
     let mut terms = Terms::new(
         group,
-        &SyncedMark {
-            segment_base: from,
-            position: 0,
-            next_offset: from,
-            last_index: anchor.map_or(0, |anchor| anchor.index),
-        },
+        &LogPosition::segment_start(from).synced_mark(anchor.map_or(0, |anchor| anchor.index)),
     );
     for &(base, size) in segments
         .iter()

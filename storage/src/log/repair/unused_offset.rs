@@ -4,7 +4,6 @@ use super::super::error::LogError;
 use super::super::files::{LOG, LogFiles, REPAIR};
 use super::super::reader::LogPosition;
 use super::super::walk::{HeaderWalk, Step};
-use super::at_start_of;
 use crate::disk::read_exact_at;
 use crate::journal::GroupState;
 use crate::record_batch::verify_crc;
@@ -70,7 +69,7 @@ fn read_anew(
     };
     let begin = match base == from.segment_base {
         true => from,
-        false => at_start_of(base),
+        false => LogPosition::segment_start(base),
     };
     let (next_offset, is_whole) = follow(files, begin, size)?;
     Ok(UnusedOffset {
