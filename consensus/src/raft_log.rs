@@ -208,11 +208,7 @@ impl RaftLog {
                 )));
             }
         }
-        let mut end = LogPosition {
-            offset: mark.next_offset,
-            segment_base: mark.segment_base,
-            position: mark.position,
-        };
+        let mut end = LogPosition::from(mark);
         let mut batches = tail.iter().peekable();
         // The log may begin behind the mark, where its first segments expired since.
         for index in (mark.last_index + 1).max(self.first_index)..=self.last_index {

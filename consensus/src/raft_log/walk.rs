@@ -68,13 +68,8 @@ impl CatchUp {
 
 impl Walk {
     fn run(self) -> Result<Walked, ReplicaError> {
-        let Walk {
-            low,
-            high,
-            mut index,
-            mut end,
-            ..
-        } = self;
+        let (low, high) = (self.low, self.high);
+        let (mut index, mut end) = (self.index, self.end);
         let mut slots = Vec::new();
         for segment in &self.segments {
             if segment.base_offset() != end.segment_base {

@@ -15,7 +15,7 @@ use crate::raft_log::RaftLog;
 const IDLE_TICKS: usize = 5 * ELECTION_TICKS;
 
 /// What a replica knows of its batches that count before their sync.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Cache {
     /// What the journal was told.
     pub(super) noted: Caching,
@@ -39,11 +39,8 @@ impl Cache {
         Cache {
             noted,
             noted_at,
-            last_batch: 0,
-            counted: 0,
             last_change,
-            idle_ticks: 0,
-            dirty_ticks: 0,
+            ..Cache::default()
         }
     }
 

@@ -1,6 +1,6 @@
 //! Makes durable what is written, and notes it.
 
-use storage::journal::{Anchor, JournalPosition, Record, SyncedMark};
+use storage::journal::{Anchor, JournalPosition, Record};
 use storage::log::{LogError, LogFlush, LogPosition};
 
 use super::{Core, Replica, State};
@@ -53,10 +53,7 @@ impl Replica {
 
     /// How far the segments are synced; `None` when the replica is out of service.
     pub fn synced_end(&self) -> Option<LogPosition> {
-        match &self.state {
-            State::Up(core) => Some(core.synced.1),
-            _ => None,
-        }
+        self.core().map(|core| core.synced.1)
     }
 
     /// The journal records that note how far the log is synced and Raft has come, if that changed since the last call.
@@ -221,7 +218,7 @@ impl Core {
         if self.marked != Some(mark) {
             self.marked = Some(mark);
             self.mark_index = index;
-            records.push(Record::SyncedMark(synced_mark(index, end)));
+            records.push(Record::SyncedMark(end.synced_mark(index)));
             records.push(self.checkpoint_record(self.applied));
         }
         records
@@ -242,7 +239,7 @@ impl Core {
         }
         let (index, start) = self.node.store().start_of(to.segment_base);
         self.journal
-            .append(&[(self.group, Record::SyncedMark(synced_mark(index, start)))])?;
+            .append(&[(self.group, Record::SyncedMark(start.synced_mark(index)))])?;
         self.journal.sync()?;
         self.mark_index = index;
         self.marked = None;
@@ -274,14 +271,5 @@ impl Core {
             commit: raft_log.committed.min(raft_log.persisted),
             applied: self.applied,
         }))
-    }
-}
-
-fn synced_mark(index: u64, end: LogPosition) -> SyncedMark {
-    SyncedMark {
-        segment_base: end.segment_base,
-        position: end.position,
-        next_offset: end.offset,
-        last_index: index,
     }
 }

@@ -20,13 +20,10 @@ pub struct Follower {
 impl Replica {
     /// The other members; none where this replica does not lead.
     pub fn followers(&self) -> Vec<Follower> {
-        let State::Up(core) = &self.state else {
+        let Some(core) = self.core().filter(|core| core.node.raft.state == StateRole::Leader) else {
             return Vec::new();
         };
         let raft = &core.node.raft;
-        if raft.state != StateRole::Leader {
-            return Vec::new();
-        }
         let followers = raft.prs().iter().filter(|(member, _)| **member != raft.id);
         let told = followers.map(|(&member, known)| Follower {
             member,
@@ -38,10 +35,7 @@ impl Replica {
 
     /// Raft's index of the last entry that is known to be committed.
     pub fn committed_index(&self) -> u64 {
-        match &self.state {
-            State::Up(core) => core.node.raft.raft_log.committed,
-            _ => 0,
-        }
+        self.core().map_or(0, |core| core.node.raft.raft_log.committed)
     }
 
     /// How many committed entries each other member lacks, as far as the leader has heard; none where this replica does not lead.
@@ -53,13 +47,10 @@ impl Replica {
     /// Where the logs of all members end, this one's included, as far as the leader has heard; −1 where that cannot be read. None
     /// where this replica does not lead.
     pub fn ends(&self) -> Vec<(u64, i64)> {
-        let State::Up(core) = &self.state else {
+        let Some(core) = self.core().filter(|core| core.node.raft.state == StateRole::Leader) else {
             return Vec::new();
         };
         let (raft, raft_log) = (&core.node.raft, core.node.store());
-        if raft.state != StateRole::Leader {
-            return Vec::new();
-        }
         let end_of = |matched| raft_log.end_of(matched).map_or(-1, |end| end.offset);
         let members = raft.prs().iter();
         members

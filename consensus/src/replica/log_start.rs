@@ -36,9 +36,7 @@ impl LogStart {
             ..LogStart::default()
         }
     }
-}
 
-impl LogStart {
     /// Where the log is to begin, by what is committed.
     pub(super) fn wanted(&self) -> i64 {
         self.wanted
@@ -76,10 +74,7 @@ impl Replica {
 
     /// Where the log is to begin, by what is committed; 0 where nobody has said that.
     pub fn wanted_start(&self) -> i64 {
-        match &self.state {
-            State::Up(core) => core.log_start.wanted,
-            _ => 0,
-        }
+        self.core().map_or(0, |core| core.log_start.wanted)
     }
 }
 

@@ -275,24 +275,20 @@ fn to_raft(change: &MembershipChange, members: &ConfState) -> ConfChangeV2 {
         node_id,
         ..ConfChangeSingle::default()
     };
-    let (changes, transition) = match change {
-        MembershipChange::AddLearner(id) => (
-            vec![single(ConfChangeType::AddLearnerNode, *id)],
-            ConfChangeTransition::Auto,
-        ),
-        MembershipChange::RemoveLearner(id) => (
-            vec![single(ConfChangeType::RemoveNode, *id)],
-            ConfChangeTransition::Auto,
-        ),
+    let mut transition = ConfChangeTransition::Auto;
+    let changes = match change {
+        MembershipChange::AddLearner(id) => vec![single(ConfChangeType::AddLearnerNode, *id)],
+        MembershipChange::RemoveLearner(id) => vec![single(ConfChangeType::RemoveNode, *id)],
         MembershipChange::Enter(voters) => {
             let new = voters.iter().filter(|id| !members.voters.contains(id));
             let old = members.voters.iter().filter(|id| !voters.contains(id));
             let new = new.map(|&id| single(ConfChangeType::AddNode, id));
             let old = old.map(|&id| single(ConfChangeType::RemoveNode, id));
             // Raft may forget to leave by itself after a change of leaders.
-            (new.chain(old).collect(), ConfChangeTransition::Explicit)
+            transition = ConfChangeTransition::Explicit;
+            new.chain(old).collect()
         }
-        MembershipChange::Leave => (Vec::new(), ConfChangeTransition::Auto),
+        MembershipChange::Leave => Vec::new(),
         MembershipChange::Refound(_) => unreachable!("it is refused as a proposal, and applied in steps"),
     };
     ConfChangeV2 {

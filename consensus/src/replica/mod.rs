@@ -44,7 +44,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Message};
 use raft::{Config, RawNode, StateRole};
-use storage::journal::{GroupId, GroupState, Journal, JournalPosition, Record, SyncedMark};
+use storage::journal::{GroupId, GroupState, Journal, JournalPosition, Record};
 use storage::log::{Corruption, Log, LogPosition, LogReader, Recovered, StopKind};
 
 pub use clean::Readiness;
@@ -268,12 +268,10 @@ impl Replica {
         // Before this is durable no batch may stand where a dropped entry stood, nor may the journal still say that the
         // node stopped in order.
         let barrier = open.journal.written();
-        let mark = open.state.synced_mark.unwrap_or(SyncedMark {
-            segment_base: start,
-            position: 0,
-            next_offset: start,
-            last_index: raft_log.first() - 1,
-        });
+        let mark = open
+            .state
+            .synced_mark
+            .unwrap_or(LogPosition::segment_start(start).synced_mark(raft_log.first() - 1));
         let applied = open
             .state
             .checkpoint
@@ -288,11 +286,7 @@ impl Replica {
         let applied = applied.clamp(raft_log.first() - 1, raft_log.hard_state.commit);
         raft_log.fill(applied, mark, &open.recovered.tail)?;
         let visible = if applied == mark.last_index {
-            LogPosition {
-                offset: mark.next_offset,
-                segment_base: mark.segment_base,
-                position: mark.position,
-            }
+            LogPosition::from(mark)
         } else {
             raft_log.end_of(applied)?
         };
@@ -539,6 +533,14 @@ impl Replica {
     fn end(&mut self, state: State) {
         self.leadership.withdraw();
         self.state = state;
+    }
+
+    /// The Raft state, unless the replica is out of service.
+    fn core(&self) -> Option<&Core> {
+        match &self.state {
+            State::Up(core) => Some(core),
+            _ => None,
+        }
     }
 
     /// Runs one step, once what earlier appends left for Raft is carried out.

@@ -8,7 +8,7 @@ use raft::ReadState;
 use raft::eraftpb::{Entry, Message, MessageType};
 use storage::planted::{Bug, is_planted};
 
-use super::{Core, Replica, State};
+use super::{Replica, State};
 use crate::error::ReplicaError;
 
 /// Bytes of what a round is known by: whose it is, and its number.
@@ -70,7 +70,7 @@ impl Replica {
             let context = core.reading.context(round);
             if is_planted(Bug::ReadWithoutMajority) && core.leadership.established_epoch().is_some() {
                 let index = core.applied;
-                core.note_read(vec![ReadState {
+                core.reading.note(vec![ReadState {
                     index,
                     request_ctx: context,
                 }]);
@@ -84,10 +84,7 @@ impl Replica {
     /// The last round that is over: all is applied here that was committed anywhere when it began.
     pub fn take_read(&mut self) -> Option<u64> {
         match &mut self.state {
-            State::Up(core) => {
-                let applied = core.applied;
-                core.reading.take(applied)
-            }
+            State::Up(core) => core.reading.take(core.applied),
             _ => None,
         }
     }
@@ -95,14 +92,6 @@ impl Replica {
     /// Whether this replica leads, nobody else has a say in that, and all is applied that was committed before.
     pub fn leads_alone(&self) -> bool {
         self.is_alone() && self.leadership.established_epoch().is_some()
-    }
-}
-
-impl Core {
-    pub(super) fn note_read(&mut self, states: Vec<ReadState>) {
-        if !states.is_empty() {
-            self.reading.note(states);
-        }
     }
 }
 

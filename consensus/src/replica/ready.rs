@@ -38,7 +38,7 @@ impl Core {
             self.publish_leadership();
         }
         let number = ready.number();
-        self.note_read(ready.take_read_states());
+        self.reading.note(ready.take_read_states());
         let mut records = Vec::new();
         if ready.ss().is_some_and(|state| state.raft_state != StateRole::Leader) {
             self.uncommitted_bytes = 0;
@@ -46,13 +46,8 @@ impl Core {
         if let Some(state) = ready.hs() {
             let known = &self.node.store().hard_state;
             if state.term != known.term || state.vote != known.vote {
-                records.push((
-                    self.group,
-                    Record::HardState(HardState {
-                        term: state.term,
-                        vote: state.vote,
-                    }),
-                ));
+                let (term, vote) = (state.term, state.vote);
+                records.push((self.group, Record::HardState(HardState { term, vote })));
             }
             self.raft_log().hard_state = state.clone();
         }
@@ -275,10 +270,8 @@ impl Core {
 
     /// The high watermark is about to move to `end`, which is what acks=all and consumers go by.
     fn check_synced(&self, end: i64) {
-        let (synced, mark) = (
-            self.durable.1.offset,
-            self.node.store().log.reader().high_watermark().offset,
-        );
+        let synced = self.durable.1.offset;
+        let mark = self.node.store().log.reader().high_watermark().offset;
         let is_held = end <= synced.max(mark).max(self.vouched) || self.durability == Durability::Written;
         assert!(
             is_held || is_planted(Bug::WatermarkAboveSyncedEnd),

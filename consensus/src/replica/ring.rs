@@ -46,10 +46,7 @@ impl Replica {
 
     /// How far the log survives a power cut, in its segments or in the ring; `None` when the replica is out of service.
     pub fn durable_end(&self) -> Option<LogPosition> {
-        match &self.state {
-            State::Up(core) => Some(core.durable.1),
-            _ => None,
-        }
+        self.core().map(|core| core.durable.1)
     }
 }
 

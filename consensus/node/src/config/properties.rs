@@ -21,6 +21,7 @@ pub enum BrokerName {
     OfPlugin(Reason),
 }
 
+#[derive(Default)]
 struct Table {
     broker: BTreeMap<&'static str, Property>,
     topic: BTreeMap<&'static str, Property>,
@@ -29,12 +30,7 @@ struct Table {
 }
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| {
-    let mut table = Table {
-        broker: BTreeMap::new(),
-        topic: BTreeMap::new(),
-        group: BTreeMap::new(),
-        client_metrics: BTreeMap::new(),
-    };
+    let mut table = Table::default();
     for row in include_str!("properties.tsv")
         .lines()
         .filter(|row| !row.starts_with('#'))

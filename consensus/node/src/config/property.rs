@@ -298,21 +298,13 @@ impl Check {
         let words = |rest: &'static str| rest.split(' ').collect::<Vec<_>>();
         if let Some((word, rest)) = text.split_once(' ') {
             return match word {
-                "one-of" => Some(Check::OneOf {
+                "one-of" | "one-of-any-case" => Some(Check::OneOf {
                     allowed: words(rest),
-                    any_case: false,
+                    any_case: word == "one-of-any-case",
                 }),
-                "one-of-any-case" => Some(Check::OneOf {
+                "any-of" | "any-of!" => Some(Check::AnyOf {
                     allowed: words(rest),
-                    any_case: true,
-                }),
-                "any-of" => Some(Check::AnyOf {
-                    allowed: words(rest),
-                    may_be_empty: true,
-                }),
-                "any-of!" => Some(Check::AnyOf {
-                    allowed: words(rest),
-                    may_be_empty: false,
+                    may_be_empty: word == "any-of",
                 }),
                 _ => None,
             };

@@ -291,29 +291,24 @@ pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigEr
 
 /// Checks the values of a topic against each other.
 pub fn check_together(config: &TopicConfig, origin: &Origin) -> Result<(), ConfigError> {
+    let conflict = |problem: &str| {
+        let (origin, problem) = (origin.clone(), problem.to_owned());
+        Err(ConfigError::Conflict { origin, problem })
+    };
     let (least, most) = (config.min_compaction_lag_ms, config.max_compaction_lag_ms);
     if least > most {
         let problem = format!("min.compaction.lag.ms ({least}) must not exceed max.compaction.lag.ms ({most})");
-        return Err(ConfigError::Conflict {
-            origin: origin.clone(),
-            problem,
-        });
+        return conflict(&problem);
     }
     if config.kv_enable && (!config.cleanup_policy.compact || config.cleanup_policy.delete) {
         let problem = "a table (kv.enable=true) must be compacted: also set cleanup.policy=compact";
-        return Err(ConfigError::Conflict {
-            origin: origin.clone(),
-            problem: problem.to_owned(),
-        });
+        return conflict(problem);
     }
     if config.weir_schema_registry
         && (!config.cleanup_policy.compact || config.cleanup_policy.delete || config.kv_enable)
     {
         let problem = "the schema registry topic (weir.schema.registry=true) requires cleanup.policy=compact and cannot be a table";
-        return Err(ConfigError::Conflict {
-            origin: origin.clone(),
-            problem: problem.to_owned(),
-        });
+        return conflict(problem);
     }
     Ok(())
 }

@@ -110,16 +110,13 @@ fn all_elements(text: &str) -> Vec<String> {
 }
 
 fn parse_list(text: &str) -> Result<Vec<String>, InvalidValue> {
-    let mut values: Vec<String> = Vec::new();
-    if text.is_empty() {
-        return Ok(values);
-    }
-    for element in text.split(',').map(str::trim) {
+    let mut values = Vec::new();
+    for element in all_elements(text) {
         if element.is_empty() {
             return Err(InvalidValue::EmptyElement);
         }
-        if !values.iter().any(|value| value == element) {
-            values.push(element.to_owned());
+        if !values.contains(&element) {
+            values.push(element);
         }
     }
     Ok(values)
@@ -129,42 +126,21 @@ impl Check {
     fn verify(&self, value: &Value) -> Result<(), InvalidValue> {
         match (self, value) {
             (Check::Any, _) | (_, Value::Null) => Ok(()),
+            (Check::Range { exception, .. }, Value::Int(number)) if Some(*number) == *exception => Ok(()),
             (Check::Range { exception, least, most }, Value::Int(number)) => {
-                if Some(*number) == *exception {
-                    Ok(())
-                } else {
-                    within(*number as f64, *least, *most, *exception)
-                }
+                within(*number as f64, *least, *most, *exception)
             }
             (Check::Range { least, most, .. }, Value::Double(number)) => within(*number, *least, *most, None),
             (Check::OneOf { allowed, any_case }, Value::Text(text)) => {
-                let same = |word: &&str| {
-                    if *any_case {
-                        word.eq_ignore_ascii_case(text)
-                    } else {
-                        word == text
-                    }
-                };
-                if allowed.iter().any(same) {
-                    Ok(())
-                } else {
-                    Err(not_one_of(allowed))
-                }
+                let same = |word: &&str| word == text || (*any_case && word.eq_ignore_ascii_case(text));
+                one_of(allowed.iter().any(same), allowed)
             }
-            (Check::AnyOf { may_be_empty, .. }, Value::List(list)) if list.is_empty() => {
-                if *may_be_empty {
-                    Ok(())
-                } else {
-                    Err(InvalidValue::Empty)
-                }
+            (Check::AnyOf { may_be_empty, .. }, Value::List(list)) if list.is_empty() && !may_be_empty => {
+                Err(InvalidValue::Empty)
             }
             (Check::AnyOf { allowed, .. }, Value::List(list)) => {
                 let known = |element: &String| allowed.contains(&element.as_str());
-                if list.iter().all(known) {
-                    Ok(())
-                } else {
-                    Err(not_one_of(allowed))
-                }
+                one_of(list.iter().all(known), allowed)
             }
             (Check::NonEmpty, Value::Text(text)) if text.is_empty() => Err(InvalidValue::Empty),
             (Check::NonEmpty, Value::List(list)) if list.is_empty() => Err(InvalidValue::Empty),
@@ -180,11 +156,7 @@ impl Check {
                 let known = text == "earliest"
                     || text == "latest"
                     || text.strip_prefix("by_duration:").is_some_and(is_duration);
-                if known {
-                    Ok(())
-                } else {
-                    Err(not_one_of(&["earliest", "latest", "by_duration:PnDTnHnMn.nS"]))
-                }
+                one_of(known, &["earliest", "latest", "by_duration:PnDTnHnMn.nS"])
             }
             // A check that does not fit its property's type; a test shows that the table has none.
             (_, _) => Ok(()),
@@ -201,10 +173,10 @@ fn within(number: f64, least: f64, most: f64, exception: Option<i64>) -> Result<
     }
 }
 
-fn not_one_of(allowed: &[&str]) -> InvalidValue {
-    InvalidValue::NotOneOf {
+fn one_of(is_allowed: bool, allowed: &[&str]) -> Result<(), InvalidValue> {
+    is_allowed.then_some(()).ok_or_else(|| InvalidValue::NotOneOf {
         allowed: allowed.join(", "),
-    }
+    })
 }
 
 fn each(list: &[String], expected: &'static str, fits: fn(&str) -> bool) -> Result<(), InvalidValue> {

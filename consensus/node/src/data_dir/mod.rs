@@ -314,12 +314,8 @@ pub fn note_encryption(disk: &dyn Disk, dir: &Path, is_encrypted: bool) -> Resul
 /// The format that the directory says it has; version 0 where it says none.
 fn format_of(disk: &dyn Disk, dir: &Path) -> Result<Format, DataDirError> {
     let path = dir.join(META);
-    let content = match read_file(disk, &path) {
-        Ok(content) => content,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Format::default()),
-        Err(source) => return Err(DataDirError::Io { path, source }),
-    };
-    let text = String::from_utf8_lossy(&content);
+    let text = roster::text_of(disk, &path).map_err(|source| DataDirError::Io { path, source })?;
+    let text = text.unwrap_or_default();
     let format = text
         .lines()
         .find_map(|line| line.strip_prefix("format=")?.trim().parse().ok());
@@ -347,11 +343,7 @@ fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), DataDirE
     if text == UNFINISHED {
         return Err(DataDirError::Unfinished(dir.to_path_buf()));
     }
-    let value = |key: &str| {
-        text.lines()
-            .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
-            .map(str::trim)
-    };
+    let value = |key: &str| roster::value_of(text, key).map(str::trim);
     let unreadable = || DataDirError::Unreadable(path.to_path_buf());
     let found: u32 = value("format")
         .and_then(|value| value.parse().ok())

@@ -52,10 +52,7 @@ pub(crate) fn name_aside(dir: &Path, topic_id: Uuid, suffix: &str) -> PathBuf {
 
 /// Keeps a log, if it is there, for the operator: the partition whose directory is `dir` was founded anew without it.
 pub(crate) fn keep_left_out(disk: &dyn Disk, log: &Path, dir: &Path, topic_id: Uuid) -> io::Result<()> {
-    if disk
-        .list(log)
-        .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-    {
+    if matches!(is_there(disk, log), Ok(false)) {
         return Ok(());
     }
     let kept = stray_name(disk, dir, topic_id);
@@ -67,10 +64,7 @@ pub(crate) fn keep_left_out(disk: &dyn Disk, log: &Path, dir: &Path, topic_id: U
 /// A free name under which a directory is kept for the operator.
 fn stray_name(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> PathBuf {
     let name = |suffix: &str| name_aside(dir, topic_id, suffix);
-    let is_free = |aside: &PathBuf| {
-        disk.list(aside)
-            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-    };
+    let is_free = |aside: &PathBuf| matches!(is_there(disk, aside), Ok(false));
     let numbered = (2..MAX_OF_A_NAME).map(|number| name(&format!(".{number}{STRAY_SUFFIX}")));
     let mut names = std::iter::once(name(STRAY_SUFFIX)).chain(numbered);
     names.find(is_free).unwrap_or_else(|| name(STRAY_SUFFIX))
@@ -139,4 +133,13 @@ pub fn is_partition_name(name: &str) -> bool {
 pub(crate) fn is_deleted_name(name: &str) -> bool {
     let parts = name.strip_suffix(DELETE_SUFFIX).and_then(|name| name.rsplit_once('.'));
     parts.is_some_and(|(partition, id)| is_partition_name(partition) && id.len() == 32 && Uuid::try_parse(id).is_ok())
+}
+
+/// Whether the directory exists.
+pub(crate) fn is_there(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    match disk.list(dir) {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
+    }
 }

@@ -553,11 +553,7 @@ impl Cleaner {
 
     fn forget_gone(&self, topics: &crate::store::partition::Topics) {
         let mut cleaner = self.work.lock();
-        let is_compacted = |id: &GroupId| {
-            let topic = topics.by_id(id.topic_id);
-            let partition = topic.and_then(|topic| topic.partitions.get(&id.partition));
-            partition.is_some_and(|partition| partition.settings().log.compact)
-        };
+        let is_compacted = |id: &GroupId| topics.partition(*id).is_some_and(|it| it.settings().log.compact);
         cleaner.left_out.retain(|id, _| is_compacted(id));
         let (count, bytes) = (
             cleaner.left_out.len() as u64,

@@ -17,6 +17,21 @@ pub struct Feature {
     pub max: i16,
 }
 
+impl Feature {
+    const fn new(name: &'static str, levels: std::ops::RangeInclusive<i16>) -> Self {
+        let (min, max) = (*levels.start(), *levels.end());
+        Feature { name, min, max }
+    }
+
+    /// The record that sets the feature to its highest level.
+    pub(crate) fn at_max(&self) -> Record {
+        Record::FeatureLevel(FeatureLevelRecord {
+            name: self.name.to_owned(),
+            feature_level: self.max,
+        })
+    }
+}
+
 /// From level 1 on groups may use the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 /// From level 1 on there are share groups (KIP-932).
@@ -32,11 +47,7 @@ pub const WEIR_VERSION: &str = "weir.version";
 
 /// Weir's own feature. A new cluster begins at its highest level. A node that is alone gets a level with the first record that needs it,
 /// and can go back to the release before until then.
-pub const WEIR: Feature = Feature {
-    name: WEIR_VERSION,
-    min: 0,
-    max: 1,
-};
+pub const WEIR: Feature = Feature::new(WEIR_VERSION, 0..=1);
 
 /// Why nothing of security can be stored where [`knows_security`] says no.
 pub const NOT_UPGRADED: &str = "users, tokens, ACLs and quotas cannot be stored while the cluster may have nodes of an earlier \
@@ -50,37 +61,14 @@ pub fn knows_security(image: &Image) -> bool {
 
 /// The record that keeps earlier releases out.
 pub fn finalize() -> Record {
-    Record::FeatureLevel(FeatureLevelRecord {
-        name: WEIR_VERSION.to_owned(),
-        feature_level: WEIR.max,
-    })
+    WEIR.at_max()
 }
 
 /// Every feature of Kafka's that this release has, ordered by name. Level 30 is Kafka's 4.3-IV0.
 pub const SUPPORTED: [Feature; 5] = [
-    Feature {
-        name: GROUP_VERSION,
-        min: 0,
-        max: 1,
-    },
-    Feature {
-        name: "metadata.version",
-        min: 30,
-        max: 30,
-    },
-    Feature {
-        name: SHARE_VERSION,
-        min: 0,
-        max: 1,
-    },
-    Feature {
-        name: STREAMS_VERSION,
-        min: 0,
-        max: 1,
-    },
-    Feature {
-        name: TRANSACTION_VERSION,
-        min: 0,
-        max: 2,
-    },
+    Feature::new(GROUP_VERSION, 0..=1),
+    Feature::new("metadata.version", 30..=30),
+    Feature::new(SHARE_VERSION, 0..=1),
+    Feature::new(STREAMS_VERSION, 0..=1),
+    Feature::new(TRANSACTION_VERSION, 0..=2),
 ];

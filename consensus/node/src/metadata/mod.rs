@@ -21,11 +21,19 @@ pub struct Decision<R> {
 }
 
 impl<R> Decision<R> {
+    pub(crate) fn new(records: Vec<Record>, response: R) -> Self {
+        Self { records, response }
+    }
+
     /// Nothing changes.
     pub fn without_records(response: R) -> Self {
-        Self {
-            records: Vec::new(),
-            response,
-        }
+        Self::new(Vec::new(), response)
+    }
+}
+
+impl FromIterator<Record> for Decision<()> {
+    fn from_iter<I: IntoIterator<Item = Record>>(records: I) -> Self {
+        let records = records.into_iter().collect();
+        Decision { records, response: () }
     }
 }

@@ -359,9 +359,6 @@ impl Commit {
 /// The node's identity, for messages.
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Meta {
-            cluster_id, node_id, ..
-        } = &self.meta;
-        write!(f, "Node({node_id} of {cluster_id})")
+        write!(f, "Node({} of {})", self.meta.node_id, self.meta.cluster_id)
     }
 }

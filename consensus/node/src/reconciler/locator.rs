@@ -84,10 +84,7 @@ impl Locator<'_> {
             let is_elsewhere = !partition.replicas.contains(&self.node_id);
             return is_elsewhere.then_some(Some(recorded).filter(|leader| leader.node_id >= 0));
         };
-        let group = GroupId {
-            topic_id: topic.id,
-            partition: index,
-        };
+        let group = GroupId::new(topic.id, index);
         let known = leaders.of(group).filter(|known| known.node_id != self.node_id);
         Some(known.map(|known| Leader {
             node_id: known.node_id,

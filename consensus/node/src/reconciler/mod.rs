@@ -273,11 +273,7 @@ impl Reconciler {
         if topics.partitions().count() >= self.count_here(&image) {
             return Vec::new();
         }
-        let is_open = |id, index| {
-            topics
-                .by_id(id)
-                .is_some_and(|topic| topic.partitions.contains_key(&index))
-        };
+        let is_open = |id, index| topics.partition(GroupId::new(id, index)).is_some();
         let missing = self
             .held_here(&image)
             .filter(|(topic, index, _)| !is_open(topic.id, *index));
@@ -470,11 +466,8 @@ impl Reconciler {
         let mut replaced = Vec::new();
         let now = self.context.clock.monotonic_ms();
         for (topic, index, in_image) in self.held_here(image) {
-            let id = GroupId {
-                topic_id: topic.id,
-                partition: index,
-            };
-            let known = local.by_id(topic.id).and_then(|topic| topic.partitions.get(&index));
+            let id = GroupId::new(topic.id, index);
+            let known = local.partition(id);
             let is_open = known.is_some_and(|known| !known.is_stand_in() || known.to_be_reopened().is_none());
             let is_open = is_open && !known.is_some_and(|known| known.has_left());
             if is_open || !self.tries.lock().may_open(id, now) {
@@ -569,10 +562,7 @@ impl Reconciler {
         image: &Image,
         placer: Option<&mut Placer<'_>>,
     ) -> OpenPartition<'a> {
-        let id = GroupId {
-            topic_id: topic.id,
-            partition: index,
-        };
+        let id = GroupId::new(topic.id, index);
         let state = self.context.journal.group(id).unwrap_or_default();
         let dir = match placer {
             Some(placer) => placer.dir_of(&topic.name, id, &state),

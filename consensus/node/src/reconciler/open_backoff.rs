@@ -98,10 +98,7 @@ impl OpenBackoff {
 mod tests {
     use super::*;
 
-    const ID: GroupId = GroupId {
-        topic_id: uuid::Uuid::nil(),
-        partition: 0,
-    };
+    const ID: GroupId = GroupId::new(uuid::Uuid::nil(), 0);
 
     #[test]
     fn what_breaks_again_waits_before_it_is_opened_anew() {

@@ -56,8 +56,7 @@ impl Reconciler {
         let topics = self.hosted.topics.load_full();
         let mut left = Vec::new();
         for partition in topics.partitions() {
-            let topic = image.topic_by_id(partition.id.topic_id);
-            let Some(in_image) = topic.and_then(|topic| topic.partition(partition.id.partition)) else {
+            let Some(in_image) = image.partition(partition.id) else {
                 continue;
             };
             if !in_image.replicas.contains(&self.node_id) {
@@ -82,8 +81,7 @@ impl Reconciler {
         let (disk, dir) = (&*partition.dir().disk, partition.reader().files().dir.clone());
         // The start that finds its disk again clears up.
         let is_there = !partition.dir().is_offline();
-        let topic = image.topic_by_id(partition.id.topic_id);
-        let in_image = topic.and_then(|topic| topic.partition(partition.id.partition));
+        let in_image = image.partition(partition.id);
         let is_elsewhere = in_image.is_some_and(|known| !known.replicas.contains(&self.node_id));
         assert!(
             is_elsewhere || self.metadata.deleted.lock().contains(&partition.id.topic_id),

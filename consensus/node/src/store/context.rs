@@ -13,7 +13,6 @@ use crate::base::clock::Clock;
 use crate::base::log_limiter::LogLimiter;
 use crate::metadata::lease::MetadataLease;
 use crate::store::dirs::Dirs;
-use crate::store::ring::marker::MetaLock;
 
 /// The disk, clock and journal of a node.
 pub(crate) struct NodeContext {
@@ -26,7 +25,8 @@ pub(crate) struct NodeContext {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) journal: Arc<Journal>,
     pub(crate) lease: MetadataLease,
-    pub(crate) meta_lock: MetaLock,
+    /// Lets one thread at a time write `weir.meta`.
+    pub(crate) meta_lock: Mutex<()>,
     /// What was logged of things that go wrong again and again.
     pub(crate) repeats: Mutex<LogLimiter>,
 }

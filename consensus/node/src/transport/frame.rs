@@ -312,10 +312,7 @@ mod tests {
     #[test]
     fn what_is_told_is_read_as_it_was_written() {
         let led = |partition, in_sync: &[i32]| LeaderReport {
-            group: GroupId {
-                topic_id: Uuid::from_u128(7),
-                partition,
-            },
+            group: GroupId::new(Uuid::from_u128(7), partition),
             epoch: 3,
             in_sync: in_sync.into(),
             indispensable: [2].into(),

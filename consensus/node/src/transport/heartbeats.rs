@@ -20,10 +20,7 @@ use super::Peers;
 use super::frame::{get_group, put_group};
 
 /// No topic has this id, and no partition this index.
-pub(crate) const COALESCED: GroupId = GroupId {
-    topic_id: Uuid::nil(),
-    partition: -1,
-};
+pub(crate) const COALESCED: GroupId = GroupId::new(Uuid::nil(), -1);
 /// Bytes of one heartbeat.
 const LEN: usize = 16 + 4 + 4 * 8 + 1;
 /// Heartbeats in one frame.
@@ -46,11 +43,8 @@ impl Heartbeats {
 
     /// They leave with the next [`Peers::dispatch`].
     pub(crate) fn post(self, peers: &Peers) {
-        let outboxes = peers.outboxes.load();
         for (node_id, message) in self.into_messages() {
-            if let Some(outbox) = outboxes.get(&node_id) {
-                outbox.push_heartbeats(message);
-            }
+            peers.with_outbox(node_id, |outbox| outbox.push_heartbeats(message));
         }
     }
 
@@ -94,10 +88,7 @@ mod tests {
     #[test]
     fn heartbeats_arrive_in_order_in_bounded_frames() {
         let heartbeat = |index: usize| {
-            let group = GroupId {
-                topic_id: Uuid::from_u128(7),
-                partition: index as i32,
-            };
+            let group = GroupId::new(Uuid::from_u128(7), index as i32);
             let heartbeat = Heartbeat {
                 from: 1,
                 to: 5 << 32 | 2,

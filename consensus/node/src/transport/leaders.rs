@@ -35,21 +35,16 @@ impl Leaders {
     /// A node leads these. The highest epoch counts.
     pub(crate) fn told(&self, node_id: i32, led: Vec<LeaderReport>) {
         let mut known = self.known.write();
-        for LeaderReport {
-            group,
-            epoch,
-            in_sync,
-            indispensable,
-        } in led
-        {
+        for report in led {
+            let (group, epoch) = (report.group, report.epoch);
             if known.get(&group).is_some_and(|known| known.epoch > epoch) {
                 continue;
             }
             let leader = KnownLeader {
                 node_id,
                 epoch,
-                in_sync,
-                indispensable,
+                in_sync: report.in_sync,
+                indispensable: report.indispensable,
             };
             if known.insert(group, leader).is_some_and(|before| before.epoch < epoch) {
                 self.elections.fetch_add(1, Ordering::Relaxed);
@@ -136,10 +131,7 @@ mod tests {
     #[test]
     fn the_highest_epoch_counts() {
         let leaders = Leaders::default();
-        let group = GroupId {
-            topic_id: Uuid::from_u128(7),
-            partition: 0,
-        };
+        let group = GroupId::new(Uuid::from_u128(7), 0);
         let led = |epoch| {
             vec![LeaderReport {
                 group,

@@ -100,7 +100,7 @@ impl Manifest {
         let (end, index, term, start_offset) = (bytes.get_i64(), bytes.get_u64(), bytes.get_u64(), bytes.get_i64());
         let (members_index, producers_from) = (bytes.get_u64(), bytes.get_i64());
         let (members, producers) = (part(&mut bytes)?, part(&mut bytes)?);
-        let count = (bytes.len() >= 4).then(|| bytes.get_u32() as usize)?;
+        let count = bytes.try_get_u32().ok()? as usize;
         if bytes.len() / 16 < count {
             return None;
         }
@@ -142,7 +142,7 @@ fn outline(bytes: &mut Bytes) -> Option<Outline> {
 }
 
 fn part(bytes: &mut Bytes) -> Option<Bytes> {
-    let len = (bytes.len() >= 4).then(|| bytes.get_u32() as usize)?;
+    let len = bytes.try_get_u32().ok()? as usize;
     (bytes.len() >= len).then(|| bytes.split_to(len))
 }
 

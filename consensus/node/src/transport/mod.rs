@@ -18,6 +18,7 @@ use consensus::{Outbound, node_of};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
+pub(crate) use frame::OutboundFrame;
 pub use frame::{Frame, LENGTH, LeaderReport, MAX_FRAME, OfflineReplica};
 pub use leaders::{KnownLeader, Leaders};
 pub use manifest::Manifest;
@@ -81,6 +82,13 @@ impl Peers {
     pub(crate) fn each(&self, mut act: impl FnMut(i32, &Outbox)) {
         let outboxes = self.outboxes.load();
         outboxes.iter().for_each(|(node_id, outbox)| act(*node_id, outbox));
+    }
+
+    /// Calls `act` with the node's outbox, if the node is connected.
+    pub(crate) fn with_outbox(&self, node_id: i32, act: impl FnOnce(&Outbox)) {
+        if let Some(outbox) = self.outboxes.load().get(&node_id) {
+            act(outbox);
+        }
     }
 
     /// The nodes that are connected.

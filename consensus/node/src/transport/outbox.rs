@@ -15,8 +15,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use storage::journal::GroupId;
 use storage::log::Slice;
 
-use super::OfflineReplica;
-use super::frame::{LeaderReport, OutboundFrame};
+use super::frame::OutboundFrame;
 
 /// Appends that may wait.
 const MAX_WAITING: usize = 4_096;
@@ -143,35 +142,7 @@ impl Outbox {
         self.needs_dispatch.store(true, Ordering::SeqCst);
     }
 
-    pub(crate) fn push_alive(&self, applied: i64) {
-        self.push(OutboundFrame::Alive(applied));
-    }
-
-    pub(crate) fn push_leads(&self, led: Vec<LeaderReport>) {
-        self.push(OutboundFrame::Leads(led));
-    }
-
-    pub(crate) fn push_settled(&self, group: GroupId, partition_epoch: i32) {
-        self.push(OutboundFrame::Settled(group, partition_epoch));
-    }
-
-    pub(crate) fn push_lacking(&self, group: GroupId) {
-        self.push(OutboundFrame::Lacking(group));
-    }
-
-    pub(crate) fn push_leader_transfer(&self, group: GroupId, to: i32) {
-        self.push(OutboundFrame::HandOver(group, to));
-    }
-
-    pub(crate) fn push_offline(&self, stranded: Vec<OfflineReplica>) {
-        self.push(OutboundFrame::Stranded(stranded));
-    }
-
-    pub(crate) fn push_full(&self) {
-        self.push(OutboundFrame::Full);
-    }
-
-    fn push(&self, post: OutboundFrame) {
+    pub(crate) fn push(&self, post: OutboundFrame) {
         let mut queue = self.queue.lock();
         if !queue.is_closed {
             queue.quick.push_back(post);

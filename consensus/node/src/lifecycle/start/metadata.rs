@@ -45,10 +45,7 @@ impl OpenMetadata {
         settings: PartitionSettings,
         stop: StopKind,
     ) -> OpenPartition<'a> {
-        let id = GroupId {
-            topic_id: METADATA_TOPIC_ID,
-            partition: 0,
-        };
+        let id = GroupId::new(METADATA_TOPIC_ID, 0);
         let alone = member_of(meta.node_id, FOUNDER);
         let (member, first) = meta.place.map_or((alone, alone), |place| (place.own, place.first));
         OpenPartition {

@@ -27,7 +27,7 @@ use crate::data_dir::WITH_TRANSACTIONS;
 use crate::metadata::Decision;
 use crate::metadata::features::SUPPORTED;
 use crate::metadata::image::{Overrides, Partition, ResourceType};
-use crate::metadata::record::{ConfigRecord, FeatureLevelRecord, Record, TopicRecord};
+use crate::metadata::record::{Record, TopicRecord};
 use crate::node::Node;
 use crate::reconciler::metadata_log::MetadataError;
 use crate::store::partition::finish_install;
@@ -127,12 +127,7 @@ impl Seed {
             .metadata
             .keep_out_before(WITH_TRANSACTIONS, &seed.node.context);
         raised.map_err(StartError::from)?;
-        let features = SUPPORTED.iter().map(|feature| {
-            Record::FeatureLevel(FeatureLevelRecord {
-                name: feature.name.to_owned(),
-                feature_level: feature.max,
-            })
-        });
+        let features = SUPPORTED.iter().map(|feature| feature.at_max());
         seed.commit(features.collect())?;
         Ok(seed)
     }
@@ -183,14 +178,10 @@ impl Seed {
             name: topic.name.clone(),
             topic_id: topic.id,
         });
-        let settings = topic.settings.iter().map(|(name, value)| {
-            Record::Config(ConfigRecord {
-                resource_type: ResourceType::Topic.code(),
-                resource_name: topic.name.clone(),
-                name: name.clone(),
-                value: Some(value.clone()),
-            })
-        });
+        let settings = topic
+            .settings
+            .iter()
+            .map(|(name, value)| Record::config(ResourceType::Topic, &topic.name, name, Some(value)));
         let here = [self.node.meta.node_id];
         let partition = Partition::created(&here, &here);
         let partitions = (0..topic.partitions).map(|index| Record::Partition(partition.record(topic.id, index)));

@@ -35,10 +35,7 @@ pub(super) fn remove(
         image.topics().flat_map(of_topic)
     };
     let is_here = |topic: &Topic, index: usize| topic.partitions[index].replicas.contains(&node_id);
-    let group_of = |topic_id, index: usize| GroupId {
-        topic_id,
-        partition: index as i32,
-    };
+    let group_of = |topic_id, index: usize| GroupId::new(topic_id, index as i32);
     let expected: BTreeMap<String, GroupId> = partitions()
         .filter(|(topic, index)| is_here(topic, *index))
         .map(|(topic, index)| (format!("{}-{index}", topic.name), group_of(topic.id, index)))
@@ -104,8 +101,7 @@ pub(super) fn remove(
         .keys()
         .filter(|group| group.topic_id != METADATA_TOPIC_ID && !incomplete.contains(*group))
         .filter(|group| {
-            let topic = image.topic_by_id(group.topic_id);
-            let known = topic.and_then(|topic| topic.partition(group.partition));
+            let known = image.partition(**group);
             deleted.contains(&group.topic_id) || known.is_some_and(|known| !known.replicas.contains(&node_id))
         })
         .map(|&group: &GroupId| (group, Record::GroupRemoved))

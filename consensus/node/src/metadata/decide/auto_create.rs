@@ -61,10 +61,7 @@ pub fn auto_create_topics<'n>(
             result,
         });
     }
-    Decision {
-        records,
-        response: topics,
-    }
+    Decision::new(records, topics)
 }
 
 fn topic(context: &Context<'_>, name: &str) -> NewTopic {

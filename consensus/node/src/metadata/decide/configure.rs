@@ -4,7 +4,7 @@ use super::assignment::check_together;
 use super::{ConfigBudget, Context, Refusal, RefusalKind, says_table};
 use crate::metadata::features::{WEIR_VERSION, finalize, knows_security};
 use crate::metadata::image::{Overrides, ResourceType};
-use crate::metadata::record::{ConfigRecord, MAX_STRING_LEN, ProducerIdsRecord, Record};
+use crate::metadata::record::{MAX_STRING_LEN, ProducerIdsRecord, Record};
 
 /// At least so many producer ids are passed over when a link is made.
 pub const SKIPPED_PRODUCER_IDS: i64 = 1 << 40;
@@ -36,14 +36,7 @@ pub fn configure<'a>(
 
     let changed = properties.filter(|property| overrides.get(*property) != current.get(*property));
     Ok(changed
-        .map(|property| {
-            Record::Config(ConfigRecord {
-                resource_type: kind.code(),
-                resource_name: name.to_owned(),
-                name: property.to_owned(),
-                value: overrides.get(property).cloned(),
-            })
-        })
+        .map(|property| Record::config(kind, name, property, overrides.get(property)))
         .chain(level)
         .chain(far_ids)
         .collect())

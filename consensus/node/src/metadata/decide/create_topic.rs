@@ -8,7 +8,7 @@ use super::assignment::{check_room, check_together, manual, place, together};
 use super::configure::level_for;
 use super::{ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TopicIds, says_table};
 use crate::metadata::image::{Overrides, Partition, ResourceType};
-use crate::metadata::record::{ConfigRecord, Record, TopicRecord};
+use crate::metadata::record::{Record, TopicRecord};
 use crate::metadata::topic_name::{CLUSTER_METADATA_TOPIC, is_internal_topic, validate_topic_name};
 
 /// A topic that is asked for.
@@ -73,14 +73,11 @@ pub fn create_topic(
         name: name.to_owned(),
         topic_id: id,
     })];
-    records.extend(overrides.iter().map(|(property, value)| {
-        Record::Config(ConfigRecord {
-            resource_type: ResourceType::Topic.code(),
-            resource_name: name.to_owned(),
-            name: property.clone(),
-            value: Some(value.clone()),
-        })
-    }));
+    records.extend(
+        overrides
+            .iter()
+            .map(|(property, value)| Record::config(ResourceType::Topic, name, property, Some(value))),
+    );
     let indexed = partitions.iter().zip(0i32..);
     records.extend(indexed.map(|(partition, index)| Record::Partition(partition.record(id, index))));
     records.extend(level);

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use crate::metadata::Decision;
 use crate::metadata::image::{Broker, CORDONED, Image, ResourceType};
-use crate::metadata::record::{ConfigRecord, Directory, Record, UnregisterBrokerRecord};
+use crate::metadata::record::{Directory, Record, UnregisterBrokerRecord};
 
 /// What becomes of a node that is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,30 +20,19 @@ pub enum GivenUp {
 /// Gives a node's data directory up: nobody takes its word any more. A node that holds nothing leaves the cluster.
 pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
     let Some(known) = image.broker(node_id) else {
-        return Decision {
-            records: Vec::new(),
-            response: GivenUp::Unknown,
-        };
+        return Decision::without_records(GivenUp::Unknown);
     };
     // The next node of this id is to take replicas again.
-    let uncordoned = image.is_cordoned(node_id).then(|| {
-        Record::Config(ConfigRecord {
-            resource_type: ResourceType::Broker.code(),
-            resource_name: node_id.to_string(),
-            name: CORDONED.to_owned(),
-            value: None,
-        })
-    });
+    let uncordoned = image
+        .is_cordoned(node_id)
+        .then(|| Record::config(ResourceType::Broker, &node_id.to_string(), CORDONED, None));
     let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
     if !partitions.any(|partition| partition.replicas.contains(&node_id)) {
         let left = Record::UnregisterBroker(UnregisterBrokerRecord {
             broker_id: node_id,
             broker_epoch: known.epoch,
         });
-        return Decision {
-            records: [left].into_iter().chain(uncordoned).collect(),
-            response: GivenUp::Left,
-        };
+        return Decision::new([left].into_iter().chain(uncordoned).collect(), GivenUp::Left);
     }
     let is_new = !known.directory.is_some_and(|known| known.is_given_up());
     let waiting = is_new.then(|| Broker {
@@ -55,10 +44,10 @@ pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
         }),
         ..known.clone()
     });
-    Decision {
-        records: waiting.iter().map(Broker::record).chain(uncordoned).collect(),
-        response: GivenUp::ToBeReplaced,
-    }
+    Decision::new(
+        waiting.iter().map(Broker::record).chain(uncordoned).collect(),
+        GivenUp::ToBeReplaced,
+    )
 }
 
 #[cfg(test)]
@@ -87,10 +76,7 @@ mod tests {
             topic_id,
         });
         let partition = Partition::created(&[3, 1], &[3, 1]).record(topic_id, 0);
-        let made = Decision {
-            records: vec![topic, Record::Partition(partition)],
-            response: (),
-        };
+        let made = Decision::new(vec![topic, Record::Partition(partition)], ());
         let image = apply(&image, &made);
 
         let given_up = give_up(&image, 3);

@@ -15,10 +15,7 @@ pub fn grow_internal_topics(image: &Image, names: &[&str], replicas: i16) -> Dec
     let has_brokers = running.count() >= replicas as usize;
     let topics = names.iter().filter(|_| has_brokers);
     let topics = topics.filter_map(|name| image.topic(name));
-    Decision {
-        records: topics.flat_map(|topic| grow(image, topic, replicas)).collect(),
-        response: (),
-    }
+    topics.flat_map(|topic| grow(image, topic, replicas)).collect()
 }
 
 fn grow(image: &Image, topic: &Topic, replicas: i16) -> impl Iterator<Item = Record> {
@@ -31,10 +28,7 @@ fn grow(image: &Image, topic: &Topic, replicas: i16) -> impl Iterator<Item = Rec
         target.extend(placed.replicas.iter().filter(|id| !known.replicas.contains(id)));
         target.truncate(replicas as usize);
         target.rotate_left(index % replicas as usize);
-        let group = GroupId {
-            topic_id: topic.id,
-            partition: index as i32,
-        };
+        let group = GroupId::new(topic.id, index as i32);
         reassign(known, group, &target)
     })
 }

@@ -33,25 +33,18 @@ pub fn reassign(partition: &Partition, group: GroupId, target: &[i32]) -> Option
 
 /// The partition's leader has seen a change to its end, which was at this partition epoch: who was to go has no part any more.
 pub fn settle(image: &Image, group: GroupId, partition_epoch: i32) -> Decision<()> {
-    let topic = image.topic_by_id(group.topic_id);
-    let partition = topic.and_then(|topic| topic.partition(group.partition));
+    let partition = image.partition(group);
     let partition = partition.filter(|it| it.partition_epoch == partition_epoch && it.is_changing());
     let record = partition.map(|partition| {
         Record::PartitionChange(PartitionChangeRecord {
-            partition_id: group.partition,
-            topic_id: group.topic_id,
             isr: Some(partition.target().collect()),
-            leader: None,
             replicas: Some(partition.target().collect()),
             removing_replicas: Some(Vec::new()),
             adding_replicas: Some(Vec::new()),
-            renewal: None,
+            ..PartitionChangeRecord::unchanged(group.partition, group.topic_id)
         })
     });
-    Decision {
-        records: record.into_iter().collect(),
-        response: (),
-    }
+    record.into_iter().collect()
 }
 
 #[cfg(test)]
@@ -60,10 +53,7 @@ mod tests {
 
     use super::*;
 
-    const GROUP: GroupId = GroupId {
-        topic_id: Uuid::from_u128(7),
-        partition: 0,
-    };
+    const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
 
     fn applied(partition: &Partition, record: Option<Record>) -> Partition {
         let Some(Record::PartitionChange(change)) = record else {

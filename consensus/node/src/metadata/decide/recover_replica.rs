@@ -24,10 +24,7 @@ mod tests {
     use crate::metadata::image::Partition;
     use crate::metadata::record::TopicRecord;
 
-    const GROUP: GroupId = GroupId {
-        topic_id: Uuid::from_u128(7),
-        partition: 0,
-    };
+    const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
 
     /// A partition on the nodes 1 to 3 after a renewal that rests on node 2, with all records read back from their bytes.
     fn after(renewal: Renewal) -> Partition {

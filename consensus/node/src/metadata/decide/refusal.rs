@@ -1,7 +1,5 @@
 //! Why a change of the metadata is refused.
 
-use std::fmt;
-
 /// Of which kind a refusal is: a protocol has a code for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalKind {
@@ -28,7 +26,8 @@ pub enum RefusalKind {
 }
 
 /// Why something is refused, and what to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Refusal {
     /// Its kind.
     pub kind: RefusalKind,
@@ -58,11 +57,3 @@ impl Refusal {
         self
     }
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Refusal {}

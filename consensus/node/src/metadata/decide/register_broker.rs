@@ -6,7 +6,7 @@ use super::{Refusal, RefusalKind};
 use crate::metadata::Decision;
 use crate::metadata::features::SUPPORTED;
 use crate::metadata::image::{Broker, Image};
-use crate::metadata::record::{BrokerEndpoint, Directory, FeatureLevelRecord, Record};
+use crate::metadata::record::{BrokerEndpoint, Directory, Record};
 
 /// What a broker says of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,10 +33,7 @@ pub fn register_with_dirs(image: &Image, registration: &Registration, further_di
     let is_as_before =
         |known: &&Broker| known.endpoints == registration.endpoints && known.rack == registration.rack && !known.fenced;
     if let Some(known) = known.filter(is_as_before).filter(|it| it.further_dirs == further_dirs) {
-        return Decision {
-            records: first_features(image).collect(),
-            response: known.epoch,
-        };
+        return Decision::new(first_features(image).collect(), known.epoch);
     }
     let broker = Broker {
         id: registration.node_id,
@@ -50,19 +47,13 @@ pub fn register_with_dirs(image: &Image, registration: &Registration, further_di
     };
     let mut records = vec![broker.record()];
     records.extend(first_features(image));
-    Decision {
-        records,
-        response: broker.epoch,
-    }
+    Decision::new(records, broker.epoch)
 }
 
 /// Admits a node's data directory to the cluster, and answers by which epoch the metadata's group knows its replica. A directory
 /// that is admitted already is answered the same again. One that comes in the place of a lost one gets the replicas that were there.
 pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Directory, Refusal>> {
-    let answer = |response| Decision {
-        records: Vec::new(),
-        response,
-    };
+    let answer = Decision::without_records;
     match image.broker(node_id) {
         Some(known) if known.directory.is_some_and(|known| known.id == directory) => {
             return answer(Ok(known.directory.expect("just seen")));
@@ -93,10 +84,7 @@ pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Di
         directory: Some(directory),
         further_dirs: 0,
     };
-    Decision {
-        records: vec![broker.record()],
-        response: Ok(directory),
-    }
+    Decision::new(vec![broker.record()], Ok(directory))
 }
 
 /// Why a node with this data directory does not belong to the cluster any more; `None` where it does, as far as this image knows. One that
@@ -130,10 +118,7 @@ pub fn set_fenced(image: &Image, node_id: i32, fenced: bool) -> Decision<()> {
         fenced,
         ..known.clone()
     });
-    Decision {
-        records: fenced.iter().map(Broker::record).collect(),
-        response: (),
-    }
+    fenced.iter().map(Broker::record).collect()
 }
 
 /// The founder of a cluster of several notes its own directory, which needs no epoch.
@@ -146,20 +131,12 @@ pub fn note_founder(image: &Image, node_id: i32, directory: Uuid) -> Decision<()
         }),
         ..known.clone()
     });
-    Decision {
-        records: noted.iter().map(Broker::record).collect(),
-        response: (),
-    }
+    noted.iter().map(Broker::record).collect()
 }
 
 /// The records that give a new cluster's features their levels. Those of an older one stay until somebody raises them.
 fn first_features(image: &Image) -> impl Iterator<Item = Record> {
     let is_new = image.features().next().is_none();
     let unset = SUPPORTED.iter().filter(move |_| is_new);
-    unset.map(|feature| {
-        Record::FeatureLevel(FeatureLevelRecord {
-            name: feature.name.to_owned(),
-            feature_level: feature.max,
-        })
-    })
+    unset.map(|feature| feature.at_max())
 }

@@ -20,6 +20,7 @@ const MAX_CHUNK_LEN: usize = 128;
 type Chunk<K, V> = Vec<(K, V)>;
 
 /// See the module.
+#[derive(Clone)]
 pub(super) struct SharedMap<K, V> {
     chunks: Arc<Vec<Arc<Chunk<K, V>>>>,
     len: usize,
@@ -125,15 +126,6 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         }
         self.len -= 1;
         Some(value)
-    }
-}
-
-impl<K, V> Clone for SharedMap<K, V> {
-    fn clone(&self) -> Self {
-        Self {
-            chunks: self.chunks.clone(),
-            len: self.len,
-        }
     }
 }
 

@@ -5,7 +5,7 @@
 //! access rules, quotas.
 
 use super::Image;
-use crate::metadata::record::{ConfigRecord, FeatureLevelRecord, ProducerIdsRecord, Record};
+use crate::metadata::record::{FeatureLevelRecord, ProducerIdsRecord, Record};
 
 /// The broker in a snapshot's `ProducerIdsRecord`: whoever got the last block no longer matters.
 const NO_BROKER: i32 = -1;
@@ -25,14 +25,7 @@ impl Image {
             let overrides = resources
                 .iter()
                 .flat_map(|(resource, overrides)| overrides.iter().map(move |(name, value)| (resource, name, value)));
-            overrides.map(|(resource, name, value)| {
-                Record::Config(ConfigRecord {
-                    resource_type: kind.code(),
-                    resource_name: resource.to_string(),
-                    name: name.clone(),
-                    value: Some(value.clone()),
-                })
-            })
+            overrides.map(|(resource, name, value)| Record::config(*kind, resource, name, Some(value)))
         });
         let next_producer_id = Some(self.next_producer_id).filter(|next| *next > 0);
         let producer_ids = next_producer_id.map(|next_producer_id| {

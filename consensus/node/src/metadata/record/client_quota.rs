@@ -1,7 +1,7 @@
 //! `ClientQuotaRecord` (api key 14, version 0).
 
-use super::wire::{Reader, Writer};
-use super::{Body, RecordError};
+use super::RecordError;
+use super::wire::{Field, Reader, Writer, plain_body};
 
 /// One quota was set or removed. Values are equal where their bits are.
 #[derive(Clone, Debug)]
@@ -34,41 +34,26 @@ impl PartialEq for ClientQuotaRecord {
 
 impl Eq for ClientQuotaRecord {}
 
-impl Body for ClientQuotaRecord {
-    const API_KEY: u32 = 14;
-    const WRITE_VERSION: u32 = 0;
-    const HIGHEST_VERSION: u32 = 0;
+plain_body!(ClientQuotaRecord, api_key = 14: entity, key, value, remove);
 
+impl Field for Vec<EntityPart> {
     fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.structures(&self.entity, |out, part| {
+        out.structures(self, |out, part| {
             out.string(&part.entity_type)?;
             out.nullable_string(part.entity_name.as_deref())?;
             out.no_tagged_fields();
             Ok(())
-        })?;
-        out.string(&self.key)?;
-        out.f64(self.value);
-        out.bool(self.remove);
-        out.no_tagged_fields();
-        Ok(())
+        })
     }
 
-    fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let entity = input.structures(|input| {
+    fn read(input: &mut Reader<'_>) -> Result<Self, RecordError> {
+        input.structures(|input| {
             let part = EntityPart {
                 entity_type: input.string()?,
                 entity_name: input.nullable_string()?,
             };
             input.skip_tagged_fields()?;
             Ok(part)
-        })?;
-        let record = Self {
-            entity,
-            key: input.string()?,
-            value: input.f64()?,
-            remove: input.bool()?,
-        };
-        input.skip_tagged_fields()?;
-        Ok(record)
+        })
     }
 }

@@ -43,6 +43,7 @@ pub use producer_ids::ProducerIdsRecord;
 pub use topic::{RemoveTopicRecord, TopicRecord};
 pub use wire::MAX_STRING_LEN;
 
+use super::image::ResourceType;
 use wire::{Reader, Writer};
 
 /// The only frame version there is: its header is api key and version.
@@ -157,23 +158,19 @@ trait Body: Sized {
 /// The body of a `NoOpRecord`: no field.
 struct NoOp;
 
-impl Body for NoOp {
-    const API_KEY: u32 = 20;
-    const WRITE_VERSION: u32 = 0;
-    const HIGHEST_VERSION: u32 = 0;
-
-    fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.no_tagged_fields();
-        Ok(())
-    }
-
-    fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        input.skip_tagged_fields()?;
-        Ok(NoOp)
-    }
-}
+wire::plain_body!(NoOp, api_key = 20:);
 
 impl Record {
+    /// Sets a resource's configuration property, or removes it if `value` is `None`.
+    pub(crate) fn config(kind: ResourceType, resource: &str, name: &str, value: Option<&String>) -> Self {
+        Record::Config(ConfigRecord {
+            resource_type: kind.code(),
+            resource_name: resource.to_owned(),
+            name: name.to_owned(),
+            value: value.cloned(),
+        })
+    }
+
     /// Whether it is of users, tokens, access rules or quotas, which earlier releases cannot read.
     pub fn is_of_security(&self) -> bool {
         matches!(
@@ -212,7 +209,7 @@ impl Record {
     /// Whether it is of a link, or of a topic that one keeps. A release without `weir.version` knows of neither.
     pub fn is_of_links(&self) -> bool {
         let Record::Config(set) = self else { return false };
-        set.resource_type == super::image::ResourceType::Link.code() || set.name.starts_with("weir.link")
+        set.resource_type == ResourceType::Link.code() || set.name.starts_with("weir.link")
     }
 
     /// The value of the log record. An error means that a string is too long, which the decisions refuse beforehand.

@@ -118,7 +118,7 @@ impl Body for PartitionRecord {
 }
 
 /// A partition changed. Each field is none where it stays as it is.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct PartitionChangeRecord {
     /// Index within the topic.
     pub partition_id: i32,
@@ -144,12 +144,7 @@ impl PartitionChangeRecord {
         Self {
             partition_id,
             topic_id,
-            isr: None,
-            leader: None,
-            replicas: None,
-            removing_replicas: None,
-            adding_replicas: None,
-            renewal: None,
+            ..Self::default()
         }
     }
 }

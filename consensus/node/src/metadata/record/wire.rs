@@ -283,6 +283,8 @@ fields! {
     i16: Reader::i16, |out, value| out.i16(*value);
     i32: Reader::i32, |out, value| out.i32(*value);
     i64: Reader::i64, |out, value| out.i64(*value);
+    f64: Reader::f64, |out, value| out.f64(*value);
+    bool: Reader::bool, |out, value| out.bool(*value);
     Uuid: Reader::uuid, |out, value| out.uuid(*value);
     Vec<u8>: Reader::bytes, |out, value| out.bytes(value);
     String: Reader::string, |out, value| out.string(value)?;
@@ -293,19 +295,19 @@ fields! {
 /// Implements `Body` for a record that has only version 0 and no tagged fields. List the fields in wire order.
 macro_rules! plain_body {
     ($record:ident, api_key = $api_key:literal: $($field:ident),*) => {
-        impl super::Body for $record {
+        impl $crate::metadata::record::Body for $record {
             const API_KEY: u32 = $api_key;
             const WRITE_VERSION: u32 = 0;
             const HIGHEST_VERSION: u32 = 0;
 
-            fn write(&self, out: &mut super::Writer) -> Result<(), super::RecordError> {
-                $(super::wire::Field::write(&self.$field, out)?;)*
+            fn write(&self, out: &mut $crate::metadata::record::Writer) -> Result<(), $crate::metadata::record::RecordError> {
+                $($crate::metadata::record::wire::Field::write(&self.$field, out)?;)*
                 out.no_tagged_fields();
                 Ok(())
             }
 
-            fn read(input: &mut super::Reader<'_>, _version: u32) -> Result<Self, super::RecordError> {
-                let record = Self { $($field: super::wire::Field::read(input)?),* };
+            fn read(input: &mut $crate::metadata::record::Reader<'_>, _version: u32) -> Result<Self, $crate::metadata::record::RecordError> {
+                let record = Self { $($field: $crate::metadata::record::wire::Field::read(input)?),* };
                 input.skip_tagged_fields()?;
                 Ok(record)
             }

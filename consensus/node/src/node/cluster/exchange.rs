@@ -11,7 +11,7 @@ use crate::base::METADATA_TOPIC_ID;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::heartbeats::{self, COALESCED, Heartbeats};
-use crate::transport::{Frame, Outbox, Peers};
+use crate::transport::{Frame, OutboundFrame, Outbox, Peers};
 
 /// Whether all leaderships of this node must be reported again.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl Node {
     pub fn connect_peer(&self, node_id: i32) -> Arc<Outbox> {
         let outbox = self.peers.connect(node_id);
         // Before what it leads: the lead of a node that is not heard counts for nothing.
-        outbox.push_alive(*self.metadata.applied().borrow());
+        outbox.push(OutboundFrame::Alive(*self.metadata.applied().borrow()));
         self.full_report_due.0.store(true, Ordering::Release);
         outbox
     }
@@ -44,11 +44,7 @@ impl Node {
 
     /// What another node sent has ended: the way to it is tried anew, which tells whether the node is gone.
     pub fn doubt_peer(&self, node_id: i32) {
-        self.peers.each(|id, outbox| {
-            if id == node_id {
-                outbox.close();
-            }
-        });
+        self.peers.with_outbox(node_id, Outbox::close);
     }
 
     /// Another node has died, surely: whom it led elects another leader at once.
@@ -60,8 +56,7 @@ impl Node {
             if leader.is_none_or(|(leader, _)| leader != node_id) {
                 return;
             }
-            let known = image.topic_by_id(partition.id.topic_id);
-            let known = known.and_then(|topic| topic.partition(partition.id.partition));
+            let known = image.partition(partition.id);
             let own = self.meta.node_id;
             let place = match known {
                 Some(known) => known
@@ -114,8 +109,7 @@ impl Node {
     fn receive_heartbeats(&self, from: i32, message: &PeerMessage) {
         let (topics, mut responses) = (self.hosted.topics.load_full(), Heartbeats::default());
         for (group, heartbeat) in heartbeats::decode(message).filter(|(_, it)| node_of(it.from) == Some(from)) {
-            let topic = topics.by_id(group.topic_id);
-            if let Some(partition) = topic.and_then(|topic| topic.partitions.get(&group.partition))
+            if let Some(partition) = topics.partition(group)
                 && !partition.step_idle(heartbeat, |response| responses.push(group, response))
             {
                 partition.deliver(heartbeat.into_message(), self.context.clock.wall_ms());
@@ -171,14 +165,15 @@ impl Node {
         }
         for led in led.chunks(LED_AT_ONCE) {
             self.peers.leaders().told(self.meta.node_id, led.to_vec());
-            self.peers.each(|_, outbox| outbox.push_leads(led.to_vec()));
+            self.peers
+                .each(|_, outbox| outbox.push(OutboundFrame::Leads(led.to_vec())));
         }
     }
 
     /// Tells the others that this node lives, and how far it has applied the metadata: to be called each second.
     pub(crate) fn tell_alive(&self) {
         let applied = *self.metadata.applied().borrow();
-        self.peers.each(|_, outbox| outbox.push_alive(applied));
+        self.peers.each(|_, outbox| outbox.push(OutboundFrame::Alive(applied)));
     }
 }
 

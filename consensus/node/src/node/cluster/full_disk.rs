@@ -5,6 +5,7 @@ use consensus::{PeerMessage, Replica};
 use crate::base::METADATA_TOPIC_ID;
 use crate::node::Node;
 use crate::store::partition::Partition;
+use crate::transport::OutboundFrame;
 
 /// Followers take records until this part of the reserve is left: where all disks are full, what the leaders have taken is still
 /// committed, and deletions behind it.
@@ -31,7 +32,7 @@ impl Node {
             }
         });
         if is_refused {
-            self.peers.each(|_, outbox| outbox.push_full());
+            self.peers.each(|_, outbox| outbox.push(OutboundFrame::Full));
         }
     }
 

@@ -17,7 +17,7 @@ use storage::planted::{Bug, is_planted};
 use crate::base::log;
 use crate::node::Node;
 use crate::store::partition::Partition;
-use crate::transport::Manifest;
+use crate::transport::{Manifest, OutboundFrame};
 
 const LOG_TARGET: &str = "broker::node::peers::install";
 /// Partitions of which it is remembered that files are missing: their leaders say it again.
@@ -106,11 +106,11 @@ impl Node {
 
     /// A partition whose replica here lacks files, and the node that leads it, of those that the caller takes.
     pub fn next_install(&self, takes: impl Fn(GroupId, i32) -> bool) -> Option<(GroupId, i32)> {
-        let State {
-            lacking, pending_io, ..
-        } = &mut *self.installs.state.lock();
-        let mut taken = lacking.extract_if(.., |(_, group), (leader, _)| takes(*group, *leader));
-        let ((_, group), (leader, _)) = taken.find(|(_, (_, dir))| !pending_io.contains(dir))?;
+        let state = &mut *self.installs.state.lock();
+        let mut taken = state
+            .lacking
+            .extract_if(.., |(_, group), (leader, _)| takes(*group, *leader));
+        let ((_, group), (leader, _)) = taken.find(|(_, (_, dir))| !state.pending_io.contains(dir))?;
         Some((group, leader))
     }
 
@@ -301,11 +301,8 @@ impl Node {
             .with_replica(|replica| Ok(replica.take_lagging()))
             .unwrap_or_default();
         for node_id in lagging.into_iter().filter_map(node_of) {
-            self.peers.each(|id, outbox| {
-                if id == node_id {
-                    outbox.push_lacking(partition.id);
-                }
-            });
+            self.peers
+                .with_outbox(node_id, |outbox| outbox.push(OutboundFrame::Lacking(partition.id)));
         }
     }
 

@@ -6,6 +6,7 @@ use storage::journal::GroupId;
 
 use crate::node::Node;
 use crate::store::partition::Partition;
+use crate::transport::OutboundFrame;
 
 /// Partitions that are handed over at the same time: clients look for the new leader of each.
 const AT_ONCE: usize = 200;
@@ -40,11 +41,9 @@ impl Node {
     pub fn ask_hand_over(&self, group: GroupId, to: i32) {
         match self.peers.leaders().of(group) {
             Some(leader) if leader.node_id == self.meta.node_id => self.on_transfer_request(group, to),
-            Some(leader) => self.peers.each(|id, outbox| {
-                if id == leader.node_id {
-                    outbox.push_leader_transfer(group, to);
-                }
-            }),
+            Some(leader) => self
+                .peers
+                .with_outbox(leader.node_id, |outbox| outbox.push(OutboundFrame::HandOver(group, to))),
             None => {}
         }
     }
@@ -61,8 +60,7 @@ impl Node {
         let (image, now_ms) = (self.image(), self.context.clock.monotonic_ms());
         let topics = self.hosted.topics.load_full();
         for partition in topics.partitions().filter(|it| leads_others(it)) {
-            let topic = image.topic_by_id(partition.id.topic_id);
-            let known = topic.and_then(|topic| topic.partition(partition.id.partition));
+            let known = image.partition(partition.id);
             let Some(known) = known.filter(|known| !known.is_changing()) else {
                 continue;
             };

@@ -9,7 +9,7 @@ use storage::journal::GroupId;
 
 use crate::node::Node;
 use crate::store::fault::FaultKind;
-use crate::transport::OfflineReplica;
+use crate::transport::{OfflineReplica, OutboundFrame};
 
 /// A group that has no leader for so long is not just electing one.
 const LEADERLESS_MS: u64 = 3_000;
@@ -69,7 +69,8 @@ impl Node {
             .retain(|_, told| now_ms < told.last_ms + TOLD_MS);
         for some in self.stranded(now_ms).chunks(AT_ONCE) {
             self.on_offline_report(self.meta.node_id, some.to_vec());
-            self.peers.each(|_, outbox| outbox.push_offline(some.to_vec()));
+            self.peers
+                .each(|_, outbox| outbox.push(OutboundFrame::Stranded(some.to_vec())));
         }
     }
 

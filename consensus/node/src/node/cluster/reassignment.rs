@@ -14,6 +14,7 @@ use crate::metadata::image::{Image, Partition as Assignment};
 use crate::node::Node;
 use crate::store::flush::Urgency;
 use crate::store::partition::Partition;
+use crate::transport::OutboundFrame;
 
 /// How things stood when all partitions were last looked at.
 #[derive(Debug, Default)]
@@ -112,10 +113,8 @@ impl Node {
         }
         match self.metadata_partition().known_leader() {
             Some((leader, _)) if leader == self.meta.node_id => self.settled(partition.id, epoch),
-            Some((leader, _)) => self.peers.each(|id, outbox| {
-                if id == leader {
-                    outbox.push_settled(partition.id, epoch);
-                }
+            Some((leader, _)) => self.peers.with_outbox(leader, |outbox| {
+                outbox.push(OutboundFrame::Settled(partition.id, epoch))
             }),
             None => {}
         }

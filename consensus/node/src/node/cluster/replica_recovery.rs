@@ -9,7 +9,6 @@ use storage::journal::GroupId;
 use storage::leader_epochs::recovery_epoch;
 
 use crate::base::log;
-use crate::metadata::Decision;
 use crate::metadata::decide::{Refusal, RefusalKind, renew};
 use crate::metadata::image::{Image, Partition};
 use crate::metadata::record::{Record, Renewal};
@@ -70,10 +69,7 @@ impl Node {
                 if let Some(topic) = image.topic_by_id(group.topic_id).filter(|_| record.is_some()) {
                     log::warn!(topic = %topic.name, partition = group.partition, node, "rebuilding a corrupt replica");
                 }
-                Decision {
-                    records: record.into_iter().collect(),
-                    response: (),
-                }
+                record.into_iter().collect()
             });
         }
     }
@@ -129,10 +125,7 @@ mod tests {
 
     use super::*;
 
-    const GROUP: GroupId = GroupId {
-        topic_id: uuid::Uuid::nil(),
-        partition: 0,
-    };
+    const GROUP: GroupId = GroupId::new(uuid::Uuid::nil(), 0);
 
     #[test]
     fn the_survivor_with_the_newest_entry_is_the_best_unless_a_damaged_one_has_more() {

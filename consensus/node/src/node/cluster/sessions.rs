@@ -92,11 +92,7 @@ impl Sessions {
     pub(crate) fn begin(&self, nodes: impl Iterator<Item = i32>, now_ms: u64) {
         let mut sessions = self.heard.lock();
         for node_id in nodes {
-            let session = sessions.entry(node_id).or_insert(Session {
-                heard_ms: now_ms,
-                ..Session::default()
-            });
-            session.heard_ms = now_ms;
+            sessions.entry(node_id).or_default().heard_ms = now_ms;
         }
     }
 

@@ -30,7 +30,7 @@ pub struct ClusterStatus {
 }
 
 /// The status of one node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NodeStatus {
     /// Its `node.id`.
     pub id: i32,
@@ -82,10 +82,7 @@ fn standing(known: &ClusterView<'_>) -> ClusterStatus {
         id,
         lives: (known.lives)(id),
         is_to_be_replaced,
-        leads: 0,
-        replicas: 0,
-        needed_by: Vec::new(),
-        not_spread: Vec::new(),
+        ..NodeStatus::default()
     };
     let brokers = known.image.brokers().map(|broker| {
         let is_to_be_replaced = broker.directory.is_some_and(|directory| directory.is_given_up());
@@ -95,18 +92,12 @@ fn standing(known: &ClusterView<'_>) -> ClusterStatus {
     let mut lacking = Vec::new();
     for topic in known.image.topics() {
         for (partition, index) in topic.partitions.iter().zip(0..) {
-            let group = GroupId {
-                topic_id: topic.id,
-                partition: index,
-            };
+            let group = GroupId::new(topic.id, index);
             let name = (topic.name.clone(), index);
             lacking.extend(count(known, &mut nodes, group, name, partition));
         }
     }
-    let metadata = GroupId {
-        topic_id: METADATA_TOPIC_ID,
-        partition: 0,
-    };
+    let metadata = GroupId::new(METADATA_TOPIC_ID, 0);
     let led = (known.leader_of)(metadata).filter(|led| (known.lives)(led.node_id));
     let all: Vec<i32> = nodes.keys().copied().collect();
     let indispensable = led.as_ref().map_or(&all[..], |led| &led.indispensable);
@@ -220,13 +211,9 @@ impl Node {
         let is_there = |id: &&i32| image.broker(**id).is_none_or(|broker| !broker.fenced);
         image.topics().all(|topic| {
             topic.partitions.iter().zip(0..).all(|(known, partition)| {
-                let topic_id = topic.id;
-                let own = held.by_id(topic_id).and_then(|topic| topic.partitions.get(&partition));
-                let is_heard = self
-                    .peers()
-                    .leaders()
-                    .last_epoch(GroupId { topic_id, partition })
-                    .is_some();
+                let group = GroupId::new(topic.id, partition);
+                let own = held.partition(group);
+                let is_heard = self.peers().leaders().last_epoch(group).is_some();
                 (is_heard && own.is_none_or(|own| own.made_at().is_none()))
                     || 2 * known.replicas.iter().filter(is_there).count() <= known.replicas.len()
             })

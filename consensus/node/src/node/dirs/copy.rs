@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use storage::disk::{DiskFile, read_exact_at, write_all_at};
+use storage::disk::{DiskFile, read_exact_at, remove_if_there, write_all_at};
 use storage::log::{CLEANED, DELETED, ENTRIES, INDEX, KEYS, LOG, LogFiles, LogReader, Segment, TIME_INDEX, parse_name};
 use storage::planted::{Bug, is_planted};
 
@@ -30,6 +30,7 @@ pub(super) struct Copy {
     has_saved_indexes: bool,
 }
 
+#[derive(Default)]
 struct Copied {
     of: Weak<Segment>,
     len: u64,
@@ -87,7 +88,7 @@ impl Copy {
             match self.write(&name_of(base, LOG), &**segment.file(), from..len, true) {
                 // Retention or the cleaner has taken it meanwhile: the next step sees what is in its place.
                 Err(_) if !log.segments().iter().any(|it| Arc::ptr_eq(it, segment)) => {
-                    self.segments.insert(base, Copied::of_none());
+                    self.segments.insert(base, Copied::default()); // of a segment that is gone
                     return Ok(budget);
                 }
                 written => written?,
@@ -152,7 +153,7 @@ impl Copy {
         let gone: Vec<_> = self.segments.extract_if(.., is_gone).collect();
         for (base, _) in gone {
             for name in DERIVED.iter().chain([&LOG]).map(|suffix| name_of(base, suffix)) {
-                self.remove(&self.dir.join(&name))?;
+                remove_if_there(&*self.to.disk, &self.dir.join(&name))?;
                 self.ahead.remove(&name);
             }
         }
@@ -181,7 +182,7 @@ impl Copy {
     fn write(&self, name: &str, source: &dyn DiskFile, bytes: std::ops::Range<u64>, syncs: bool) -> io::Result<()> {
         let path = self.dir.join(name);
         let file = match bytes.start {
-            0 => self.remove(&path).and_then(|()| self.to.disk.create(&path))?,
+            0 => remove_if_there(&*self.to.disk, &path).and_then(|()| self.to.disk.create(&path))?,
             _ => self.to.disk.open(&path)?,
         };
         let mut piece = vec![0; PIECE.min(bytes.end - bytes.start) as usize];
@@ -191,24 +192,6 @@ impl Copy {
             write_all_at(&*file, &[piece], position)?;
         }
         if syncs { file.sync_data() } else { Ok(()) }
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        match self.to.disk.remove_file(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
-    }
-}
-
-impl Copied {
-    /// Of a segment that is gone.
-    fn of_none() -> Self {
-        Copied {
-            of: Weak::new(),
-            len: 0,
-            is_whole: false,
-        }
     }
 }
 

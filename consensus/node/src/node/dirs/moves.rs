@@ -16,7 +16,7 @@ use storage::journal::{GroupId, Home, Moving, Record, RecoveredJournal};
 
 use super::copy::Copy;
 use crate::base::log;
-use crate::data_dir::partition_dir::{move_aside, topic_id_of};
+use crate::data_dir::partition_dir::{is_there, move_aside, topic_id_of};
 use crate::metadata::image::Image;
 use crate::node::Node;
 use crate::store::dirs::{Dirs, LogDir};
@@ -325,21 +325,18 @@ impl Node {
 
     /// Whether it is still the one that is found.
     fn still_has(&self, partition: &Arc<Partition>) -> bool {
-        let found = self
-            .hosted
-            .topics
-            .partition_by_id(partition.id.topic_id, partition.id.partition);
-        found.is_some_and(|found| Arc::ptr_eq(&found, partition))
+        let topics = self.hosted.topics.load();
+        topics
+            .partition(partition.id)
+            .is_some_and(|it| Arc::ptr_eq(it, partition))
     }
 
     /// Puts aside what has the partition's name in the directory that it goes to. The end of the copy syncs that. `false`: the
     /// partition is gone, and the name may be that of one which serves, as of a topic that was made anew.
     fn clear_name(&self, partition: &Arc<Partition>, to: &LogDir) -> io::Result<bool> {
         let dir = to.of_partition(&partition.topic, partition.id);
-        match to.disk.list(&dir) {
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
-            Err(error) => return Err(error),
+        if !is_there(&*to.disk, &dir)? {
+            return Ok(true);
         }
         let _nothing_changes = self.reconciler.applying.lock();
         if !self.still_has(partition) {

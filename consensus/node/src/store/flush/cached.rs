@@ -39,14 +39,10 @@ impl Cached {
 
     /// The partitions whose time has come.
     pub(super) fn take_due(&self, now_ms: u64) -> Vec<Arc<Partition>> {
-        let mut due = Vec::new();
-        self.planned.lock().retain(|(at, partition)| {
-            let is_due = *at <= now_ms;
-            if is_due {
-                due.push(partition.clone());
-            }
-            !is_due
-        });
+        let mut planned = self.planned.lock();
+        let due = planned.extract_if(.., |(at, _)| *at <= now_ms);
+        let due: Vec<_> = due.map(|(_, partition)| partition).collect();
+        drop(planned);
         for partition in &due {
             partition.flush_planned.store(false, Ordering::Release);
         }

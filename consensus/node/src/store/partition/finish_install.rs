@@ -10,12 +10,11 @@ use std::sync::Arc;
 use storage::disk::Disk;
 use storage::journal::{
     Anchor, Caching, Checkpoint, CleanedSegment, GroupId, GroupState, HardState, Journal, JournalError, Record,
-    SyncedMark,
 };
-use storage::log::{LogError, install_dir};
+use storage::log::{LogError, LogPosition, install_dir};
 use storage::planted::{Bug, is_planted};
 
-use crate::data_dir::partition_dir::move_aside;
+use crate::data_dir::partition_dir::{is_there, move_aside};
 use crate::transport::Manifest;
 
 /// The journal's records of a log that consists of such files.
@@ -43,12 +42,7 @@ pub(crate) fn records(
         membership: manifest.members.clone(),
         membership_index: manifest.members_index,
     };
-    let mark = SyncedMark {
-        segment_base: end,
-        position: 0,
-        next_offset: end,
-        last_index: index,
-    };
+    let mark = LogPosition::segment_start(end).synced_mark(index);
     let start = Record::StartOffset {
         offset: manifest.start_offset,
     };
@@ -88,11 +82,7 @@ pub(crate) fn put_in_place(
         let error = std::io::Error::other(error.to_string());
         io("replace", dir)(error)
     })?;
-    let is_there = |path: &Path| match disk.list(path) {
-        Ok(_) => Ok(true),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(io("list", path)(error)),
-    };
+    let is_there = |path: &Path| is_there(&**disk, path).map_err(io("list", path));
     let parent = dir.parent().unwrap_or(Path::new("."));
     if is_there(&new)? {
         if is_there(dir)? {

@@ -7,14 +7,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use consensus::ReplicaError;
-use storage::disk::Disk;
 use storage::journal::{GroupId, Home, Moving, Record};
 use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
 use super::open::OpenPartition;
 use crate::base::log;
-use crate::data_dir::partition_dir::{DELETE_SUFFIX, is_partition_name, name_aside, topic_id_of};
+use crate::data_dir::partition_dir::{DELETE_SUFFIX, is_partition_name, is_there, name_aside, topic_id_of};
 use crate::store::dirs::LogDir;
 
 const LOG_TARGET: &str = "broker::node::partition::arrival";
@@ -30,10 +29,7 @@ pub fn future_of(dir: &Path, group: GroupId) -> PathBuf {
 pub(crate) fn group_of_future(name: &str) -> Option<GroupId> {
     let (partition, id) = name.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?;
     let (_, index) = partition.rsplit_once('-').filter(|_| is_partition_name(partition))?;
-    Some(GroupId {
-        topic_id: Uuid::try_parse(id).ok()?,
-        partition: index.parse().ok()?,
-    })
+    Some(GroupId::new(Uuid::try_parse(id).ok()?, index.parse().ok()?))
 }
 
 impl OpenPartition<'_> {
@@ -110,13 +106,5 @@ impl OpenPartition<'_> {
             .iter()
             .for_each(|removals| removals.remove_left(aside.clone()));
         Ok(())
-    }
-}
-
-fn is_there(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
-    match disk.list(dir) {
-        Ok(_) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use consensus::{OpenReplica, Replica, ReplicaError};
 use parking_lot::Mutex;
-use storage::disk::{is_lost, write_all_at};
+use storage::disk::{is_lost, remove_if_there, write_all_at};
 use storage::journal::{GroupId, GroupState, Journal};
 use storage::log::{LogError, LogFiles, PARTITION_METADATA, Recovered, Recovery, StopKind};
 use storage::planted::{Bug, is_planted};
@@ -230,10 +230,7 @@ impl OpenPartition<'_> {
             }
             return Ok(());
         }
-        match self.files.disk.remove_file(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        remove_if_there(&*self.files.disk, &path)?;
         let file = self.files.disk.create(&path)?;
         let content = format!("version: 0\ntopic_id: {}\n", topic_id::encode(self.id.topic_id));
         write_all_at(&*file, &[content.as_bytes()], 0)?;

@@ -71,6 +71,11 @@ impl Topics {
         self.by_id.get(&id)
     }
 
+    /// The local replica of a partition.
+    pub(crate) fn partition(&self, id: GroupId) -> Option<&Arc<Partition>> {
+        self.by_id(id.topic_id)?.partitions.get(&id.partition)
+    }
+
     /// All topics.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<LocalTopic>> {
         self.by_id.values()

@@ -5,8 +5,7 @@
 
 use std::io;
 
-use parking_lot::{Mutex, MutexGuard};
-use storage::disk::is_full;
+use storage::disk::{is_full, remove_if_there};
 use storage::planted::Defect;
 use storage::ring::RingName;
 use uuid::Uuid;
@@ -18,16 +17,6 @@ use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 
 const LOG_TARGET: &str = "broker::node::ring::marker";
-
-/// Lets one thread at a time write `weir.meta`.
-#[derive(Debug, Default)]
-pub(crate) struct MetaLock(Mutex<()>);
-
-impl MetaLock {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, ()> {
-        self.0.lock()
-    }
-}
 
 impl NodeContext {
     /// A ring is about to be used.
@@ -69,9 +58,7 @@ impl NodeContext {
 impl LogDir {
     pub(super) fn remove_ring_file(&self, name: RingName) {
         let path = name.path(&self.path);
-        if let Err(error) = self.disk.remove_file(&path)
-            && error.kind() != io::ErrorKind::NotFound
-        {
+        if let Err(error) = remove_if_there(&*self.disk, &path) {
             log::warn!(file = %path.display(), %error, "cannot remove a write-ahead ring");
         }
     }
