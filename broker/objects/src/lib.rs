@@ -69,20 +69,15 @@ impl Location {
         name: &str,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, LocationError> {
-        let unusable = |reason: &dyn fmt::Display| LocationError::Unusable {
-            name: name.to_owned(),
-            reason: reason.to_string(),
-        };
+        let unusable = |reason: &dyn fmt::Display| LocationError::unusable(name, reason);
         let address = name.split_once("://");
         let (store, path, local): (Arc<dyn ObjectStore>, _, _) =
             match address.filter(|(scheme, _)| !scheme.contains('/')) {
                 Some(("s3" | "s3a", rest)) => {
                     // No bucket has a colon or an @. Messages would show the keys, which can have a slash.
                     if rest.split('/').next().is_some_and(|it| it.contains([':', '@'])) && rest.contains('@') {
-                        return Err(LocationError::Unusable {
-                            name: "an S3 URL with credentials".to_owned(),
-                            reason: "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead".to_owned(),
-                        });
+                        let reason = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead";
+                        return Err(LocationError::unusable("an S3 URL with credentials", reason));
                     }
                     let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
                     if bucket.is_empty() {
@@ -131,4 +126,11 @@ fn resolved(path: &str) -> std::io::Result<PathBuf> {
         }
     }
     Ok(resolved)
+}
+
+impl LocationError {
+    fn unusable(name: &str, reason: impl fmt::Display) -> Self {
+        let (name, reason) = (name.to_owned(), reason.to_string());
+        LocationError::Unusable { name, reason }
+    }
 }

@@ -41,10 +41,8 @@ pub(crate) fn builder(variables: impl IntoIterator<Item = (String, String)>) -> 
         ENCRYPTION_KEYS.iter().find(|it| variable(it).is_some()),
         variable(ENCRYPTION),
     ) {
-        return Err(LocationError::Unusable {
-            name: (*key).to_owned(),
-            reason: format!("it has no effect unless {ENCRYPTION} is set to aws:kms, aws:kms:dsse or sse-c"),
-        });
+        let reason = format!("it has no effect unless {ENCRYPTION} is set to aws:kms, aws:kms:dsse or sse-c");
+        return Err(LocationError::unusable(key, reason));
     }
     let mut builder = AmazonS3Builder::new().with_retry(retry);
     if let Some(path) = variable(CA_BUNDLE) {
@@ -66,10 +64,7 @@ pub(crate) fn builder(variables: impl IntoIterator<Item = (String, String)>) -> 
 }
 
 fn trusting_only(path: &str) -> Result<ClientOptions, LocationError> {
-    let unusable = |reason: String| LocationError::Unusable {
-        name: format!("{CA_BUNDLE}={path}"),
-        reason,
-    };
+    let unusable = |reason: String| LocationError::unusable(&format!("{CA_BUNDLE}={path}"), reason);
     let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
     let roots = Certificate::from_pem_bundle(&pem).ok().filter(|it| !it.is_empty());
     let roots = roots.ok_or_else(|| unusable("the file must contain CA certificates in PEM format".to_owned()))?;

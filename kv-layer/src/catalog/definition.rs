@@ -9,7 +9,7 @@ use node::metadata::decide::{
     Registration, TopicIds, create_topic, is_table, register_broker,
 };
 use node::metadata::image::{Image, Overrides, ResourceType};
-use node::metadata::record::{Record, RemoveTopicRecord};
+use node::metadata::record::Record;
 use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Committed, Node};
 use uuid::Uuid;
@@ -121,9 +121,7 @@ impl TableAdmin {
             // That of a node that was alone has one replica, and nothing stands in it any more.
             let remove = |context: &Context<'_>| {
                 let old = context.image.topic(topic).filter(|old| old.id != DECISIONS.topic_id);
-                Ok(Vec::from_iter(old.map(|old| {
-                    Record::RemoveTopic(RemoveTopicRecord { topic_id: old.id })
-                })))
+                Ok(Vec::from_iter(old.map(|old| decide::delete_topic(old))))
             };
             self.propose(node, remove).await?;
         }
@@ -334,10 +332,7 @@ pub fn register_alone(node: &Node) -> Result<()> {
         rack: None,
     };
     let proposal = node.propose(|image| match image.broker(registration.node_id) {
-        Some(known) => Decision {
-            records: Vec::new(),
-            response: known.epoch,
-        },
+        Some(known) => Decision::without_records(known.epoch),
         None => register_broker(image, &registration),
     });
     proposal.map(drop).map_err(unavailable)

@@ -151,13 +151,14 @@ impl Tables {
         };
         self.check_sure()?;
         let layout = Layout::of(&image, topic);
+        let local = |layout, tables| LocalPartitions {
+            name: topic.into(),
+            layout,
+            topic_id,
+            tables,
+        };
         if let Some(tables) = self.all_serving(topic_id, layout.partitions) {
-            return Ok(Some(LocalPartitions {
-                name: topic.into(),
-                layout,
-                topic_id,
-                tables,
-            }));
+            return Ok(Some(local(layout, tables)));
         }
         let of_keys = match needed {
             Needed::All | Needed::Available => Vec::new(),
@@ -187,12 +188,7 @@ impl Tables {
                 Err(error) => Err(error),
             });
         }
-        Ok(Some(LocalPartitions {
-            name: topic.into(),
-            layout,
-            topic_id,
-            tables,
-        }))
+        Ok(Some(local(layout, tables)))
     }
 
     /// Waits briefly until each replica of a table on this node has a leader. Otherwise names the partitions that have none.

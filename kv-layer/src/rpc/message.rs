@@ -286,9 +286,6 @@ impl From<GroupId> for PartitionId {
 
 impl From<PartitionId> for GroupId {
     fn from(PartitionId(topic, partition): PartitionId) -> Self {
-        GroupId {
-            topic_id: Uuid::from_u128(topic),
-            partition,
-        }
+        GroupId::new(Uuid::from_u128(topic), partition)
     }
 }

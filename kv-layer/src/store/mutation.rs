@@ -105,6 +105,11 @@ impl Write {
         }
     }
 
+    /// The same write, with the time at which its row ends.
+    pub(crate) fn ending(self, ends_ms: Option<i64>) -> Self {
+        Write { ends_ms, ..self }
+    }
+
     /// The values of some.
     pub(crate) fn values(writes: &[Write]) -> impl Iterator<Item = Option<&Bytes>> {
         writes.iter().map(|write| write.value.as_ref())

@@ -17,10 +17,7 @@ use crate::runtime::{Task, on_own_thread};
 
 /// Where decisions stand. A node that was alone has given its `__table_commits` a random id: so this one says that the cluster has such
 /// transactions.
-pub(crate) const DECISIONS: GroupId = GroupId {
-    topic_id: Uuid::from_bytes(*b"weir.tbl.commits"),
-    partition: 0,
-};
+pub(crate) const DECISIONS: GroupId = GroupId::new(Uuid::from_bytes(*b"weir.tbl.commits"), 0);
 
 /// Why a request to another node got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +64,8 @@ pub(crate) struct Cluster {
     pub(crate) network: Arc<dyn Network>,
     /// By partition and address: a replica that is opened anew gets another one.
     pub(crate) participants: Mutex<BTreeMap<(GroupId, usize), Arc<Participant>>>,
-    pub(crate) active: Mutex<ActiveTxns>,
+    /// The transactions that this node is coordinating.
+    pub(crate) active: Mutex<HashMap<TxnId, ActiveTxn>>,
     pub(crate) is_in_use: AtomicBool,
 }
 
@@ -143,10 +141,6 @@ pub(crate) fn leader_of(node: &Node, topic: &Topic, partition: i32) -> Option<i3
     let preferred = || topic.partition(partition)?.replicas.first().copied();
     told.map(|known| known.node_id).or_else(preferred)
 }
-
-/// The transactions that this node is coordinating.
-#[derive(Default)]
-pub(crate) struct ActiveTxns(pub(crate) HashMap<TxnId, ActiveTxn>);
 
 #[derive(Default)]
 pub(crate) struct ActiveTxn {

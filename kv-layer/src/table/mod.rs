@@ -212,11 +212,6 @@ impl Table {
         );
     }
 
-    /// The memory that its keys and indexes take, in bytes.
-    pub(crate) fn memory_taken(&self) -> usize {
-        self.memory.taken()
-    }
-
     /// Where that is counted.
     pub(crate) fn memory(&self) -> &Memory {
         self.memory.of()

@@ -320,12 +320,7 @@ impl CommandBatch {
             };
         };
         self.stay_in(partition)?;
-        let write = Write {
-            key: key.clone(),
-            value,
-            only_if: OnlyIf::Always,
-            ends_ms,
-        };
+        let write = Write::new(key.clone(), value, OnlyIf::Always).ending(ends_ms);
         // Without a replica here, the leader checks it.
         if let Ok(table) = self.table(partition) {
             table.check_size(&write)?;

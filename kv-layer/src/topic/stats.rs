@@ -34,7 +34,7 @@ impl Topic {
         for table in tables.iter() {
             stats.invalid += table.keydir.strays() as u64;
             stats.bytes += table.reader.size();
-            stats.memory += table.memory_taken() as u64;
+            stats.memory += table.memory.taken() as u64;
         }
         Ok(stats)
     }

@@ -77,12 +77,8 @@ impl Topic {
             let (partition, table, key) = part_of(&write.key, write.only_if, false)?;
             let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table));
             part.ids.extend(self.ids().get(place));
-            part.writes.push(Write {
-                ends_ms: write.end.ms(part.table.now_ms()),
-                key,
-                value: write.value,
-                only_if: asked_of(write.only_if, partition),
-            });
+            let (only_if, ends_ms) = (asked_of(write.only_if, partition), write.end.ms(part.table.now_ms()));
+            part.writes.push(Write::new(key, write.value, only_if).ending(ends_ms));
         }
         Ok(parts)
     }

@@ -66,12 +66,7 @@ impl Topic {
             let current = self.entry(key).await?.map(|entry| entry.revision);
             return Err(only_if.refusal(key, current));
         };
-        let mut write = Write {
-            key: Bytes::copy_from_slice(&at),
-            value,
-            only_if: asked,
-            ends_ms: end.ms(table.now_ms()),
-        };
+        let mut write = Write::new(Bytes::copy_from_slice(&at), value, asked).ending(end.ms(table.now_ms()));
         table.encode(&mut write).await?;
         let revision = |offset| Revision { partition, offset };
         let decided = table.decide_with_id(write, self.ids()).await?;
@@ -146,14 +141,9 @@ impl Topic {
                 return changed.map(|_| None);
             };
             let ends_ms = end.ms(table.now_ms());
-            let mut write = Write {
-                key: at.clone(),
-                value: Some(value.clone()),
-                only_if: newest
-                    .as_ref()
-                    .map_or(OnlyIf::Absent, |row| OnlyIf::At(row.revision.offset)),
-                ends_ms,
-            };
+            let read_at = newest.as_ref().map(|row| row.revision.offset);
+            let only_if = read_at.map_or(OnlyIf::Absent, OnlyIf::At);
+            let mut write = Write::new(at.clone(), Some(value.clone()), only_if).ending(ends_ms);
             table
                 .encode_change(&mut write, newest.as_ref().map(|row| &*row.value))
                 .await?;

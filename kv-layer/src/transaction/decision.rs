@@ -61,10 +61,7 @@ impl Decision {
             if bytes.remaining() < PART_LEN {
                 return None;
             }
-            let partition = GroupId {
-                topic_id: Uuid::from_u128(bytes.get_u128()),
-                partition: bytes.get_i32(),
-            };
+            let partition = GroupId::new(Uuid::from_u128(bytes.get_u128()), bytes.get_i32());
             let (from, len) = (bytes.get_i64(), bytes.get_u32() as usize);
             if bytes.remaining() < len {
                 return None;
@@ -86,10 +83,7 @@ mod tests {
     #[test]
     fn it_reads_what_it_has_written() {
         let part = |partition, rows: &'static [u8]| DecisionPart {
-            partition: GroupId {
-                topic_id: Uuid::from_u128(7 << 100),
-                partition,
-            },
+            partition: GroupId::new(Uuid::from_u128(7 << 100), partition),
             from: 1 << 40,
             rows: Bytes::from_static(rows),
         };

@@ -69,15 +69,9 @@ pub(crate) fn assign_offsets(outcomes: &mut [Outcome], first: Outcome) -> i64 {
 impl TxnPart {
     /// Whether something does not hold, and what is known then. Only under the gate.
     pub(crate) fn check(&self, unique: &UniqueKeys) -> Result<(bool, PartResult), Blocked> {
-        let TxnPart {
-            table,
-            reads,
-            searches,
-            writes,
-            ids,
-        } = self;
+        let (table, reads, writes) = (&self.table, &self.reads, &self.writes);
         table.check_not_linked(writes)?;
-        table.check_write_ids(ids, writes)?;
+        table.check_write_ids(&self.ids, writes)?;
         table.check_no_transaction()?;
         let keys = reads.iter().map(|(key, _)| key);
         let keys = keys.chain(writes.iter().map(|write| &write.key));
@@ -96,7 +90,7 @@ impl TxnPart {
                 .refuse_new_of(writes)
                 .map_or(Ok(()), |full| Err(Blocked::Failed(full)))?;
         }
-        table.look_at_last(searches)?;
+        table.look_at_last(&self.searches)?;
         // One time for all: no row may end between them.
         let ends_now = table.now_ms();
         let ended = table.deletions_before(keys, ends_now);

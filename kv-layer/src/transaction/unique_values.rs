@@ -165,7 +165,7 @@ impl Table {
             let has_values = own
                 .rows
                 .iter()
-                .any(|row| row.values.get(place).is_some_and(|it| !it.is_empty()));
+                .any(|row| row.get(place).is_some_and(|it| !it.is_empty()));
             // Who has put the transaction together did not know of the index yet.
             if has_values && sought.0.iter().all(|(name, _)| **name != *rule.name) {
                 return Err(self.being_built(&rule.name));

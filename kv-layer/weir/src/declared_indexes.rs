@@ -4,14 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// For each topic and set of indexes, the backend's record of having created them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct DeclaredIndexes<T>(Mutex<HashMap<(String, String), Arc<T>>>);
-
-impl<T> Default for DeclaredIndexes<T> {
-    fn default() -> Self {
-        DeclaredIndexes(Mutex::default())
-    }
-}
 
 impl<T: Default> DeclaredIndexes<T> {
     /// The same for all who ask for these.

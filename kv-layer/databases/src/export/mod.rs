@@ -102,11 +102,7 @@ impl Sink {
 
     /// Writes all of these rows and their position, or nothing. A table that is not there is made.
     pub async fn write(&mut self, mut rows: Rows, mut writing: WriteOptions) -> Result<WriteResult> {
-        let Sink {
-            session,
-            target,
-            knows_dependents,
-        } = self;
+        let (session, target) = (&mut self.session, &self.target);
         let positions = Positions::of(target);
         session.refresh(&target.address, Access::Write).await?;
         let (plan, creation) = match Table::describe(session, target).await? {
@@ -158,7 +154,7 @@ impl Sink {
         let mut notes = BTreeSet::new();
         if writing.extent == Extent::Whole {
             notes = truncate::empty(session, target, &plan.table).await?;
-        } else if writing.after.is_some() && !std::mem::replace(knows_dependents, true) {
+        } else if writing.after.is_some() && !std::mem::replace(&mut self.knows_dependents, true) {
             let dependents = catalog::dependents(session, target).await?;
             notes.extend(dependents.iter().map(|name| {
                 let name = files::quoted(name);

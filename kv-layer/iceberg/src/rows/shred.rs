@@ -10,6 +10,7 @@ use super::statistics::{Leaf, Level};
 const MAX_ROW_CELLS: usize = 4 << 20;
 
 /// The rows that are not written yet.
+#[derive(Default)]
 pub(super) struct Shredder {
     /// By their ids.
     pub(super) leaves: Vec<Leaf>,
@@ -34,10 +35,7 @@ impl Shredder {
     pub(super) fn new(schema: &Schema) -> Self {
         Shredder {
             leaves: (0..=schema.last_id).map(|_| Leaf::new()).collect(),
-            cells: 0,
-            cells_before: 0,
-            misfits: 0,
-            opaque: 0,
+            ..Shredder::default()
         }
     }
 

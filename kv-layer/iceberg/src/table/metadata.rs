@@ -18,7 +18,7 @@ pub(super) const GC_ENABLED: &str = "gc.enabled";
 /// Lists whose entries are about one snapshot each.
 const OF_SNAPSHOTS: [&str; 2] = ["statistics", "partition-statistics"];
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, Default)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct Metadata {
     pub(super) format_version: u8,
@@ -74,19 +74,11 @@ impl Metadata {
         Metadata {
             format_version: 2,
             location,
-            last_sequence_number: 0,
-            last_updated_ms: 0,
             last_column_id: Schema::FIRST_IDS,
             schemas: vec![json!({"type": "struct", "schema-id": 0, "fields": Schema::first()})],
-            current_schema_id: 0,
             partition_specs: vec![json!({"spec-id": 0, "fields": []})],
-            properties: BTreeMap::new(),
-            current_snapshot_id: None,
-            snapshots: Vec::new(),
-            snapshot_log: Vec::new(),
-            metadata_log: Vec::new(),
-            refs: BTreeMap::new(),
             more: more.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
+            ..Metadata::default()
         }
     }
 

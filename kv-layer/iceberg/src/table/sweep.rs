@@ -68,14 +68,8 @@ impl Table {
         let Some(&version) = winners.keys().next() else {
             return Ok(());
         };
-        let first = self.path(
-            DATA,
-            &Attempt {
-                version,
-                id: Uuid::nil(),
-            }
-            .file(""),
-        );
+        let id = Uuid::nil();
+        let first = self.path(DATA, &Attempt { version, id }.file(""));
         let mut files = self.place.store.list_with_offset(Some(&self.place.below(DATA)), &first);
         while let Some(file) = files.try_next().await? {
             let name = file.location.filename().unwrap_or_default();

@@ -158,12 +158,8 @@ pub(crate) struct UniqueKeys {
     pub(crate) cleared: Option<Arc<Clearance>>,
 }
 
-/// The unique values of one row.
-#[derive(Clone)]
-pub(crate) struct RowKeys {
-    /// For each rule the values that it keeps.
-    pub(crate) values: Vec<Vec<Vec<u8>>>,
-}
+/// The unique values of one row: for each rule the values that it keeps.
+pub(crate) type RowKeys = Vec<Vec<Vec<u8>>>;
 
 impl Constraints {
     /// The rules of these indexes, for a table that is being opened: writes wait until they are in force.
@@ -176,14 +172,12 @@ impl Constraints {
     /// What rows with these values keep from others. It needs no lock, but may be asked again under the gate.
     pub(crate) fn encode<'v>(&self, values: impl Iterator<Item = Option<&'v Bytes>>) -> UniqueKeys {
         let rules = self.0.load_full();
-        let of_row = |value: Option<&Bytes>| RowKeys {
-            values: match value {
-                Some(value) => rules
-                    .iter()
-                    .map(|rule| rule.values(value).unwrap_or_default())
-                    .collect(),
-                None => Vec::new(),
-            },
+        let of_row = |value: Option<&Bytes>| match value {
+            Some(value) => rules
+                .iter()
+                .map(|rule| rule.values(value).unwrap_or_default())
+                .collect(),
+            None => Vec::new(),
         };
         UniqueKeys {
             rows: match rules.is_empty() {
@@ -210,7 +204,7 @@ impl Constraints {
     /// A record of this row is about to be written at this offset. Only under the gate.
     pub(crate) fn enter(&self, encoded: &UniqueKeys, row: usize, hash: KeyHash, key: &Bytes, offset: i64) {
         let Some(wanted) = encoded.rows.get(row) else { return };
-        for (rule, values) in encoded.rules.iter().zip(&wanted.values) {
+        for (rule, values) in encoded.rules.iter().zip(wanted) {
             let mut claims = rule.claims.lock();
             for value in values {
                 claims.enter(value, hash, key, offset);
@@ -221,7 +215,7 @@ impl Constraints {
     /// Rows are about to have these values: nobody else may take one. Only under the gate.
     pub(crate) fn hold(&self, encoded: &UniqueKeys, hold: &Arc<Lock>) {
         for row in &encoded.rows {
-            for (rule, values) in encoded.rules.iter().zip(&row.values) {
+            for (rule, values) in encoded.rules.iter().zip(row) {
                 let mut claims = rule.claims.lock();
                 values.iter().for_each(|value| claims.hold(value, hold));
             }

@@ -36,7 +36,7 @@ struct ActiveGuard(Arc<Cluster>, TxnId);
 
 impl Drop for ActiveGuard {
     fn drop(&mut self) {
-        self.0.active.lock().0.remove(&self.1);
+        self.0.active.lock().remove(&self.1);
     }
 }
 
@@ -116,7 +116,7 @@ impl Cluster {
         let in_order: BTreeMap<GroupId, usize> = shares.iter().map(|share| share.id.into()).zip(0..).collect();
         let (mut owed, mut is_refused, mut bytes) = (Vec::new(), false, 0);
         for (partition, place) in in_order {
-            self.active.lock().0.entry(mark).or_default().asked.push(partition);
+            self.active.lock().entry(mark).or_default().asked.push(partition);
             let request = Request::Vote(shares[place].clone(), mark);
             let Response::Vote(vote) = self.ask_leader(partition, &request).await? else {
                 return Err(unexpected());
@@ -172,7 +172,7 @@ impl Cluster {
 
     /// Commits the decision, if all that has voted is still held. After any error but [`in_doubt`] nothing has happened.
     async fn decide(&self, log: &Arc<Table>, epoch: i32, mark: TxnId, owed: &[(usize, DecidedPart)]) -> Result<()> {
-        let fenced = || self.active.lock().0.get(&mark).and_then(|running| running.fenced);
+        let fenced = || self.active.lock().get(&mark).and_then(|running| running.fenced);
         if owed.is_empty() {
             // Another decider would have had the holds given up.
             log.confirm_leadership(epoch.into()).await?;
@@ -218,7 +218,7 @@ impl Cluster {
 
     /// Tells those that were asked, and get no rows, to let go. Who does not hear it asks before long.
     fn let_go(self: &Arc<Self>, mark: TxnId, owed: &[(usize, DecidedPart)]) {
-        let mut asked = std::mem::take(&mut self.active.lock().0.entry(mark).or_default().asked);
+        let mut asked = std::mem::take(&mut self.active.lock().entry(mark).or_default().asked);
         asked.retain(|id| owed.iter().all(|(_, owed)| owed.part.partition != *id));
         for id in asked {
             let cluster = self.clone();
@@ -232,7 +232,7 @@ impl Cluster {
         let (log, _) = self.log().await?;
         log.settle_all().await?;
         let mut left = standing(&log)?;
-        left.retain(|owed| !self.active.lock().0.contains_key(&owed.mark));
+        left.retain(|owed| !self.active.lock().contains_key(&owed.mark));
         let mut taken = HashMap::new();
         for owed in left {
             let taken = taken.entry(owed.mark).or_insert_with(|| Arc::new(self.take(owed.mark)));
@@ -252,7 +252,7 @@ impl Cluster {
             // Decisions are checked and appended under the gate: each is in the log by now, or sees this.
             let _gate = log.gate.lock();
             let mut active = self.active.lock();
-            let voted = active.0.values_mut().filter(|running| running.asked.contains(&id));
+            let voted = active.values_mut().filter(|running| running.asked.contains(&id));
             voted.for_each(|running| running.fenced = Some(id));
         }
         self.know_all(&log, epoch).await?;
@@ -264,7 +264,7 @@ impl Cluster {
     pub(super) async fn is_needed(&self, id: GroupId, mark: TxnId) -> Result<bool> {
         let (log, epoch) = self.log().await?;
         let has_asked = |running: &ActiveTxn| running.asked.contains(&id);
-        if self.active.lock().0.get(&mark).is_some_and(has_asked) {
+        if self.active.lock().get(&mark).is_some_and(has_asked) {
             return Ok(true);
         }
         self.know_all(&log, epoch).await?;
@@ -297,8 +297,8 @@ impl Cluster {
     /// Puts a transaction on the desk, unless it is there.
     fn take(self: &Arc<Self>, mark: TxnId) -> Option<ActiveGuard> {
         let mut active = self.active.lock();
-        (!active.0.contains_key(&mark)).then(|| {
-            active.0.insert(mark, ActiveTxn::default());
+        (!active.contains_key(&mark)).then(|| {
+            active.insert(mark, ActiveTxn::default());
             ActiveGuard(self.clone(), mark)
         })
     }

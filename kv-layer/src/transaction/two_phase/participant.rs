@@ -198,12 +198,8 @@ fn part_of(share: &PartRequest, table: Arc<Table>) -> Result<TxnPart> {
     }
     part.ids.clone_from(&share.ids);
     for written in &share.writes {
-        let write = Write {
-            key: written.key.0.clone(),
-            value: written.value.clone().map(|value| value.0),
-            only_if: written.only_if,
-            ends_ms: written.end.ms(table.now_ms()),
-        };
+        let (key, value) = (written.key.0.clone(), written.value.clone().map(|value| value.0));
+        let write = Write::new(key, value, written.only_if).ending(written.end.ms(table.now_ms()));
         table.check_size(&write)?;
         part.writes.push(write);
     }

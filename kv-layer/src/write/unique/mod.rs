@@ -45,7 +45,7 @@ impl Table {
         for (place, rule) in encoded.rules.iter().enumerate().filter(|(_, rule)| rule.is_checked()) {
             let mut wanted = HashSet::new();
             for (row, _) in &in_order {
-                for value in encoded.rows[*row].values.get(place).into_iter().flatten() {
+                for value in encoded.rows[*row].get(place).into_iter().flatten() {
                     let taken = || Violation {
                         row: *row,
                         index: rule.name.clone(),
@@ -72,7 +72,7 @@ impl Table {
         }
         let rules = encoded.rules.iter().enumerate().filter(|(_, rule)| rule.is_checked());
         rules.into_iter().find_map(|(place, rule)| {
-            let values = encoded.rows.iter().filter_map(|row| row.values.get(place)).flatten();
+            let values = encoded.rows.iter().filter_map(|row| row.get(place)).flatten();
             values.into_iter().find_map(|value| {
                 let coming = rule.claims.lock().held(value).cloned();
                 let holders = || self.holders(rule, value).into_iter().map(|holder| holder.hash);

@@ -38,6 +38,7 @@ use key::{KeyField, key_fields};
 pub(crate) use key_type::key_format;
 pub use order::OrderBy;
 pub use query::Query;
+pub(crate) use query::Source;
 pub use selection::{Plain, Selection};
 pub use stream::Stream;
 pub use table::{Collection, Stored};

@@ -35,18 +35,6 @@ pub(crate) enum Source {
     In(KvIn),
 }
 
-impl From<KvIn> for Source {
-    fn from(rows: KvIn) -> Self {
-        Source::In(rows)
-    }
-}
-
-impl From<Table> for Source {
-    fn from(table: Table) -> Self {
-        Source::Table(table)
-    }
-}
-
 impl<T> Clone for Query<T> {
     fn clone(&self) -> Self {
         Query {

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use model::{Condition, Entry, Result, Revision};
 
+use super::query::Source;
 use super::{Query, Row, Where, key_text, stored};
 use crate::Kv;
 
@@ -178,11 +179,11 @@ impl<T: Row> Collection<T> {
     /// the condition, and not for each row.
     pub fn find<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Query<T> {
         let condition = condition(&T::handles(&[])).into().into_condition();
-        Query::new(self.kv.table().clone().into(), condition)
+        Query::new(Source::Table(self.kv.table().clone()), condition)
     }
 
     /// Starts a query for all rows.
     pub fn all(&self) -> Query<T> {
-        Query::new(self.kv.table().clone().into(), Ok(Condition::All))
+        Query::new(Source::Table(self.kv.table().clone()), Ok(Condition::All))
     }
 }

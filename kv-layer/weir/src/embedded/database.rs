@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use model::{Error, Index, Result};
-use node::config::{NodeConfig, Settings, metadata_partition};
+use node::config::{ConfiguredTopics, NodeConfig, Settings, metadata_partition};
 use node::metadata::image::Image;
 use node::{
     Clock, Node, NodeThreads, OpenNode, Partition, RingSettings, StartError, SystemClock, TopicObserver, host_limits,
@@ -70,7 +70,7 @@ impl Database {
             clock: Arc::new(SystemClock::default()) as Arc<dyn Clock>,
             node_id: meta.map_or(NODE_ID, |meta| meta.node_id),
             new_cluster_id: topic_id::encode(Uuid::new_v4()),
-            settings: Arc::new(EmbeddedSettings::new(config.clone())),
+            settings: Arc::new(EmbeddedSettings(ConfiguredTopics::new(config.clone()))),
             metadata_settings: metadata_partition(),
             reserve_bytes: if lock.is_some() { RESERVE_BYTES } else { 0 },
             retention_interval_ms: config.log.retention_check_interval_ms as i64,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use node::config::{ConfiguredTopics, NodeConfig};
+use node::config::ConfiguredTopics;
 use node::metadata::decide::says_table;
 use node::metadata::image::Overrides;
 use node::{PartitionSettings, TopicSettings};
@@ -15,13 +15,7 @@ use storage::log::LogConfig;
 const NEVER_MS: i64 = i64::MAX / 4;
 
 /// Topic settings in which only tables are cleaned.
-pub(crate) struct EmbeddedSettings(ConfiguredTopics);
-
-impl EmbeddedSettings {
-    pub(crate) fn new(config: NodeConfig) -> Self {
-        EmbeddedSettings(ConfiguredTopics::new(config))
-    }
-}
+pub(crate) struct EmbeddedSettings(pub(super) ConfiguredTopics);
 
 impl TopicSettings for EmbeddedSettings {
     fn partition_settings(&self, topic: &str, overrides: &Overrides, broker: &Overrides) -> Arc<PartitionSettings> {
@@ -44,13 +38,13 @@ impl TopicSettings for EmbeddedSettings {
 
 #[cfg(test)]
 mod tests {
-    use node::config::Settings;
+    use node::config::{NodeConfig, Settings};
 
     use super::*;
 
     #[test]
     fn only_tables_are_cleaned() {
-        let settings = EmbeddedSettings::new(NodeConfig::new(Settings::default()).unwrap());
+        let settings = EmbeddedSettings(ConfiguredTopics::new(NodeConfig::new(Settings::default()).unwrap()));
         let cleaned = |overrides: &[(&str, &str)]| {
             let overrides = overrides
                 .iter()

@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::{Condition, Filter, Result, Revision};
 
 use super::KvIn;
-use crate::collection::{Query, Row, Stored, Where, key_text, stored, version};
+use crate::collection::{Query, Row, Source, Stored, Where, key_text, stored, version};
 
 /// A collection inside a [`Transaction`](super::Transaction). Reads see the transaction's own writes, which are buffered until it commits.
 pub struct CollectionIn<T> {
@@ -26,12 +26,12 @@ impl<T: Row> CollectionIn<T> {
     /// rows, so set a [`limit`](Query::limit) if there can be more.
     pub fn find<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Query<T> {
         let condition = condition(&T::handles(&[])).into().into_condition();
-        Query::new(self.rows.clone().into(), condition)
+        Query::new(Source::In(self.rows.clone()), condition)
     }
 
     /// Starts a query for all rows (at most 10,000).
     pub fn all(&self) -> Query<T> {
-        Query::new(self.rows.clone().into(), Ok(Condition::All))
+        Query::new(Source::In(self.rows.clone()), Ok(Condition::All))
     }
 
     /// Updates the rows that match the condition (at most 10,000), and returns how many there were.
@@ -61,7 +61,7 @@ impl<T: Row> CollectionIn<T> {
     /// The rows that meet a condition; of older versions those that do once they are converted.
     async fn meeting(&self, condition: Condition) -> Result<Vec<T>> {
         let stored = version::among_stored(&condition, self.all()).await?;
-        let rows = Query::<T>::new(self.rows.clone().into(), Ok(stored)).await?;
+        let rows = Query::<T>::new(Source::In(self.rows.clone()), Ok(stored)).await?;
         if T::FROM_OLDER.is_none() {
             return Ok(rows);
         }

@@ -1,11 +1,10 @@
 //! Records come into a text index: in the same way when it is built and while it serves.
 
-use bytes::Bytes;
 use model::{Found, Picker, Result};
 use text::{Builder, Mark};
 
 use super::{State, TextIndex};
-use crate::store::{KeyHash, READ_BYTES, each_key, for_each_batch, unavailable};
+use crate::store::{KeyHash, each_key, for_each_batch, read_log, unavailable};
 use crate::table::Table;
 
 /// So many pieces of the log become one segment. Then other indexes have their turn.
@@ -93,13 +92,12 @@ impl Table {
         if from >= end {
             return Ok(end);
         }
-        let read = self.reader.read(from, self.reader.high_watermark(), READ_BYTES);
-        let Some(slice) = read.map_err(unavailable)? else {
+        let Some(bytes) = read_log(&self.reader, from, self.reader.high_watermark())? else {
             // The cleaner has left nothing up to there, unless damage begins there.
             self.reader.check_damage(end - 1).map_err(unavailable)?;
             return Ok(end);
         };
-        let (bytes, mut next) = (Bytes::from(slice.read().map_err(unavailable)?), from);
+        let mut next = from;
         for_each_batch(&bytes, |_, header, batch| {
             next = header.next_offset();
             let mut told = Ok(());

@@ -121,7 +121,7 @@ impl Table {
     ) {
         for (row, key) in encoded.rows.iter().zip(keys) {
             let Some(key) = key else { continue };
-            for (place, values) in row.values.iter().enumerate() {
+            for (place, values) in row.iter().enumerate() {
                 if encoded.rules[place].is_checked() {
                     values.iter().for_each(|value| tell(place, key, value));
                 }

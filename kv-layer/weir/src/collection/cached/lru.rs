@@ -11,7 +11,7 @@ const MAX_AGE: Duration = Duration::from_secs(10);
 
 /// Rows by their keys. A key gets its place before its row is read, and a change takes the place away: so a row that was changed
 /// while it was on its way is not kept.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Lru {
     most: usize,
     /// Nothing is kept unless changes are told.
@@ -43,14 +43,7 @@ pub(super) enum Lookup {
 
 impl Lru {
     pub(super) fn new(most: usize) -> Self {
-        Lru {
-            most,
-            is_watched: false,
-            places: HashMap::new(),
-            used: BTreeMap::new(),
-            clock: 0,
-            hits: 0,
-        }
+        Lru { most, ..Lru::default() }
     }
 
     pub(super) fn look(&mut self, key: &[u8], now: Instant, time: SystemTime) -> Lookup {
