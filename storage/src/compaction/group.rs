@@ -6,7 +6,13 @@
 use std::ops::Range;
 
 /// A segment to be cleaned.
-pub type SegmentSize = super::SegmentFacts;
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SegmentSize {
+    /// Its base offset.
+    pub base_offset: i64,
+    /// Its bytes.
+    pub size: u64,
+}
 
 /// Bytes of an entry of the larger of the two indexes.
 const ENTRY_BYTES: u64 = 12;
