@@ -44,7 +44,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Message};
 use raft::{Config, RawNode, StateRole};
-use storage::journal::{GroupId, GroupState, Journal, JournalPosition, Record, SyncedMark};
+use storage::journal::{GroupId, GroupState, Journal, JournalPosition, Record};
 use storage::log::{Corruption, Log, LogPosition, LogReader, Recovered, StopKind};
 
 pub use clean::Readiness;
@@ -268,12 +268,10 @@ impl Replica {
         // Before this is durable no batch may stand where a dropped entry stood, nor may the journal still say that the
         // node stopped in order.
         let barrier = open.journal.written();
-        let mark = open.state.synced_mark.unwrap_or(SyncedMark {
-            segment_base: start,
-            position: 0,
-            next_offset: start,
-            last_index: raft_log.first() - 1,
-        });
+        let mark = open
+            .state
+            .synced_mark
+            .unwrap_or(LogPosition::segment_start(start).synced_mark(raft_log.first() - 1));
         let applied = open
             .state
             .checkpoint
@@ -288,11 +286,7 @@ impl Replica {
         let applied = applied.clamp(raft_log.first() - 1, raft_log.hard_state.commit);
         raft_log.fill(applied, mark, &open.recovered.tail)?;
         let visible = if applied == mark.last_index {
-            LogPosition {
-                offset: mark.next_offset,
-                segment_base: mark.segment_base,
-                position: mark.position,
-            }
+            LogPosition::from(mark)
         } else {
             raft_log.end_of(applied)?
         };
@@ -517,7 +511,7 @@ impl Replica {
     /// Damage was found in the log while it served: from now on it is only read, up to `end`, where the good batches end.
     pub fn quarantine(&mut self, damage: Corruption, end: LogPosition) {
         if let State::Up(core) = &mut self.state {
-            tracing::error!(group = ?self.group, %damage, "the partition is quarantined");
+            tracing::error!(group = %self.group, %damage, "the partition is quarantined");
             let committed = self.reader.high_watermark();
             core.raft_log().log.quarantine_noted(damage.clone(), end);
             if committed.offset < end.offset {
@@ -530,7 +524,7 @@ impl Replica {
     /// Takes the replica out of service for good.
     pub fn poison(&mut self, reason: String) {
         if let State::Up(_) = self.state {
-            tracing::error!(group = ?self.group, reason, "the partition is out of service until a restart");
+            tracing::error!(group = %self.group, reason, "the partition is out of service until a restart");
             self.end(State::Failed(ReplicaError::Poisoned(reason)));
         }
     }
@@ -539,6 +533,14 @@ impl Replica {
     fn end(&mut self, state: State) {
         self.leadership.withdraw();
         self.state = state;
+    }
+
+    /// The Raft state, unless the replica is out of service.
+    fn core(&self) -> Option<&Core> {
+        match &self.state {
+            State::Up(core) => Some(core),
+            _ => None,
+        }
     }
 
     /// Runs one step, once what earlier appends left for Raft is carried out.
@@ -567,7 +569,7 @@ impl Replica {
             _ => result,
         };
         if let Err(error) = &result {
-            tracing::error!(group = ?self.group, %error, "a replica failed");
+            tracing::error!(group = %self.group, %error, "a replica failed");
             self.end(State::Failed(error.clone()));
         }
         result

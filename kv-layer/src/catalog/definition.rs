@@ -5,11 +5,11 @@ use node::config::topic::{self, TopicKind};
 use node::config::{Origin, Settings, TopicConfig};
 use node::metadata::Decision;
 use node::metadata::decide::{
-    self, ConfigRoom, ConfigRules, Context, InternalTopicSettings, MadeTopic, NewTopic, Refusal, RefusalKind,
+    self, ConfigBudget, ConfigRules, Context, InternalTopicSettings, MadeTopic, NewTopic, Refusal, RefusalKind,
     Registration, TopicIds, create_topic, is_table, register_broker,
 };
 use node::metadata::image::{Image, Overrides, ResourceType};
-use node::metadata::record::{Record, RemoveTopicRecord};
+use node::metadata::record::Record;
 use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Committed, Node};
 use uuid::Uuid;
@@ -121,9 +121,7 @@ impl TableAdmin {
             // That of a node that was alone has one replica, and nothing stands in it any more.
             let remove = |context: &Context<'_>| {
                 let old = context.image.topic(topic).filter(|old| old.id != DECISIONS.topic_id);
-                Ok(Vec::from_iter(old.map(|old| {
-                    Record::RemoveTopic(RemoveTopicRecord { topic_id: old.id })
-                })))
+                Ok(Vec::from_iter(old.map(|old| decide::delete_topic(old))))
             };
             self.propose(node, remove).await?;
         }
@@ -236,7 +234,7 @@ fn alter<'a>(
     if is_internal_topic(topic) {
         return Err(own_topic(topic));
     }
-    let mut room = ConfigRoom::new(context);
+    let mut room = ConfigBudget::new(context);
     decide::configure(context, &mut room, ResourceType::Topic, topic, overrides, changed)
 }
 
@@ -270,7 +268,7 @@ fn create(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: 
         }
     };
     let mut ids = TopicIds::new(context.image, &mut random);
-    let made = create_topic(context, &new, existing, &mut ConfigRoom::new(context), &mut ids);
+    let made = create_topic(context, &new, existing, &mut ConfigBudget::new(context), &mut ids);
     made.map(|MadeTopic { records, .. }| records)
 }
 
@@ -334,10 +332,7 @@ pub fn register_alone(node: &Node) -> Result<()> {
         rack: None,
     };
     let proposal = node.propose(|image| match image.broker(registration.node_id) {
-        Some(known) => Decision {
-            records: Vec::new(),
-            response: known.epoch,
-        },
+        Some(known) => Decision::without_records(known.epoch),
         None => register_broker(image, &registration),
     });
     proposal.map(drop).map_err(unavailable)
