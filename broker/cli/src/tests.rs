@@ -126,7 +126,7 @@ fn what_is_wrong_is_said_in_a_sentence() {
     assert_eq!(said(&["--set", "x"]), "--set: \"x\" is not key=value");
     assert_eq!(
         said(&["--set", "num.partition=1"]),
-        "--set: nobody knows the property num.partition; did you mean num.partitions?"
+        "--set: unknown property num.partition; did you mean num.partitions?"
     );
     assert!(said(&["--config", "/no/such/file"]).starts_with("cannot read the configuration file /no/such/file: "));
     assert!(said(&["--data-dir", "a,b"]).contains("without a comma"));
@@ -134,7 +134,7 @@ fn what_is_wrong_is_said_in_a_sentence() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "a=\\u1").unwrap();
     let path = file.path().to_str().unwrap();
-    assert!(said(&["--config", path]).starts_with(&format!("{path}, line 1: after \\u there must be")));
+    assert!(said(&["--config", path]).starts_with(&format!("{path}, line 1: \\u must be followed by")));
     std::fs::write(file.path(), vec![b'\n'; (1 << 20) + 1]).unwrap();
     assert!(said(&["--config", path]).contains("more than 1048576 bytes"));
     let wrong = Cli::try_parse_from(["weir", "serve", "--listen", "9092"])

@@ -176,7 +176,7 @@ fn a_log_that_was_cut_between_two_batches_is_damaged() {
         .unwrap();
     let said = lines(dir.path());
     assert!(
-        said.contains("the journal says that it was synced up to offset 3"),
+        said.contains("the journal records it as synced up to offset 3"),
         "{said}"
     );
     assert!(
@@ -197,7 +197,7 @@ fn an_offset_that_leaps_is_cut_off_and_no_further() {
     let size = std::fs::metadata(&log).unwrap().len();
     flip(&log, size as usize / 3 * 2 + 3);
     let said = lines(dir.path());
-    assert!(said.contains("offset 34359738370 stands where 2 belongs"), "{said}");
+    assert!(said.contains("found offset 34359738370, expected 2"), "{said}");
     repair(dir.path()).unwrap();
     let said = lines(dir.path());
     assert!(
@@ -268,11 +268,11 @@ fn a_damaged_journal_is_told_and_the_logs_are_read_all_the_same() {
     flip(&journal, 60);
     let said = lines(dir.path());
     assert!(
-        said.contains("journal damaged at byte 49") && said.contains("t-0: 1 segments, 3 batches"),
+        said.contains("journal corrupt at byte 49") && said.contains("t-0: 1 segments, 3 batches"),
         "{said}"
     );
     assert!(verify(dir.path()).unwrap_err().contains("the journal is corrupt"));
-    assert!(repair(dir.path()).unwrap_err().contains("journal damaged"));
+    assert!(repair(dir.path()).unwrap_err().contains("journal corrupt"));
     std::fs::remove_dir_all(dir.path().join("journal")).unwrap();
     assert!(lines(dir.path()).contains("journal: missing"));
     assert!(verify(dir.path()).is_err() && repair(dir.path()).is_err());

@@ -121,7 +121,7 @@ fn a_stronger_layer_mends_a_weaker_one() {
 fn a_typing_error_is_refused_with_the_right_name() {
     assert_eq!(
         refusal(&[("num.partitions", "1"), ("log.retention.hour", "1")]),
-        "server.properties, line 2: nobody knows the property log.retention.hour; did you mean log.retention.hours?"
+        "server.properties, line 2: unknown property log.retention.hour; did you mean log.retention.hours?"
     );
 }
 
@@ -193,7 +193,7 @@ fn a_name_with_two_values_is_told() {
     let warnings = |pairs: &[(&str, &str)]| broker(pairs).warnings();
     assert_eq!(
         warnings(&[("num.partitions", "1"), ("num.partitions", "2")]),
-        ["server.properties, line 2: num.partitions holds, and not the other value in line 1"]
+        ["server.properties, line 2: num.partitions overrides the different value on line 1"]
     );
     assert!(warnings(&[("num.partitions", "1"), ("num.partitions", "1 ")]).is_empty());
 }
@@ -231,21 +231,21 @@ fn a_wrong_value_is_refused_with_what_would_be_right() {
     let said = |name, value| refusal(&[(name, value)]).split_once(": ").unwrap().1.to_owned();
     assert_eq!(
         said("num.partitions", "x"),
-        r#"num.partitions cannot be "x": give a number of type INT"#
+        r#"invalid value "x" for num.partitions: expected a number of type INT"#
     );
     assert_eq!(
         said("num.partitions", "0"),
-        r#"num.partitions cannot be "0": give a number of at least 1"#
+        r#"invalid value "0" for num.partitions: expected a number of at least 1"#
     );
     assert_eq!(
         said("compression.gzip.level", "0"),
-        r#"compression.gzip.level cannot be "0": give a number from 1 to 9, or -1"#
+        r#"invalid value "0" for compression.gzip.level: expected a number from 1 to 9, or -1"#
     );
     assert_eq!(
         said("delete.topic.enable", "yes"),
-        r#"delete.topic.enable cannot be "yes": give true or false"#
+        r#"invalid value "yes" for delete.topic.enable: expected true or false"#
     );
-    assert!(said("log.cleanup.policy", "keep").ends_with("give compact, delete"));
+    assert!(said("log.cleanup.policy", "keep").ends_with("expected one of: compact, delete"));
     assert!(said("log.dirs", "/a,,/a/").contains("names /a twice"));
     assert!(said("max.connections.per.ip.overrides", "x").contains("HOST:COUNT"));
 }
@@ -286,9 +286,8 @@ fn what_has_no_effect_is_warned_about_once_it_differs() {
     assert_eq!(
         warnings,
         [
-            "server.properties, line 1: num.io.threads has no effect: threads are sized by the processors there are",
-            "server.properties, line 2: ssl.protocol has no effect: ssl.enabled.protocols alone says which versions of \
-             TLS are offered",
+            "server.properties, line 1: num.io.threads has no effect: thread pools are sized by the number of CPUs",
+            "server.properties, line 2: ssl.protocol has no effect: only ssl.enabled.protocols selects the TLS versions",
         ]
     );
     for (name, value) in [

@@ -8,36 +8,36 @@ fn said(name: &str, value: &str) -> String {
 #[test]
 fn a_number_with_a_unit_is_told_in_the_propertys_own() {
     for (name, value, told) in [
-        ("log.segment.bytes", "512MB", "512MB is 536870912"),
+        ("log.segment.bytes", "512MB", "write 512MB as 536870912"),
         (
             "log.retention.bytes",
             "1 GiB",
-            "it is a number of bytes: 1 GiB is 1073741824",
+            "the unit is bytes: write 1 GiB as 1073741824",
         ),
-        ("log.cleaner.dedupe.buffer.size", "128m", "128m is 134217728"),
-        ("log.retention.hours", "7d", "it is a number of hours: 7d is 168"),
+        ("log.cleaner.dedupe.buffer.size", "128m", "write 128m as 134217728"),
+        ("log.retention.hours", "7d", "the unit is hours: write 7d as 168"),
         (
             "log.retention.ms",
             "1.5h",
-            "it is a number of milliseconds: 1.5h is 5400000",
+            "the unit is milliseconds: write 1.5h as 5400000",
         ),
-        ("log.retention.minutes", "2 weeks", "is 20160"),
+        ("log.retention.minutes", "2 weeks", "as 20160"),
         ("log.segment.bytes", "536_870_912", "write it as 536870912"),
         ("log.segment.bytes", "536,870,912", "write it as 536870912"),
     ] {
         assert!(said(name, value).ends_with(told), "{}", said(name, value));
     }
     // What has no sense in the property's unit is left to its user.
-    assert!(said("log.retention.hours", "5m").ends_with("give a number of type INT"));
-    assert!(said("num.partitions", "3x").ends_with("give a number of type INT"));
+    assert!(said("log.retention.hours", "5m").ends_with("expected a number of type INT"));
+    assert!(said("num.partitions", "3x").ends_with("expected a number of type INT"));
 }
 
 #[test]
 fn quotes_comments_and_references_are_named() {
-    assert!(said("num.partitions", "\"3\"").contains("leave out the quotes"));
-    assert!(said("log.dirs", "'/data'").contains("leave out the quotes"));
-    assert!(said("num.partitions", "3 # three").contains("a line of its own"));
-    assert!(said("log.dirs", "/data # the disk").contains("a line of its own"));
+    assert!(said("num.partitions", "\"3\"").contains("remove the quotes"));
+    assert!(said("log.dirs", "'/data'").contains("remove the quotes"));
+    assert!(said("num.partitions", "3 # three").contains("its own line"));
+    assert!(said("log.dirs", "/data # the disk").contains("its own line"));
     assert!(said("node.id", "${BROKER_ID}").contains("config.providers"));
     assert!(said("broker.rack", "${env:RACK}").contains("config.providers"));
 }

@@ -219,9 +219,9 @@ fn who_brings_kafkas_file_without_listeners_is_told_that_only_this_machine_reach
 #[test]
 fn a_listener_that_is_written_wrong_is_told_with_the_right_way() {
     for (value, advice) in [
-        ("\"PLAINTEXT://:9092\"", "leave out the quotes"),
-        ("PLAINTEXT://:9092 # all", "put the comment on a line of its own"),
-        ("PLAINTEXT://${HOST}:9092", "no value was found for ${…}"),
+        ("\"PLAINTEXT://:9092\"", "remove the quotes"),
+        ("PLAINTEXT://:9092 # all", "move the comment to its own line"),
+        ("PLAINTEXT://${HOST}:9092", "unresolved ${…} reference"),
     ] {
         for name in ["listeners", "advertised.listeners"] {
             let said = refusal(&[(name, value)]);
@@ -234,7 +234,9 @@ fn a_listener_that_is_written_wrong_is_told_with_the_right_way() {
     );
     let said = broker_of(environment::assignments([variable])).unwrap_err().to_string();
     assert!(
-        said.contains("advertised.listeners cannot be") && said.contains("leave out the quotes"),
+        said.contains("invalid value")
+            && said.contains(" for advertised.listeners: ")
+            && said.contains("remove the quotes"),
         "{said}"
     );
     let quorum = [

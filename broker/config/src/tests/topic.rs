@@ -187,7 +187,7 @@ fn the_compaction_lags_must_fit_also_against_the_brokers() {
     let error = validate(broker.settings(), &overrides(&[("min.compaction.lag.ms", "101")])).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "topic configuration: min.compaction.lag.ms (101) must not be above max.compaction.lag.ms (100)"
+        "topic configuration: min.compaction.lag.ms (101) must not exceed max.compaction.lag.ms (100)"
     );
     let both = overrides(&[("min.compaction.lag.ms", "101"), ("max.compaction.lag.ms", "101")]);
     validate(broker.settings(), &both).unwrap();

@@ -218,9 +218,9 @@ fn a_table_that_would_be_split_at_the_wrong_place_is_refused() {
     for (text, reason) in [
         (
             "a,b\nk1,\"abc\nk2,v2\nk3,v3\n",
-            "row 2 of standard input has a quote that is not closed",
+            "row 2 of standard input has an unclosed quote",
         ),
-        ("k1,\"abc", "row 1 of standard input has a quote that is not closed"),
+        ("k1,\"abc", "row 1 of standard input has an unclosed quote"),
         (
             "\nk1;1,5\nk2;2,5\n",
             "row 1 of standard input has both a comma and ';': choose the separator",

@@ -165,7 +165,7 @@ async fn a_quota_that_is_used_up_is_a_full_disk() {
     });
     assert_eq!(
         full.to_string(),
-        "disk quota exceeded for log: free some, or raise the quota, writes then go on by themselves"
+        "disk quota exceeded for log: free disk space or raise the quota; writes then resume automatically"
     );
 }
 

@@ -99,7 +99,7 @@ fn the_secret_does_not_stand_for_a_certificate() {
     theirs.properties.set(trusted, both);
     let (ours, theirs) = (keys("the same", Some(&ours)), keys("the same", Some(&theirs)));
     assert!(meet(&theirs, &ours).is_err());
-    assert!(meet(&ours, &theirs).unwrap_err().contains("not trusted here"));
+    assert!(meet(&ours, &theirs).unwrap_err().contains("untrusted issuer"));
 }
 
 #[test]

@@ -77,7 +77,7 @@ async fn acts_are_noted_with_their_outcome_and_without_secrets() {
     assert_eq!(
         noted[..3],
         [
-            "User:alice | IncrementalAlterConfigs | AlterConfigs | Topic:u | no rule allows it",
+            "User:alice | IncrementalAlterConfigs | AlterConfigs | Topic:u | no ACL allows it",
             "User:alice | IncrementalAlterConfigs | Topic:t | set retention.ms=5 | done",
             "User:alice | IncrementalAlterConfigs | Topic:u | set ssl.key.password=(hidden) | failed | TopicAuthorizationFailed",
         ]
