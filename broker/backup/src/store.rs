@@ -12,7 +12,7 @@ use std::fmt;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::{ObjectMeta, ObjectStoreExt, PutPayload};
-use objects::Place;
+use objects::Location;
 
 use crate::batches::{Batch, split};
 use crate::manifest::{Piece, is_id};
@@ -21,7 +21,7 @@ use crate::{Error, Manifest};
 /// The place of a cluster's backups.
 #[derive(Debug, Clone)]
 pub struct Store {
-    pub(crate) place: Place,
+    pub(crate) place: Location,
 }
 
 /// The sizes of the files of batches, by their paths.
@@ -29,7 +29,7 @@ pub(crate) struct Sizes(pub(crate) HashMap<String, u64>);
 
 impl Store {
     /// Nothing is asked or made yet.
-    pub fn at(place: Place) -> Self {
+    pub fn at(place: Location) -> Self {
         Store { place }
     }
 

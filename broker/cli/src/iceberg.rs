@@ -10,7 +10,7 @@ use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand, ValueEnum, ValueHint};
 use clap_complete::ArgValueCompleter;
 use iceberg::{Appended, Appender, Catalog, Declared, Error, Event, Options, Values};
-use objects::Place;
+use objects::Location;
 use tokio::time::MissedTickBehavior;
 
 use super::cluster_args::{ClusterArgs, block_on, existing_topic};
@@ -109,7 +109,7 @@ pub(super) fn run(args: &IcebergArgs) -> Result<(), ToolError> {
 
 /// A first round that fails ends it, for then something was said wrongly. After that, what may pass is told and tried again.
 async fn append(args: &AppendArgs) -> Result<(), ToolError> {
-    let place = Place::named(&args.place).map_err(|problem| ToolError::Usage(problem.to_string()))?;
+    let place = Location::named(&args.place).map_err(|problem| ToolError::Usage(problem.to_string()))?;
     let options = args
         .options()
         .map_err(|problem| ToolError::Usage(problem.to_string()))?;

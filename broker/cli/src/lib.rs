@@ -68,15 +68,6 @@ use clap_complete::CompleteEnv;
 use global_options::GlobalArgs;
 use kafka_options::with_habits;
 
-// What the console shows, too.
-pub use weir_health::{
-    Facts, Finding, GroupOffset, GroupProgress as Reached, NodeStatus, Severity, Status, cluster_findings as judge,
-    facts_of, group_by_cause as told_together, lag_of, table_findings,
-};
-
-#[doc(hidden)]
-pub use sighup as hang_up;
-
 pub use self::adopt::AdoptArgs;
 pub use self::backup::{BackupArgs, RestoreArgs};
 pub use self::iceberg::IcebergArgs;

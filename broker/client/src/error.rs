@@ -5,7 +5,7 @@ use std::fmt;
 use kafka_protocol::ResponseError;
 use thiserror::Error;
 
-use node::trouble::{Trouble, TroubleKind};
+use node::fault::{FaultKind, PartitionFault};
 
 /// One of Kafka's error codes; never 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -210,7 +210,7 @@ pub enum ClientError {
         /// Topic and partition.
         subject: String,
         /// What the broker says of it.
-        trouble: Trouble,
+        trouble: PartitionFault,
     },
     /// The cluster has no broker of that id.
     #[error("broker {id} does not exist; the cluster has brokers {known}")]
@@ -234,7 +234,7 @@ impl ClientError {
         match self {
             // A name that is not there will not be there the next time either, as far as a tool is concerned.
             ClientError::Refused { code, .. } => code.is_retriable() && *code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-            ClientError::OutOfService { trouble, .. } => trouble.kind == TroubleKind::Unavailable,
+            ClientError::OutOfService { trouble, .. } => trouble.kind == FaultKind::Unavailable,
             ClientError::Connect { is_wrong, .. } => !is_wrong,
             ClientError::Protocol { .. }
             | ClientError::Unreadable { .. }

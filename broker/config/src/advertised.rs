@@ -5,8 +5,8 @@
 
 use super::ConfigError;
 use super::HostPort;
-use super::outdated::{are_listeners_newer, is_of_hidden};
 use super::settings::{Origin, Settings};
+use super::stale_advertised::{are_listeners_newer, is_of_overridden};
 
 const NAME: &str = "advertised.listeners";
 
@@ -27,7 +27,7 @@ impl Advertised {
         let is_older = are_listeners_newer(&listeners_origin, &origin);
         let of_hidden: Vec<HostPort> = all
             .iter()
-            .filter(|(name, address)| is_older && is_of_hidden(settings, &origin, name, address))
+            .filter(|(name, address)| is_older && is_of_overridden(settings, &origin, name, address))
             .map(|(_, address)| address.clone())
             .collect();
         let conflict = |problem| {

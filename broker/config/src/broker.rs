@@ -15,7 +15,7 @@ use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
 use super::users::UsersConfig;
 use super::{ConfigError, InvalidValue};
-use super::{NodeConfig, hidden, lone_node, node_id};
+use super::{NodeConfig, node_id, overridden, standalone};
 use node::metadata::image::Overrides;
 use weir_coordinator::group::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
 use weir_coordinator::transaction::TransactionConfig;
@@ -352,7 +352,7 @@ impl BrokerConfig {
     /// `local` returns those addresses of a host name that belong to this machine.
     pub fn refusal_to_start_alone(&self, local: &dyn Fn(&str) -> Vec<std::net::IpAddr>) -> Option<String> {
         match self.cluster {
-            None => lone_node::refusal(self.settings(), self.node_id, local),
+            None => standalone::refusal(self.settings(), self.node_id, local),
             Some(_) => None,
         }
     }
@@ -363,13 +363,13 @@ impl BrokerConfig {
         warnings.extend(self.settings().remarks().iter().cloned());
         warnings.extend(self.listeners.warnings.iter().cloned());
         if self.cluster.is_none() {
-            warnings.extend(lone_node::warnings(self.settings(), self.node_id));
+            warnings.extend(standalone::warnings(self.settings(), self.node_id));
         }
         warnings.extend(node_id::warning(self.settings()));
         warnings.extend(access::warnings(self.settings()));
         warnings.extend(super::secured::warnings(self.settings()));
         warnings.extend(super::quotas::warnings(self.settings(), &self.listeners));
-        warnings.extend(hidden::warnings(self.settings()));
+        warnings.extend(overridden::warnings(self.settings()));
         warnings
     }
 }

@@ -10,9 +10,9 @@ use security::{Properties, Protocol};
 use super::HostPort;
 use super::advertised::Advertised;
 use super::hint;
-use super::outdated::KAFKA_PORT;
 use super::secured;
 use super::settings::{Origin, Settings};
+use super::stale_advertised::KAFKA_PORT;
 use super::{ConfigError, InvalidValue};
 
 /// What every file that comes with a Kafka sets, of one release or another.

@@ -334,7 +334,7 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
     if let Some(trouble) = facts.disks.troubles.get(&name) {
         let kind = trouble.kind.to_string();
         let detail = format!("{kind}: {}", trouble.reason);
-        let step = match trouble.kind == node::TroubleKind::Damaged && replicas > 1 {
+        let step = match trouble.kind == node::FaultKind::Damaged && replicas > 1 {
             true => {
                 "check that disk. The replica is rebuilt when the others have a leader; if they cannot elect one, run `weir cluster recover`"
                     .to_owned()
@@ -393,7 +393,7 @@ mod tests {
     use super::*;
     use client::admin::{LogDir, Topic};
     use client::cluster::Node;
-    use node::trouble::{Trouble, TroubleKind};
+    use node::fault::{FaultKind, PartitionFault};
     use weir_config::HostPort;
 
     fn partition(index: i32, leader: i32, replicas: &[i32], isr: &[i32]) -> Partition {
@@ -461,8 +461,8 @@ mod tests {
             partition(4, 1, &all, &all),
             partition(5, 1, &all, &all),
         ]);
-        let trouble = Trouble {
-            kind: TroubleKind::Damaged,
+        let trouble = PartitionFault {
+            kind: FaultKind::Damaged,
             reason: "byte 5".to_owned(),
         };
         facts.disks.troubles.insert(("t".to_owned(), 4), trouble);
@@ -585,8 +585,8 @@ mod tests {
         for number in 0..40 {
             let name = format!("t{number}");
             for index in 0..2 {
-                let trouble = Trouble {
-                    kind: TroubleKind::Unavailable,
+                let trouble = PartitionFault {
+                    kind: FaultKind::Unavailable,
                     reason: format!("open /d/{name}-{index}/0.log: Too many open files (os error 24)"),
                 };
                 facts.disks.troubles.insert((name.clone(), index), trouble);
@@ -613,8 +613,8 @@ mod tests {
             error: None,
             space: None,
             strays: 0,
-            metadata_trouble: Some(Trouble {
-                kind: TroubleKind::Failed,
+            metadata_trouble: Some(PartitionFault {
+                kind: FaultKind::Failed,
                 reason: "sync /d: Input/output error".to_owned(),
             }),
         }];

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use bytes::Bytes;
-use tables::{Row, Turn, TurnPause};
+use tables::{BatchPause, CommandBatch, Row};
 
 use crate::commands::OnRows;
 use crate::layout;
@@ -37,7 +37,7 @@ pub struct Effects {
 /// The rows of a table, read and written through one optimistic transaction.
 pub struct BatchRows<'t> {
     /// What is done together.
-    pub turn: &'t mut Turn,
+    pub turn: &'t mut CommandBatch,
     /// What comes of it.
     pub effects: Effects,
     table: &'t str,
@@ -57,7 +57,12 @@ pub struct BatchRows<'t> {
 
 impl<'t> BatchRows<'t> {
     /// Those of the table with this name.
-    pub fn new(turn: &'t mut Turn, table: &'t str, subscriptions: &'t Subscriptions, scripts: &'t Scripts) -> Self {
+    pub fn new(
+        turn: &'t mut CommandBatch,
+        table: &'t str,
+        subscriptions: &'t Subscriptions,
+        scripts: &'t Scripts,
+    ) -> Self {
         BatchRows {
             turn,
             effects: Effects::default(),
@@ -178,7 +183,7 @@ impl Rows for BatchRows<'_> {
     fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<usize, Halt> {
         self.published += channel.len() + message.len() + FRAME;
         if self.published > MAX_PUBLISHED {
-            return Err(Halt::Pause(TurnPause::Full));
+            return Err(Halt::Pause(BatchPause::Full));
         }
         self.effects.messages.push(Message::new(channel, message));
         Ok(self.subscriptions.listeners(self.table, channel))

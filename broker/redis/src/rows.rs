@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use model::Error;
-use tables::{Row, TurnPause};
+use tables::{BatchPause, Row};
 
 use crate::collection::Collection;
 use crate::commands::OnRows;
@@ -24,7 +24,7 @@ pub enum Halt {
     /// It cannot be done: the client is told this.
     Error(Cow<'static, str>),
     /// It is to be tried again when something else was done.
-    Pause(TurnPause),
+    Pause(BatchPause),
 }
 
 impl From<&'static str> for Halt {
@@ -33,12 +33,12 @@ impl From<&'static str> for Halt {
     }
 }
 
-impl From<TurnPause> for Halt {
-    fn from(pause: TurnPause) -> Self {
+impl From<BatchPause> for Halt {
+    fn from(pause: BatchPause) -> Self {
         match pause {
             // Another node is to be asked.
-            TurnPause::Refused(Error::Elsewhere(_)) => Halt::Pause(pause),
-            TurnPause::Refused(error) => Halt::Error(told(&error).into()),
+            BatchPause::Refused(Error::Elsewhere(_)) => Halt::Pause(pause),
+            BatchPause::Refused(error) => Halt::Error(told(&error).into()),
             pause => Halt::Pause(pause),
         }
     }

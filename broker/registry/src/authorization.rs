@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use schemas::registry::{Change, Code, Need, Refusal, Rights};
+use schemas::registry::{ApiError, Change, Code, Need, Permissions};
 use weir_network::audit::{Act, Audit, Ending, Kind};
 use weir_network::authentication::Caller;
 use weir_network::authorization::{Access, CLUSTER, Operation, ResourceType};
@@ -44,12 +44,12 @@ impl Permit {
     }
 }
 
-impl Rights for Permit {
+impl Permissions for Permit {
     fn sees(&self, subject: &str) -> bool {
         self.may(Operation::Describe, topic_of(subject)) || self.may(Operation::Read, TOPIC)
     }
 
-    fn demand(&self, need: Need, subject: Option<&str>) -> Result<(), Refusal> {
+    fn demand(&self, need: Need, subject: Option<&str>) -> Result<(), ApiError> {
         let (operation, word) = match need {
             Need::Read if subject.is_none_or(|subject| self.sees(subject)) => return Ok(()),
             Need::Read => (Operation::Describe, "describe"),

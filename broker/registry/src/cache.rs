@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use schemas::registry::{Refusal, State};
+use schemas::registry::{ApiError, State};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::topic::{TopicError, TopicPosition};
@@ -27,7 +27,7 @@ pub(super) struct RegistryCache {
 
 impl Registry {
     /// With all that was answered by now, at any node.
-    pub(super) async fn fresh(self: &Arc<Self>) -> Result<Arc<RegistryCache>, Refusal> {
+    pub(super) async fn fresh(self: &Arc<Self>) -> Result<Arc<RegistryCache>, ApiError> {
         let (this, asked) = (self.clone(), Instant::now());
         // A long reading goes on when who has asked for it does not wait.
         let reading = self.runtime.spawn(async move {
@@ -72,7 +72,7 @@ impl Registry {
         &self,
         known: Arc<RegistryCache>,
         deadline: Instant,
-    ) -> Result<Arc<RegistryCache>, Refusal> {
+    ) -> Result<Arc<RegistryCache>, ApiError> {
         let mut pause = PAUSE;
         loop {
             match self.read_on(RegistryCache::clone(&known)).await {

@@ -9,7 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use schemas::registry::{self, Code, MAX_BODY_BYTES, ROOTS, Refusal};
+use schemas::registry::{self, ApiError, Code, MAX_BODY_BYTES, ROOTS};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use weir_network::authentication::Caller;
@@ -71,7 +71,7 @@ async fn serve(State(door): State<Arc<HttpState>>, request: Request) -> Response
 }
 
 impl HttpState {
-    async fn answer(&self, request: Request) -> Result<String, Refusal> {
+    async fn answer(&self, request: Request) -> Result<String, ApiError> {
         let (mut head, body) = request.into_parts();
         let visitor = head.extensions.remove::<Caller>();
         if visitor.is_none() && !self.is_open {
@@ -98,7 +98,7 @@ impl HttpState {
     }
 }
 
-async fn whole(body: Body) -> Result<Vec<u8>, Refusal> {
+async fn whole(body: Body) -> Result<Vec<u8>, ApiError> {
     match timeout(SENT_WITHIN, axum::body::to_bytes(body, MAX_BODY_BYTES)).await {
         Ok(Ok(bytes)) => Ok(bytes.into()),
         Ok(Err(_)) => Err(Code::BodyTooLarge.because(format!(

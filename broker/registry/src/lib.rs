@@ -21,7 +21,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use schemas::registry::{Change, Code, Decision, Parsed, Refusal, Request, decide};
+use schemas::registry::{ApiError, Change, Code, Decision, Request, SchemaCache, decide};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -57,7 +57,7 @@ pub struct Registry {
     /// Its connections live there, whichever thread asks.
     runtime: Handle,
     known: ArcSwap<RegistryCache>,
-    parsed: Parsed,
+    parsed: SchemaCache,
     /// One reads the topic at a time, for all who wait.
     reading: Mutex<()>,
     /// The last one could not.
@@ -89,7 +89,7 @@ impl Registry {
             audit: context.audit().clone(),
             runtime: Handle::current(),
             known: ArcSwap::default(),
-            parsed: Parsed::default(),
+            parsed: SchemaCache::default(),
             reading: Mutex::default(),
             is_failing: AtomicBool::new(false),
             is_renewing: AtomicBool::new(false),
@@ -102,7 +102,7 @@ impl Registry {
     }
 
     /// The body of the answer. No visitor: the port asks nobody who he is, and nothing is refused to anybody.
-    async fn answer(self: Arc<Self>, request: Request, visitor: Option<Caller>) -> Result<String, Refusal> {
+    async fn answer(self: Arc<Self>, request: Request, visitor: Option<Caller>) -> Result<String, ApiError> {
         let request = Arc::new(request);
         let permit = Arc::new(Permit::new(self.access.clone(), self.audit.clone(), visitor));
         let known = self.fresh().await?;
@@ -123,7 +123,7 @@ impl Registry {
         permit: &Arc<Permit>,
         mut known: Arc<RegistryCache>,
         mut decision: Decision,
-    ) -> Result<String, Refusal> {
+    ) -> Result<String, ApiError> {
         let deadline = Instant::now() + PATIENCE;
         let late = |why: &str| Code::TimedOut.because(format!("Timed out updating the registry: {why}"));
         let _turn = timeout_at(deadline, self.writing.lock())
@@ -193,7 +193,7 @@ impl Registry {
         request: &Arc<Request>,
         known: &RegistryCache,
         permit: &Arc<Permit>,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let (this, request, state, permit) = (self.clone(), request.clone(), known.state.clone(), permit.clone());
         self.on_thread(&self.deciding, move || decide(&request, &state, &this.parsed, &*permit))
             .await?
@@ -204,7 +204,7 @@ impl Registry {
         &self,
         turns: &Arc<Semaphore>,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, ApiError> {
         let turn = turns.clone().acquire_owned().await.map_err(failed)?;
         let working = self.runtime.spawn_blocking(move || {
             let _turn = turn;
@@ -220,6 +220,6 @@ impl fmt::Debug for Registry {
     }
 }
 
-fn failed(why: impl fmt::Display) -> Refusal {
+fn failed(why: impl fmt::Display) -> ApiError {
     Code::StoreFailed.because(format!("The registry is unavailable: {why}"))
 }

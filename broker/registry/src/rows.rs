@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::Error;
-use schemas::registry::{Unfit, Values};
-use tables::{Schemas, Unread};
+use schemas::registry::{ValueError, Values};
+use tables::{SchemaError, Schemas};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::timeout;
 use weir_network::server::Workers;
@@ -28,27 +28,27 @@ impl Schemas for Registry {
     fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes> {
         let known = self.known.load();
         let row = Values::briefly(&known.state, &self.parsed).row_of(value);
-        if matches!(row, Err(Unfit::Unknown { .. })) {
+        if matches!(row, Err(ValueError::Unknown { .. })) {
             // For the rows that follow. It is read once a second at most.
             self.is_current(&known);
         }
         row.ok().map(Bytes::from)
     }
 
-    fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, Unread> {
+    fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, SchemaError> {
         let by = |known: &RegistryCache| Values::new(&known.state, &self.parsed, value.len()).row_of(value);
         let known = self.known.load_full();
         // An id keeps its meaning, so an old state serves while it is renewed.
         self.is_current(&known);
         let row = match by(&known) {
-            Err(Unfit::Unknown { .. }) => by(&*self.wait_here().map_err(Unread::Away)?),
+            Err(ValueError::Unknown { .. }) => by(&*self.wait_here().map_err(SchemaError::Away)?),
             row => row,
         };
         row.map(Bytes::from).map_err(|unfit| match unfit {
-            Unfit::Unknown { .. } | Unfit::Unparsed(..) => Unread::NoSchema(format!(
+            ValueError::Unknown { .. } | ValueError::Unparsed(..) => SchemaError::NoSchema(format!(
                 "{unfit}. Import that schema with its id, or delete or rewrite the row"
             )),
-            unfit => Unread::Unfit(unfit.to_string()),
+            unfit => SchemaError::Unfit(unfit.to_string()),
         })
     }
 
@@ -76,7 +76,7 @@ struct Unwritten {
 }
 
 impl Unwritten {
-    fn by(&self, values: Values<'_>) -> Result<Vec<u8>, Unfit> {
+    fn by(&self, values: Values<'_>) -> Result<Vec<u8>, ValueError> {
         values.value_of(&subject(&self.topic), &self.row, self.before.as_deref())
     }
 
@@ -100,12 +100,14 @@ impl Registry {
         };
         let subject = subject(&row.topic);
         Err(Error::invalid(match unfit {
-            Unfit::Misfit(..) => {
+            ValueError::Misfit(..) => {
                 format!(
                     "{unfit}. That is the latest version of {subject}: change the row, or register a schema that it matches"
                 )
             }
-            Unfit::NoVersion(_) => format!("{unfit} (kv.value=schema): register one there, or write with a serializer"),
+            ValueError::NoVersion(_) => {
+                format!("{unfit} (kv.value=schema): register one there, or write with a serializer")
+            }
             unfit => format!("{unfit}: write with a serializer"),
         }))
     }
@@ -114,9 +116,9 @@ impl Registry {
         self: &Arc<Self>,
         known: Arc<RegistryCache>,
         row: &Unwritten,
-    ) -> model::Result<Result<Vec<u8>, Unfit>> {
+    ) -> model::Result<Result<Vec<u8>, ValueError>> {
         let value = row.by(Values::in_passing(&known.state, &self.parsed, row.bytes()));
-        if value != Err(Unfit::TakesLonger) {
+        if value != Err(ValueError::TakesLonger) {
             return Ok(value);
         }
         let (this, row) = (self.clone(), row.clone());

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use node::Node;
 use node::metadata::image::{Image, ResourceType};
-use schemas::registry::{Code, Record, Refusal};
+use schemas::registry::{ApiError, Code, Record};
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use tokio::sync::OnceCell;
@@ -61,7 +61,7 @@ pub(super) enum TopicError {
     /// It may have been done.
     Unanswered(String),
     /// Nothing was done, and somebody has to help.
-    Lasting(Refusal),
+    Lasting(ApiError),
 }
 
 impl From<ClientError> for TopicError {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use schemas::framed;
-use schemas::registry::{Unfit, Values};
+use schemas::registry::{ValueError, Values};
 use tables::{ValueCheck, Write};
 use tokio::time::{Instant, timeout};
 
@@ -31,7 +31,7 @@ const MAX_MISSED: usize = 16;
 #[derive(Debug)]
 pub enum NotTaken {
     /// The one at this place does not fit.
-    Unfit(usize, Unfit),
+    Unfit(usize, ValueError),
     /// It cannot be told now, and why.
     NotYet(String),
 }
@@ -46,7 +46,7 @@ pub enum Demand<'t> {
 }
 
 impl Demand<'_> {
-    fn check(self, by: Values<'_>, values: impl Iterator<Item = Option<Bytes>>) -> Result<(), (usize, Unfit)> {
+    fn check(self, by: Values<'_>, values: impl Iterator<Item = Option<Bytes>>) -> Result<(), (usize, ValueError)> {
         match self {
             Demand::OfTopic(topic) => by.check_all(&subject(topic), values),
             Demand::Rows => by.check_rows(values),
@@ -76,16 +76,16 @@ impl Registry {
         let mut known = self.known.load_full();
         let is_current = self.is_current(&known);
         let mut shown = Values::in_passing(&known.state, &self.parsed, value.len()).json_of(value);
-        let is_missed = matches!(shown, Err(Unfit::Unknown { .. })) && self.missed.lock().is_new(id);
+        let is_missed = matches!(shown, Err(ValueError::Unknown { .. })) && self.missed.lock().is_new(id);
         if is_missed || !is_current || self.topic.id() != known.place.map(|place| place.topic) {
             known = match self.soon().await {
                 Ok(fresh) => fresh,
-                Err(why) if matches!(shown, Err(Unfit::Unknown { .. })) => return Some(Err(why)),
+                Err(why) if matches!(shown, Err(ValueError::Unknown { .. })) => return Some(Err(why)),
                 Err(_) => known,
             };
             shown = Values::in_passing(&known.state, &self.parsed, value.len()).json_of(value);
         }
-        if shown == Err(Unfit::TakesLonger) {
+        if shown == Err(ValueError::TakesLonger) {
             let (this, value) = (self.clone(), value.to_vec());
             let show = move || Values::new(&known.state, &this.parsed, value.len()).json_of(&value);
             shown = match self.on_thread(&self.looking, show).await {
@@ -118,7 +118,7 @@ impl Registry {
     {
         let bytes = values().flatten().map(|value| value.len()).sum();
         let by = |known: &RegistryCache| demand.check(Values::new(&known.state, &self.parsed, bytes), values());
-        let lacks_schema = |checked: &Result<(), _>| matches!(checked, Err((_, Unfit::Unknown { .. })));
+        let lacks_schema = |checked: &Result<(), _>| matches!(checked, Err((_, ValueError::Unknown { .. })));
         let known = self.known.load_full();
         let at_hand = self.is_current(&known).then(|| by(&known));
         let checked = match at_hand.filter(|checked| !lacks_schema(checked)) {

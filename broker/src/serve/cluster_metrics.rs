@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use node::peers::PartitionStanding;
+use node::peers::PartitionStatus;
 use node::{Node, Partition};
 use weir_metrics::{Collector, Kind, TextWriter};
 
@@ -34,7 +34,7 @@ impl Collector for ClusterCollector {
 impl ClusterCollector {
     fn collect_counts(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {
         let (own, lacking) = (self.0.meta().node_id, self.0.standing().lacking);
-        let is_short = |it: &&PartitionStanding| it.leader == Some(own) && it.in_sync.len() < it.replicas.len();
+        let is_short = |it: &&PartitionStatus| it.leader == Some(own) && it.in_sync.len() < it.replicas.len();
         let help = "1 on the active controller.";
         out.gauge("weir_controller_active", help, usize::from(self.0.is_controller()));
         let help = "1 while the controller confirms this node's metadata; otherwise retention, compaction and kv.ttl.ms pause.";

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use node::{Node, Partition, Trouble, TroubleKind};
+use node::{FaultKind, Node, Partition, PartitionFault};
 use tables::Tables;
 use weir_coordinator::coordinator::{Coordinators, Service};
 use weir_coordinator::machine::Machine;
@@ -58,7 +58,7 @@ impl Readiness for NodeReadiness {
         let tolerates_leaderless =
             self.node.meta().place.is_some() && self.started.elapsed() >= STARTUP_GRACE && self.reaches_a_majority();
         for partition in topics.partitions().chain([&metadata]) {
-            if let Some(Trouble { kind, reason }) = partition.trouble() {
+            if let Some(PartitionFault { kind, reason }) = partition.trouble() {
                 let (topic, partition) = (partition.topic.to_string(), partition.id.partition);
                 report.troubled.push(TroubledPartition {
                     word: word(kind),
@@ -101,9 +101,9 @@ fn has_leader(partition: &Partition) -> bool {
 }
 
 /// What scripts look for where a partition is damaged, and the kind's own word for what may pass.
-fn word(kind: TroubleKind) -> &'static str {
+fn word(kind: FaultKind) -> &'static str {
     match kind {
-        TroubleKind::Damaged => "quarantined",
+        FaultKind::Damaged => "quarantined",
         kind => kind.word(),
     }
 }
@@ -120,7 +120,7 @@ fn add_coordinators<M: Machine>(report: &mut ReadinessReport, not_serving: Vec<(
             }
             Service::Closed(_) if report.troubled.iter().any(is_listed) => {}
             Service::Closed(reason) => report.troubled.push(TroubledPartition {
-                word: word(TroubleKind::Failed),
+                word: word(FaultKind::Failed),
                 topic: M::TOPIC.to_owned(),
                 partition,
                 reason: reason.to_string(),

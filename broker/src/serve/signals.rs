@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
-use weir_cli::hang_up;
+use weir_cli::sighup;
 
 /// A program that passes a signal on which its group has got as well sends it twice, as nobody does who is impatient.
 const SAME_MOMENT: Duration = Duration::from_millis(500);
@@ -32,7 +32,7 @@ pub(super) struct Stop {
 impl Stop {
     /// Takes the signals over; the end of standard input counts where it is asked for.
     pub(super) fn install(with_stdin: bool) -> std::io::Result<Self> {
-        let hang_up = match hang_up::is_ignored() {
+        let hang_up = match sighup::is_ignored() {
             true => None,
             false => Some(signal(SignalKind::hangup())?),
         };

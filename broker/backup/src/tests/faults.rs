@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use object_store::ObjectStoreExt;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
-use objects::Place;
+use objects::Location;
 
 use super::rig::{Rig, committed, record, rows};
 use super::world::{Step, TOMBSTONE_MS};
@@ -279,7 +279,7 @@ fn a_directory_with_anything_in_it_is_left_alone() {
 #[test]
 fn pruning_leaves_what_is_not_its_own() {
     let (mut rig, dir) = (Rig::new(), tempfile::tempdir().unwrap());
-    rig.store = Store::at(Place::named_with(dir.path().to_str().unwrap(), []).unwrap());
+    rig.store = Store::at(Location::named_with(dir.path().to_str().unwrap(), []).unwrap());
     let folders = [0, 1].map(|turn| {
         rig.write(0, 10 * turn..10 * turn + 10);
         dir.path().join("segments").join(rig.take().unwrap().summary.id)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use object_store::memory::InMemory;
-use objects::Place;
+use objects::Location;
 use storage::disk::{Disk, RealDisk};
 use storage::record_batch::{Marker, Record, Records};
 
@@ -25,7 +25,7 @@ pub(super) type Logs = [Vec<Batch>; 4];
 
 impl Rig {
     pub(super) fn new() -> Self {
-        let mut place = Place::named_with("/backups", []).unwrap();
+        let mut place = Location::named_with("/backups", []).unwrap();
         (place.store, place.local) = (Arc::new(InMemory::new()), None);
         Rig {
             world: World::default(),

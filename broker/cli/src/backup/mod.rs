@@ -8,7 +8,7 @@ use std::num::NonZeroUsize;
 
 use backup::{ClusterSource, Error, Store};
 use clap::{Args, Subcommand};
-use objects::Place;
+use objects::Location;
 use rustix::fs::Mode;
 
 use super::cluster_args::{ClusterArgs, block_on};
@@ -137,7 +137,7 @@ async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), To
 /// From here on all that this process makes is its user's alone: a backup has every record, and is not encrypted.
 fn open(place: &str) -> Result<Store, ToolError> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    let place = Place::named(place).map_err(|error| ToolError::Usage(error.to_string()))?;
+    let place = Location::named(place).map_err(|error| ToolError::Usage(error.to_string()))?;
     Ok(Store::at(place))
 }
 

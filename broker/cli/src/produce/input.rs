@@ -5,7 +5,7 @@ mod delimited;
 use std::io::{self, Read};
 
 use bytes::Bytes;
-use files::pieces::{Objects, RecordLimit, Rows};
+use files::split::{Objects, RecordLimit, Rows};
 use files::text_encoding::TextReader;
 use tokio::sync::{mpsc, oneshot};
 

@@ -2,7 +2,7 @@
 
 use client::Cluster;
 use client::admin::Resource;
-use files::pieces::RecordLimit;
+use files::split::RecordLimit;
 
 /// With compression, the limit is at least that of a topic with this `max.message.bytes`. That is 64 MiB, the default of
 /// `weir.max.decompressed.batch.bytes`.

@@ -11,10 +11,10 @@ use crate::cluster::COORDINATOR_OF;
 use crate::cluster::Cluster;
 use crate::error::{ClientError, ErrorCode};
 use crate::topic_name;
+use node::fault::PartitionFault;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 use node::metadata::topic_name::offsets_partition;
 use node::strays_of;
-use node::trouble::Trouble;
 
 /// The tagged field, which is empty, by which a directory says that it is of a node in a cluster of Weir.
 pub const NODE_TAG: i32 = 10_004;
@@ -27,7 +27,7 @@ pub struct Disks {
     /// Bytes of each partition, the largest replica's; `None` where a broker does not say.
     pub sizes: Option<BTreeMap<TopicPartition, u64>>,
     /// Partitions that a broker has and does not serve; only Weir tells.
-    pub troubles: BTreeMap<TopicPartition, Trouble>,
+    pub troubles: BTreeMap<TopicPartition, PartitionFault>,
     /// Brokers that did not answer, and why.
     pub silent: Vec<(i32, ClientError)>,
     /// They are those of a cluster of Weir, whose nodes tell over HTTP how it stands.
@@ -48,7 +48,7 @@ pub struct LogDir {
     /// Directories in it that were kept for topics that the metadata does not have; only Weir tells.
     pub strays: u32,
     /// What keeps the broker from changing the cluster's metadata; only Weir tells.
-    pub metadata_trouble: Option<Trouble>,
+    pub metadata_trouble: Option<PartitionFault>,
 }
 
 impl Cluster {
@@ -156,12 +156,12 @@ impl Disks {
             error,
             space: bytes(dir.total_bytes).zip(bytes(dir.usable_bytes)),
             strays: strays_of(&dir.unknown_tagged_fields),
-            metadata_trouble: Trouble::from_tagged(&dir.unknown_tagged_fields),
+            metadata_trouble: PartitionFault::from_tagged(&dir.unknown_tagged_fields),
         });
         for topic in &dir.topics {
             for partition in topic.partitions.iter().filter(|it| !it.is_future_key) {
                 let name = (topic.name.to_string(), partition.partition_index);
-                if let Some(trouble) = Trouble::from_tagged(&partition.unknown_tagged_fields) {
+                if let Some(trouble) = PartitionFault::from_tagged(&partition.unknown_tagged_fields) {
                     self.troubles.insert(name.clone(), trouble);
                 }
                 if let Some(sizes) = &mut self.sizes {

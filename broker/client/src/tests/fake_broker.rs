@@ -18,7 +18,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::{text, topic_name};
 use node::config::HostPort;
-use node::trouble::{TAG, Trouble};
+use node::fault::{PartitionFault, TAG};
 
 /// The versions that it speaks: all with topics by name.
 const SERVED: [(ApiKey, i16); 7] = [
@@ -54,7 +54,7 @@ impl FakeBroker {
     pub(super) async fn start_with_trouble(
         topic: &'static str,
         partitions: i32,
-        trouble: Option<(i32, Trouble)>,
+        trouble: Option<(i32, PartitionFault)>,
         answer: fn(&RequestKind) -> ResponseKind,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -149,8 +149,8 @@ fn metadata(topic: &str, partitions: i32, port: u16) -> MetadataResponse {
         .with_topics(vec![topic])
 }
 
-fn log_dirs(topic: &str, trouble: Option<&(i32, Trouble)>) -> DescribeLogDirsResponse {
-    let partition = |(index, trouble): &(i32, Trouble)| {
+fn log_dirs(topic: &str, trouble: Option<&(i32, PartitionFault)>) -> DescribeLogDirsResponse {
+    let partition = |(index, trouble): &(i32, PartitionFault)| {
         DescribeLogDirsPartition::default()
             .with_partition_index(*index)
             .with_unknown_tagged_fields([(TAG, trouble.tagged())].into())

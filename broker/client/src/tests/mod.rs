@@ -19,7 +19,7 @@ use super::admin::{OffsetSpec, Resource, ResourceKind};
 use super::consume::{Consumer, FetchOptions, Position};
 use super::{ClientError, Cluster, ErrorCode, Options, topic_name};
 use fake_broker::FakeBroker;
-use node::trouble::{Trouble, TroubleKind};
+use node::fault::{FaultKind, PartitionFault};
 
 const TOPIC: &str = "t";
 const STORAGE_ERROR: i16 = 56;
@@ -115,8 +115,8 @@ async fn a_partition_out_of_service_ends_the_reading_in_time() {
 /// Where the broker names the damage nobody waits for better times, and what is whole is read before.
 #[tokio::test]
 async fn damage_that_is_named_is_told_after_what_is_whole() {
-    let trouble = Trouble {
-        kind: TroubleKind::Damaged,
+    let trouble = PartitionFault {
+        kind: FaultKind::Damaged,
         reason: "byte 5".to_owned(),
     };
     let broker = FakeBroker::start_with_trouble(TOPIC, 2, Some((1, trouble)), |request| {
@@ -146,8 +146,8 @@ async fn damage_that_is_named_is_told_after_what_is_whole() {
 /// A group whose partition only a restart brings back is not waited for.
 #[tokio::test]
 async fn a_group_without_coordinator_is_told_what_its_partition_has() {
-    let trouble = Trouble {
-        kind: TroubleKind::Failed,
+    let trouble = PartitionFault {
+        kind: FaultKind::Failed,
         reason: "a sync failed".to_owned(),
     };
     let broker = FakeBroker::start_with_trouble("__consumer_offsets", 1, Some((0, trouble)), |request| {

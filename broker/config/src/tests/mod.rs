@@ -5,8 +5,8 @@ mod describe;
 mod hint;
 mod java_properties;
 mod listeners;
-mod lone_node;
 mod properties;
+mod standalone;
 mod topic;
 
 use std::collections::BTreeMap;

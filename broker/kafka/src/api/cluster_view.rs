@@ -10,7 +10,7 @@ use node::metadata::image::{self, Image, Topic};
 use node::peers::KnownLeader;
 use node::{Node, Partition, Topics};
 use storage::journal::GroupId;
-use weir_network::connection::{Astray, Request};
+use weir_network::connection::{MisdirectedRequests, Request};
 use weir_network::peers::Cluster;
 
 use super::Context;
@@ -69,7 +69,7 @@ struct LocalLeaders<'a> {
     image: &'a Image,
     topics: Arc<Topics>,
     node_id: i32,
-    astray: &'a Astray,
+    astray: &'a MisdirectedRequests,
     cluster: Option<&'a Cluster>,
     /// The brokers that are no longer named to clients, although they may not be fenced yet.
     stopped: Vec<i32>,

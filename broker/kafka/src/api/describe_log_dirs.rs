@@ -17,7 +17,7 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use node::dirs::LogDir;
-use node::{Node, Trouble, tagged_strays, trouble};
+use node::{Node, PartitionFault, fault, tagged_strays};
 use tables::Tables;
 use weir_network::broker_context::BrokerContext;
 use weir_network::connection::{Outcome, Request};
@@ -165,9 +165,9 @@ fn contents(node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> BTree
     all
 }
 
-fn tagged(trouble: Option<&Trouble>) -> BTreeMap<i32, Bytes> {
+fn tagged(trouble: Option<&PartitionFault>) -> BTreeMap<i32, Bytes> {
     trouble
-        .map(|trouble| (trouble::TAG, trouble.tagged()))
+        .map(|trouble| (fault::TAG, trouble.tagged()))
         .into_iter()
         .collect()
 }

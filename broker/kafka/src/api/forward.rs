@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, InitProdu
 use node::metadata::features::knows_security;
 use weir_config::BrokerConfig;
 use weir_network::connection::{ConnectionInfo, Outcome, Request, Service};
-use weir_network::peers::{Asker, Cluster, Forwarded, ForwardedRequests};
+use weir_network::peers::{Cluster, Forwarded, ForwardedRequests, RequestOrigin};
 use weir_wire::{Part, RequestHeader, Response};
 
 use super::{Api, Context, Handler};
@@ -62,7 +62,9 @@ impl Context {
     pub(super) async fn pass_on_if(&self, is_missing: bool, request: &Request) {
         let should_forward = is_missing && !self.node.lacks_controller();
         if let Some(cluster) = self.controlled_by_other().filter(|_| should_forward) {
-            let _ = cluster.forward(Asker::on(&request.connection), frame(request)).await;
+            let _ = cluster
+                .forward(RequestOrigin::on(&request.connection), frame(request))
+                .await;
         }
     }
 }
@@ -134,7 +136,10 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
         let Some(cluster) = context.controlled_by_other() else {
             return handler(&context, request);
         };
-        match cluster.forward(Asker::on(&request.connection), frame(&request)).await {
+        match cluster
+            .forward(RequestOrigin::on(&request.connection), frame(&request))
+            .await
+        {
             Forwarded::Answered(response) => Response::whole(response).into(),
             Forwarded::NotSent => handler(&context, request),
             // A controller of an earlier release hangs up on these. This node can say why.
@@ -165,13 +170,13 @@ impl ForwardedRequests for Api {
         self.context.config.load_full()
     }
 
-    fn handle<'a>(&'a self, asker: &'a Asker, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>> {
+    fn handle<'a>(&'a self, asker: &'a RequestOrigin, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>> {
         Box::pin(self.answer_forwarded(asker, frame))
     }
 }
 
 impl Api {
-    pub(super) async fn answer_forwarded(&self, asker: &Asker, mut frame: Bytes) -> Result<Bytes, String> {
+    pub(super) async fn answer_forwarded(&self, asker: &RequestOrigin, mut frame: Bytes) -> Result<Bytes, String> {
         let header = RequestHeader::decode(&mut frame).map_err(|error| error.to_string())?;
         let client = asker.client.parse().unwrap_or(NOWHERE);
         let connection = ConnectionInfo::new(0, client, NOWHERE, asker.listener.as_str().into());

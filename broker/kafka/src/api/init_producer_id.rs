@@ -77,7 +77,7 @@ pub(super) async fn new_id(context: &Context) -> Result<i64, ResponseError> {
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let question = Question::of(ApiKey::InitProducerId, FENCED_VERSION, &request);
     let answer = match cluster
-        .forward(weir_network::peers::Asker::default(), question.frame.clone())
+        .forward(weir_network::peers::RequestOrigin::default(), question.frame.clone())
         .await
     {
         Forwarded::Answered(frame) if frame.len() > SIZE_BYTES => {

@@ -29,7 +29,7 @@ pub(super) fn is_of_leader(error_code: i16) -> bool {
 }
 
 /// Whom to name to a client that was refused so. One that does not go where it is sent is named nobody: it has to ask for metadata, where
-/// it is [set right](weir_network::connection::Astray).
+/// it is [set right](weir_network::connection::MisdirectedRequests).
 pub(super) fn hint(
     context: &Context,
     connection: &ConnectionInfo,

@@ -108,7 +108,7 @@ use weir_config::BrokerConfig;
 use weir_coordinator::coordinator::{CoordinatorSettings, Coordinators};
 use weir_metrics::LimitCounters;
 use weir_network::audit::Audit;
-use weir_network::authentication::renew::Entrances;
+use weir_network::authentication::reload::Authenticators;
 use weir_network::authorization::{Access, STALE_ACLS};
 use weir_network::broker_context::BrokerContext;
 use weir_network::connection::{Outcome, Request, Service};
@@ -256,7 +256,7 @@ pub struct Context {
     /// The other nodes, where there are any.
     pub cluster: Option<Arc<Cluster>>,
     /// The listeners' TLS and logins, once they are made.
-    pub entrances: OnceLock<Arc<Entrances>>,
+    pub entrances: OnceLock<Arc<Authenticators>>,
     /// The schema registry, once it is made.
     pub registry: OnceLock<Arc<Registry>>,
     /// The links from other clusters, once they run.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
-use node::Repeats;
+use node::LogLimiter;
 use parking_lot::Mutex;
 use security::sasl::Refusal;
 use tokio::sync::watch;
@@ -45,7 +45,7 @@ pub struct PreAuthLimits {
     turns: [FairSemaphore; 2],
     audit: Arc<Audit>,
     pub(super) limits: Arc<LimitCounters>,
-    repeats: Mutex<Repeats>,
+    repeats: Mutex<LogLimiter>,
     logins: AtomicU64,
     refused_logins: AtomicU64,
     failed_handshakes: AtomicU64,

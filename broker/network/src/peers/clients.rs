@@ -134,7 +134,7 @@ impl TableChange {
                 values,
                 indexes,
                 is_given,
-            } => Definition::Define(tables::Made {
+            } => Definition::Define(tables::TableSpec {
                 keys: keys.parse().map_err(|error| Error::invalid(format!("keys: {error}")))?,
                 values: values.parse()?,
                 indexes: model::Index::list(&indexes)?,
@@ -148,17 +148,17 @@ impl TableChange {
 
 #[cfg(test)]
 mod tests {
-    use tables::{Made, Values};
+    use tables::{TableSpec, Values};
 
     use super::*;
 
     #[test]
     fn a_change_arrives_as_it_was_asked_for() {
         let index = "city+age".parse::<model::Index>().unwrap();
-        let made = Made {
+        let made = TableSpec {
             keys: "string/int".parse().unwrap(),
             indexes: vec![index.clone(), "email:unique".parse().unwrap()],
-            ..Made::of(Values::Json)
+            ..TableSpec::of(Values::Json)
         };
         let settings = vec![("write.caching".to_owned(), "true".to_owned())];
         for change in [

@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use security::client::Stream;
-use tables::{Lost, Network, Tables, Task};
+use tables::{Network, RpcError, Tables, Task};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -41,7 +41,7 @@ const DRAINED_WITHIN: Duration = Duration::from_secs(2);
 const ENDING_EACH: Duration = Duration::from_millis(200);
 
 type Frame = (u64, Bytes);
-type PendingRequest = (Bytes, oneshot::Sender<Result<Bytes, Lost>>);
+type PendingRequest = (Bytes, oneshot::Sender<Result<Bytes, RpcError>>);
 
 /// This node's end of the table RPC connections.
 pub(super) struct TableRpc {
@@ -104,7 +104,7 @@ impl TableRpc {
 }
 
 impl Network for TableRpc {
-    fn ask(&self, node: i32, question: Bytes) -> Task<Result<Bytes, Lost>> {
+    fn ask(&self, node: i32, question: Bytes) -> Task<Result<Bytes, RpcError>> {
         let mut queues = self.queues.lock();
         let queue = queues.entry(node).or_insert_with(|| {
             let (queue, asked) = mpsc::channel(MAX_OPEN as usize);
@@ -112,10 +112,10 @@ impl Network for TableRpc {
             queue
         });
         let (tell, told) = oneshot::channel();
-        let queued = queue.try_send((question, tell)).map_err(|_| Lost::NotAsked);
+        let queued = queue.try_send((question, tell)).map_err(|_| RpcError::NotAsked);
         Box::pin(async move {
             queued?;
-            told.await.unwrap_or(Err(Lost::NotAnswered))
+            told.await.unwrap_or(Err(RpcError::NotAnswered))
         })
     }
 
@@ -173,7 +173,7 @@ async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver
             Ok(stream) => ask_all(stream, first, &mut asked).await,
             Err(error) => {
                 let waiting = std::iter::from_fn(|| asked.try_recv().ok()).chain([first]);
-                waiting.for_each(|(_, tell)| _ = tell.send(Err(Lost::NotAsked)));
+                waiting.for_each(|(_, tell)| _ = tell.send(Err(RpcError::NotAsked)));
                 Err(error)
             }
         };
@@ -192,7 +192,7 @@ async fn ask_all(stream: Stream, first: PendingRequest, asked: &mut mpsc::Receiv
         let (mut next, mut number) = (Some(first), 0);
         while let Some((question, tell)) = next {
             if tell.is_closed() || open.lock().len() >= MAX_OPEN as usize {
-                _ = tell.send(Err(Lost::NotAsked));
+                _ = tell.send(Err(RpcError::NotAsked));
             } else {
                 number += 1;
                 open.lock().insert(number, tell);

@@ -21,7 +21,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use node::Repeats;
+use node::LogLimiter;
 use parking_lot::Mutex;
 use security::Identity;
 use tokio::net::{TcpListener, TcpStream};
@@ -88,7 +88,7 @@ pub struct Server<S> {
     /// A connection has closed, or the quotas are others.
     changed: Notify,
     /// What was logged of connections that were refused.
-    repeats: Mutex<Repeats>,
+    repeats: Mutex<LogLimiter>,
 }
 
 impl<S: Service> Server<S> {

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value, VmState};
-use tables::TurnPause;
+use tables::BatchPause;
 
 use crate::commands::{Command, Handler};
 use crate::elements::{integer, is};
@@ -177,7 +177,7 @@ struct Host<'h> {
     may_write: bool,
     end: Deadline,
     /// Why it is to be run again.
-    pause: RefCell<Option<TurnPause>>,
+    pause: RefCell<Option<BatchPause>>,
 }
 
 impl Host<'_> {

@@ -1,7 +1,7 @@
 //! A stream of bytes cut into pieces at a delimiter, or a text cut into lines.
 
 use bytes::{Buf, Bytes, BytesMut};
-use files::pieces::RecordLimit;
+use files::split::RecordLimit;
 
 use crate::escapes::Delimiter;
 

@@ -13,7 +13,7 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::append;
 use crate::api::test_node::{NODE_ID, TestNode, batch, name};
-use node::{Trouble, TroubleKind};
+use node::{FaultKind, PartitionFault};
 
 const STORAGE_ERROR: i16 = 56;
 
@@ -26,11 +26,11 @@ async fn written(disk: &SimulatedDisk) {
     disk.kill(false);
 }
 
-async fn told(node: &TestNode) -> Vec<(i32, Trouble)> {
+async fn told(node: &TestNode) -> Vec<(i32, PartitionFault)> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let response = node.call(4, &request).await;
     let partitions = response.results[0].topics.iter().flat_map(|topic| &topic.partitions);
-    let trouble = |fields| Trouble::from_tagged(fields);
+    let trouble = |fields| PartitionFault::from_tagged(fields);
     partitions
         .filter_map(|it| Some((it.partition_index, trouble(&it.unknown_tagged_fields)?)))
         .collect()
@@ -67,7 +67,7 @@ async fn a_partition_that_cannot_be_opened_says_why_and_is_opened_once_it_can_be
         let node = TestNode::restart(disk.clone(), &[]);
         let partition = node.context.node.topics().partition("t", 0).expect("it is shown");
         let trouble = partition.trouble().expect("it cannot be opened");
-        assert_eq!(trouble.kind, TroubleKind::Unavailable, "{trouble:?}");
+        assert_eq!(trouble.kind, FaultKind::Unavailable, "{trouble:?}");
         assert!(trouble.reason.contains("/data/t-0"), "{trouble:?}");
         assert_eq!(told(&node).await, [(0, trouble)]);
         assert_eq!(latest(&node, 0).await.0, STORAGE_ERROR);
@@ -103,7 +103,7 @@ async fn a_partition_that_cannot_be_made_is_shown_and_is_made_once_it_can_be() {
     assert_eq!(latest(&node, 0).await.0, STORAGE_ERROR);
     let told = told(&node).await;
     assert!(
-        matches!(&told[..], [(0, trouble)] if trouble.kind == TroubleKind::Unavailable),
+        matches!(&told[..], [(0, trouble)] if trouble.kind == FaultKind::Unavailable),
         "{told:?}"
     );
     disk.clear_faults();
@@ -147,7 +147,7 @@ async fn metadata_that_cannot_be_read_for_now_is_no_damage() {
 #[tokio::test]
 async fn a_quota_that_is_used_up_is_a_full_disk() {
     use consensus::{AppendError, ReplicaError};
-    use storage::disk::NoRoom;
+    use storage::disk::NoSpace;
     use storage::log::LogError;
     // As the disk says it, in the journal and in a log.
     let quota = || std::io::Error::from(std::io::ErrorKind::QuotaExceeded);
@@ -161,7 +161,7 @@ async fn a_quota_that_is_used_up_is_a_full_disk() {
     assert!(matches!(ReplicaError::from(error), ReplicaError::Unavailable(_)));
     let full = AppendError::Log(LogError::Full {
         path: "log".into(),
-        room: NoRoom::of(&quota()).unwrap(),
+        room: NoSpace::of(&quota()).unwrap(),
     });
     assert_eq!(
         full.to_string(),
@@ -170,10 +170,10 @@ async fn a_quota_that_is_used_up_is_a_full_disk() {
 }
 
 /// What the broker says of its metadata log.
-async fn told_of_metadata(node: &TestNode) -> Option<Trouble> {
+async fn told_of_metadata(node: &TestNode) -> Option<PartitionFault> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let response = node.call(4, &request).await;
-    Trouble::from_tagged(&response.results[0].unknown_tagged_fields)
+    PartitionFault::from_tagged(&response.results[0].unknown_tagged_fields)
 }
 
 #[tokio::test]
@@ -189,7 +189,7 @@ async fn a_log_that_takes_no_writes_until_a_restart_is_out_of_service() {
     disk.fail_next(Fault::SyncDataError, Path::new("/data/t-0"), 1);
     node.context.node.append(&partition, &batch(b"refused")).unwrap_err();
     let trouble = partition.trouble().expect("it takes no writes");
-    assert_eq!(trouble.kind, TroubleKind::Failed, "{trouble:?}");
+    assert_eq!(trouble.kind, FaultKind::Failed, "{trouble:?}");
     assert!(
         trouble.reason.contains("sync") && trouble.reason.contains("/data/t-0"),
         "{trouble:?}"
@@ -210,7 +210,7 @@ async fn a_metadata_log_that_takes_no_writes_is_told() {
     let partition = &node.context.node.metadata_partition();
     node.context.node.append(partition, &batch(b"refused")).unwrap_err();
     let trouble = told_of_metadata(&node).await.expect("it takes no writes");
-    assert_eq!(trouble.kind, TroubleKind::Failed, "{trouble:?}");
+    assert_eq!(trouble.kind, FaultKind::Failed, "{trouble:?}");
     assert_eq!(node.context.node.troubled().len(), 1);
 }
 
@@ -226,7 +226,7 @@ async fn writes_that_fail_are_told_until_the_disk_takes_them_again() {
     let [(0, trouble)] = &told(&node).await[..] else {
         panic!("nothing is told")
     };
-    assert_eq!(trouble.kind, TroubleKind::Unavailable, "{trouble:?}");
+    assert_eq!(trouble.kind, FaultKind::Unavailable, "{trouble:?}");
     assert_eq!(partition.out_of_service(), None, "what is there can be read");
     node.context.node.retry_refused();
     assert_eq!(told(&node).await.len(), 1);

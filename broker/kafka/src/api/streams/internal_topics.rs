@@ -52,7 +52,10 @@ impl CreationRequest {
         self.body
             .encode(&mut frame, VERSION)
             .map_err(|error| error.to_string())?;
-        let (api, asker) = (Api::new(context), weir_network::peers::Asker::on(&self.connection));
+        let (api, asker) = (
+            Api::new(context),
+            weir_network::peers::RequestOrigin::on(&self.connection),
+        );
         let answer = api.answer_forwarded(&asker, frame.freeze());
         let answer = answer.await?;
         let mut body = answer.slice(HEAD_BYTES.min(answer.len())..);

@@ -17,7 +17,7 @@ use storage::compression::Codec;
 use storage::disk::simulated::{CrashOptions, Keep};
 use storage::record_batch::BatchBuilder;
 use weir_network::connection::Outcome;
-use weir_network::quotas::Toll;
+use weir_network::quotas::ByteThrottle;
 
 use crate::api::test_node::{TestNode, batch, decode, name, request, text};
 
@@ -183,7 +183,7 @@ async fn a_producer_above_its_quota_is_served_told_and_muted() {
     // Others have accounts of their own, and nodes none.
     let mut other = Identity::anonymous();
     other.principal.name = "other".to_owned();
-    let toll = |came| Toll::new(Some(node.context.quotas.clone()), came);
+    let toll = |came| ByteThrottle::new(Some(node.context.quotas.clone()), came);
     let connection = toll(30_000);
     assert_eq!(connection.pause(&other, "http"), None);
     connection.came(30_000);

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-use node::metadata::decide::{ConfigRoom, MAX_RECORDS_PER_OPERATION, check_lengths, configure};
+use node::metadata::decide::{ConfigBudget, MAX_RECORDS_PER_OPERATION, check_lengths, configure};
 use node::metadata::image::{Overrides, ResourceType};
 use node::metadata::record::{MAX_STRING_LEN, Record};
 use node::metadata::topic_name::validate_topic_name;
@@ -80,10 +80,10 @@ fn decide_each<R>(
     resources: &[R],
     validate_only: bool,
     key: fn(&R) -> (i8, &str),
-    alter: fn(&Context<'_>, &mut ConfigRoom, &R) -> Result<Vec<Record>, ApiError>,
+    alter: fn(&Context<'_>, &mut ConfigBudget, &R) -> Result<Vec<Record>, ApiError>,
 ) -> (Vec<Record>, Vec<Option<ApiError>>) {
     let counts = occurrences(resources.iter().map(key));
-    let mut room = ConfigRoom::new(&context.plain());
+    let mut room = ConfigBudget::new(&context.plain());
     let mut records = Vec::new();
     let mut errors = Vec::with_capacity(resources.len());
     for resource in resources {
@@ -106,7 +106,7 @@ fn decide_each<R>(
 /// The records that change one resource: one for each property whose value becomes another.
 fn alter_resource(
     context: &Context<'_>,
-    room: &mut ConfigRoom,
+    room: &mut ConfigBudget,
     resource: &AlterConfigsResource,
 ) -> Result<Vec<Record>, ApiError> {
     let name = resource.resource_name.as_str();
@@ -149,7 +149,7 @@ pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> De
 /// The records that replace all that one resource has.
 fn replace_resource(
     context: &Context<'_>,
-    room: &mut ConfigRoom,
+    room: &mut ConfigBudget,
     resource: &LegacyResource,
 ) -> Result<Vec<Record>, ApiError> {
     let name = resource.resource_name.as_str();

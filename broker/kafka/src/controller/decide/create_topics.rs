@@ -12,8 +12,8 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use node::metadata::decide::assignment::limited_partitions;
 use node::metadata::decide::{
-    ConfigRoom, MAX_PARTITIONS_PER_OPERATION, MAX_RECORDS_PER_OPERATION, MadeTopic, NewTopic, TopicIds, check_lengths,
-    check_name, create_topic, too_many_partitions,
+    ConfigBudget, MAX_PARTITIONS_PER_OPERATION, MAX_RECORDS_PER_OPERATION, MadeTopic, NewTopic, TopicIds,
+    check_lengths, check_name, create_topic, too_many_partitions,
 };
 use node::metadata::image::Overrides;
 use uuid::Uuid;
@@ -29,7 +29,7 @@ pub fn create_topics(
     let counts = occurrences(request.topics.iter().map(|topic| &topic.name));
     let mut ids = TopicIds::new(context.image, new_topic_id);
     let mut records = Vec::new();
-    let mut room = ConfigRoom::new(&context.plain());
+    let mut room = ConfigBudget::new(&context.plain());
     let mut partitions = limited_partitions(context.image);
     let mut results = Vec::with_capacity(counts.len());
     let too_large = partitions_asked(context, request) > MAX_PARTITIONS_PER_OPERATION;
@@ -83,7 +83,7 @@ fn create(
     context: &Context<'_>,
     topic: &CreatableTopic,
     existing: usize,
-    room: &mut ConfigRoom,
+    room: &mut ConfigBudget,
     ids: &mut TopicIds<'_>,
 ) -> Result<(MadeTopic, CreatableTopicResult), ApiError> {
     // What is wrong with the name is told before what is wrong with a property.

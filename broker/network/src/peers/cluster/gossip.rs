@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use node::peers::Led;
+use node::peers::LeaderReport;
 use storage::journal::GroupId;
 
 use super::Cluster;
@@ -26,13 +26,13 @@ impl Cluster {
         }
     }
 
-    fn ask_witness(&self, witness: i32, node_id: i32) -> Option<Vec<Led>> {
+    fn ask_witness(&self, witness: i32, node_id: i32) -> Option<Vec<LeaderReport>> {
         if self.is_ending() {
             return None;
         }
         let question = PeerRequest::LedBy { node_id };
         match ask(self.dial(witness, Purpose::Call), (&question, &[]), ROUND) {
-            Ok((PeerResponse::Leads(leads), _)) => Some(leads.into_iter().map(Led::from).collect()),
+            Ok((PeerResponse::Leads(leads), _)) => Some(leads.into_iter().map(LeaderReport::from).collect()),
             _ => None,
         }
     }
@@ -46,8 +46,8 @@ impl Cluster {
     }
 }
 
-impl From<Led> for Lead {
-    fn from(led: Led) -> Self {
+impl From<LeaderReport> for Lead {
+    fn from(led: LeaderReport) -> Self {
         Lead {
             partition: (led.group.topic_id, led.group.partition),
             epoch: led.epoch,
@@ -57,10 +57,10 @@ impl From<Led> for Lead {
     }
 }
 
-impl From<Lead> for Led {
+impl From<Lead> for LeaderReport {
     fn from(lead: Lead) -> Self {
         let (topic_id, partition) = lead.partition;
-        Led {
+        LeaderReport {
             group: GroupId { topic_id, partition },
             epoch: lead.epoch,
             in_sync: lead.in_sync,

@@ -11,7 +11,7 @@ use consensus::{FOUNDER, member_of};
 use node::metadata::decide::Registration;
 use node::metadata::image::Image;
 use node::metadata::record::{BrokerEndpoint, Directory};
-use node::{DataDirError, Meta, Node, Place, read_meta, topic_id, write_meta};
+use node::{ClusterIdentity, DataDirError, Meta, Node, read_meta, topic_id, write_meta};
 use storage::disk::{Disk, read_file, replace_file};
 use uuid::Uuid;
 use weir_config::HostPort;
@@ -87,7 +87,7 @@ impl Cluster {
                             first,
                             own,
                         }) if of == cluster_id => {
-                            let place = Place { directory, first, own };
+                            let place = ClusterIdentity { directory, first, own };
                             self.write_place(disk, data_dir, &cluster_id, Some(place))?;
                             self.cluster_id.store(Arc::new(cluster_id.clone()));
                             tracing::info!(target: LOG_TARGET, cluster_id, "joining a cluster");
@@ -126,10 +126,10 @@ impl Cluster {
         disk: &dyn Disk,
         dir: &Path,
         cluster_id: &str,
-        place: Option<Place>,
+        place: Option<ClusterIdentity>,
     ) -> Result<(), ClusterError> {
         let founder = member_of(self.node_id, FOUNDER);
-        let place = place.unwrap_or_else(|| Place {
+        let place = place.unwrap_or_else(|| ClusterIdentity {
             directory: Uuid::new_v4(),
             first: founder,
             own: founder,

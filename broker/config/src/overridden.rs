@@ -1,7 +1,7 @@
-//! Promises of safety that a stronger layer hides, as `--listen` does with the `listeners` of a file.
+//! Warnings for security settings that a higher-precedence source overrides, as `--listen` does with a file's `listeners`.
 //!
-//! What stands in a file and is replaced is not read, so that a flag can mend a file. Who relies on the file is still to
-//! learn that connections are open.
+//! An overridden value is not validated, so that a flag can correct a file. An operator who relies on the file still has to
+//! learn that connections are not secured.
 
 use super::ConfigError;
 use super::access::{AUTHORIZER, NO_AUTHORIZER};

@@ -1,7 +1,7 @@
-//! Advertised addresses that stand for a listener which a stronger place hides, as `--listen` does with that of a file.
+//! Detects advertised addresses that belong to an overridden listener, for example after `--listen` replaces a file's `listeners`.
 //!
-//! To tell clients such an address would send them to whatever listens there, such as the Kafka that the file is from. One
-//! with a port of its own is that of a load balancer or of a container, and leads to any listener.
+//! Advertising such an address would send clients to whatever listens there, such as the Kafka broker that the file came from.
+//! An address with a different port belongs to a load balancer or a container, and is valid for any listener.
 
 use super::HostPort;
 use super::settings::{Origin, Settings};
@@ -16,7 +16,7 @@ pub(super) fn are_listeners_newer(listeners: &Origin, advertised: &Origin) -> bo
 }
 
 /// Whether an address, advertised under a name, has the port on which the same place listens under that name.
-pub(super) fn is_of_hidden(settings: &Settings, advertised: &Origin, name: &str, address: &HostPort) -> bool {
+pub(super) fn is_of_overridden(settings: &Settings, advertised: &Origin, name: &str, address: &HostPort) -> bool {
     let of_same_place = settings.hidden().iter().rfind(|hidden| {
         let is_same_place = hidden.origin.layer() == advertised.layer();
         // Where a variable sets the advertised ones alone, the listeners are made of them, and their ports prove nothing.
