@@ -11,9 +11,9 @@ use ::bench::load::plan::{EndToEndLoad, FetchLoad, Leader, Percentiles, ProduceL
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use super::cluster_args::{ClusterArgs, block_on};
+use super::cluster_args::ClusterArgs;
 use super::error::{ToolError, explain};
-use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
+use super::output::{Cell, OutputArgs, Page, Report, Table, human_bytes};
 use super::produce::CodecName;
 use super::signals::stopped;
 use client::admin::{NewTopic, OffsetSpec};
@@ -112,38 +112,20 @@ struct WorkloadResult {
     client_cpu_seconds: f64,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct Results(Vec<WorkloadResult>);
-
-impl Report for Results {
+impl Report for Vec<WorkloadResult> {
     fn draw(&self, page: &mut Page) {
         let ms = |value: f64| Cell::plain(format!("{value:.2}"));
-        let row = |it: &WorkloadResult| {
-            vec![
-                Cell::strong(it.load),
-                Cell::plain(format!("{:.0}", it.records_per_second)),
-                Cell::plain(format!("{}/s", human_bytes(it.bytes_per_second as u64))),
-                ms(it.latency_ms.p50),
-                ms(it.latency_ms.p99),
-                ms(it.latency_ms.max),
-                if it.errors == 0 {
-                    Cell::good(0)
-                } else {
-                    Cell::bad(it.errors)
-                },
-            ]
-        };
-        let columns = [
-            "load",
-            ">records/s",
-            ">throughput",
-            ">p50 ms",
-            ">p99 ms",
-            ">max ms",
-            ">errors",
-        ];
-        page.table(&columns, self.0.iter().map(row).collect());
+        Table::of(self)
+            .column("load", |it| Cell::strong(it.load))
+            .column(">records/s", |it| Cell::plain(format!("{:.0}", it.records_per_second)))
+            .column(">throughput", |it| {
+                Cell::plain(format!("{}/s", human_bytes(it.bytes_per_second as u64)))
+            })
+            .column(">p50 ms", |it| ms(it.latency_ms.p50))
+            .column(">p99 ms", |it| ms(it.latency_ms.p99))
+            .column(">max ms", |it| ms(it.latency_ms.max))
+            .column(">errors", |it| Cell::problems(it.errors))
+            .draw(page);
     }
 }
 
@@ -171,36 +153,34 @@ impl BenchArgs {
 }
 
 /// Runs `weir bench`.
-pub(super) fn run(args: &BenchArgs) -> Result<(), ToolError> {
-    block_on(async {
-        let cluster = args.cluster.connect().await?;
-        has_room(&cluster, args.max_mib << 20).await?;
-        let name = format!("weir-bench-{}", uuid::Uuid::new_v4().simple());
-        let topic = NewTopic {
-            name: name.clone(),
-            partitions: Some(args.partitions),
-            replication_factor: args.replication_factor,
-            configs: Vec::new(),
-        };
-        cluster.create_topic(&topic, false).await?;
-        args.output
-            .tell(&format!("benchmarking with topic {name}, which is deleted afterwards"));
-        let measured = tokio::select! {
-            measured = measure(args, &cluster, &name) => measured,
-            () = stopped() => Err(ToolError::Failed("interrupted".to_owned())),
-        };
-        let deleted = cluster.delete_topics(&[&name]).await;
-        let deleted = deleted.and_then(|outcomes| outcomes.into_iter().collect::<Result<(), _>>());
-        let results = measured?;
-        args.output.show(&results)?;
-        deleted.map_err(|problem| {
-            ToolError::Failed(format!(
-                "cannot delete topic {name}: {}\n  delete it with `weir topic delete {name}`",
-                explain(&problem)
-            ))
-        })?;
-        ToolError::reported_if(results.0.iter().any(|result| result.errors > 0))
-    })
+pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    has_room(&cluster, args.max_mib << 20).await?;
+    let name = format!("weir-bench-{}", uuid::Uuid::new_v4().simple());
+    let topic = NewTopic {
+        name: name.clone(),
+        partitions: Some(args.partitions),
+        replication_factor: args.replication_factor,
+        configs: Vec::new(),
+    };
+    cluster.create_topic(&topic, false).await?;
+    args.output
+        .tell(&format!("benchmarking with topic {name}, which is deleted afterwards"));
+    let measured = tokio::select! {
+        measured = measure(args, &cluster, &name) => measured,
+        () = stopped() => Err(ToolError::Failed("interrupted".to_owned())),
+    };
+    let deleted = cluster.delete_topics(&[&name]).await;
+    let deleted = deleted.and_then(|outcomes| outcomes.into_iter().collect::<Result<(), _>>());
+    let results = measured?;
+    args.output.show(&results)?;
+    deleted.map_err(|problem| {
+        ToolError::Failed(format!(
+            "cannot delete topic {name}: {}\n  delete it with `weir topic delete {name}`",
+            explain(&problem)
+        ))
+    })?;
+    ToolError::reported_if(results.iter().any(|result| result.errors > 0))
 }
 
 /// A benchmark must not be what fills a disk.
@@ -219,7 +199,7 @@ async fn has_room(cluster: &Cluster, bytes: u64) -> Result<(), ToolError> {
     Ok(())
 }
 
-async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Result<Results, ToolError> {
+async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Result<Vec<WorkloadResult>, ToolError> {
     let count = args.partitions.unsigned_abs() as usize;
     cluster.await_leaders(topic, count).await?;
     let mut results = Vec::new();
@@ -279,7 +259,7 @@ async fn measure(args: &BenchArgs, cluster: &Arc<Cluster>, topic: &str) -> Resul
         let measured = in_background(move || load.run()).await?;
         results.push(WorkloadResult::of("end to end", &measured));
     }
-    Ok(Results(results))
+    Ok(results)
 }
 
 /// The brokers that lead the topic, each with its partitions and their ends.

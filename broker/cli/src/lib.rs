@@ -65,6 +65,7 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::CompleteEnv;
 
+use cluster_args::block_on;
 use global_options::GlobalArgs;
 use kafka_options::with_habits;
 
@@ -220,30 +221,30 @@ impl Cli {
 pub fn run(command: &Command) -> Result<(), ToolError> {
     match command {
         Command::Serve(_) => Ok(()),
-        Command::Topic(args) => topic::run(args),
-        Command::Group(args) => group::run(args),
-        Command::Transaction(args) => transaction::run(args),
+        Command::Topic(args) => block_on(topic::run(args)),
+        Command::Group(args) => block_on(group::run(args)),
+        Command::Transaction(args) => block_on(transaction::run(args)),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Kv(args) => kv::run(args),
         Command::Sql(args) => sql::run(args),
-        Command::Shell(args) => shell::run(args),
+        Command::Shell(args) => block_on(shell::run(args)),
         Command::Iceberg(args) => iceberg::run(args),
-        Command::Config(args) => config::run(args),
-        Command::Acl(args) => acl::run(args),
-        Command::Quota(args) => quota::run(args),
+        Command::Config(args) => block_on(config::run(args)),
+        Command::Acl(args) => block_on(acl::run(args)),
+        Command::Quota(args) => block_on(quota::run(args)),
         Command::Cluster(args) => cluster::run(args),
-        Command::User(args) => user::run(args),
+        Command::User(args) => block_on(user::run(args)),
         Command::Backup(args) => backup::run(args),
         Command::Restore(args) => backup::restore(args),
         Command::Adopt(args) => adopt::run(args),
-        Command::Link(args) => link::run(args),
-        Command::Doctor(args) => doctor::run(args),
+        Command::Link(args) => block_on(link::run(args)),
+        Command::Doctor(args) => block_on(doctor::run(args)),
         Command::Debug(args) => debug::run(args),
         #[cfg(target_os = "linux")]
         Command::Demo(args) => demo::run(args),
         #[cfg(target_os = "linux")]
-        Command::Bench(args) => bench::run(args),
+        Command::Bench(args) => block_on(bench::run(args)),
         Command::Profile(args) => profile::run(args),
         Command::Log(args) => log::run_log(args),
         Command::Proto => generate::proto(),

@@ -9,9 +9,8 @@ use clap::{Args, Subcommand};
 use security::acl::{Pattern, Permission, Rule};
 use serde::Serialize;
 
-use super::cluster_args::block_on;
 use super::error::ToolError;
-use super::output::{Cell, Page, Report};
+use super::output::{Cell, Page, Report, Table};
 
 /// Arguments of `weir acl`.
 #[derive(Debug, Args)]
@@ -37,16 +36,14 @@ enum AclCommand {
 }
 
 /// Runs `weir acl …`.
-pub(super) fn run(args: &AclArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            AclCommand::Allow(args) => add::run(args, Permission::Allow).await,
-            AclCommand::Deny(args) => add::run(args, Permission::Deny).await,
-            AclCommand::List(args) => list_remove::list(args).await,
-            AclCommand::Remove(args) => list_remove::remove(args).await,
-            AclCommand::Check(args) => check::run(args).await,
-        }
-    })
+pub(super) async fn run(args: &AclArgs) -> Result<(), ToolError> {
+    match &args.command {
+        AclCommand::Allow(args) => add::run(args, Permission::Allow).await,
+        AclCommand::Deny(args) => add::run(args, Permission::Deny).await,
+        AclCommand::List(args) => list_remove::list(args).await,
+        AclCommand::Remove(args) => list_remove::remove(args).await,
+        AclCommand::Check(args) => check::run(args).await,
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -86,28 +83,17 @@ impl AclList {
 
 impl Report for AclList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &AclEntry| {
-            let paint = if it.permission == Permission::Deny.name() {
-                Cell::bad
-            } else {
-                Cell::good
-            };
-            vec![
-                paint(it.permission),
-                Cell::strong(&it.principal),
-                Cell::plain(it.operation),
-                Cell::plain(format!(
-                    "{}:{}{}",
-                    it.resource,
-                    it.name,
-                    if it.prefixed { "*" } else { "" }
-                )),
-                Cell::plain(&it.host),
-            ]
+        let paint = |it: &AclEntry| match it.permission == Permission::Deny.name() {
+            true => Cell::bad(it.permission),
+            false => Cell::good(it.permission),
         };
-        page.table(
-            &["permission", "principal", "operation", "resource", "host"],
-            self.0.iter().map(row).collect(),
-        );
+        let resource = |it: &AclEntry| format!("{}:{}{}", it.resource, it.name, if it.prefixed { "*" } else { "" });
+        Table::of(&self.0)
+            .column("permission", paint)
+            .column("principal", |it| Cell::strong(&it.principal))
+            .column("operation", |it| Cell::plain(it.operation))
+            .column("resource", |it| Cell::plain(resource(it)))
+            .column("host", |it| Cell::plain(&it.host))
+            .draw(page);
     }
 }

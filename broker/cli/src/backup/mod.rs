@@ -15,7 +15,7 @@ use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
 use super::output::OutputArgs;
 use super::progress::Progress;
-use report::{BackupList, BackupReport};
+use report::BackupReport;
 pub use restore::RestoreArgs;
 pub(super) use restore::run as restore;
 
@@ -118,7 +118,7 @@ async fn list(at: &LocationArgs) -> Result<(), ToolError> {
             Err(error) => unread.push(error.to_string()),
         }
     }
-    at.output.show(&BackupList(listed))?;
+    at.output.show(&listed)?;
     match unread.is_empty() {
         true => Ok(()),
         false => Err(ToolError::Failed(unread.join("\n"))),

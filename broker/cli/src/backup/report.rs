@@ -3,7 +3,7 @@
 use backup::{Pruned, Restored, Summary, Taken, Verified};
 use serde::Serialize;
 
-use crate::output::{Cell, Page, Report, human_bytes};
+use crate::output::{Cell, Page, Report, Table, human_bytes};
 use crate::time::show_time;
 
 /// A new backup, and the old ones that were pruned.
@@ -13,10 +13,6 @@ pub(super) struct BackupReport {
     pub(super) taken: Taken,
     pub(super) pruned: Option<Pruned>,
 }
-
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-pub(super) struct BackupList(pub(super) Vec<Summary>);
 
 impl Report for BackupReport {
     fn draw(&self, page: &mut Page) {
@@ -36,21 +32,17 @@ impl Report for BackupReport {
     }
 }
 
-impl Report for BackupList {
+impl Report for Vec<Summary> {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Summary| {
-            vec![
-                Cell::strong(&it.id),
-                Cell::plain(show_time(it.taken_ms)),
-                Cell::plain(it.topics),
-                Cell::plain(it.partitions),
-                Cell::plain(human_bytes(it.bytes)),
-                Cell::plain(human_bytes(it.new_bytes)),
-            ]
-        };
-        let columns = ["backup", "as of", ">topics", ">partitions", ">size", ">new"];
-        page.table(&columns, self.0.iter().map(row).collect());
-        if self.0.is_empty() {
+        Table::of(self)
+            .column("backup", |it| Cell::strong(&it.id))
+            .column("as of", |it| Cell::plain(show_time(it.taken_ms)))
+            .column(">topics", |it| Cell::plain(it.topics))
+            .column(">partitions", |it| Cell::plain(it.partitions))
+            .column(">size", |it| Cell::plain(human_bytes(it.bytes)))
+            .column(">new", |it| Cell::plain(human_bytes(it.new_bytes)))
+            .draw(page);
+        if self.is_empty() {
             page.line(Cell::dim("no backups"));
         }
     }

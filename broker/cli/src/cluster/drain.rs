@@ -7,9 +7,9 @@ use clap::Args;
 use serde::Serialize;
 
 use super::status::named;
-use crate::cluster_args::{ClusterArgs, block_on};
+use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, counted};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, counted, id_list};
 use client::ClientError;
 use client::admin::{ConfigChange, Resource, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
@@ -60,14 +60,10 @@ impl Report for DrainReport {
         let id = self.node;
         let count = counted(self.moved.len() as u64, "partition");
         if self.is_planned {
-            let row = |it: &Reassignment| {
-                let replicas: Vec<String> = it.replicas.iter().map(i32::to_string).collect();
-                vec![
-                    Cell::strong(format!("{}-{}", it.topic, it.partition)),
-                    Cell::plain(replicas.join(",")),
-                ]
-            };
-            page.table(&["partition", "replicas"], self.moved.iter().map(row).collect());
+            Table::of(&self.moved)
+                .column("partition", |it| Cell::strong(format!("{}-{}", it.topic, it.partition)))
+                .column("replicas", |it| Cell::plain(id_list(&it.replicas)))
+                .draw(page);
         } else {
             page.line(Cell::plain(format!("moved {count} of node {id}")));
         }
@@ -195,80 +191,78 @@ async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, Cl
     Ok(open)
 }
 
-pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
-    block_on(async {
-        let cluster = args.cluster.connect().await?;
-        let topics = cluster.topics().await?;
-        let nodes = cluster.describe().await?.nodes;
-        let has_replicas = |topic: &Topic| topic.partitions.iter().any(|it| it.replicas.contains(&args.node));
-        if !nodes.iter().any(|node| node.id == args.node) && !topics.iter().any(has_replicas) {
-            let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
-            return Err(ToolError::Failed(format!(
-                "node {} does not exist; the cluster has nodes {}",
-                args.node,
-                known.join(", ")
-            )));
-        }
-        if args.undo {
-            cordon(&cluster, args.node, false).await?;
-            return args.output.show(&UndoReport { node: args.node });
-        }
-        // One that is away cannot be asked, and gets no replicas anyway.
-        if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
-            cordon(&cluster, args.node, true).await?;
-        }
-        let topics = after_moves(topics, &cluster.reassigned().await?);
-        let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-        let tables = cluster.setting_of_topics(&names, "kv.enable").await.unwrap_or_default();
-        let tables = tables
-            .into_iter()
-            .filter(|(_, value)| value == "true")
-            .map(|(topic, _)| topic);
-        let (moved, stay) = plan(
+pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    let topics = cluster.topics().await?;
+    let nodes = cluster.describe().await?.nodes;
+    let has_replicas = |topic: &Topic| topic.partitions.iter().any(|it| it.replicas.contains(&args.node));
+    if !nodes.iter().any(|node| node.id == args.node) && !topics.iter().any(has_replicas) {
+        let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
+        return Err(ToolError::Failed(format!(
+            "node {} does not exist; the cluster has nodes {}",
             args.node,
-            &topics,
-            &uncordoned(&cluster, nodes).await?,
-            &tables.collect(),
-        );
-        if !args.dry_run {
-            let targets = moved
-                .iter()
-                .map(|it| ((it.topic.clone(), it.partition), it.replicas.clone()));
-            let targets: Vec<(TopicPartition, Vec<i32>)> = targets.collect();
-            // A topic's partitions move together, for those of a table have to stay so.
-            let mut left = &targets[..];
-            while !left.is_empty() {
-                let count = left.len().min(AT_ONCE);
-                let last = &left[count - 1].0.0;
-                let rest = left[count..].iter().take_while(|((topic, _), _)| topic == last);
-                let (now, later) = left.split_at(count + rest.count());
-                cluster.reassign(now).await?;
-                left = later;
-            }
-            let mut said = 0;
-            loop {
-                let left = cluster.reassigned().await?;
-                let is_awaited = |(name, leaving): &(&TopicPartition, &Vec<i32>)| {
-                    leaving.contains(&args.node) || targets.iter().any(|(target, _)| target == *name)
-                };
-                let left = left.iter().filter(is_awaited).count();
-                if left == 0 {
-                    break;
-                }
-                if left != std::mem::replace(&mut said, left) {
-                    args.output.tell(&format!(
-                        "{left} partitions are being reassigned; Ctrl-C does not cancel the reassignment"
-                    ));
-                }
-                tokio::time::sleep(PAUSE).await;
-            }
+            known.join(", ")
+        )));
+    }
+    if args.undo {
+        cordon(&cluster, args.node, false).await?;
+        return args.output.show(&UndoReport { node: args.node });
+    }
+    // One that is away cannot be asked, and gets no replicas anyway.
+    if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
+        cordon(&cluster, args.node, true).await?;
+    }
+    let topics = after_moves(topics, &cluster.reassigned().await?);
+    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    let tables = cluster.setting_of_topics(&names, "kv.enable").await.unwrap_or_default();
+    let tables = tables
+        .into_iter()
+        .filter(|(_, value)| value == "true")
+        .map(|(topic, _)| topic);
+    let (moved, stay) = plan(
+        args.node,
+        &topics,
+        &uncordoned(&cluster, nodes).await?,
+        &tables.collect(),
+    );
+    if !args.dry_run {
+        let targets = moved
+            .iter()
+            .map(|it| ((it.topic.clone(), it.partition), it.replicas.clone()));
+        let targets: Vec<(TopicPartition, Vec<i32>)> = targets.collect();
+        // A topic's partitions move together, for those of a table have to stay so.
+        let mut left = &targets[..];
+        while !left.is_empty() {
+            let count = left.len().min(AT_ONCE);
+            let last = &left[count - 1].0.0;
+            let rest = left[count..].iter().take_while(|((topic, _), _)| topic == last);
+            let (now, later) = left.split_at(count + rest.count());
+            cluster.reassign(now).await?;
+            left = later;
         }
-        args.output.show(&DrainReport {
-            node: args.node,
-            moved,
-            stay,
-            is_planned: args.dry_run,
-        })
+        let mut said = 0;
+        loop {
+            let left = cluster.reassigned().await?;
+            let is_awaited = |(name, leaving): &(&TopicPartition, &Vec<i32>)| {
+                leaving.contains(&args.node) || targets.iter().any(|(target, _)| target == *name)
+            };
+            let left = left.iter().filter(is_awaited).count();
+            if left == 0 {
+                break;
+            }
+            if left != std::mem::replace(&mut said, left) {
+                args.output.tell(&format!(
+                    "{left} partitions are being reassigned; Ctrl-C does not cancel the reassignment"
+                ));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+    args.output.show(&DrainReport {
+        node: args.node,
+        moved,
+        stay,
+        is_planned: args.dry_run,
     })
 }
 

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
-use super::output::{Cell, OutputArgs, Page, Report};
+use super::output::{Cell, OutputArgs, Page, Report, Table};
 
 /// Arguments of `weir cluster`.
 #[derive(Debug, Args)]
@@ -105,29 +105,27 @@ struct Api {
 
 impl Report for Description {
     fn draw(&self, page: &mut Page) {
-        let count = |count: usize| if count == 0 { Cell::good(0) } else { Cell::bad(count) };
         page.facts([
             ("cluster", Cell::some(self.cluster_id.as_ref())),
             ("controller", Cell::some(self.controller)),
             ("topics", Cell::plain(self.topics)),
             ("partitions", Cell::plain(self.partitions)),
-            ("without a leader", count(self.partitions_without_leader)),
-            ("under-replicated", count(self.partitions_not_in_sync)),
-            ("out of service", count(self.partitions_out_of_service)),
+            (
+                "without a leader",
+                Cell::problems(self.partitions_without_leader as u64),
+            ),
+            ("under-replicated", Cell::problems(self.partitions_not_in_sync as u64)),
+            ("out of service", Cell::problems(self.partitions_out_of_service as u64)),
         ]);
         page.heading("brokers");
-        let row = |it: &Broker| {
-            vec![
-                Cell::strong(it.id),
-                Cell::plain(&it.host),
-                Cell::plain(it.port),
-                Cell::some(it.rack.as_ref()),
-                Cell::plain(it.leads),
-                Cell::plain(it.replicas),
-            ]
-        };
-        let columns = [">id", "host", ">port", "rack", ">leads", ">replicas"];
-        page.table(&columns, self.brokers.iter().map(row).collect());
+        Table::of(&self.brokers)
+            .column(">id", |it| Cell::strong(it.id))
+            .column("host", |it| Cell::plain(&it.host))
+            .column(">port", |it| Cell::plain(it.port))
+            .column("rack", |it| Cell::some(it.rack.as_ref()))
+            .column(">leads", |it| Cell::plain(it.leads))
+            .column(">replicas", |it| Cell::plain(it.replicas))
+            .draw(page);
         if !self.features.is_empty() {
             page.heading("features");
             let row = |it: &Feature| vec![Cell::plain(&it.name), Cell::plain(it.level)];
@@ -135,15 +133,15 @@ impl Report for Description {
         }
         if !self.apis.is_empty() {
             page.heading("APIs");
-            let row = |it: &Api| {
-                let versions = if it.min == it.max {
-                    it.max.to_string()
-                } else {
-                    format!("{} to {}", it.min, it.max)
-                };
-                vec![Cell::plain(it.key), Cell::plain(&it.name), Cell::plain(versions)]
+            let versions = |it: &Api| match it.min == it.max {
+                true => it.max.to_string(),
+                false => format!("{} to {}", it.min, it.max),
             };
-            page.table(&[">key", "api", "versions"], self.apis.iter().map(row).collect());
+            Table::of(&self.apis)
+                .column(">key", |it| Cell::plain(it.key))
+                .column("api", |it| Cell::plain(&it.name))
+                .column("versions", |it| Cell::plain(versions(it)))
+                .draw(page);
         }
     }
 }
@@ -151,60 +149,57 @@ impl Report for Description {
 /// Runs `weir cluster`.
 pub(super) fn run(args: &ClusterCommandArgs) -> Result<(), ToolError> {
     match &args.command {
-        Some(ClusterCommand::Health(args)) => return health::run(args),
-        Some(ClusterCommand::Status(args)) => return status::run(args),
-        Some(ClusterCommand::Replace(args)) => return replace::run(args),
-        Some(ClusterCommand::Drain(args)) => return drain::run(args),
-        Some(ClusterCommand::Recover(args)) => return recover::run(args),
-        Some(ClusterCommand::Replicate(args)) => return replicate::run(args),
-        Some(ClusterCommand::Upgrade(args)) => return upgrade::run(args),
-        None => {}
+        Some(ClusterCommand::Health(args)) => health::run(args),
+        Some(ClusterCommand::Status(args)) => block_on(status::run(args)),
+        Some(ClusterCommand::Replace(args)) => block_on(replace::run(args)),
+        Some(ClusterCommand::Drain(args)) => block_on(drain::run(args)),
+        Some(ClusterCommand::Recover(args)) => recover::run(args),
+        Some(ClusterCommand::Replicate(args)) => block_on(replicate::run(args)),
+        Some(ClusterCommand::Upgrade(args)) => block_on(upgrade::run(args)),
+        None => block_on(describe(args)),
     }
-    block_on(async {
-        let cluster = args.cluster.connect().await?;
-        let topics = cluster.topics().await?;
-        let info = cluster.describe().await?;
-        let disks = cluster.disks().await?;
-        let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
-        let broker = |node: client::cluster::Node| Broker {
-            id: node.id,
-            host: node.address.host,
-            port: node.address.port,
-            rack: node.rack,
-            leads: partitions().filter(|it| it.leader == Some(node.id)).count(),
-            replicas: partitions().filter(|it| it.replicas.contains(&node.id)).count(),
-        };
-        let api = |api: client::admin::ApiRange| Api {
-            key: api.key,
-            name: api.name,
-            min: api.min,
-            max: api.max,
-        };
-        let feature = |feature: client::admin::Feature| Feature {
-            name: feature.name,
-            level: feature.level,
-        };
-        let without_leader = partitions().filter(|it| it.leader.is_none()).count();
-        let out_of_service = disks.troubles.len();
-        args.output.show(&Description {
-            cluster_id: info.id,
-            controller: info.controller,
-            topics: topics.len(),
-            partitions: partitions().count(),
-            partitions_without_leader: without_leader,
-            partitions_not_in_sync: partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
-            partitions_out_of_service: out_of_service,
-            brokers: info.nodes.into_iter().map(broker).collect(),
-            features: info.features.into_iter().map(feature).collect(),
-            apis: if args.apis {
-                info.apis.into_iter().map(api).collect()
-            } else {
-                Vec::new()
-            },
-        })?;
-        if without_leader + out_of_service + disks.silent.len() > 0 {
-            args.output.tell("the cluster has problems: run `weir cluster health`");
-        }
-        Ok(())
-    })
+}
+
+async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    let topics = cluster.topics().await?;
+    let info = cluster.describe().await?;
+    let disks = cluster.disks().await?;
+    let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
+    let broker = |node: client::cluster::Node| Broker {
+        id: node.id,
+        host: node.address.host,
+        port: node.address.port,
+        rack: node.rack,
+        leads: partitions().filter(|it| it.leader == Some(node.id)).count(),
+        replicas: partitions().filter(|it| it.replicas.contains(&node.id)).count(),
+    };
+    let api = |api: client::admin::ApiRange| Api {
+        key: api.key,
+        name: api.name,
+        min: api.min,
+        max: api.max,
+    };
+    let feature = |feature: client::admin::Feature| Feature {
+        name: feature.name,
+        level: feature.level,
+    };
+    let without_leader = partitions().filter(|it| it.leader.is_none()).count();
+    let out_of_service = disks.troubles.len();
+    args.output.show(&Description {
+        cluster_id: info.id,
+        controller: info.controller,
+        topics: topics.len(),
+        partitions: partitions().count(),
+        partitions_without_leader: without_leader,
+        partitions_not_in_sync: partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
+        partitions_out_of_service: out_of_service,
+        brokers: info.nodes.into_iter().map(broker).collect(),
+        features: info.features.into_iter().map(feature).collect(),
+        apis: info.apis.into_iter().filter(|_| args.apis).map(api).collect(),
+    })?;
+    if without_leader + out_of_service + disks.silent.len() > 0 {
+        args.output.tell("the cluster has problems: run `weir cluster health`");
+    }
+    Ok(())
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::status::{self, named};
-use crate::cluster_args::{ClusterArgs, block_on};
+use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
@@ -43,31 +43,29 @@ impl Report for ReplaceReport {
     }
 }
 
-pub(super) fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
-    block_on(async {
-        let before = status::ask(&args.cluster).await?;
-        let node = before.nodes.iter().find(|node| node.id == args.node);
-        let Some(node) = node else {
-            let known: Vec<String> = before.nodes.iter().map(|node| node.id.to_string()).collect();
-            return Err(ToolError::Failed(format!(
-                "node {} does not exist; the cluster has nodes {}",
-                args.node,
-                known.join(", ")
-            )));
-        };
-        if !node.lives && node.needed_by.is_empty() && !node.not_spread.is_empty() {
-            let question = format!(
-                "{} cannot elect a leader without the data of node {}, except by `weir cluster recover`. Discard that data?",
-                named(&node.not_spread),
-                args.node
-            );
-            confirm(args.yes, &question)?;
-        }
-        let has_replicas = node.replicas > 0;
-        args.cluster.connect().await?.unregister(args.node).await?;
-        args.output.show(&ReplaceReport {
-            node: args.node,
-            to_be_replaced: has_replicas,
-        })
+pub(super) async fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
+    let before = status::ask(&args.cluster).await?;
+    let node = before.nodes.iter().find(|node| node.id == args.node);
+    let Some(node) = node else {
+        let known: Vec<String> = before.nodes.iter().map(|node| node.id.to_string()).collect();
+        return Err(ToolError::Failed(format!(
+            "node {} does not exist; the cluster has nodes {}",
+            args.node,
+            known.join(", ")
+        )));
+    };
+    if !node.lives && node.needed_by.is_empty() && !node.not_spread.is_empty() {
+        let question = format!(
+            "{} cannot elect a leader without the data of node {}, except by `weir cluster recover`. Discard that data?",
+            named(&node.not_spread),
+            args.node
+        );
+        confirm(args.yes, &question)?;
+    }
+    let has_replicas = node.replicas > 0;
+    args.cluster.connect().await?.unregister(args.node).await?;
+    args.output.show(&ReplaceReport {
+        node: args.node,
+        to_be_replaced: has_replicas,
     })
 }

@@ -8,7 +8,7 @@ use client::admin::TopicPartition;
 use client::cluster::Node;
 use serde::Serialize;
 
-use crate::cluster_args::{ClusterArgs, block_on, existing_topic};
+use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 
@@ -47,53 +47,51 @@ impl Report for ReplicateReport {
     }
 }
 
-pub(super) fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
-    block_on(async {
-        let (cluster, wanted) = (args.cluster.connect().await?, usize::from(args.replication_factor));
-        for name in &args.topics {
-            existing_topic(&cluster, name).await?;
-        }
-        let (topics, nodes) = (cluster.topics().await?, cluster.nodes().await);
-        if nodes.len() < wanted {
-            let count = nodes.len();
-            return Err(ToolError::Failed(format!(
-                "replication factor {wanted} exceeds the number of running brokers ({count}): start more brokers, or lower \
+pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
+    let (cluster, wanted) = (args.cluster.connect().await?, usize::from(args.replication_factor));
+    for name in &args.topics {
+        existing_topic(&cluster, name).await?;
+    }
+    let (topics, nodes) = (cluster.topics().await?, cluster.nodes().await);
+    if nodes.len() < wanted {
+        let count = nodes.len();
+        return Err(ToolError::Failed(format!(
+            "replication factor {wanted} exceeds the number of running brokers ({count}): start more brokers, or lower \
                  --replication-factor"
-            )));
+        )));
+    }
+    let mut held: BTreeMap<i32, usize> = BTreeMap::new();
+    for id in topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas) {
+        *held.entry(*id).or_default() += 1;
+    }
+    let mut targets: Vec<(TopicPartition, Vec<i32>)> = Vec::new();
+    for topic in &topics {
+        let is_meant = args.topics.contains(&topic.name) || (args.topics.is_empty() && !topic.is_internal);
+        for partition in (topic.partitions.iter()).filter(|it| is_meant && it.replicas.len() < wanted) {
+            let mut replicas = partition.replicas.clone();
+            grow(&mut replicas, wanted, &nodes, &mut held);
+            // The first one leads before long.
+            replicas.rotate_left(targets.len() % wanted);
+            targets.push(((topic.name.clone(), partition.index), replicas));
         }
-        let mut held: BTreeMap<i32, usize> = BTreeMap::new();
-        for id in topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas) {
-            *held.entry(*id).or_default() += 1;
+    }
+    for some in targets.chunks(MOVED_AT_ONCE) {
+        cluster.reassign(some).await?;
+    }
+    if !targets.is_empty() {
+        args.output
+            .tell("waiting for the new replicas to catch up; Ctrl-C does not cancel the reassignment");
+    }
+    loop {
+        let moving = cluster.reassigned().await?;
+        if !targets.iter().any(|(partition, _)| moving.contains_key(partition)) {
+            break;
         }
-        let mut targets: Vec<(TopicPartition, Vec<i32>)> = Vec::new();
-        for topic in &topics {
-            let is_meant = args.topics.contains(&topic.name) || (args.topics.is_empty() && !topic.is_internal);
-            for partition in (topic.partitions.iter()).filter(|it| is_meant && it.replicas.len() < wanted) {
-                let mut replicas = partition.replicas.clone();
-                grow(&mut replicas, wanted, &nodes, &mut held);
-                // The first one leads before long.
-                replicas.rotate_left(targets.len() % wanted);
-                targets.push(((topic.name.clone(), partition.index), replicas));
-            }
-        }
-        for some in targets.chunks(MOVED_AT_ONCE) {
-            cluster.reassign(some).await?;
-        }
-        if !targets.is_empty() {
-            args.output
-                .tell("waiting for the new replicas to catch up; Ctrl-C does not cancel the reassignment");
-        }
-        loop {
-            let moving = cluster.reassigned().await?;
-            if !targets.iter().any(|(partition, _)| moving.contains_key(partition)) {
-                break;
-            }
-            tokio::time::sleep(LOOK_EACH).await;
-        }
-        args.output.show(&ReplicateReport {
-            replication_factor: wanted,
-            partitions: targets.len(),
-        })
+        tokio::time::sleep(LOOK_EACH).await;
+    }
+    args.output.show(&ReplicateReport {
+        replication_factor: wanted,
+        partitions: targets.len(),
     })
 }
 

@@ -4,10 +4,10 @@ use clap::Args;
 use weir_health::status::{DegradedPartition, NodeStatus, Status};
 
 use super::safe_to_stop::SpareArgs;
-use crate::cluster_args::{ClusterArgs, block_on};
+use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::{HttpClient, HttpRequest};
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, id_list};
 
 /// Partitions that a line names.
 const MAX_NAMED: usize = 4;
@@ -31,12 +31,7 @@ fn remark(partition: &DegradedPartition) -> Cell {
 
 /// Some names, and how many more there are.
 pub(crate) fn named(names: &[String]) -> String {
-    let shown = names
-        .iter()
-        .take(MAX_NAMED)
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join(", ");
+    let shown = names[..names.len().min(MAX_NAMED)].join(", ");
     match names.len().saturating_sub(MAX_NAMED) {
         0 => shown,
         more => format!("{shown} and {more} more"),
@@ -64,27 +59,23 @@ impl Report for Status {
     fn draw(&self, page: &mut Page) {
         page.facts([("controller", Cell::some(self.controller))]);
         page.heading("nodes");
-        let row = |it: &NodeStatus| {
-            let (leads, replicas) = (Cell::plain(it.leads), Cell::plain(it.replicas));
-            vec![Cell::strong(it.id), state(it), leads, replicas, safe_to_stop(it)]
-        };
-        let columns = [">id", "state", ">leads", ">replicas", "safe to stop"];
-        page.table(&columns, self.nodes.iter().map(row).collect());
+        Table::of(&self.nodes)
+            .column(">id", |it| Cell::strong(it.id))
+            .column("state", state)
+            .column(">leads", |it| Cell::plain(it.leads))
+            .column(">replicas", |it| Cell::plain(it.replicas))
+            .column("safe to stop", safe_to_stop)
+            .draw(page);
         if !self.lacking.is_empty() {
             page.heading("degraded partitions");
-            let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-            let row = |it: &DegradedPartition| {
-                let leader = it.leader.map_or_else(|| Cell::bad("none"), Cell::plain);
-                vec![
-                    Cell::strong(it.name()),
-                    leader,
-                    Cell::plain(list(&it.replicas)),
-                    Cell::plain(list(&it.in_sync)),
-                    remark(it),
-                ]
-            };
-            let columns = ["partition", "leader", "replicas", "in sync", ""];
-            page.table(&columns, self.lacking.iter().map(row).collect());
+
+            Table::of(&self.lacking)
+                .column("partition", |it| Cell::strong(it.name()))
+                .column("leader", |it| it.leader.map_or_else(|| Cell::bad("none"), Cell::plain))
+                .column("replicas", |it| Cell::plain(id_list(&it.replicas)))
+                .column("in sync", |it| Cell::plain(id_list(&it.in_sync)))
+                .column("", remark)
+                .draw(page);
         }
     }
 }
@@ -101,10 +92,8 @@ pub(super) async fn ask_at(http: &HttpClient) -> Result<Status, ToolError> {
     serde_json::from_slice(&answer.await?.body).map_err(unreadable)
 }
 
-pub(super) fn run(args: &StatusArgs) -> Result<(), ToolError> {
-    block_on(async {
-        let (status, verdict) = args.spare.awaited(&args.cluster).await?;
-        args.output.show(&status)?;
-        verdict
-    })
+pub(super) async fn run(args: &StatusArgs) -> Result<(), ToolError> {
+    let (status, verdict) = args.spare.awaited(&args.cluster).await?;
+    args.output.show(&status)?;
+    verdict
 }

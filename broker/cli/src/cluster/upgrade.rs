@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::cluster_args::{ClusterArgs, block_on};
+use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 use client::Cluster;
@@ -65,26 +65,24 @@ impl Report for UpgradeReport {
     }
 }
 
-pub(super) fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
-    block_on(async {
-        let cluster = args.cluster.connect().await?;
-        let info = cluster.describe().await?;
-        check_releases(&cluster, &info).await?;
-        let level = |name: &str| info.features.iter().find(|it| it.name == name).map_or(0, |it| it.level);
-        let is_raised = |it: &&Feature| RAISED.contains(&it.name.as_str()) && level(&it.name) < it.level;
-        let raised: Vec<Feature> = info.supported.iter().filter(is_raised).cloned().collect();
-        if !raised.is_empty() {
-            cluster.raise_features(&raised, args.dry_run).await?;
-        }
-        let features = raised.into_iter().map(|it| FeatureChange {
-            from: level(&it.name),
-            to: it.level,
-            name: it.name,
-        });
-        args.output.show(&UpgradeReport {
-            dry_run: args.dry_run,
-            features: features.collect(),
-        })
+pub(super) async fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    let info = cluster.describe().await?;
+    check_releases(&cluster, &info).await?;
+    let level = |name: &str| info.features.iter().find(|it| it.name == name).map_or(0, |it| it.level);
+    let is_raised = |it: &&Feature| RAISED.contains(&it.name.as_str()) && level(&it.name) < it.level;
+    let raised: Vec<Feature> = info.supported.iter().filter(is_raised).cloned().collect();
+    if !raised.is_empty() {
+        cluster.raise_features(&raised, args.dry_run).await?;
+    }
+    let features = raised.into_iter().map(|it| FeatureChange {
+        from: level(&it.name),
+        to: it.level,
+        name: it.name,
+    });
+    args.output.show(&UpgradeReport {
+        dry_run: args.dry_run,
+        features: features.collect(),
     })
 }
 

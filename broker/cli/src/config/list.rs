@@ -37,13 +37,9 @@ struct SettingEntry {
     documentation: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct SettingList(Vec<SettingEntry>);
-
-impl Report for SettingList {
+impl Report for Vec<SettingEntry> {
     fn draw(&self, page: &mut Page) {
-        let has_docs = self.0.iter().any(|it| it.documentation.is_some());
+        let has_docs = self.iter().any(|it| it.documentation.is_some());
         let columns = ["setting", "value", "source", "update", "description"];
         let columns = if has_docs { &columns[..] } else { &columns[..4] };
         let row = |it: &SettingEntry| {
@@ -71,7 +67,7 @@ impl Report for SettingList {
             }
             cells
         };
-        page.table(columns, self.0.iter().map(row).collect());
+        page.table(columns, self.iter().map(row).collect());
     }
 }
 
@@ -94,8 +90,8 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             sensitive: entry.sensitive,
             documentation: entry.documentation.filter(|_| args.docs),
         });
-    let listed = SettingList(listed.collect());
-    if listed.0.is_empty() {
+    let listed: Vec<_> = listed.collect();
+    if listed.is_empty() {
         args.output.tell(match resource.kind {
             ResourceKind::Broker if resource.name.is_empty() => {
                 "no cluster-wide defaults are set; see one broker's settings with `weir config list --all --broker ID`"

@@ -8,7 +8,6 @@ mod set;
 use clap::{ArgGroup, Args, Subcommand};
 use clap_complete::ArgValueCompleter;
 
-use super::cluster_args::block_on;
 use super::complete;
 use super::error::{ToolError, did_you_mean};
 use client::admin::{ConfigEntry, Resource, ResourceKind};
@@ -35,14 +34,12 @@ enum ConfigCommand {
 }
 
 /// Runs `weir config …`.
-pub(super) fn run(args: &ConfigArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            ConfigCommand::List(args) => list::run(args).await,
-            ConfigCommand::Get(args) => get::run(args).await,
-            ConfigCommand::Set(args) => set::run(args).await,
-        }
-    })
+pub(super) async fn run(args: &ConfigArgs) -> Result<(), ToolError> {
+    match &args.command {
+        ConfigCommand::List(args) => list::run(args).await,
+        ConfigCommand::Get(args) => get::run(args).await,
+        ConfigCommand::Set(args) => set::run(args).await,
+    }
 }
 
 /// Whose settings.

@@ -12,7 +12,7 @@ use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::error::ToolError;
 use crate::name_value::NameValue;
-use crate::output::{Cell, OutputArgs, Page, Report, is_interactive};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, is_interactive};
 use client::Cluster;
 use client::admin::{ConfigChange, Resource, ResourceKind};
 use model::KeyPartitioner;
@@ -89,17 +89,11 @@ impl Report for ChangeReport {
     fn draw(&self, page: &mut Page) {
         let does = if self.dry_run { "would be changed" } else { "changed" };
         page.line(Cell::good(format!("{} {does}", self.of)));
-        let row = |it: &Change| {
-            vec![
-                Cell::plain(&it.name),
-                Cell::plain(it.operation),
-                Cell::some(it.value.as_ref()),
-            ]
-        };
-        page.table(
-            &["setting", "operation", "value"],
-            self.changes.iter().map(row).collect(),
-        );
+        Table::of(&self.changes)
+            .column("setting", |it| Cell::plain(&it.name))
+            .column("operation", |it| Cell::plain(it.operation))
+            .column("value", |it| Cell::some(it.value.as_ref()))
+            .draw(page);
     }
 }
 

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 
-use super::cluster_args::{ClusterArgs, block_on};
+use super::cluster_args::ClusterArgs;
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report};
 use checks::{Finding, Severity};
@@ -96,10 +96,8 @@ impl Report for Diagnosis {
 }
 
 /// Runs `weir doctor`.
-pub(super) fn run(args: &DoctorArgs) -> Result<(), ToolError> {
-    block_on(async {
-        let diagnosis = Diagnosis::of(&collect::look(&args.target).await?.0);
-        args.output.show(&diagnosis)?;
-        ToolError::reported_if(!diagnosis.healthy)
-    })
+pub(super) async fn run(args: &DoctorArgs) -> Result<(), ToolError> {
+    let diagnosis = Diagnosis::of(&collect::look(&args.target).await?.0);
+    args.output.show(&diagnosis)?;
+    ToolError::reported_if(!diagnosis.healthy)
 }

@@ -12,7 +12,7 @@ use super::{SHARE, with_group_hint};
 use crate::cluster_args::ClusterArgs;
 use crate::complete;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use crate::partitions::offsets_at_hand;
 use client::Cluster;
 use client::admin::{OffsetSpec, TopicPartition};
@@ -51,13 +51,9 @@ struct Member {
     partitions: usize,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct GroupDetailsList(Vec<GroupDetails>);
-
-impl Report for GroupDetailsList {
+impl Report for Vec<GroupDetails> {
     fn draw(&self, page: &mut Page) {
-        for group in &self.0 {
+        for group in self {
             page.heading(&format!("group {}", group.name));
             page.facts([
                 ("state", state_cell(&group.state)),
@@ -66,44 +62,27 @@ impl Report for GroupDetailsList {
                     "assignor",
                     Cell::some(Some(&group.assignor).filter(|name| !name.is_empty())),
                 ),
-                (
-                    "lag",
-                    match group.lag {
-                        Some(0) => Cell::good(0),
-                        lag => Cell::some(lag),
-                    },
-                ),
+                ("lag", lag_cell(group.lag)),
             ]);
-            let row = |it: &Member| {
-                vec![
-                    Cell::plain(&it.id),
-                    Cell::some(it.instance.as_ref()),
-                    Cell::plain(&it.client_id),
-                    Cell::plain(&it.host),
-                    Cell::plain(it.partitions),
-                ]
-            };
-            let columns = ["member", "instance", "client", "host", ">partitions"];
-            page.table(&columns, group.members.iter().map(row).collect());
-            let row = |it: &GroupOffset| {
-                vec![
-                    Cell::strong(&it.topic),
-                    Cell::plain(it.partition),
-                    Cell::some(it.committed),
-                    Cell::some(it.latest),
-                    it.lag.map_or_else(
-                        || Cell::dim("-"),
-                        |lag| if lag == 0 { Cell::good(lag) } else { Cell::plain(lag) },
-                    ),
-                    match &it.members {
-                        Some(members) if members.len() > 1 => Cell::plain(format!("{} members", members.len())),
-                        _ => Cell::some(it.member.as_ref()),
-                    },
-                ]
-            };
+            Table::of(&group.members)
+                .column("member", |it| Cell::plain(&it.id))
+                .column("instance", |it| Cell::some(it.instance.as_ref()))
+                .column("client", |it| Cell::plain(&it.client_id))
+                .column("host", |it| Cell::plain(&it.host))
+                .column(">partitions", |it| Cell::plain(it.partitions))
+                .draw(page);
             let reached = if group.kind == SHARE { ">start" } else { ">committed" };
-            let columns = ["topic", ">partition", reached, ">latest", ">lag", "member"];
-            page.table(&columns, group.offsets.iter().map(row).collect());
+            Table::of(&group.offsets)
+                .column("topic", |it| Cell::strong(&it.topic))
+                .column(">partition", |it| Cell::plain(it.partition))
+                .column(reached, |it| Cell::some(it.committed))
+                .column(">latest", |it| Cell::some(it.latest))
+                .column(">lag", |it| lag_cell(it.lag))
+                .column("member", |it| match &it.members {
+                    Some(members) if members.len() > 1 => Cell::plain(format!("{} members", members.len())),
+                    _ => Cell::some(it.member.as_ref()),
+                })
+                .draw(page);
         }
     }
 }
@@ -114,7 +93,7 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
     for name in &args.names {
         all.push(describe(&cluster, name, &args.output).await?);
     }
-    args.output.show(&GroupDetailsList(all))
+    args.output.show(&all)
 }
 
 async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Result<GroupDetails, ToolError> {
@@ -148,4 +127,8 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
             .collect(),
         offsets,
     })
+}
+
+fn lag_cell(lag: Option<i64>) -> Cell {
+    if lag == Some(0) { Cell::good(0) } else { Cell::some(lag) }
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -27,23 +27,19 @@ struct GroupEntry {
     coordinator: i32,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct GroupList(Vec<GroupEntry>);
-
-impl Report for GroupList {
+impl Report for Vec<GroupEntry> {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &GroupEntry| {
-            vec![
-                Cell::strong(&it.name),
-                it.state.as_deref().map_or_else(|| Cell::dim("-"), state_cell),
-                Cell::some(it.kind.as_ref()),
-                Cell::some(Some(&it.protocol_type).filter(|text| !text.is_empty())),
-                Cell::plain(it.coordinator),
-            ]
-        };
-        let columns = ["group", "state", "kind", "protocol", ">coordinator"];
-        page.table(&columns, self.0.iter().map(row).collect());
+        Table::of(self)
+            .column("group", |it| Cell::strong(&it.name))
+            .column("state", |it| {
+                it.state.as_deref().map_or_else(|| Cell::dim("-"), state_cell)
+            })
+            .column("kind", |it| Cell::some(it.kind.as_ref()))
+            .column("protocol", |it| {
+                Cell::some(Some(&it.protocol_type).filter(|text| !text.is_empty()))
+            })
+            .column(">coordinator", |it| Cell::plain(it.coordinator))
+            .draw(page);
     }
 }
 
@@ -71,8 +67,8 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             protocol_type: group.protocol_type,
             coordinator: group.coordinator,
         });
-    let all = GroupList(listed.collect());
-    if all.0.is_empty() {
+    let all: Vec<_> = listed.collect();
+    if all.is_empty() {
         args.output.tell("no groups");
     }
     args.output.show(&all)

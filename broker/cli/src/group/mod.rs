@@ -7,7 +7,6 @@ mod reset;
 
 use clap::{Args, Subcommand};
 
-use super::cluster_args::block_on;
 use super::error::{ToolError, did_you_mean};
 use client::{ClientError, Cluster, ErrorCode};
 
@@ -34,15 +33,13 @@ enum GroupCommand {
 }
 
 /// Runs `weir group …`.
-pub(super) fn run(args: &GroupArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            GroupCommand::List(args) => list::run(args).await,
-            GroupCommand::Describe(args) => describe::run(args).await,
-            GroupCommand::Reset(args) => reset::run(args).await,
-            GroupCommand::Delete(args) => delete::run(args).await,
-        }
-    })
+pub(super) async fn run(args: &GroupArgs) -> Result<(), ToolError> {
+    match &args.command {
+        GroupCommand::List(args) => list::run(args).await,
+        GroupCommand::Describe(args) => describe::run(args).await,
+        GroupCommand::Reset(args) => reset::run(args).await,
+        GroupCommand::Delete(args) => delete::run(args).await,
+    }
 }
 
 /// Names the most similar group where there is none of that name.

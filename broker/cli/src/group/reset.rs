@@ -11,7 +11,7 @@ use super::SHARE;
 use crate::cluster_args::ClusterArgs;
 use crate::complete;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use crate::partitions::named_partitions;
 use crate::time::parse_time;
 use client::admin::{OffsetSpec, TopicPartition};
@@ -92,22 +92,18 @@ struct PartitionReset {
 
 impl Report for Plan {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &PartitionReset| {
-            let outcome = match (&it.error, self.executed) {
-                (Some(error), _) => Cell::bad(error),
-                (None, true) => Cell::good("reset"),
-                (None, false) => Cell::dim("planned"),
-            };
-            vec![
-                Cell::strong(&it.topic),
-                Cell::plain(it.partition),
-                Cell::some(it.from),
-                Cell::plain(it.to),
-                outcome,
-            ]
+        let outcome = |it: &PartitionReset| match (&it.error, self.executed) {
+            (Some(error), _) => Cell::bad(error),
+            (None, true) => Cell::good("reset"),
+            (None, false) => Cell::dim("planned"),
         };
-        let columns = ["topic", ">partition", ">from", ">to", "outcome"];
-        page.table(&columns, self.partitions.iter().map(row).collect());
+        Table::of(&self.partitions)
+            .column("topic", |it| Cell::strong(&it.topic))
+            .column(">partition", |it| Cell::plain(it.partition))
+            .column(">from", |it| Cell::some(it.from))
+            .column(">to", |it| Cell::plain(it.to))
+            .column("outcome", outcome)
+            .draw(page);
     }
 }
 

@@ -12,12 +12,12 @@ use client::admin::ConfigChange;
 use link::Status;
 use link::definition::COPIED_RULE;
 
-use super::cluster_args::{ClusterArgs, block_on};
+use super::cluster_args::ClusterArgs;
 use super::error::{ToolError, did_you_mean};
 use super::output::OutputArgs;
 use create_alter::{AlterArgs, CreateArgs};
 use promote::PromoteArgs;
-use report::{LinkConfig, LinkList, StatusReport};
+use report::{LinkConfig, StatusReport};
 
 /// Between two questions to the brokers.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -68,26 +68,24 @@ struct NamedLinkArgs {
 }
 
 /// Runs `weir link …`.
-pub(super) fn run(args: &LinkArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            LinkCommand::Create(args) => create_alter::create(args).await,
-            LinkCommand::Alter(args) => create_alter::alter(args).await,
-            LinkCommand::List(common) => list(common).await,
-            LinkCommand::Status(named) => {
-                let cluster = named.connect().await?;
-                named
-                    .show(&cluster, fresh(&cluster, &named.name, FRESH_WITHIN).await?)
-                    .await
-            }
-            LinkCommand::Promote(args) => promote::run(args).await,
-            LinkCommand::Delete(named) => {
-                delete(&*named.connect().await?, &named.name).await?;
-                named.common.output.tell(&format!("deleted link {}", named.name));
-                Ok(())
-            }
+pub(super) async fn run(args: &LinkArgs) -> Result<(), ToolError> {
+    match &args.command {
+        LinkCommand::Create(args) => create_alter::create(args).await,
+        LinkCommand::Alter(args) => create_alter::alter(args).await,
+        LinkCommand::List(common) => list(common).await,
+        LinkCommand::Status(named) => {
+            let cluster = named.connect().await?;
+            named
+                .show(&cluster, fresh(&cluster, &named.name, FRESH_WITHIN).await?)
+                .await
         }
-    })
+        LinkCommand::Promote(args) => promote::run(args).await,
+        LinkCommand::Delete(named) => {
+            delete(&*named.connect().await?, &named.name).await?;
+            named.common.output.tell(&format!("deleted link {}", named.name));
+            Ok(())
+        }
+    }
 }
 
 impl NamedLinkArgs {
@@ -119,7 +117,7 @@ async fn list(common: &ClientArgs) -> Result<(), ToolError> {
     if links.is_empty() {
         common.output.tell("no links");
     }
-    common.output.show(&LinkList(links))
+    common.output.show(&links)
 }
 
 /// Whether the controller has begun its look after a moment.

@@ -1,11 +1,11 @@
 //! Links, as they are printed.
 
 use client::Cluster;
-use link::{Status, TopicStatus, definition};
+use link::{Status, definition};
 use serde::Serialize;
 
 use crate::error::ToolError;
-use crate::output::{Cell, Page, Report, human_bytes};
+use crate::output::{Cell, Page, Report, Table, human_bytes};
 
 /// A link's configuration.
 #[derive(Debug, Serialize)]
@@ -44,20 +44,15 @@ impl LinkConfig {
     }
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-pub(super) struct LinkList(pub(super) Vec<LinkConfig>);
-
-impl Report for LinkList {
+impl Report for Vec<LinkConfig> {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &LinkConfig| {
-            let texts = [&it.source, &it.topic_patterns, &it.group_patterns].map(Cell::plain);
-            [Cell::strong(&it.name), it.state()].into_iter().chain(texts).collect()
-        };
-        page.table(
-            &["link", "state", "source", "topics", "groups"],
-            self.0.iter().map(row).collect(),
-        );
+        Table::of(self)
+            .column("link", |it| Cell::strong(&it.name))
+            .column("state", |it| it.state())
+            .column("source", |it| Cell::plain(&it.source))
+            .column("topics", |it| Cell::plain(&it.topic_patterns))
+            .column("groups", |it| Cell::plain(&it.group_patterns))
+            .draw(page);
     }
 }
 
@@ -115,19 +110,14 @@ impl Report for StatusReport {
             } else {
                 "Topics"
             });
-            let row = |it: &TopicStatus| {
-                let problem = it.problem.as_ref().map_or_else(|| Cell::plain(""), Cell::bad);
-                vec![
-                    Cell::strong(&it.name),
-                    Cell::plain(it.partitions),
-                    Cell::some(it.lag),
-                    problem,
-                ]
-            };
-            page.table(
-                &["topic", ">partitions", ">lag", "problem"],
-                status.topics.iter().map(row).collect(),
-            );
+            Table::of(&status.topics)
+                .column("topic", |it| Cell::strong(&it.name))
+                .column(">partitions", |it| Cell::plain(it.partitions))
+                .column(">lag", |it| Cell::some(it.lag))
+                .column("problem", |it| {
+                    it.problem.as_ref().map_or_else(|| Cell::plain(""), Cell::bad)
+                })
+                .draw(page);
         }
         page.section("Differences", &status.differences, Cell::plain);
         page.section("Not safe to switch", &status.obstacles, Cell::plain);

@@ -15,7 +15,7 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use super::error::ToolError;
-pub(super) use page::{Cell, Page};
+pub(super) use page::{Cell, Page, Table};
 pub(super) use weir_health::human_bytes;
 
 /// How a value is printed.
@@ -137,4 +137,9 @@ pub(super) fn is_interactive() -> bool {
 /// `1 row`, `2 rows`.
 pub(super) fn counted(count: u64, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Node ids, separated by commas.
+pub(super) fn id_list(ids: &[i32]) -> String {
+    ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }

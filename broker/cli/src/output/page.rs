@@ -65,6 +65,11 @@ impl Cell {
         value.map_or_else(|| Cell::dim("-"), Cell::plain)
     }
 
+    /// A count that should be zero.
+    pub(crate) fn problems(count: u64) -> Self {
+        if count == 0 { Cell::good(0) } else { Cell::bad(count) }
+    }
+
     fn of(text: impl ToString, tone: Tone) -> Self {
         // A cell is one line, whatever a name or a value holds; no terminal is told anything by it.
         let safe = |letter: char| {
@@ -165,5 +170,33 @@ fn paint(text: &str, tone: Tone) -> String {
     match tone {
         Tone::Plain => text.to_owned(),
         _ => format!("{style}{text}{style:#}", style = tone.style()),
+    }
+}
+
+/// Builds a [`Page::table`] column by column, with one row per item.
+#[must_use]
+pub(crate) struct Table<'a, T> {
+    items: &'a [T],
+    columns: Vec<&'static str>,
+    rows: Vec<Vec<Cell>>,
+}
+
+impl<'a, T> Table<'a, T> {
+    pub(crate) fn of(items: &'a [T]) -> Self {
+        let (columns, rows) = (Vec::new(), vec![Vec::new(); items.len()]);
+        Table { items, columns, rows }
+    }
+
+    /// A `name` that starts with `>` aligns the column to the right.
+    pub(crate) fn column(mut self, name: &'static str, cell: impl Fn(&T) -> Cell) -> Self {
+        self.columns.push(name);
+        for (row, item) in self.rows.iter_mut().zip(self.items) {
+            row.push(cell(item));
+        }
+        self
+    }
+
+    pub(crate) fn draw(self, page: &mut Page) {
+        page.table(&self.columns, self.rows);
     }
 }

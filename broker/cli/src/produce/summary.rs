@@ -5,7 +5,7 @@ use std::io::Write;
 
 use serde::Serialize;
 
-use crate::output::{self, Cell, Page, counted};
+use crate::output::{self, Cell, Page, Table, counted};
 use client::produce::Written;
 
 /// Partitions that a line names.
@@ -70,17 +70,13 @@ impl Partition {
 
 impl output::Report for Report {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Partition| {
-            vec![
-                Cell::strong(&it.topic),
-                Cell::plain(it.partition),
-                Cell::plain(it.records),
-                Cell::some(it.first_offset),
-                Cell::some(it.last_offset),
-            ]
-        };
-        let columns = ["topic", ">partition", ">records", ">first", ">last"];
-        page.table(&columns, self.0.iter().map(row).collect());
+        Table::of(&self.0)
+            .column("topic", |it| Cell::strong(&it.topic))
+            .column(">partition", |it| Cell::plain(it.partition))
+            .column(">records", |it| Cell::plain(it.records))
+            .column(">first", |it| Cell::some(it.first_offset))
+            .column(">last", |it| Cell::some(it.last_offset))
+            .draw(page);
     }
 }
 

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::cluster_args::address;
 use super::command_config::CommandConfig;
 use super::error::ToolError;
-use super::output::{Cell, OutputArgs, Page, Report};
+use super::output::{Cell, OutputArgs, Page, Report, Table};
 pub(super) use store::{Profile, Profiles};
 use weir_config::HostPort;
 
@@ -86,28 +86,17 @@ struct ProfileEntry {
     command_config: Option<PathBuf>,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct ProfileList(Vec<ProfileEntry>);
-
-impl Report for ProfileList {
+impl Report for Vec<ProfileEntry> {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &ProfileEntry| {
-            vec![
-                Cell::strong(&it.name),
-                Cell::plain(it.bootstrap_server.join(",")),
-                Cell::some(it.timeout),
-                if it.current {
-                    Cell::good("in use")
-                } else {
-                    Cell::plain("")
-                },
-            ]
-        };
-        page.table(
-            &["profile", "brokers", ">timeout", "state"],
-            self.0.iter().map(row).collect(),
-        );
+        Table::of(self)
+            .column("profile", |it| Cell::strong(&it.name))
+            .column("brokers", |it| Cell::plain(it.bootstrap_server.join(",")))
+            .column(">timeout", |it| Cell::some(it.timeout))
+            .column("state", |it| match it.current {
+                true => Cell::good("in use"),
+                false => Cell::plain(""),
+            })
+            .draw(page);
     }
 }
 
@@ -164,8 +153,8 @@ fn list(all: Profiles, output: &OutputArgs) -> Result<(), ToolError> {
         timeout: profile.timeout,
         command_config: profile.command_config,
     });
-    let listed = ProfileList(listed.collect());
-    if listed.0.is_empty() {
+    let listed: Vec<_> = listed.collect();
+    if listed.is_empty() {
         output.tell("no profiles; create one with `weir profile add NAME --bootstrap-server HOST:PORT`");
     }
     output.show(&listed)

@@ -6,7 +6,7 @@ mod report;
 use clap::{Args, Subcommand};
 use security::quota::Kind;
 
-use super::cluster_args::{ClusterArgs, block_on};
+use super::cluster_args::ClusterArgs;
 use super::error::{ToolError, did_you_mean};
 use super::output::OutputArgs;
 use entity::EntityArgs;
@@ -66,14 +66,12 @@ struct CommonArgs {
 }
 
 /// Runs `weir quota …`.
-pub(super) fn run(args: &QuotaArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            QuotaCommand::Set { quotas, common } => set(quotas, common).await,
-            QuotaCommand::List(common) => list(common).await,
-            QuotaCommand::Remove { quotas, common } => remove(quotas, common).await,
-        }
-    })
+pub(super) async fn run(args: &QuotaArgs) -> Result<(), ToolError> {
+    match &args.command {
+        QuotaCommand::Set { quotas, common } => set(quotas, common).await,
+        QuotaCommand::List(common) => list(common).await,
+        QuotaCommand::Remove { quotas, common } => remove(quotas, common).await,
+    }
 }
 
 async fn set(quotas: &[(Kind, f64)], common: &CommonArgs) -> Result<(), ToolError> {

@@ -4,7 +4,7 @@ use client::admin::QuotaEntity;
 use security::quota::{CLIENT_ID, IP, USER};
 use serde::Serialize;
 
-use crate::output::{Cell, Page, Report};
+use crate::output::{Cell, Page, Report, Table};
 
 #[derive(Debug, Serialize)]
 struct Quota {
@@ -31,19 +31,14 @@ impl QuotaList {
 
 impl Report for QuotaList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Quota| {
-            let name = |kind: &str| Cell::some(it.entity.get(kind).map(|name| name.as_deref().unwrap_or("(default)")));
-            vec![
-                name(USER),
-                name(CLIENT_ID),
-                name(IP),
-                Cell::strong(&it.quota),
-                Cell::plain(it.value),
-            ]
-        };
-        page.table(
-            &["user", "client id", "ip", "quota", ">value"],
-            self.0.iter().map(row).collect(),
-        );
+        let name =
+            |it: &Quota, kind: &str| Cell::some(it.entity.get(kind).map(|name| name.as_deref().unwrap_or("(default)")));
+        Table::of(&self.0)
+            .column("user", |it| name(it, USER))
+            .column("client id", |it| name(it, CLIENT_ID))
+            .column("ip", |it| name(it, IP))
+            .column("quota", |it| Cell::strong(&it.quota))
+            .column(">value", |it| Cell::plain(it.value))
+            .draw(page);
     }
 }

@@ -13,7 +13,7 @@ use clap::Args;
 use files::text_encoding::TextReader;
 use rustyline::error::ReadlineError;
 
-use super::cluster_args::{ClusterArgs, block_on};
+use super::cluster_args::ClusterArgs;
 use super::error::ToolError;
 use editor::Editor;
 use execute::carry_out;
@@ -30,13 +30,11 @@ pub struct ShellArgs {
 }
 
 /// Runs `weir shell`.
-pub(super) fn run(args: &ShellArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match io::stdin().is_terminal() {
-            true => converse(&args.cluster).await,
-            false => script(&args.cluster).await,
-        }
-    })
+pub(super) async fn run(args: &ShellArgs) -> Result<(), ToolError> {
+    match io::stdin().is_terminal() {
+        true => converse(&args.cluster).await,
+        false => script(&args.cluster).await,
+    }
 }
 
 /// A person is told what has failed, and goes on.

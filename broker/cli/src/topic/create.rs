@@ -7,7 +7,7 @@ use crate::cluster_args::ClusterArgs;
 use crate::config::explain_config;
 use crate::error::ToolError;
 use crate::name_value::NameValue;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use client::ErrorCode;
 use client::admin::{NewTopic, Resource};
 
@@ -46,34 +46,24 @@ struct CreateResult {
     outcome: &'static str,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct CreateReport(Vec<CreateResult>);
-
-impl Report for CreateReport {
+impl Report for Vec<CreateResult> {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &CreateResult| {
-            vec![
-                Cell::strong(&it.name),
-                Cell::some(it.partitions),
-                Cell::some(it.replication_factor),
-                match it.outcome {
-                    "exists" => Cell::dim(it.outcome),
-                    _ => Cell::good(it.outcome),
-                },
-            ]
-        };
-        page.table(
-            &["topic", ">partitions", ">replicas", "outcome"],
-            self.0.iter().map(row).collect(),
-        );
+        Table::of(self)
+            .column("topic", |it| Cell::strong(&it.name))
+            .column(">partitions", |it| Cell::some(it.partitions))
+            .column(">replicas", |it| Cell::some(it.replication_factor))
+            .column("outcome", |it| match it.outcome {
+                "exists" => Cell::dim(it.outcome),
+                _ => Cell::good(it.outcome),
+            })
+            .draw(page);
     }
 }
 
 pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     // Why a topic was not made: each is told for itself.
-    let (mut all, mut refused) = (CreateReport(Vec::new()), Vec::new());
+    let (mut all, mut refused) = (Vec::new(), Vec::new());
     for name in &args.names {
         let configs = args.configs.iter().map(|it| (it.name.clone(), it.value.clone()));
         let topic = NewTopic {
@@ -117,10 +107,10 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 continue;
             }
         };
-        all.0.push(created);
+        all.push(created);
     }
     // What was done stays done, and is told.
-    if refused.is_empty() || !all.0.is_empty() {
+    if refused.is_empty() || !all.is_empty() {
         args.output.show(&all)?;
     }
     let last = refused.pop();

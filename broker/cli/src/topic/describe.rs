@@ -11,7 +11,7 @@ use super::create::kafka_id;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::complete;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, human_bytes};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list};
 use crate::partitions::{offsets_at_hand, tell_silent};
 use client::Cluster;
 use client::admin::{Disks, OffsetSpec, Resource, ResourceKind};
@@ -55,13 +55,9 @@ struct Partition {
     trouble: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct TopicDetailsList(Vec<TopicDetails>);
-
-impl Report for TopicDetailsList {
+impl Report for Vec<TopicDetails> {
     fn draw(&self, page: &mut Page) {
-        for topic in &self.0 {
+        for topic in self {
             page.heading(&format!("topic {}", topic.name));
             let mut facts = vec![
                 ("id", Cell::some(topic.id.as_ref())),
@@ -75,43 +71,27 @@ impl Report for TopicDetailsList {
             let config =
                 |(name, value): (&String, &Option<String>)| vec![Cell::plain(name), Cell::some(value.as_ref())];
             page.table(&["setting", "value"], topic.configs.iter().map(config).collect());
-            let columns = [
-                ">partition",
-                ">leader",
-                ">epoch",
-                "replicas",
-                "in sync",
-                ">earliest",
-                ">latest",
-                ">size",
-                "state",
-            ];
-            page.table(&columns, topic.partitions.iter().map(row).collect());
+            Table::of(&topic.partitions)
+                .column(">partition", |it| Cell::strong(it.partition))
+                .column(">leader", |it| it.leader.map_or_else(|| Cell::bad("none"), Cell::plain))
+                .column(">epoch", |it| Cell::some(it.leader_epoch))
+                .column("replicas", |it| Cell::plain(id_list(&it.replicas)))
+                .column("in sync", |it| match it.isr.len() < it.replicas.len() {
+                    true => Cell::bad(id_list(&it.isr)),
+                    false => Cell::plain(id_list(&it.isr)),
+                })
+                .column(">earliest", |it| Cell::some(it.earliest))
+                .column(">latest", |it| Cell::some(it.latest))
+                .column(">size", |it| Cell::some(it.bytes.map(human_bytes)))
+                .column("state", |it| match (&it.trouble, it.leader) {
+                    (Some(trouble), _) => Cell::bad(trouble),
+                    (None, None) => Cell::bad("no leader"),
+                    (None, Some(_)) if it.latest.is_none() => Cell::bad("no response"),
+                    (None, Some(_)) => Cell::good("ok"),
+                })
+                .draw(page);
         }
     }
-}
-
-fn row(it: &Partition) -> Vec<Cell> {
-    let ids = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-    vec![
-        Cell::strong(it.partition),
-        it.leader.map_or_else(|| Cell::bad("none"), Cell::plain),
-        Cell::some(it.leader_epoch),
-        Cell::plain(ids(&it.replicas)),
-        match it.isr.len() < it.replicas.len() {
-            true => Cell::bad(ids(&it.isr)),
-            false => Cell::plain(ids(&it.isr)),
-        },
-        Cell::some(it.earliest),
-        Cell::some(it.latest),
-        Cell::some(it.bytes.map(human_bytes)),
-        match (&it.trouble, it.leader) {
-            (Some(trouble), _) => Cell::bad(trouble),
-            (None, None) => Cell::bad("no leader"),
-            (None, Some(_)) if it.latest.is_none() => Cell::bad("no response"),
-            (None, Some(_)) => Cell::good("ok"),
-        },
-    ]
 }
 
 pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
@@ -122,7 +102,7 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
     for name in &args.names {
         all.push(describe(&cluster, name, &disks, &args.output).await?);
     }
-    args.output.show(&TopicDetailsList(all))
+    args.output.show(&all)
 }
 
 async fn describe(

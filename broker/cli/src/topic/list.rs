@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report, human_bytes};
+use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes};
 use crate::partitions::tell_silent;
 
 #[derive(Debug, Args)]
@@ -38,31 +38,22 @@ struct TopicEntry {
     internal: bool,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct TopicList(Vec<TopicEntry>);
-
-impl Report for TopicList {
+impl Report for Vec<TopicEntry> {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &TopicEntry| {
-            vec![
-                if it.internal {
-                    Cell::dim(&it.name)
-                } else {
-                    Cell::strong(&it.name)
-                },
-                Cell::plain(it.partitions),
-                Cell::plain(it.replication_factor),
-                Cell::some(it.bytes.map(human_bytes)),
-                match (it.out_of_service, it.impaired) {
-                    (0, 0) => Cell::good("ok"),
-                    (0, count) => Cell::bad(format!("{count} degraded")),
-                    (count, _) => Cell::bad(format!("{count} out of service")),
-                },
-            ]
-        };
-        let columns = ["topic", ">partitions", ">replicas", ">size", "state"];
-        page.table(&columns, self.0.iter().map(row).collect());
+        Table::of(self)
+            .column("topic", |it| match it.internal {
+                true => Cell::dim(&it.name),
+                false => Cell::strong(&it.name),
+            })
+            .column(">partitions", |it| Cell::plain(it.partitions))
+            .column(">replicas", |it| Cell::plain(it.replication_factor))
+            .column(">size", |it| Cell::some(it.bytes.map(human_bytes)))
+            .column("state", |it| match (it.out_of_service, it.impaired) {
+                (0, 0) => Cell::good("ok"),
+                (0, count) => Cell::bad(format!("{count} degraded")),
+                (count, _) => Cell::bad(format!("{count} out of service")),
+            })
+            .draw(page);
     }
 }
 
@@ -100,15 +91,15 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             internal: topic.is_internal,
             name: topic.name,
         });
-    let all = TopicList(listed.collect());
-    if all.0.is_empty() {
+    let all: Vec<_> = listed.collect();
+    if all.is_empty() {
         args.output.tell(&match &args.filter {
             Some(text) => format!("no topic has {text:?} in its name"),
             None => "no topics; create one with `weir topic create NAME`".to_owned(),
         });
     }
     args.output.show(&all)?;
-    if all.0.iter().any(|topic| topic.impaired > 0) {
+    if all.iter().any(|topic| topic.impaired > 0) {
         args.output.tell("the cluster has problems: run `weir cluster health`");
     }
     Ok(())

@@ -9,7 +9,6 @@ mod list;
 
 use clap::{Args, Subcommand};
 
-use super::cluster_args::block_on;
 use super::error::ToolError;
 
 /// Arguments of `weir topic`.
@@ -36,15 +35,13 @@ enum TopicCommand {
 }
 
 /// Runs `weir topic …`.
-pub(super) fn run(args: &TopicArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            TopicCommand::Create(args) => create::run(args).await,
-            TopicCommand::List(args) => list::run(args).await,
-            TopicCommand::Describe(args) => describe::run(args).await,
-            TopicCommand::Delete(args) => delete::run(args).await,
-            TopicCommand::Alter(args) => alter::run(args).await,
-            TopicCommand::AddPartitions(args) => add_partitions::run(args).await,
-        }
-    })
+pub(super) async fn run(args: &TopicArgs) -> Result<(), ToolError> {
+    match &args.command {
+        TopicCommand::Create(args) => create::run(args).await,
+        TopicCommand::List(args) => list::run(args).await,
+        TopicCommand::Describe(args) => describe::run(args).await,
+        TopicCommand::Delete(args) => delete::run(args).await,
+        TopicCommand::Alter(args) => alter::run(args).await,
+        TopicCommand::AddPartitions(args) => add_partitions::run(args).await,
+    }
 }

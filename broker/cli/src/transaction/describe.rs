@@ -37,13 +37,9 @@ struct Partition {
     partition: i32,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct TransactionDetailsList(Vec<TransactionDetails>);
-
-impl Report for TransactionDetailsList {
+impl Report for Vec<TransactionDetails> {
     fn draw(&self, page: &mut Page) {
-        for it in &self.0 {
+        for it in self {
             page.facts([
                 ("transactional id", Cell::strong(&it.id)),
                 ("state", Cell::plain(&it.state)),
@@ -82,5 +78,5 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
             partitions: partitions.collect(),
         });
     }
-    args.output.show(&TransactionDetailsList(all))
+    args.output.show(&all)
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::cluster_args::ClusterArgs;
 use crate::complete;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use client::Cluster;
 use client::admin::{OpenTransaction, TopicPartition};
 use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
@@ -54,17 +54,13 @@ impl HangingList {
 
 impl Report for HangingList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &HangingTransaction| {
-            vec![
-                Cell::strong(&it.topic),
-                Cell::plain(it.partition),
-                Cell::plain(it.start_offset),
-                Cell::plain(it.producer_id),
-                Cell::plain(it.producer_epoch),
-            ]
-        };
-        let columns = ["topic", ">partition", ">start offset", ">producer", ">epoch"];
-        page.table(&columns, self.0.iter().map(row).collect());
+        Table::of(&self.0)
+            .column("topic", |it| Cell::strong(&it.topic))
+            .column(">partition", |it| Cell::plain(it.partition))
+            .column(">start offset", |it| Cell::plain(it.start_offset))
+            .column(">producer", |it| Cell::plain(it.producer_id))
+            .column(">epoch", |it| Cell::plain(it.producer_epoch))
+            .draw(page);
     }
 }
 

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -29,22 +29,14 @@ struct TransactionEntry {
     coordinator: i32,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct TransactionList(Vec<TransactionEntry>);
-
-impl Report for TransactionList {
+impl Report for Vec<TransactionEntry> {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &TransactionEntry| {
-            vec![
-                Cell::strong(&it.id),
-                Cell::plain(&it.state),
-                Cell::plain(it.producer_id),
-                Cell::plain(it.coordinator),
-            ]
-        };
-        let columns = ["transactional id", "state", ">producer", ">coordinator"];
-        page.table(&columns, self.0.iter().map(row).collect());
+        Table::of(self)
+            .column("transactional id", |it| Cell::strong(&it.id))
+            .column("state", |it| Cell::plain(&it.state))
+            .column(">producer", |it| Cell::plain(it.producer_id))
+            .column(">coordinator", |it| Cell::plain(it.coordinator))
+            .draw(page);
     }
 }
 
@@ -61,5 +53,5 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         producer_id: it.producer_id,
         coordinator: it.coordinator,
     });
-    args.output.show(&TransactionList(listed.collect()))
+    args.output.show(&listed.collect::<Vec<_>>())
 }

@@ -7,7 +7,6 @@ mod list;
 
 use clap::{Args, Subcommand};
 
-use super::cluster_args::block_on;
 use super::error::{ToolError, did_you_mean};
 use client::admin::TransactionDescription;
 use client::{Cluster, ErrorCode};
@@ -34,15 +33,13 @@ enum TransactionCommand {
 }
 
 /// Runs `weir transaction …`.
-pub(super) fn run(args: &TransactionArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            TransactionCommand::List(args) => list::run(args).await,
-            TransactionCommand::Describe(args) => describe::run(args).await,
-            TransactionCommand::FindHanging(args) => hanging::run(args).await,
-            TransactionCommand::Abort(args) => abort::run(args).await,
-        }
-    })
+pub(super) async fn run(args: &TransactionArgs) -> Result<(), ToolError> {
+    match &args.command {
+        TransactionCommand::List(args) => list::run(args).await,
+        TransactionCommand::Describe(args) => describe::run(args).await,
+        TransactionCommand::FindHanging(args) => hanging::run(args).await,
+        TransactionCommand::Abort(args) => abort::run(args).await,
+    }
 }
 
 /// Describes an id, or names the most similar one where there is none of that name.

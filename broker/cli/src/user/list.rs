@@ -28,17 +28,13 @@ struct Credential {
     iterations: u32,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct UserList(Vec<UserEntry>);
-
-impl Report for UserList {
+impl Report for Vec<UserEntry> {
     fn draw(&self, page: &mut Page) {
         let row = |user: &UserEntry| {
             let mechanisms: Vec<&str> = user.credentials.iter().map(|it| it.mechanism).collect();
             vec![Cell::strong(&user.name), Cell::plain(mechanisms.join(", "))]
         };
-        page.table(&["user", "mechanisms"], self.0.iter().map(row).collect());
+        page.table(&["user", "mechanisms"], self.iter().map(row).collect());
     }
 }
 
@@ -55,5 +51,5 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         name: user.name,
         credentials: user.credentials.into_iter().map(credential).collect(),
     });
-    args.output.show(&UserList(listed.collect()))
+    args.output.show(&listed.collect::<Vec<_>>())
 }

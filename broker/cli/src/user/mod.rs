@@ -6,7 +6,7 @@ mod password;
 use clap::{Args, Subcommand};
 use security::sasl::{Hash, ITERATIONS, Mechanism, USUAL_ITERATIONS};
 
-use super::cluster_args::{ClusterArgs, block_on};
+use super::cluster_args::ClusterArgs;
 use super::confirm::confirm;
 use super::error::{ToolError, did_you_mean, explain};
 use super::outcomes::{Outcome, Outcomes};
@@ -74,15 +74,13 @@ struct DeleteArgs {
 }
 
 /// Runs `weir user …`.
-pub(super) fn run(args: &UserArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            UserCommand::Add(args) => add(args).await,
-            UserCommand::List(args) => list::run(args).await,
-            UserCommand::Passwd(args) => passwd(args).await,
-            UserCommand::Delete(args) => delete(args).await,
-        }
-    })
+pub(super) async fn run(args: &UserArgs) -> Result<(), ToolError> {
+    match &args.command {
+        UserCommand::Add(args) => add(args).await,
+        UserCommand::List(args) => list::run(args).await,
+        UserCommand::Passwd(args) => passwd(args).await,
+        UserCommand::Delete(args) => delete(args).await,
+    }
 }
 
 async fn add(

@@ -15,7 +15,7 @@ use super::status::{self, named};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
 use crate::log::KeyArgs;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use weir_health::status::{DegradedPartition, OfflineReplica, Status};
 
 /// Nodes say within this time that their replicas find no leader, and that they have one again.
@@ -90,19 +90,12 @@ impl Report for Plan {
         if self.partitions.is_empty() {
             return page.line(Cell::plain("all partitions have a leader"));
         }
-        let row = |step: &PartitionRecovery| {
-            let (node, end) = step.survivor.map(|it| (it.node, it.end)).unzip();
-            vec![
-                Cell::strong(step.name()),
-                Cell::some(node),
-                Cell::some(end),
-                Cell::plain(step.remark()),
-            ]
-        };
-        page.table(
-            &["partition", ">surviving node", ">end offset", ""],
-            self.partitions.iter().map(row).collect(),
-        );
+        Table::of(&self.partitions)
+            .column("partition", |step| Cell::strong(step.name()))
+            .column(">surviving node", |step| Cell::some(step.survivor.map(|it| it.node)))
+            .column(">end offset", |step| Cell::some(step.survivor.map(|it| it.end)))
+            .column("", |step| Cell::plain(step.remark()))
+            .draw(page);
         page.line(Cell::plain(match self.done {
             true => "these partitions have one replica until the lost nodes are replaced (`weir cluster replace`)",
             false => "nothing was changed: --accept-loss discards the records that only other replicas have, starting at these offsets",
