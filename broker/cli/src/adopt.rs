@@ -71,8 +71,8 @@ pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
     let Some(data_dir) = args.data_dir.as_deref().filter(|_| !args.check && !is_refused) else {
         args.output.show(&AdoptReport { found, written: None })?;
         return match is_refused {
-            true => Err(ToolError::Failed(
-                "records may be missing, so nothing was adopted\n  pass the directories that contain them, or add --accept-loss".to_owned(),
+            true => Err(ToolError::failed(
+                "records may be missing, so nothing was adopted\n  pass the directories that contain them, or add --accept-loss",
             )),
             false => Ok(()),
         };
@@ -174,6 +174,6 @@ impl Report for AdoptReport {
 
 impl From<adopt::Error> for ToolError {
     fn from(error: adopt::Error) -> Self {
-        ToolError::Failed(error.to_string())
+        ToolError::failed(error)
     }
 }

@@ -168,7 +168,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), ToolError> {
         .tell(&format!("benchmarking with topic {name}, which is deleted afterwards"));
     let measured = tokio::select! {
         measured = measure(args, &cluster, &name) => measured,
-        () = stopped() => Err(ToolError::Failed("interrupted".to_owned())),
+        () = stopped() => Err(ToolError::failed("interrupted")),
     };
     let deleted = cluster.delete_topics(&[&name]).await;
     let deleted = deleted.and_then(|outcomes| outcomes.into_iter().collect::<Result<(), _>>());

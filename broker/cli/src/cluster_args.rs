@@ -1,5 +1,6 @@
 //! Which cluster a command talks to, and the runtime it runs on.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use super::command_config::CommandConfig;
 use super::complete;
 use super::error::{ToolError, did_you_mean, explain};
 use super::profile::Profiles;
-use client::admin::Topic;
+use client::admin::{Resource, Topic};
 use client::{ClientError, Cluster, Delay, ErrorCode, Options};
 use weir_config::HostPort;
 
@@ -219,6 +220,20 @@ pub(super) async fn with_topic_hint(cluster: &Cluster, name: &str, problem: Clie
         Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => unknown_topic(cluster, name).await,
         _ => problem.into(),
     }
+}
+
+/// The value of one setting of a topic.
+pub(super) async fn topic_setting(cluster: &Cluster, topic: &str, name: &str) -> Result<Option<String>, ClientError> {
+    let mut entries = cluster.configs(&Resource::topic(topic), false).await?.into_iter();
+    Ok(entries.find(|entry| entry.name == name).and_then(|entry| entry.value))
+}
+
+/// The names of those topics that are tables.
+pub(super) async fn tables_among(cluster: &Cluster, topics: &[Topic]) -> Result<BTreeSet<String>, ClientError> {
+    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    let mut enabled = cluster.setting_of_topics(&names, "kv.enable").await?;
+    enabled.retain(|_, value| value == "true");
+    Ok(enabled.into_keys().collect())
 }
 
 #[cfg(test)]

@@ -72,15 +72,11 @@ fn cluster_of(words: impl Iterator<Item = OsString>) -> ClusterArgs {
     let words = whole(words.filter_map(|word| word.into_string().ok()));
     let value = |names: [&str; 2]| {
         let with_next = words.windows(2).find(|pair| names.contains(&pair[0].as_str()));
-        let joined = || {
-            words
-                .iter()
-                .find_map(|word| word.strip_prefix(names[0])?.strip_prefix('='))
-        };
-        with_next
-            .map(|pair| pair[1].as_str())
-            .or_else(joined)
-            .map(str::to_owned)
+        let mut joined = words
+            .iter()
+            .filter_map(|it| it.strip_prefix(names[0])?.strip_prefix('='));
+        let value = with_next.map(|pair| pair[1].as_str()).or_else(|| joined.next());
+        value.map(str::to_owned)
     };
     let bootstrap = value(["--bootstrap-server", "-b"]).unwrap_or_default();
     let addresses = bootstrap.split(',').filter_map(|text| address(text).ok());

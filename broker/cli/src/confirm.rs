@@ -35,6 +35,6 @@ pub(super) fn confirm(is_agreed: bool, question: &str) -> Result<(), ToolError> 
     io::stdin().lock().read_line(&mut answer).map_err(failed)?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(ToolError::Failed("cancelled; nothing was changed".to_owned())),
+        _ => Err(ToolError::failed("cancelled; nothing was changed")),
     }
 }

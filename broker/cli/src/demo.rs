@@ -116,12 +116,8 @@ impl Node {
     }
 
     fn tell_to_stop(&self) {
-        let process = self
-            .process
-            .as_ref()
-            .ok()
-            .and_then(|process| Pid::from_raw(process.id() as i32));
-        if let Some(process) = process {
+        let Ok(process) = &self.process else { return };
+        if let Some(process) = Pid::from_raw(process.id() as i32) {
             // It may have ended.
             let _ = kill_process(process, Signal::TERM);
         }
@@ -146,12 +142,8 @@ pub(super) fn run(args: &DemoArgs) -> Result<(), ToolError> {
         .map_err(|problem| ToolError::Failed(format!("cannot locate the weir executable: {problem}")))?;
     let mut nodes = Vec::new();
     for id in 1..=args.nodes {
-        let node = Node {
-            id,
-            command: args.command(&program, id)?,
-            process: Err(Instant::now()),
-        };
-        nodes.push(node);
+        let (command, process) = (args.command(&program, id)?, Err(Instant::now()));
+        nodes.push(Node { id, command, process });
     }
     let addresses: Vec<HostPort> = (0..args.nodes)
         .map(|place| HostPort {

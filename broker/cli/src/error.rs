@@ -20,6 +20,18 @@ pub enum ToolError {
 }
 
 impl ToolError {
+    pub(crate) fn failed(problem: impl ToString) -> Self {
+        ToolError::Failed(problem.to_string())
+    }
+
+    pub(crate) fn undecodable(problem: serde_json::Error) -> Self {
+        ToolError::Failed(format!("cannot decode the broker's response: {problem}"))
+    }
+
+    pub(crate) fn usage(problem: impl ToString) -> Self {
+        ToolError::Usage(problem.to_string())
+    }
+
     /// What writing to standard output ended in.
     pub fn from_output(problem: io::Error) -> Self {
         match problem.kind() {

@@ -5,13 +5,8 @@ pub(super) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [byte, tail @ ..] = rest {
-        if *byte != b'\\' {
-            bytes.push(*byte);
-            rest = tail;
-            continue;
-        }
-        let (escaped, length) = escape(tail)?;
-        bytes.push(escaped);
+        let (byte, length) = if *byte == b'\\' { escape(tail)? } else { (*byte, 0) };
+        bytes.push(byte);
         rest = &tail[length..];
     }
     Ok(bytes)

@@ -83,20 +83,13 @@ pub(super) fn behind_the_command(words: Vec<OsString>, root: &Command) -> Vec<Os
 fn option_of<'a>(word: &str, root: &'a Command) -> Option<(&'a Arg, bool)> {
     let mut options = root.get_arguments().filter(|arg| arg.get_action().takes_values());
     if let Some(long) = word.strip_prefix("--") {
-        let (name, value) = match long.split_once('=') {
-            Some((name, value)) => (name, Some(value)),
-            None => (long, None),
-        };
-        return options
-            .find(|arg| arg.get_long() == Some(name))
-            .map(|arg| (arg, value.is_none()));
+        let name = long.split_once('=').map_or(long, |(name, _)| name);
+        return Some((options.find(|arg| arg.get_long() == Some(name))?, name == long));
     }
     let mut letters = word.strip_prefix('-')?.chars();
     let letter = letters.next()?;
     let is_alone = letters.next().is_none();
-    options
-        .find(|arg| arg.get_short() == Some(letter))
-        .map(|arg| (arg, is_alone))
+    Some((options.find(|arg| arg.get_short() == Some(letter))?, is_alone))
 }
 
 #[cfg(test)]

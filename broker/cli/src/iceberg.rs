@@ -100,7 +100,7 @@ pub(super) fn run(args: &IcebergArgs) -> Result<(), ToolError> {
             biased;
             () = signals::stopped() => match args.follow {
                 true => Ok(()),
-                false => Err(ToolError::Failed("interrupted\n  run the same command to resume".to_owned())),
+                false => Err(ToolError::failed("interrupted\n  run the same command to resume")),
             },
             ended = append(args) => ended,
         }
@@ -109,10 +109,8 @@ pub(super) fn run(args: &IcebergArgs) -> Result<(), ToolError> {
 
 /// A first round that fails ends it, for then something was said wrongly. After that, what may pass is told and tried again.
 async fn append(args: &AppendArgs) -> Result<(), ToolError> {
-    let place = Location::named(&args.place).map_err(|problem| ToolError::Usage(problem.to_string()))?;
-    let options = args
-        .options()
-        .map_err(|problem| ToolError::Usage(problem.to_string()))?;
+    let place = Location::named(&args.place).map_err(ToolError::usage)?;
+    let options = args.options().map_err(ToolError::usage)?;
     let cluster = args.cluster.connect().await?;
     existing_topic(&cluster, &args.topic).await?;
     let mut appender = Appender::new(cluster, &args.topic, place, options);

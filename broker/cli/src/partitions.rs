@@ -5,19 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::cluster_args::existing_topic;
 use super::error::{ToolError, explain};
 use super::output::OutputArgs;
-use client::admin::{Disks, OffsetSpec, TopicPartition};
+use client::admin::{Disks, OffsetSpec, Topic, TopicPartition};
 use client::{ClientError, Cluster, ErrorCode};
 
 /// The partitions of `TOPIC` or `TOPIC:0,2`, of each topic given; each once, in order.
 pub(super) async fn named_partitions(cluster: &Cluster, topics: &[String]) -> Result<Vec<TopicPartition>, ToolError> {
     let mut partitions = Vec::new();
     for text in topics {
-        let (name, numbers) = match text.split_once(':') {
-            Some((name, numbers)) => (name, Some(numbers)),
-            None => (text.as_str(), None),
-        };
+        let name = text.split_once(':').map_or(text.as_str(), |(name, _)| name);
         let topic = existing_topic(cluster, name).await?;
-        let Some(numbers) = numbers else {
+        let Some((_, numbers)) = text.split_once(':') else {
             partitions.extend(topic.partitions.iter().map(|it| (name.to_owned(), it.index)));
             continue;
         };
@@ -26,12 +23,7 @@ pub(super) async fn named_partitions(cluster: &Cluster, topics: &[String]) -> Re
                 .trim()
                 .parse()
                 .map_err(|_| ToolError::Usage(format!("{text}: {number:?} is not a partition number")))?;
-            if !topic.partitions.iter().any(|it| it.index == index) {
-                let count = topic.partitions.len();
-                return Err(ToolError::Failed(format!(
-                    "topic {name} has no partition {index}: it has {count}, numbered from 0"
-                )));
-            }
+            check_partition(&topic, index)?;
             partitions.push((name.to_owned(), index));
         }
     }
@@ -86,4 +78,15 @@ pub(super) fn tell_silent(disks: &Disks, output: &OutputArgs) {
     for problem in problems {
         output.tell(&format!("weir: {problem}"));
     }
+}
+
+/// Fails unless the topic has this partition.
+pub(super) fn check_partition(topic: &Topic, index: i32) -> Result<(), ToolError> {
+    let (name, count) = (&topic.name, topic.partitions.len());
+    if topic.partitions.iter().any(|it| it.index == index) {
+        return Ok(());
+    }
+    Err(ToolError::Failed(format!(
+        "topic {name} has no partition {index}: it has {count}, numbered from 0"
+    )))
 }

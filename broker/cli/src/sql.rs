@@ -71,8 +71,8 @@ pub(super) async fn ask(http: &HttpClient, query: String, output: RowFormat) -> 
         ..HttpRequest::default()
     };
     let body = http.ask(asked).await?.body;
-    let unreadable = |problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}"));
-    let answer = || serde_json::from_slice::<QueryResponse<'_>>(&body).map_err(unreadable);
+
+    let answer = || serde_json::from_slice::<QueryResponse<'_>>(&body).map_err(ToolError::undecodable);
     match output {
         RowFormat::Table => OutputArgs::of(Format::Table).show(&answer()?),
         RowFormat::Json => io::stdout().write_all(&body).map_err(ToolError::from_output),

@@ -54,8 +54,8 @@ impl Report for CheckResult {
 pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
     let ResourcePattern { kind, name, pattern } = &args.resource;
     if *pattern == Pattern::Prefixed || args.operation == Operation::All {
-        return Err(ToolError::Usage(
-            "specify one operation and one resource, such as: read topic:orders".to_owned(),
+        return Err(ToolError::usage(
+            "specify one operation and one resource, such as: read topic:orders",
         ));
     }
     let cluster = args.cluster.connect().await?;
@@ -78,10 +78,9 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
         let on_cluster = authorizer.decide(caller, args.operation, ResourceType::Cluster, CLUSTER);
         verdict = if on_cluster.allows() { on_cluster } else { verdict };
     }
-    let rule = if let Verdict::By(rule) = verdict {
-        Some(rule.into())
-    } else {
-        None
+    let rule = match verdict {
+        Verdict::By(rule) => Some(rule.into()),
+        _ => None,
     };
     args.output.show(&CheckResult {
         allowed: verdict.allows(),

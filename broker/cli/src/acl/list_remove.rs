@@ -85,15 +85,15 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
 
 pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<(), ToolError> {
     if chosen.filter() == Filter::default() {
-        return Err(ToolError::Usage(
-            "select the ACLs to remove, for example with --user or --resource".to_owned(),
+        return Err(ToolError::usage(
+            "select the ACLs to remove, for example with --user or --resource",
         ));
     }
     let cluster = chosen.cluster.connect().await?;
     let rules = chosen.rules(&cluster).await?;
     if rules.is_empty() {
-        return Err(ToolError::Failed(
-            "no ACL matches\n  list the ACLs with `weir acl list`".to_owned(),
+        return Err(ToolError::failed(
+            "no ACL matches\n  list the ACLs with `weir acl list`",
         ));
     }
     let listed: String = rules

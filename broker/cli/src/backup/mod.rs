@@ -137,7 +137,7 @@ async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), To
 /// From here on all that this process makes is its user's alone: a backup has every record, and is not encrypted.
 fn open(place: &str) -> Result<Store, ToolError> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    let place = Location::named(place).map_err(|error| ToolError::Usage(error.to_string()))?;
+    let place = Location::named(place).map_err(ToolError::usage)?;
     Ok(Store::at(place))
 }
 
@@ -160,7 +160,7 @@ impl From<Error> for ToolError {
                 "{error}\n  `weir backup verify --all` lists all such files; an earlier backup (--backup) or other topics (--topic) \
                  may be intact"
             )),
-            error => ToolError::Failed(error.to_string()),
+            error => ToolError::failed(error),
         }
     }
 }

@@ -7,7 +7,8 @@ use clap::Args;
 use serde::Serialize;
 
 use super::status::named;
-use crate::cluster_args::ClusterArgs;
+use super::unknown_node;
+use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, counted, id_list};
 use client::ClientError;
@@ -197,12 +198,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
     let nodes = cluster.describe().await?.nodes;
     let has_replicas = |topic: &Topic| topic.partitions.iter().any(|it| it.replicas.contains(&args.node));
     if !nodes.iter().any(|node| node.id == args.node) && !topics.iter().any(has_replicas) {
-        let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
-        return Err(ToolError::Failed(format!(
-            "node {} does not exist; the cluster has nodes {}",
-            args.node,
-            known.join(", ")
-        )));
+        return Err(unknown_node(args.node, nodes.iter().map(|node| node.id)));
     }
     if args.undo {
         cordon(&cluster, args.node, false).await?;
@@ -213,18 +209,8 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         cordon(&cluster, args.node, true).await?;
     }
     let topics = after_moves(topics, &cluster.reassigned().await?);
-    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-    let tables = cluster.setting_of_topics(&names, "kv.enable").await.unwrap_or_default();
-    let tables = tables
-        .into_iter()
-        .filter(|(_, value)| value == "true")
-        .map(|(topic, _)| topic);
-    let (moved, stay) = plan(
-        args.node,
-        &topics,
-        &uncordoned(&cluster, nodes).await?,
-        &tables.collect(),
-    );
+    let tables = tables_among(&cluster, &topics).await.unwrap_or_default();
+    let (moved, stay) = plan(args.node, &topics, &uncordoned(&cluster, nodes).await?, &tables);
     if !args.dry_run {
         let targets = moved
             .iter()

@@ -203,3 +203,8 @@ async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
     }
     Ok(())
 }
+
+fn unknown_node(id: i32, known: impl Iterator<Item = i32>) -> ToolError {
+    let known = known.map(|id| id.to_string()).collect::<Vec<_>>().join(", ");
+    ToolError::Failed(format!("node {id} does not exist; the cluster has nodes {known}"))
+}

@@ -4,6 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::status::{self, named};
+use super::unknown_node;
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::confirm;
 use crate::error::ToolError;
@@ -46,14 +47,7 @@ impl Report for ReplaceReport {
 pub(super) async fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
     let before = status::ask(&args.cluster).await?;
     let node = before.nodes.iter().find(|node| node.id == args.node);
-    let Some(node) = node else {
-        let known: Vec<String> = before.nodes.iter().map(|node| node.id.to_string()).collect();
-        return Err(ToolError::Failed(format!(
-            "node {} does not exist; the cluster has nodes {}",
-            args.node,
-            known.join(", ")
-        )));
-    };
+    let node = node.ok_or_else(|| unknown_node(args.node, before.nodes.iter().map(|node| node.id)))?;
     if !node.lives && node.needed_by.is_empty() && !node.not_spread.is_empty() {
         let question = format!(
             "{} cannot elect a leader without the data of node {}, except by `weir cluster recover`. Discard that data?",

@@ -88,8 +88,8 @@ pub(crate) async fn ask(cluster: &ClusterArgs) -> Result<Status, ToolError> {
 /// The same, with this client.
 pub(super) async fn ask_at(http: &HttpClient) -> Result<Status, ToolError> {
     let answer = http.ask(HttpRequest::get("/cluster".to_owned()));
-    let unreadable = |problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}"));
-    serde_json::from_slice(&answer.await?.body).map_err(unreadable)
+
+    serde_json::from_slice(&answer.await?.body).map_err(ToolError::undecodable)
 }
 
 pub(super) async fn run(args: &StatusArgs) -> Result<(), ToolError> {

@@ -91,12 +91,8 @@ pub(super) async fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
 async fn check_releases(cluster: &Cluster, info: &ClusterInfo) -> Result<(), ToolError> {
     let mut levels = Vec::new();
     for node in &info.nodes {
-        levels.extend(
-            cluster
-                .supported_level(node.id, WEIR_VERSION)
-                .await
-                .map(|level| (node.id, level)),
-        );
+        let level = cluster.supported_level(node.id, WEIR_VERSION).await;
+        levels.extend(level.map(|level| (node.id, level)));
     }
     // A broker by itself tells no level.
     let least = i16::from(info.nodes.len() > 1);

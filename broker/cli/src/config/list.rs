@@ -4,10 +4,10 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{ResourceArgs, is_read_only};
-use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
-use client::admin::{ConfigSource, ResourceKind};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
+use client::admin::{ConfigEntry, Resource, ResourceKind};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -26,10 +26,10 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct SettingEntry {
+pub(super) struct SettingEntry {
     name: String,
     /// Absent where it is a secret.
-    value: Option<String>,
+    pub(super) value: Option<String>,
     source: &'static str,
     read_only: bool,
     sensitive: bool,
@@ -37,60 +37,53 @@ struct SettingEntry {
     documentation: Option<String>,
 }
 
+impl SettingEntry {
+    pub(super) fn new(resource: &Resource, entry: ConfigEntry, with_docs: bool) -> Self {
+        SettingEntry {
+            read_only: is_read_only(resource, &entry),
+            name: entry.name,
+            value: entry.value.filter(|_| !entry.sensitive),
+            source: entry.source.name(),
+            sensitive: entry.sensitive,
+            documentation: entry.documentation.filter(|_| with_docs),
+        }
+    }
+}
+
 impl Report for Vec<SettingEntry> {
     fn draw(&self, page: &mut Page) {
-        let has_docs = self.iter().any(|it| it.documentation.is_some());
-        let columns = ["setting", "value", "source", "update", "description"];
-        let columns = if has_docs { &columns[..] } else { &columns[..4] };
-        let row = |it: &SettingEntry| {
-            let mut cells = vec![
-                Cell::plain(&it.name),
-                if it.sensitive {
-                    Cell::dim("(secret)")
-                } else {
-                    Cell::strong(it.value.as_deref().unwrap_or(""))
-                },
-                match it.source {
-                    "default" => Cell::dim(it.source),
-                    // Protocol and JSON have one word for what a file, a flag and the environment say.
-                    "file" => Cell::plain("startup"),
-                    other => Cell::plain(other),
-                },
-                if it.read_only {
-                    Cell::dim("on restart")
-                } else {
-                    Cell::plain("dynamic")
-                },
-            ];
-            if has_docs {
-                cells.push(Cell::plain(it.documentation.as_deref().unwrap_or("")));
-            }
-            cells
-        };
-        page.table(columns, self.iter().map(row).collect());
+        let mut table = Table::of(self)
+            .column("setting", |it| Cell::plain(&it.name))
+            .column("value", |it| match it.sensitive {
+                true => Cell::dim("(secret)"),
+                false => Cell::strong(it.value.as_deref().unwrap_or("")),
+            })
+            .column("source", |it| match it.source {
+                "default" => Cell::dim(it.source),
+                // Protocol and JSON have one word for what a file, a flag and the environment say.
+                "file" => Cell::plain("startup"),
+                other => Cell::plain(other),
+            })
+            .column("update", |it| match it.read_only {
+                true => Cell::dim("on restart"),
+                false => Cell::plain("dynamic"),
+            });
+        if self.iter().any(|it| it.documentation.is_some()) {
+            let description = |it: &SettingEntry| Cell::plain(it.documentation.as_deref().unwrap_or(""));
+            table = table.column("description", description);
+        }
+        table.draw(page);
     }
 }
 
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let resource = args.resource.resource();
-    if resource.kind == ResourceKind::Topic {
-        existing_topic(&cluster, &resource.name).await?;
-    }
+    let resource = args.resource.existing(&cluster).await?;
     let entries = cluster.configs(&resource, args.docs).await?;
-    let is_wanted = |source: ConfigSource| args.all || source.is_set(resource.kind);
-    let listed = entries
+    let wanted = entries
         .into_iter()
-        .filter(|entry| is_wanted(entry.source))
-        .map(|entry| SettingEntry {
-            read_only: is_read_only(&resource, &entry),
-            name: entry.name,
-            value: entry.value.filter(|_| !entry.sensitive),
-            source: entry.source.name(),
-            sensitive: entry.sensitive,
-            documentation: entry.documentation.filter(|_| args.docs),
-        });
-    let listed: Vec<_> = listed.collect();
+        .filter(|it| args.all || it.source.is_set(resource.kind));
+    let listed: Vec<_> = wanted.map(|it| SettingEntry::new(&resource, it, args.docs)).collect();
     if listed.is_empty() {
         args.output.tell(match resource.kind {
             ResourceKind::Broker if resource.name.is_empty() => {

@@ -8,6 +8,7 @@ mod set;
 use clap::{ArgGroup, Args, Subcommand};
 use clap_complete::ArgValueCompleter;
 
+use super::cluster_args::existing_topic;
 use super::complete;
 use super::error::{ToolError, did_you_mean};
 use client::admin::{ConfigEntry, Resource, ResourceKind};
@@ -67,7 +68,7 @@ pub(super) struct ResourceArgs {
 }
 
 impl ResourceArgs {
-    pub(super) fn resource(&self) -> Resource {
+    fn resource(&self) -> Resource {
         let id = |id: &Option<i32>| id.map(|id| id.to_string());
         let given = [
             (ResourceKind::Topic, self.topic.clone()),
@@ -80,6 +81,14 @@ impl ResourceArgs {
             .into_iter()
             .filter_map(|(kind, name)| Some(Resource { kind, name: name? }));
         given.next().unwrap_or(Resource::broker(""))
+    }
+
+    /// The selected resource. A topic must exist.
+    async fn existing(&self, cluster: &Cluster) -> Result<Resource, ToolError> {
+        if let Some(topic) = &self.topic {
+            existing_topic(cluster, topic).await?;
+        }
+        Ok(self.resource())
     }
 }
 

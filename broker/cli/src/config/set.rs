@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::impact::{self, PARTITIONER};
 use super::{ResourceArgs, explain_config, no_setting};
-use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::cluster_args::ClusterArgs;
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::error::ToolError;
 use crate::name_value::NameValue;
@@ -56,17 +56,13 @@ pub(crate) struct ChangeArgs {
 }
 
 impl ChangeArgs {
-    fn changes(&self) -> Vec<ConfigChange> {
-        let with = |make: fn(String, String) -> ConfigChange, values: &[NameValue]| {
-            values
-                .iter()
-                .map(|it| make(it.name.clone(), it.value.clone()))
-                .collect::<Vec<_>>()
-        };
-        let mut changes = with(ConfigChange::Set, &self.set);
+    fn changes(&self, values: &[NameValue]) -> Vec<ConfigChange> {
+        let with =
+            |make: fn(String, String) -> ConfigChange| move |it: &NameValue| make(it.name.clone(), it.value.clone());
+        let mut changes: Vec<_> = values.iter().chain(&self.set).map(with(ConfigChange::Set)).collect();
         changes.extend(self.unset.iter().cloned().map(ConfigChange::Unset));
-        changes.extend(with(ConfigChange::Append, &self.append));
-        changes.extend(with(ConfigChange::Subtract, &self.subtract));
+        changes.extend(self.append.iter().map(with(ConfigChange::Append)));
+        changes.extend(self.subtract.iter().map(with(ConfigChange::Subtract)));
         changes
     }
 }
@@ -99,26 +95,8 @@ impl Report for ChangeReport {
 
 pub(super) async fn run(args: &SetArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let resource = args.resource.resource();
-    if resource.kind == ResourceKind::Topic {
-        existing_topic(&cluster, &resource.name).await?;
-    }
-    let first = args
-        .values
-        .iter()
-        .map(|it| ConfigChange::Set(it.name.clone(), it.value.clone()));
-    let changes = first.chain(args.changes.changes()).collect();
-    carry_out(&cluster, &resource, changes, &args.changes, &args.output).await
-}
-
-/// Changes settings and prints what was changed.
-pub(crate) async fn change(
-    cluster: &Arc<Cluster>,
-    resource: &Resource,
-    args: &ChangeArgs,
-    output: &OutputArgs,
-) -> Result<(), ToolError> {
-    carry_out(cluster, resource, args.changes(), args, output).await
+    let resource = args.resource.existing(&cluster).await?;
+    change(&cluster, &resource, &args.values, &args.changes, &args.output).await
 }
 
 /// A broker takes it for done when what nobody knows is to go back to its default: a typing error would pass unseen.
@@ -137,16 +115,17 @@ async fn check_unset(cluster: &Cluster, resource: &Resource, changes: &[ConfigCh
     }
 }
 
-async fn carry_out(
+pub(crate) async fn change(
     cluster: &Arc<Cluster>,
     resource: &Resource,
-    mut changes: Vec<ConfigChange>,
+    values: &[NameValue],
     args: &ChangeArgs,
     output: &OutputArgs,
 ) -> Result<(), ToolError> {
+    let mut changes = args.changes(values);
     if changes.is_empty() {
         let message = "nothing to change: pass --set NAME=VALUE, --unset NAME, --append or --subtract";
-        return Err(ToolError::Usage(message.to_owned()));
+        return Err(ToolError::usage(message));
     }
     check_unset(cluster, resource, &changes).await?;
     if changes.iter().any(|change| impact::is_checked(resource, change)) {

@@ -42,47 +42,28 @@ impl FromStr for Format {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut tokens = Vec::new();
-        let mut literal = Vec::new();
         let mut rest = text.as_bytes();
         while let [byte, tail @ ..] = rest {
-            match byte {
-                b'\\' => {
-                    let (escaped, length) = escape(tail)?;
-                    literal.push(escaped);
-                    rest = &tail[length..];
-                }
-                b'%' => {
-                    let [letter, tail @ ..] = tail else {
-                        return Err("trailing %; use %% for a literal percent sign".to_owned());
-                    };
-                    match token(*letter)? {
-                        None => literal.push(b'%'),
-                        Some(token) => {
-                            if !literal.is_empty() {
-                                tokens.push(Token::Literal(std::mem::take(&mut literal)));
-                            }
-                            tokens.push(token);
-                        }
-                    }
-                    rest = tail;
-                }
-                _ => {
-                    literal.push(*byte);
-                    rest = tail;
-                }
+            let (next, length) = match (byte, tail) {
+                (b'\\', _) => escape(tail).map(|(byte, length)| (Token::Literal(vec![byte]), length))?,
+                (b'%', []) => return Err("trailing %; use %% for a literal percent sign".to_owned()),
+                (b'%', [letter, ..]) => (token(*letter)?, 1),
+                _ => (Token::Literal(vec![*byte]), 0),
+            };
+            match (tokens.last_mut(), next) {
+                (Some(Token::Literal(literal)), Token::Literal(more)) => literal.extend(more),
+                (_, next) => tokens.push(next),
             }
-        }
-        if !literal.is_empty() {
-            tokens.push(Token::Literal(literal));
+            rest = &tail[length..];
         }
         Ok(Format(tokens))
     }
 }
 
 /// `None` for the percent sign.
-fn token(letter: u8) -> Result<Option<Token>, String> {
-    Ok(Some(match letter {
-        b'%' => return Ok(None),
+fn token(letter: u8) -> Result<Token, String> {
+    Ok(match letter {
+        b'%' => Token::Literal(vec![b'%']),
         b't' => Token::Topic,
         b'p' => Token::Partition,
         b'o' => Token::Offset,
@@ -99,7 +80,7 @@ fn token(letter: u8) -> Result<Option<Token>, String> {
                 char::from(other)
             ));
         }
-    }))
+    })
 }
 
 #[cfg(test)]

@@ -101,7 +101,7 @@ impl Group {
             }
             committed?;
         };
-        output.finish();
+        output.progress.finish();
         // It would be taken for dead a little later.
         let _ = self.member.leave().await;
         ended

@@ -104,8 +104,8 @@ impl ConsumeArgs {
             OffsetArg::End(_) => None,
         });
         match (starts.next(), starts.next(), self.from_time) {
-            (Some(_), Some(_), _) | (Some(_), _, Some(_)) => Err(ToolError::Usage(
-                "more than one start position: pass only one --offset or --from-time".to_owned(),
+            (Some(_), Some(_), _) | (Some(_), _, Some(_)) => Err(ToolError::usage(
+                "more than one start position: pass only one --offset or --from-time",
             )),
             (Some(start), None, None) => Ok(start),
             (None, _, Some(time)) => Ok(Start::Time(time)),
@@ -119,9 +119,7 @@ impl ConsumeArgs {
             OffsetArg::Start(_) => None,
         });
         match (ends.next().or(self.to_time), self.exit) {
-            (Some(_), _) if self.follow => Err(ToolError::Usage(
-                "--follow cannot be used with an end position".to_owned(),
-            )),
+            (Some(_), _) if self.follow => Err(ToolError::usage("--follow cannot be used with an end position")),
             (Some(time), _) => Ok(End::Time(time)),
             (None, true) => Ok(End::Now),
             (None, false) => Ok(End::Never),
@@ -129,24 +127,19 @@ impl ConsumeArgs {
     }
 
     fn writer(&self) -> RecordWriter {
-        match (self.output, &self.format) {
-            (RecordFormat::Json, _) => RecordWriter::stdout(Style::Json),
-            (RecordFormat::Yaml, _) => RecordWriter::stdout(Style::Yaml),
-            (_, Some(format)) => RecordWriter::stdout(Style::Text(format.clone(), self.null)),
-            (_, None) => {
-                let format = Format::simple(self.key_delimiter.as_ref(), &self.delimiter);
-                RecordWriter::stdout(Style::Text(format, self.null))
-            }
-        }
+        let simple = || Format::simple(self.key_delimiter.as_ref(), &self.delimiter);
+        RecordWriter::stdout(match self.output {
+            RecordFormat::Json => Style::Json,
+            RecordFormat::Yaml => Style::Yaml,
+            RecordFormat::Text => Style::Text(self.format.clone().unwrap_or_else(simple), self.null),
+        })
     }
 }
 
 /// Runs `weir consume`.
 pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
     if args.output != RecordFormat::Text && (args.format.is_some() || args.key_delimiter.is_some()) {
-        return Err(ToolError::Usage(
-            "--format and --key-delimiter require --output text".to_owned(),
-        ));
+        return Err(ToolError::usage("--format and --key-delimiter require --output text"));
     }
     let (start, end) = (args.start()?, args.end()?);
     block_on(async {
@@ -180,7 +173,7 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
             _ = tokio::signal::ctrl_c() => return Ok(()),
             () = unread() => return Err(ToolError::Unread),
         };
-        output.finish();
+        output.progress.finish();
         copied
     })
 }
@@ -266,9 +259,5 @@ impl Output {
         self.next.extend(next.map(|next| (chunk.partition, next)));
         self.progress.set(self.writer.records(), self.writer.bytes());
         Ok(())
-    }
-
-    fn finish(&self) {
-        self.progress.finish();
     }
 }

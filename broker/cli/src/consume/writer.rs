@@ -65,11 +65,8 @@ impl<W: Write> RecordWriter<W> {
         kind: TimestampType,
     ) -> Result<(), ToolError> {
         self.records += 1;
-        self.bytes += [&record.key, &record.value]
-            .into_iter()
-            .flatten()
-            .map(|it| it.len() as u64)
-            .sum::<u64>();
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, |it| it.len() as u64);
+        self.bytes += length(&record.key) + length(&record.value);
         let out = &mut self.output;
         let written = match &self.style {
             Style::Text(format, null) => {

@@ -114,8 +114,8 @@ pub(super) async fn alter(AlterArgs { settings, named }: &AlterArgs) -> Result<(
     let (name, cluster) = (&named.name, named.connect().await?);
     let changes = settings.changes(&settings_of(&cluster, name).await?)?;
     if changes.is_empty() {
-        return Err(ToolError::Usage(
-            "nothing to change: pass an option such as --max-rate 50MB".to_owned(),
+        return Err(ToolError::usage(
+            "nothing to change: pass an option such as --max-rate 50MB",
         ));
     }
     if LinkConfig::of(&cluster, name).await?.promoted {

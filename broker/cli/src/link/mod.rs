@@ -146,16 +146,9 @@ async fn fresh(cluster: &Cluster, name: &str, within: Duration) -> Result<Status
 
 /// The names of all that is set on a link.
 async fn settings_of(cluster: &Cluster, name: &str) -> Result<Vec<String>, ToolError> {
-    let entries = cluster
-        .controller()
-        .await?
-        .configs(&link::resource(name), false)
-        .await?;
-    Ok(entries
-        .into_iter()
-        .filter(|it| !it.read_only)
-        .map(|it| it.name)
-        .collect())
+    let controller = cluster.controller().await?;
+    let entries = controller.configs(&link::resource(name), false).await?.into_iter();
+    Ok(entries.filter(|it| !it.read_only).map(|it| it.name).collect())
 }
 
 /// The rules that it has made stay.

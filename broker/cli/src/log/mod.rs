@@ -21,6 +21,8 @@ pub use dump::DumpArgs;
 pub(super) use ownership::give_to_owner;
 pub(super) use target::Target;
 
+use std::path::Path;
+
 use super::error::ToolError;
 
 /// Runs `weir log …`.
@@ -34,4 +36,8 @@ pub(super) fn run_log(args: &LogArgs) -> Result<(), ToolError> {
         LogCommand::ReplaceDir(args) => replace_dir::run_replace_dir(args),
     };
     done.map_err(ToolError::Failed)
+}
+
+fn file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }

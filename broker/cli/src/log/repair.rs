@@ -121,27 +121,17 @@ fn shared(name: &str) -> String {
 }
 
 fn line(name: &str, plan: &RepairPlan, had_damaged_ring: bool) -> String {
-    let RepairPlan {
-        from,
-        end,
-        reason,
-        lost_bytes,
-        ..
-    } = plan;
+    let (from, end, reason, lost_bytes) = (plan.from.offset, plan.end.offset, &plan.reason, plan.lost_bytes);
     if let Some(first) = plan.lost_before {
         return format!("{name}: {reason}; the log now begins at offset {first}");
     }
-    let lost = match end.offset - from.offset {
+    let lost = match end - from {
         0 if had_damaged_ring => "no records are lost except those in the write-ahead ring".to_string(),
         0 => "no records are lost".to_string(),
-        1 => format!("offset {} is lost ({lost_bytes} bytes)", from.offset),
-        _ => format!(
-            "offsets {} to {} are lost ({lost_bytes} bytes)",
-            from.offset,
-            end.offset - 1
-        ),
+        1 => format!("offset {from} is lost ({lost_bytes} bytes)"),
+        _ => format!("offsets {from} to {} are lost ({lost_bytes} bytes)", end - 1),
     };
-    format!("{name}: {reason}; {lost}, new records begin at offset {}", end.offset)
+    format!("{name}: {reason}; {lost}, new records begin at offset {end}")
 }
 
 /// The last records may be lost without a trace: their offsets are given again, and who has read them would skip the new ones.

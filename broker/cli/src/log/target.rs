@@ -10,7 +10,7 @@ use storage::journal::{GroupId, GroupState, Journal, Moving, RecoveredJournal};
 use storage::log::verify::{Verified, verify, verify_journaled};
 use storage::log::{LogError, LogFiles, StopKind};
 
-use super::KeyArgs;
+use super::{KeyArgs, file_name};
 use node::dirs::roster::{Roster, boot_id_of_stopped};
 use node::{
     METADATA_TOPIC, METADATA_TOPIC_ID, Meta, future_of, is_partition_name, read_meta, replay_files, stop_kind,
@@ -218,12 +218,8 @@ impl Target {
 
     /// Where the journal has a partition's log, and why nothing can be said of that, if so.
     fn dir_of(&self, name: &str, group: GroupId, journal: &StoppedJournal) -> (PathBuf, Option<String>) {
-        let home = journal
-            .recovered
-            .groups
-            .get(&group)
-            .map(|it| it.home)
-            .unwrap_or_default();
+        let state = journal.recovered.groups.get(&group);
+        let home = state.map(|it| it.home).unwrap_or_default();
         let listed = self
             .roster
             .as_ref()
@@ -264,7 +260,7 @@ impl Target {
             partition: 0,
         };
         let mut expected = BTreeMap::from([(name.clone(), id)]);
-        let files = self.files(&name);
+        let files = LogFiles::new(self.disk.clone(), self.data_dir.join(&name));
         if self.disk.list(&files.dir).is_err() {
             // A first start may have died before it was made; else the journal tells.
             let was_there = journal.is_some_and(|journal| journal.recovered.groups.contains_key(&id));
@@ -290,10 +286,6 @@ impl Target {
         }
         Ok((expected, verified.damage.is_none()))
     }
-
-    fn files(&self, name: &str) -> LogFiles {
-        LogFiles::new(self.disk.clone(), self.data_dir.join(name))
-    }
 }
 
 fn no_data(path: &Path) -> String {
@@ -304,7 +296,7 @@ fn no_data(path: &Path) -> String {
 }
 
 fn partition_name(path: &Path) -> Result<String, String> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let name = file_name(path);
     match is_partition_name(&name) {
         true => Ok(name),
         false => Err(format!(

@@ -207,12 +207,9 @@ fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJour
     if let Some(tail) = &verified.torn_tail {
         notes.push(format!("{tail}: never synced; the next start truncates it"));
     }
-    notes.extend(
-        partition
-            .group()
-            .into_iter()
-            .flat_map(|group| rings.notes(group, verified.next_offset)),
-    );
+    if let Some(group) = partition.group() {
+        notes.extend(rings.notes(group, verified.next_offset));
+    }
     if partition.is_of_another_topic() {
         notes
             .push("the directory belongs to another topic of the same name; the next start moves it aside".to_string());

@@ -14,6 +14,7 @@ use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, Records, verify_crc};
 use storage::time_index::{ENTRY_SIZE as TIME_ENTRY, TimeIndexView};
 
+use super::file_name;
 use super::segment_file::{Entry, SegmentFile, without_reserve};
 use super::verify::{Report, VerifiedLog};
 use client::MAX_DECOMPRESSED_BYTES;
@@ -28,16 +29,10 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// The result of reading one log.
 #[derive(Debug, Default)]
 struct LogSummary {
-    segments: usize,
-    batches: u64,
+    log: VerifiedLog,
     old_messages: u64,
-    bytes: u64,
-    next_offset: i64,
     epoch: i32,
     gaps: u64,
-    damage: Option<String>,
-    unread: Option<String>,
-    notes: Vec<String>,
 }
 
 /// Whether a path is one that only this module can verify.
@@ -45,17 +40,7 @@ pub(super) fn is_foreign(path: &Path) -> bool {
     let has_meta = |dir: &Path| dir.join("weir.meta").exists();
     match fs::metadata(path) {
         Ok(metadata) if metadata.is_file() => path.extension().is_some_and(|suffix| suffix == "log"),
-        Ok(_)
-            if has_meta(path)
-                || path
-                    .canonicalize()
-                    .ok()
-                    .as_deref()
-                    .and_then(Path::parent)
-                    .is_some_and(has_meta) =>
-        {
-            false
-        }
+        Ok(_) if has_meta(path) || path.canonicalize().is_ok_and(|it| it.parent().is_some_and(has_meta)) => false,
         Ok(_) => path.join("meta.properties").exists() || !segments(path).is_empty(),
         Err(_) => false,
     }
@@ -81,7 +66,7 @@ pub(super) fn verify(path: &Path) -> Result<Report, String> {
         .collect();
     dirs.sort_unstable();
     for dir in dirs {
-        let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = file_name(&dir);
         report.one(&name, partition(&dir, is_clean));
     }
     Ok(report)
@@ -103,43 +88,29 @@ impl Report {
                 seen.old_messages
             ));
         }
-        notes.extend(seen.notes);
+        notes.extend(seen.log.notes);
+        let name = name.to_owned();
         self.logs.push(VerifiedLog {
-            name: name.to_owned(),
-            segments: seen.segments,
-            batches: seen.batches,
-            bytes: seen.bytes,
-            next_offset: seen.next_offset,
-            damage: seen.damage,
-            unread: seen.unread,
+            name,
             notes,
+            ..seen.log
         });
     }
 }
 
 /// The segments of a partition, in order.
 fn segments(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir)
-        .into_iter()
-        .flatten()
-        .filter_map(|entry| Some(entry.ok()?.path()));
-    let is_segment = |path: &PathBuf| {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        parse_name(&name).is_some_and(|(_, suffix)| suffix == "log")
-    };
-    let mut segments: Vec<PathBuf> = entries.filter(is_segment).collect();
+    let is_segment = |path: &PathBuf| parse_name(&file_name(path)).is_some_and(|(_, suffix)| suffix == "log");
+    let mut segments: Vec<PathBuf> = entries(dir).filter(is_segment).collect();
     segments.sort_unstable();
     segments
 }
 
 fn partition(dir: &Path, is_clean: bool) -> LogSummary {
     let mut seen = log(&segments(dir), is_clean);
-    let entries = fs::read_dir(dir)
-        .into_iter()
-        .flatten()
-        .filter_map(|entry| Some(entry.ok()?.path()));
-    for path in entries {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+
+    for path in entries(dir) {
+        let name = file_name(&path);
         let checked = if name == "leader-epoch-checkpoint" {
             small(&path).and_then(|bytes| LeaderEpochs::decode(&bytes).map(|_| ()).map_err(|it| it.to_string()))
         } else if parse_name(&name).is_some_and(|(_, suffix)| suffix == "snapshot") {
@@ -176,11 +147,11 @@ fn log(segments: &[PathBuf], is_clean: bool) -> LogSummary {
         if let Err(problem) = seen.segment(path, is_last && !is_clean) {
             let reason = format!("{} cannot be read: {problem}", path.display());
             match is_lost(&problem) {
-                true => seen.damage = Some(reason),
-                false => seen.unread = Some(reason),
+                true => seen.log.damage = Some(reason),
+                false => seen.log.unread = Some(reason),
             }
         }
-        if seen.damage.is_some() || seen.unread.is_some() {
+        if seen.log.damage.is_some() || seen.log.unread.is_some() {
             break;
         }
     }
@@ -189,23 +160,26 @@ fn log(segments: &[PathBuf], is_clean: bool) -> LogSummary {
 
 impl LogSummary {
     fn note(&mut self, text: String) {
-        if self.notes.len() < MAX_NOTES {
-            self.notes.push(text);
+        if self.log.notes.len() < MAX_NOTES {
+            self.log.notes.push(text);
         }
     }
 
     fn segment(&mut self, path: &Path, may_be_torn: bool) -> std::io::Result<()> {
         let mut segment = SegmentFile::open(path)?;
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = file_name(path);
         let base = parse_name(&name).map_or(0, |(offset, _)| offset);
         let damage = |position: u64, reason: &str| Some(format!("corrupt at byte {position} of {name}: {reason}"));
-        if self.segments == 0 {
-            self.next_offset = base;
-        } else if base < self.next_offset {
-            self.damage = damage(0, &format!("the previous segment ends at offset {}", self.next_offset));
+        if self.log.segments == 0 {
+            self.log.next_offset = base;
+        } else if base < self.log.next_offset {
+            self.log.damage = damage(
+                0,
+                &format!("the previous segment ends at offset {}", self.log.next_offset),
+            );
             return Ok(());
         }
-        self.segments += 1;
+        self.log.segments += 1;
         let mut index = IndexCheck::begin(path, base, segment.size());
         while let Some(entry) = segment.next()? {
             match entry {
@@ -215,14 +189,14 @@ impl LogSummary {
                     bytes,
                 } => {
                     if let Err(reason) = self.check(base, &header, &bytes) {
-                        self.damage = damage(position, &reason);
+                        self.log.damage = damage(position, &reason);
                         return Ok(());
                     }
                     index.batch(position, header.base_offset);
-                    self.batches += 1;
-                    self.bytes += header.size() as u64;
-                    self.gaps += u64::from(header.base_offset > self.next_offset);
-                    self.next_offset = header.next_offset();
+                    self.log.batches += 1;
+                    self.log.bytes += header.size() as u64;
+                    self.gaps += u64::from(header.base_offset > self.log.next_offset);
+                    self.log.next_offset = header.next_offset();
                     self.epoch = header.leader_epoch;
                 }
                 Entry::Old {
@@ -230,8 +204,8 @@ impl LogSummary {
                 } => {
                     index.batch(position, offset);
                     self.old_messages += 1;
-                    self.bytes += size;
-                    self.next_offset = self.next_offset.max(offset.saturating_add(1));
+                    self.log.bytes += size;
+                    self.log.next_offset = self.log.next_offset.max(offset.saturating_add(1));
                 }
                 Entry::Bad {
                     position,
@@ -241,7 +215,7 @@ impl LogSummary {
                     true => self.note(format!(
                         "{name}: {reason}: Kafka did not shut down cleanly, and truncates this at its next start"
                     )),
-                    false => self.damage = damage(position, &reason),
+                    false => self.log.damage = damage(position, &reason),
                 },
             }
         }
@@ -257,10 +231,10 @@ impl LogSummary {
 
     fn check(&self, base: i64, header: &BatchHeader, bytes: &bytes::Bytes) -> Result<(), String> {
         verify_crc(bytes, header).map_err(|problem| problem.to_string())?;
-        if header.base_offset < self.next_offset.max(base) {
+        if header.base_offset < self.log.next_offset.max(base) {
             return Err(format!(
                 "found offset {}, expected at least {}",
-                header.base_offset, self.next_offset
+                header.base_offset, self.log.next_offset
             ));
         }
         if header.last_offset_delta < 0 {
@@ -289,7 +263,7 @@ impl LogSummary {
         if !path.exists() {
             return;
         }
-        let end = self.next_offset.max(base + 1);
+        let end = self.log.next_offset.max(base + 1);
         let check = |bytes: Vec<u8>| {
             let view = TimeIndexView::new(base, without_reserve(&bytes, TIME_ENTRY)).map_err(|it| it.to_string())?;
             view.sanity_check(i64::MAX).map_err(|it| it.to_string())?;
@@ -356,6 +330,12 @@ fn misplaced(entry: OffsetEntry) -> String {
     )
 }
 
+/// The entries of a directory that can be listed.
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten();
+    entries.filter_map(|entry| Some(entry.ok()?.path()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -385,8 +365,8 @@ mod tests {
         // As Kafka reserves it.
         fs::write(path.with_extension("index"), [index.encode(), vec![0; 80]].concat()).unwrap();
         let seen = log(&[path.to_owned()], true);
-        assert!(seen.damage.is_none() && seen.batches == 3, "{seen:?}");
-        seen.notes
+        assert!(seen.log.damage.is_none() && seen.log.batches == 3, "{seen:?}");
+        seen.log.notes
     }
 
     #[test]
@@ -413,11 +393,11 @@ mod tests {
         let snapshot = fs::File::create(dir.path().join("00000000000000000003.snapshot")).unwrap();
         snapshot.set_len(MAX_SMALL_BYTES + 1).unwrap();
         let seen = partition(dir.path(), true);
-        assert!(seen.damage.is_none());
+        assert!(seen.log.damage.is_none());
         assert!(
-            seen.notes.concat().contains("too large for its type"),
+            seen.log.notes.concat().contains("too large for its type"),
             "{:?}",
-            seen.notes
+            seen.log.notes
         );
     }
 }

@@ -5,6 +5,7 @@ mod delimited;
 use std::io::{self, Read};
 
 use bytes::Bytes;
+use clap::ValueEnum;
 use files::split::{Objects, RecordLimit, Rows};
 use files::text_encoding::TextReader;
 use tokio::sync::{mpsc, oneshot};
@@ -20,21 +21,20 @@ use delimited::Delimited;
 const CHUNK_BYTES: usize = 256 << 10;
 const SOURCE: &str = "standard input";
 
-/// How standard input holds records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
-    /// Values, and keys where a delimiter stands before the value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum InputFormat {
+    /// Values, and keys if --key-delimiter is given
     Text,
-    /// JSON objects.
+    /// Objects as printed by `weir consume --output json`: one per line, spanning lines, or in an array
     Json,
-    /// Rows of key and value.
+    /// CSV rows of key and value, separated by --key-delimiter or by a comma
     Csv,
 }
 
 /// How bytes become records.
 #[derive(Debug)]
 pub(super) struct InputOptions {
-    pub(super) form: Form,
+    pub(super) form: InputFormat,
     /// `None`: a text, a record a line.
     pub(super) delimiter: Option<Delimiter>,
     pub(super) key_delimiter: Option<Delimiter>,
@@ -95,8 +95,8 @@ impl Input {
 
     fn read(mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<Notes, String> {
         match self.options.delimiter.clone() {
-            _ if self.options.form == Form::Csv => self.read_rows(TextReader::new(source), sender)?,
-            None if self.options.form == Form::Json => self.read_objects(TextReader::new(source), sender)?,
+            _ if self.options.form == InputFormat::Csv => self.read_rows(TextReader::new(source), sender)?,
+            None if self.options.form == InputFormat::Json => self.read_objects(TextReader::new(source), sender)?,
             None => self.read_pieces(Delimited::new(None, self.limit), TextReader::new(source), sender)?,
             delimiter => self.read_pieces(Delimited::new(delimiter, self.limit), source, sender)?,
         }
@@ -171,7 +171,7 @@ impl Input {
 
     fn piece(&mut self, bytes: Bytes) -> Result<Option<NewRecord>, String> {
         self.count += 1;
-        if self.options.form == Form::Json {
+        if self.options.form == InputFormat::Json {
             return self.json(&bytes);
         }
         let is_text = self.options.delimiter.is_none();

@@ -1,8 +1,9 @@
 //! The maximum size of a record on standard input.
 
 use client::Cluster;
-use client::admin::Resource;
 use files::split::RecordLimit;
+
+use crate::cluster_args::topic_setting;
 
 /// With compression, the limit is at least that of a topic with this `max.message.bytes`. That is 64 MiB, the default of
 /// `weir.max.decompressed.batch.bytes`.
@@ -10,12 +11,8 @@ const COMPRESSED_MESSAGE_BYTES: usize = 8 << 20;
 
 /// The limit for a topic; the highest limit if the user may not read the topic's settings.
 pub(super) async fn for_topic(cluster: &Cluster, topic: &str, is_compressed: bool) -> RecordLimit {
-    let entries = cluster
-        .configs(&Resource::topic(topic), false)
-        .await
-        .unwrap_or_default();
-    let entry = entries.into_iter().find(|entry| entry.name == "max.message.bytes");
-    match entry.and_then(|entry| entry.value?.parse::<usize>().ok()) {
+    let bytes = topic_setting(cluster, topic, "max.message.bytes").await;
+    match bytes.unwrap_or_default().and_then(|bytes| bytes.parse::<usize>().ok()) {
         Some(bytes) if is_compressed => RecordLimit::for_topic(bytes.max(COMPRESSED_MESSAGE_BYTES)),
         Some(bytes) => RecordLimit::for_topic(bytes),
         None => RecordLimit::default(),

@@ -14,16 +14,17 @@ use model::KeyPartitioner;
 use storage::compression::Codec;
 use tokio::sync::mpsc;
 
-use super::cluster_args::{ClusterArgs, block_on, existing_topic, unknown_topic};
+use super::cluster_args::{ClusterArgs, block_on, existing_topic, topic_setting, unknown_topic};
 use super::complete;
 use super::error::{ToolError, explain};
 use super::escapes::{Delimiter, delimiter};
 use super::output::{Format, OutputArgs};
 use super::progress::Progress;
-use client::admin::{Resource, Topic};
+use crate::partitions::check_partition;
+use client::admin::Topic;
 use client::produce::{Acks, Producer, ProducerOptions, partition_of};
 use client::{Cluster, ErrorCode};
-use input::{Form, Input, InputOptions};
+use input::{Input, InputFormat, InputOptions};
 use summary::Report;
 
 /// Pieces of the input that wait to be taken.
@@ -95,16 +96,6 @@ pub struct ProduceArgs {
     output: Option<Format>,
     #[command(flatten)]
     cluster: ClusterArgs,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum InputFormat {
-    /// Values, and keys if --key-delimiter is given
-    Text,
-    /// Objects as printed by `weir consume --output json`: one per line, spanning lines, or in an array
-    Json,
-    /// CSV rows of key and value, separated by --key-delimiter or by a comma
-    Csv,
 }
 
 /// How batches are compressed.
@@ -197,11 +188,7 @@ impl ProduceArgs {
             None => (text.clone(), None),
         };
         InputOptions {
-            form: match self.input {
-                InputFormat::Text => Form::Text,
-                InputFormat::Json => Form::Json,
-                InputFormat::Csv => Form::Csv,
-            },
+            form: self.input,
             delimiter: self.delimiter.clone(),
             key_delimiter: self.key_delimiter.clone(),
             key: self.key.clone().map(Into::into),
@@ -216,31 +203,23 @@ impl ProduceArgs {
 pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
     args.check_level()?;
     if args.input == InputFormat::Json && (args.key.is_some() || args.key_delimiter.is_some() || args.null) {
-        return Err(ToolError::Usage(
-            "--input json has its own keys and nulls: omit --key, --key-delimiter and --null".to_owned(),
+        return Err(ToolError::usage(
+            "--input json has its own keys and nulls: omit --key, --key-delimiter and --null",
         ));
     }
     let is_one_byte = |delimiter: &Delimiter| delimiter.0.len() == 1;
     if args.input == InputFormat::Csv
         && (args.key.is_some() || args.delimiter.is_some() || !args.key_delimiter.iter().all(is_one_byte))
     {
-        return Err(ToolError::Usage(
-            "--input csv has its own keys and line endings: omit --key and --delimiter, and use a single character for --key-delimiter"
-                .to_owned(),
+        return Err(ToolError::usage(
+            "--input csv has its own keys and line endings: omit --key and --delimiter, and use a single character for --key-delimiter",
         ));
     }
     block_on(async {
         let cluster = args.cluster.connect().await?;
         let topic = look_up(&cluster, &args.topic, args.create).await?;
-        if let Some(partition) = args
-            .partition
-            .filter(|it| !topic.partitions.iter().any(|one| one.index == *it))
-        {
-            return Err(ToolError::Failed(format!(
-                "topic {} has no partition {partition}: it has {}, numbered from 0",
-                args.topic,
-                topic.partitions.len()
-            )));
+        if let Some(partition) = args.partition {
+            check_partition(&topic, partition)?;
         }
         let place = match args.partition {
             None if topic.partitions.len() > 1 => place(&cluster, &args.topic).await,
@@ -281,12 +260,8 @@ type Partitioner = fn(&[u8], usize) -> usize;
 /// Where the keys of a topic go: a table of Weir's says it.
 async fn place(cluster: &Cluster, topic: &str) -> Partitioner {
     // Who may not see the settings can write all the same.
-    let entries = cluster
-        .configs(&Resource::topic(topic), false)
-        .await
-        .unwrap_or_default();
-    let partitioner = entries.into_iter().find(|entry| entry.name == "kv.partitioner");
-    match partitioner.and_then(|entry| entry.value?.parse().ok()) {
+    let partitioner = topic_setting(cluster, topic, "kv.partitioner").await;
+    match partitioner.unwrap_or_default().and_then(|name| name.parse().ok()) {
         Some(KeyPartitioner::Crc32) => |key, count| KeyPartitioner::Crc32.partition(key, count as i32) as usize,
         Some(KeyPartitioner::Fnv1a) => |key, count| KeyPartitioner::Fnv1a.partition(key, count as i32) as usize,
         _ => partition_of,

@@ -118,12 +118,12 @@ pub(super) fn run(args: &ProfileArgs) -> Result<(), ToolError> {
             all.current.take_if(|name| *name == args.name);
         }
     }
-    all.write().map(drop)
+    all.write()
 }
 
 fn add(all: &mut Profiles, args: &AddArgs) -> Result<(), ToolError> {
     if args.name.is_empty() {
-        return Err(ToolError::Usage("the profile name must not be empty".to_owned()));
+        return Err(ToolError::usage("the profile name must not be empty"));
     }
     if all.profiles.contains_key(&args.name) && !args.replace {
         return Err(ToolError::Failed(format!(

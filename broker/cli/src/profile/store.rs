@@ -56,15 +56,12 @@ impl Profiles {
     }
 
     /// Replaces the file; says where it is.
-    pub(super) fn write(&self) -> Result<PathBuf, ToolError> {
+    pub(super) fn write(&self) -> Result<(), ToolError> {
         let path = path(&|name| std::env::var(name).ok());
         let path = path.ok_or_else(|| {
-            ToolError::Failed(
-                "cannot determine where to store profiles\n  set XDG_CONFIG_HOME or HOME to a directory".to_owned(),
-            )
+            ToolError::failed("cannot determine where to store profiles\n  set XDG_CONFIG_HOME or HOME to a directory")
         })?;
-        self.write_to(&path)?;
-        Ok(path)
+        self.write_to(&path)
     }
 
     fn read_from(path: &Path) -> Result<Self, ToolError> {

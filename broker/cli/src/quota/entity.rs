@@ -50,6 +50,6 @@ impl EntityArgs {
             "select an entity with --user, --client-id, --ip, --default-user, --default-client-id or --default-ip";
         Some(self.parts())
             .filter(|parts| !parts.is_empty())
-            .ok_or_else(|| ToolError::Usage(problem.to_owned()))
+            .ok_or_else(|| ToolError::usage(problem))
     }
 }

@@ -105,7 +105,7 @@ async fn remove(quotas: &[Kind], common: &CommonArgs) -> Result<(), ToolError> {
     removed.retain(|key, _| quotas.is_empty() || quotas.iter().any(|kind| kind.key() == key));
     if removed.is_empty() {
         let problem = "no such quota is set\n  list the quotas with `weir quota list`";
-        return Err(ToolError::Failed(problem.to_owned()));
+        return Err(ToolError::failed(problem));
     }
     let changes: Vec<_> = removed.keys().map(|key| (key.clone(), None)).collect();
     cluster.alter_quotas(&entity, &changes).await?;
@@ -121,10 +121,7 @@ fn kind(key: &str) -> Result<Kind, String> {
 
 /// A rate in whole bytes, with one of the units or without.
 pub(super) fn bytes_per_second(text: &str) -> Result<u64, String> {
-    let with_unit = UNITS
-        .iter()
-        .find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)));
-    let (number, factor) = with_unit.unwrap_or((text, 1.0));
+    let (number, factor) = split_unit(text).unwrap_or((text, 1.0));
     let rate = number.trim().parse::<f64>().ok().map(|number| (number * factor).ceil());
     let rate = rate.filter(|rate| rate.is_finite() && *rate >= 0.0);
     rate.map(|rate| rate as u64)
@@ -136,8 +133,7 @@ fn assignment(text: &str) -> Result<(Kind, f64), String> {
         .split_once('=')
         .ok_or("expected QUOTA=VALUE, such as producer_byte_rate=10MB")?;
     let kind = kind(key)?;
-    let mut units = UNITS.iter().filter(|_| matches!(kind, Kind::Produce | Kind::Consume));
-    let with_unit = units.find_map(|(unit, factor)| Some((value.strip_suffix(unit)?, *factor)));
+    let with_unit = split_unit(value).filter(|_| matches!(kind, Kind::Produce | Kind::Consume));
     let (number, factor) = with_unit.unwrap_or((value, 1.0));
     let number: f64 = number.parse().map_err(|_| format!("{value} is not a number"))?;
     let value = if with_unit.is_some() {
@@ -147,4 +143,10 @@ fn assignment(text: &str) -> Result<(Kind, f64), String> {
     };
     kind.check(value)?;
     Ok((kind, value))
+}
+
+/// The number before a byte unit, and the unit's factor.
+fn split_unit(text: &str) -> Option<(&str, f64)> {
+    let mut units = UNITS.iter();
+    units.find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)))
 }

@@ -4,12 +4,11 @@ use axum::http::Method;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::show::{self, print};
 use super::statement::{COMMANDS, Statement};
-use crate::cluster_args::ClusterArgs;
+use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
 use crate::http_client::{self, HttpClient, HttpRequest, escaped};
 use crate::kv::missing_table;
@@ -74,18 +73,9 @@ pub(super) async fn carry_out(statement: Statement, cluster: &ClusterArgs) -> Re
 /// The names of the tables, in their order. A topic whose settings may not be read is left out.
 pub(super) async fn tables(cluster: &ClusterArgs) -> Result<Vec<String>, ToolError> {
     let cluster = cluster.connect().await?;
-    let topics = cluster.topics().await?;
-    let names: Vec<_> = topics
-        .iter()
-        .filter(|topic| !topic.is_internal)
-        .map(|topic| topic.name.as_str())
-        .collect();
-    let enabled = cluster.setting_of_topics(&names, "kv.enable").await?;
-    Ok(enabled
-        .into_iter()
-        .filter(|(_, value)| value == "true")
-        .map(|(name, _)| name)
-        .collect())
+    let mut topics = cluster.topics().await?;
+    topics.retain(|topic| !topic.is_internal);
+    Ok(tables_among(&cluster, &topics).await?.into_iter().collect())
 }
 
 /// The first rows whose keys begin so, behind those of another page.
@@ -99,7 +89,7 @@ pub(super) async fn page(
     let mut path = format!("{}?scan&limit={}", http_client::table(table), limit.min(PAGE_ROWS));
     path.extend((!prefix.is_empty()).then(|| format!("&prefix={}", escaped(prefix))));
     path.extend(after.map(|after| format!("&after={}", escaped(after))));
-    read(&http.ask(HttpRequest::get(path)).await?.body)
+    serde_json::from_slice(&http.ask(HttpRequest::get(path)).await?.body).map_err(ToolError::undecodable)
 }
 
 async fn list(http: &HttpClient, table: &str, prefix: &str, limit: u64) -> Result<(), ToolError> {
@@ -145,9 +135,4 @@ fn help() -> Result<(), ToolError> {
         print(&format!("{usage:33}{what}"))?;
     }
     print("Commands are case-insensitive. Quote keys that contain spaces. Tab completes commands, tables and keys.")
-}
-
-fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, ToolError> {
-    serde_json::from_slice(json)
-        .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
 }

@@ -56,7 +56,7 @@ async fn converse(cluster: &ClusterArgs) -> Result<(), ToolError> {
             Ok(Statement::Quit) => return Ok(()),
             Ok(statement) => tokio::select! {
                 biased;
-                _ = tokio::signal::ctrl_c() => Err(ToolError::Failed("interrupted; if this was a write, check whether it was applied".to_owned())),
+                _ = tokio::signal::ctrl_c() => Err(ToolError::failed("interrupted; if this was a write, check whether it was applied")),
                 done = carry_out(statement, cluster) => done,
             },
             Err(problem) => Err(ToolError::Failed(problem)),

@@ -3,10 +3,10 @@
 use clap::{ArgGroup, Args};
 use clap_complete::ArgValueCompleter;
 use client::Cluster;
-use client::admin::{Resource, Topic};
+use client::admin::Topic;
 use serde::Serialize;
 
-use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::cluster_args::{ClusterArgs, existing_topic, topic_setting};
 use crate::complete;
 use crate::config::impact::{record_count, unchecked};
 use crate::confirm::{confirm_on_terminal, warn};
@@ -90,11 +90,8 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
 
 /// Compaction works within a partition, so a key that moves leaves its old record behind.
 async fn compaction_warning(cluster: &Cluster, topic: &Topic) -> Result<Option<String>, ToolError> {
-    let entries = cluster.configs(&Resource::topic(&topic.name), false).await?;
-    let policy = entries.into_iter().find(|entry| entry.name == "cleanup.policy");
-    let is_compacted = policy
-        .and_then(|entry| entry.value)
-        .is_some_and(|policy| policy.contains("compact"));
+    let policy = topic_setting(cluster, &topic.name, "cleanup.policy").await?;
+    let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
     Ok((is_compacted && record_count(cluster, topic).await? > 0).then(|| {
         format!(
             "{} is compacted and has records. Most keys will move to another partition, and their existing records stay behind: \

@@ -1,6 +1,7 @@
 //! `weir topic create`.
 
 use clap::Args;
+use node::topic_id;
 use serde::Serialize;
 
 use crate::cluster_args::ClusterArgs;
@@ -81,7 +82,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 }
                 CreateResult {
                     name: name.clone(),
-                    id: Some(created.id).filter(|id| !id.is_nil()).map(kafka_id),
+                    id: Some(created.id).filter(|id| !id.is_nil()).map(topic_id::encode),
                     partitions: created.partitions.or(args.partitions),
                     replication_factor: created.replication_factor.or(args.replication_factor),
                     outcome: if args.dry_run { "would be created" } else { "created" },
@@ -91,7 +92,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 let topic = cluster.topic(name).await?;
                 CreateResult {
                     name: name.clone(),
-                    id: Some(topic.id).filter(|id| !id.is_nil()).map(kafka_id),
+                    id: Some(topic.id).filter(|id| !id.is_nil()).map(topic_id::encode),
                     partitions: i32::try_from(topic.partitions.len()).ok(),
                     replication_factor: topic
                         .partitions
@@ -118,10 +119,4 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         problem.end();
     }
     last.map_or(Ok(()), Err)
-}
-
-/// A topic's id as Kafka writes it: URL-safe base64 without padding.
-pub(super) fn kafka_id(id: uuid::Uuid) -> String {
-    use base64::Engine;
-    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(id.as_bytes())
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use clap_complete::ArgValueCompleter;
+use node::topic_id;
 use serde::Serialize;
 
-use super::create::kafka_id;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::complete;
 use crate::error::ToolError;
@@ -135,7 +135,7 @@ async fn describe(
     });
     Ok(TopicDetails {
         name: name.to_owned(),
-        id: Some(topic.id).filter(|id| !id.is_nil()).map(kafka_id),
+        id: Some(topic.id).filter(|id| !id.is_nil()).map(topic_id::encode),
         internal: topic.is_internal,
         replication_factor: topic.partitions.iter().map(|it| it.replicas.len()).max().unwrap_or(0),
         configs: (configs.into_iter())

@@ -78,17 +78,12 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
         args.output.tell("no hanging transactions");
     }
     args.output.show(&HangingList::of(&hanging))?;
-    match hanging.first() {
-        None => Ok(()),
-        Some(OpenTransaction {
-            partition: (topic, index),
-            start_offset,
-            ..
-        }) => Err(ToolError::Failed(format!(
-            "read_committed consumers are blocked\n  abort each transaction, for example with `weir transaction abort --topic {topic} \
+    let Some(first) = hanging.first() else { return Ok(()) };
+    let ((topic, index), start_offset) = (&first.partition, first.start_offset);
+    Err(ToolError::Failed(format!(
+        "read_committed consumers are blocked\n  abort each transaction, for example with `weir transaction abort --topic {topic} \
              --partition {index} --start-offset {start_offset}`"
-        ))),
-    }
+    )))
 }
 
 /// What is open in these partitions before and after the coordinators have said that they do not know it.
@@ -104,8 +99,8 @@ pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Re
         open.retain(|it| it.producer_id != listed.producer_id || !known.partitions.contains(&it.partition));
     }
     if coordinators(cluster).await? != leaders {
-        return Err(ToolError::Failed(
-            "transaction coordinators moved during the check: retry".to_owned(),
+        return Err(ToolError::failed(
+            "transaction coordinators moved during the check: retry",
         ));
     }
     let suspects: BTreeSet<_> = open.iter().map(|it| it.partition.clone()).collect();
@@ -116,16 +111,9 @@ pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Re
 
 /// The leader of each partition of the coordinators' topic, and its epoch. One without a leader would leave its ids out of every list.
 async fn coordinators(cluster: &Cluster) -> Result<Vec<(i32, Option<i32>)>, ToolError> {
-    let partitions = match cluster
-        .topics()
-        .await?
-        .into_iter()
-        .find(|it| it.name == TRANSACTION_STATE_TOPIC)
-    {
-        Some(topic) => topic.partitions,
-        None => return Ok(Vec::new()),
-    };
-    let led = partitions.iter().map(|it| {
+    let topics = cluster.topics().await?;
+    let state = topics.iter().filter(|it| it.name == TRANSACTION_STATE_TOPIC);
+    let led = state.flat_map(|it| &it.partitions).map(|it| {
         let leader = it.leader.ok_or_else(|| {
             ToolError::Failed(format!(
                 "cannot find hanging transactions: {TRANSACTION_STATE_TOPIC}-{} has no leader\n  run `weir cluster health`",

@@ -76,25 +76,20 @@ struct DeleteArgs {
 /// Runs `weir user …`.
 pub(super) async fn run(args: &UserArgs) -> Result<(), ToolError> {
     match &args.command {
-        UserCommand::Add(args) => add(args).await,
+        UserCommand::Add(args) => add(&args.set, args.if_not_exists).await,
         UserCommand::List(args) => list::run(args).await,
         UserCommand::Passwd(args) => passwd(args).await,
         UserCommand::Delete(args) => delete(args).await,
     }
 }
 
-async fn add(
-    AddArgs {
-        if_not_exists,
-        set: args,
-    }: &AddArgs,
-) -> Result<(), ToolError> {
+async fn add(args: &SetArgs, if_not_exists: bool) -> Result<(), ToolError> {
     let (cluster, name) = (args.cluster.connect().await?, &args.name);
     let mut outcomes = Outcomes::new("user", "added");
     if !cluster.users().await?.iter().any(|user| user.name == *name) {
         set(&cluster, args, &Hash::ALL.map(|hash| (hash, USUAL_ITERATIONS))).await?;
         outcomes.push(Outcome::done(name));
-    } else if *if_not_exists {
+    } else if if_not_exists {
         outcomes.push(Outcome::skipped(name, "exists"));
     } else {
         return Err(ToolError::Failed(format!(

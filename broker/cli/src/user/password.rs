@@ -36,9 +36,7 @@ impl PasswordArgs {
         let first = asked(&format!("Password for {user}: "))?;
         match first == asked("Repeat the password: ")? {
             true => Ok(first),
-            false => Err(ToolError::Failed(
-                "the passwords do not match; nothing was changed".to_owned(),
-            )),
+            false => Err(ToolError::failed("the passwords do not match; nothing was changed")),
         }
     }
 }

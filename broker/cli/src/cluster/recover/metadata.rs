@@ -52,7 +52,7 @@ pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<M
     let reach = stopped.run(accepts_loss);
     give_to_owner(&target.data_dir)
         .map_err(|error| ToolError::Failed(format!("cannot transfer the files to the owner of {dir}: {error}")))?;
-    let reach = reach.map_err(|error| ToolError::Failed(error.to_string()))?;
+    let reach = reach.map_err(ToolError::failed)?;
     Ok(MetadataReport {
         done: accepts_loss,
         node: target.meta.node_id,

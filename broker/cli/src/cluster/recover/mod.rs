@@ -192,9 +192,9 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         let have_all_told = |status: &Status| steps(status).iter().all(|step| step.silent.is_empty());
         let status = status_when(&args.cluster, have_all_told).await?;
         if status.controller.is_none() {
-            return Err(ToolError::Failed(
+            return Err(ToolError::failed(
                 "the cluster has no controller: restart the missing nodes. If they are permanently lost, stop the others and run `weir \
-                 cluster recover --data-dir DIR`".to_owned(),
+                 cluster recover --data-dir DIR`",
             ));
         }
         if let Some(name) = args

@@ -58,7 +58,7 @@ pub(super) async fn assess(
     }
     if let Some(bytes) = retention_bytes {
         let sizes = cluster.disks().await?.sizes;
-        let sizes = sizes.ok_or_else(|| ToolError::Failed("a broker does not report its log sizes".to_owned()))?;
+        let sizes = sizes.ok_or_else(|| ToolError::failed("a broker does not report its log sizes"))?;
         let sizes = sizes.iter().filter(|((topic, _), _)| topic == name);
         let excess: u64 = sizes.map(|(_, size)| size.saturating_sub(bytes.unsigned_abs())).sum();
         if excess > 0 {

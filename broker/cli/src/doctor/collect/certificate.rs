@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, CryptoProvider};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use tokio::io::AsyncWriteExt;
@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Accepts any certificate chain and records its expiry.
 #[derive(Debug)]
 struct ExpiryRecorder {
-    provider: Arc<CryptoProvider>,
+    algorithms: WebPkiSupportedAlgorithms,
     ends_at: Mutex<Option<i64>>,
 }
 
@@ -30,7 +30,7 @@ struct ExpiryRecorder {
 pub(super) async fn ends_at(address: &HostPort) -> io::Result<i64> {
     let provider = Arc::new(crypto::aws_lc_rs::default_provider());
     let reader = Arc::new(ExpiryRecorder {
-        provider: provider.clone(),
+        algorithms: provider.signature_verification_algorithms,
         ends_at: Mutex::new(None),
     });
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
@@ -77,12 +77,7 @@ impl ServerCertVerifier for ExpiryRecorder {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls12_signature(
-            message,
-            certificate,
-            signed,
-            &self.provider.signature_verification_algorithms,
-        )
+        crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -91,15 +86,10 @@ impl ServerCertVerifier for ExpiryRecorder {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls13_signature(
-            message,
-            certificate,
-            signed,
-            &self.provider.signature_verification_algorithms,
-        )
+        crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }

@@ -29,6 +29,7 @@ use uuid::Uuid;
 use super::KeyArgs;
 use super::segment_file::{Entry, SegmentFile, without_reserve};
 use crate::error::ToolError;
+use crate::log::file_name;
 use crate::record_json::{Header, Text};
 use client::MAX_DECOMPRESSED_BYTES;
 use consensus::node_of;
@@ -108,23 +109,15 @@ impl<W: Write> Dump<'_, W> {
         if path.file_name().is_some_and(|name| name == "journal") {
             return self.journal(path);
         }
-        let entries = fs::read_dir(path).map_err(cannot)?;
-        let mut paths = entries
-            .map(|entry| Ok(entry?.path()))
-            .collect::<io::Result<Vec<_>>>()
-            .map_err(cannot)?;
+        let entries = fs::read_dir(path).map_err(cannot)?.map(|entry| Ok(entry?.path()));
+        let mut paths = entries.collect::<io::Result<Vec<_>>>().map_err(cannot)?;
         paths.sort_unstable();
-        for path in paths
-            .iter()
-            .filter(|path| path.file_name().is_some_and(|name| name != ".lock"))
-        {
-            self.path(path)?;
-        }
-        Ok(())
+        paths.retain(|path| path.file_name().is_some_and(|name| name != ".lock"));
+        paths.iter().try_for_each(|path| self.path(path))
     }
 
     fn file(&mut self, path: &Path) -> Result<(), ToolError> {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = file_name(path);
         if let Some(ring) = RingName::parse(&name) {
             return self.ring(path, ring);
         }
@@ -145,9 +138,8 @@ impl<W: Write> Dump<'_, W> {
             "txnindex" => self.transaction_index(path),
             "snapshot" => self.snapshot(path),
             "journal" => {
-                let text = "journal records: pass the journal directory to see the resulting state".to_owned();
                 self.head(path, "journal")?;
-                self.item(&Item::Line { text })
+                self.line("journal records: pass the journal directory to see the resulting state")
             }
             _ if name == "leader-epoch-checkpoint" => self.leader_epochs(path),
             _ => self.text(path),
@@ -156,14 +148,9 @@ impl<W: Write> Dump<'_, W> {
 
     fn segment(&mut self, path: &Path, kind: &'static str) -> Result<(), ToolError> {
         self.head(path, kind)?;
-        let parent = path
-            .parent()
-            .and_then(Path::file_name)
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
+
         let schema = match kind {
-            "log" => Schema::of(&parent),
+            "log" => Schema::of(&file_name(path.parent().unwrap_or(Path::new("")))),
             _ => Some(Schema::Metadata),
         };
         let schema = schema.filter(|_| self.args.decode);
@@ -359,15 +346,9 @@ impl<W: Write> Dump<'_, W> {
         self.head(path, "text")?;
         let bytes = self.small(path, MAX_TEXT_BYTES)?;
         match std::str::from_utf8(&bytes) {
-            Ok(_) if secrets::is_secret_file(path) && !self.args.show_secrets => self.item(&Item::Line {
-                text: secrets::HIDDEN.to_owned(),
-            }),
-            Ok(text) => text
-                .lines()
-                .try_for_each(|line| self.item(&Item::Line { text: line.to_owned() })),
-            Err(_) => self.item(&Item::Line {
-                text: "binary file of unknown type".to_owned(),
-            }),
+            Ok(_) if secrets::is_secret_file(path) && !self.args.show_secrets => self.line(secrets::HIDDEN),
+            Ok(text) => text.lines().try_for_each(|line| self.line(line)),
+            Err(_) => self.line("binary file of unknown type"),
         }
     }
 
@@ -409,13 +390,9 @@ impl<W: Write> Dump<'_, W> {
             Ok(None) => return Ok(()),
             Err(problem) => return self.problem(None, problem.to_string()),
         };
-        let stop = if recovered.clean_shutdown {
-            "shut down cleanly"
-        } else {
-            "not shut down cleanly, or is running"
-        };
-        self.item(&Item::Line {
-            text: format!("the broker was {stop}"),
+        self.line(match recovered.clean_shutdown {
+            true => "the broker was shut down cleanly",
+            false => "the broker was not shut down cleanly, or is running",
         })?;
         for (group, state) in &recovered.groups {
             self.item(&Item::JournalGroup {
@@ -466,7 +443,7 @@ impl<W: Write> Dump<'_, W> {
             return Ok(disk.clone());
         }
         let disk = encryption::for_tool(plain, &dir, self.args.key.source().as_ref());
-        let disk = disk.map_err(|problem| ToolError::Failed(problem.to_string()))?;
+        let disk = disk.map_err(ToolError::failed)?;
         self.encrypted = Some((dir, disk.clone()));
         Ok(disk)
     }
@@ -496,6 +473,10 @@ impl<W: Write> Dump<'_, W> {
     fn problem(&mut self, position: Option<u64>, problem: String) -> Result<(), ToolError> {
         self.has_problem = true;
         self.item(&Item::Problem { position, problem })
+    }
+
+    fn line(&mut self, text: &str) -> Result<(), ToolError> {
+        self.item(&Item::Line { text: text.to_owned() })
     }
 
     fn item(&mut self, item: &Item) -> Result<(), ToolError> {

@@ -3,7 +3,7 @@ use crate::escapes::delimiter;
 
 fn options() -> InputOptions {
     InputOptions {
-        form: Form::Text,
+        form: InputFormat::Text,
         delimiter: None,
         key_delimiter: None,
         key: None,
@@ -98,7 +98,7 @@ fn keys_headers_and_nulls() {
 #[test]
 fn json_lines_and_what_is_none() {
     let json = || InputOptions {
-        form: Form::Json,
+        form: InputFormat::Json,
         ..options()
     };
     let (records, outcome) = read(json, "{\"key\":\"a\",\"value\":null}\n\n{\"value\":\"b\"}\nno\n");
@@ -142,7 +142,7 @@ fn a_text_is_read_as_notepad_and_powershell_save_it() {
         assert_eq!(outcome, Ok(Vec::new()));
     }
     let json = || InputOptions {
-        form: Form::Json,
+        form: InputFormat::Json,
         ..options()
     };
     let (records, _) = read(json, "\u{feff}{\"value\":\"a\"}\r\n");
@@ -183,7 +183,7 @@ fn a_text_that_is_no_utf_8_is_sent_as_it_stands_with_a_note() {
 #[test]
 fn rows_of_a_spreadsheet_are_keys_and_values() {
     let csv = || InputOptions {
-        form: Form::Csv,
+        form: InputFormat::Csv,
         ..options()
     };
     let long = "x".repeat(10_000);
@@ -208,7 +208,7 @@ fn rows_of_a_spreadsheet_are_keys_and_values() {
 #[test]
 fn a_table_that_would_be_split_at_the_wrong_place_is_refused() {
     let csv = || InputOptions {
-        form: Form::Csv,
+        form: InputFormat::Csv,
         ..options()
     };
     let comma = || InputOptions {
@@ -242,9 +242,9 @@ fn a_table_that_would_be_split_at_the_wrong_place_is_refused() {
 fn an_oversized_record_ends_the_input_with_its_position() {
     let limit = RecordLimit::for_topic(1 << 20);
     for (form, beginning, position) in [
-        (Form::Text, "a\n", "record 2"),
-        (Form::Csv, "k,v\nk,\"", "the row at line 2"),
-        (Form::Json, "{}\n{\"value\":\"", "the object at line 2"),
+        (InputFormat::Text, "a\n", "record 2"),
+        (InputFormat::Csv, "k,v\nk,\"", "the row at line 2"),
+        (InputFormat::Json, "{}\n{\"value\":\"", "the object at line 2"),
     ] {
         let (sender, mut records) = mpsc::channel(1000);
         let mut rest = io::repeat(b'x').take(2 * limit.bytes() as u64);
@@ -260,7 +260,7 @@ fn an_oversized_record_ends_the_input_with_its_position() {
 #[test]
 fn a_quote_that_is_text_changes_no_record() {
     let tsv = || InputOptions {
-        form: Form::Csv,
+        form: InputFormat::Csv,
         key_delimiter: Some(delimiter("\\t").unwrap()),
         ..options()
     };
