@@ -60,7 +60,6 @@ impl FromStr for Format {
     }
 }
 
-/// `None` for the percent sign.
 fn token(letter: u8) -> Result<Token, String> {
     Ok(match letter {
         b'%' => Token::Literal(vec![b'%']),

@@ -17,7 +17,7 @@ use node::metadata::image::Image;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
 use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::acls::{create_acls, delete_acls, describe_acls};
@@ -63,13 +63,9 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
     let limits = context.limits.clone();
     change(context, request, count, decide, move |request, mut results, error| {
         results.resize_with(count, AclCreationResult::default);
-        for (result, error) in results
-            .iter_mut()
-            .filter(|it| it.error_code == 0)
-            .zip(error.iter().cycle())
-        {
-            (result.error_code, result.error_message) = (error.code(), error.text());
-        }
+        fail_remaining(&mut results, error.map_or(Ok(()), Err), |it| {
+            (&mut it.error_code, &mut it.error_message)
+        });
         results
             .iter()
             .for_each(|result| limits.named_in(result.error_message.as_deref()));
@@ -99,11 +95,8 @@ pub(super) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
             results = vec![result; count];
         }
         let failed = results.iter().any(|result| result.error_code != 0);
-        answer(
-            request,
-            &DeleteAclsResponse::default().with_filter_results(results),
-            failed,
-        )
+        let response = DeleteAclsResponse::default().with_filter_results(results);
+        answer(request, &response, failed)
     })
 }
 
@@ -145,9 +138,8 @@ fn check_numbers(context: &Context, numbers: impl IntoIterator<Item = [i8; 4]>) 
 
 fn check_authorizer(context: &Context) -> Result<(), ApiError> {
     let message = "No Authorizer is configured on the broker.";
-    context
-        .access
-        .is_on()
-        .then_some(())
-        .ok_or_else(|| ApiError::new(ResponseError::SecurityDisabled, message))
+    match context.access.is_on() {
+        true => Ok(()),
+        false => Err(ApiError::new(ResponseError::SecurityDisabled, message)),
+    }
 }

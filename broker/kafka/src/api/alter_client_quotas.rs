@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
 use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::alter_client_quotas;
@@ -17,12 +17,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
-        if let Err(error) = result {
-            for entry in response.entries.iter_mut().filter(|entry| entry.error_code == 0) {
-                (entry.error_code, entry.error_message) = (error.code(), error.text());
-            }
-        }
-        let failed = response.entries.iter().any(|entry| entry.error_code != 0);
+        let failed = fail_remaining(&mut response.entries, result, |it| {
+            (&mut it.error_code, &mut it.error_message)
+        });
         answer(&request, &response, failed)
     })
 }

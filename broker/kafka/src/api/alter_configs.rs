@@ -10,7 +10,7 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::words;
-use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
 use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::alter_configs;
@@ -32,13 +32,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
-        if let Err(error) = result {
-            let changed = response.responses.iter_mut();
-            for resource in changed.filter(|resource| resource.error_code == 0) {
-                resource.error_code = error.code();
-                resource.error_message = error.text();
-            }
-        }
+        fail_remaining(&mut response.responses, result, |it| {
+            (&mut it.error_code, &mut it.error_message)
+        });
         response.responses.extend(refused.into_iter().map(|(resource, error)| {
             AlterConfigsResourceResponse::default()
                 .with_error_code(error.code())

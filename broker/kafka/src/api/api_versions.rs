@@ -36,9 +36,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let (name, version) = (&*body.client_software_name, &*body.client_software_version);
         if !is_software_name(name) || !is_software_name(version) {
             response.error_code = ResponseError::InvalidRequest.code();
-            return Response::encode(header, &response)
-                .map(|response| response.failed(true))
-                .into();
+            return super::answer(&request, &response, true);
         }
         // A client that says it again does not change it.
         let software = ClientSoftware {
@@ -100,14 +98,9 @@ fn entry(spec: &ApiSpec) -> ApiVersion {
 
 /// Letters, digits, and within, not at the ends, hyphens and dots.
 fn is_software_name(name: &str) -> bool {
-    let inner = |c: u8| c.is_ascii_alphanumeric() || c == b'-' || c == b'.';
-    match name.as_bytes() {
-        [] => false,
-        [only] => only.is_ascii_alphanumeric(),
-        [first, middle @ .., last] => {
-            first.is_ascii_alphanumeric() && last.is_ascii_alphanumeric() && middle.iter().copied().all(inner)
-        }
-    }
+    let is_alphanumeric = |c: char| c.is_ascii_alphanumeric();
+    let is_inner = |c: char| is_alphanumeric(c) || c == '-' || c == '.';
+    name.starts_with(is_alphanumeric) && name.ends_with(is_alphanumeric) && name.chars().all(is_inner)
 }
 
 #[cfg(test)]

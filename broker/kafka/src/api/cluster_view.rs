@@ -41,13 +41,10 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
             .filter(|id| context.cluster.as_ref().is_some_and(|cluster| cluster.has_left(*id)))
             .collect(),
     };
-    let controller = match context.node.metadata_partition().leader_epoch() {
+    let metadata = context.node.metadata_partition();
+    let controller = match metadata.leader_epoch() {
         Some(_) => Some(config.node_id),
-        None => context
-            .node
-            .metadata_partition()
-            .known_leader()
-            .map(|(leader, _)| leader),
+        None => metadata.known_leader().map(|(leader, _)| leader),
     };
     // Any broker passes admin requests on, and waits for an election. librdkafka asks no more once it is told of nobody.
     let controller = match request.header.api.is(ApiKey::Metadata) {
@@ -100,10 +97,7 @@ impl PartitionLeaders for LocalLeaders<'_> {
                     // It is being made.
                     told = told.min(index as usize);
                 }
-                let told = known.map(|known| LeaderAndEpoch {
-                    leader: known.node_id,
-                    epoch: known.epoch,
-                });
+                let told = known.map(leader_and_epoch);
                 let likely = self.likely(group, partition).filter(|_| self.can_be_led(partition));
                 leaders.push(likely.or(told).unwrap_or(no_leader(last_epoch.unwrap_or(0))));
                 continue;
@@ -112,9 +106,7 @@ impl PartitionLeaders for LocalLeaders<'_> {
             // In this order: it leads before it is no longer being made.
             let made_at = local.and_then(|partition| partition.made_at());
             let leader = local.and_then(|partition| self.leader_of(partition));
-            if leader.is_none() {
-                is_led = false;
-            }
+            is_led &= leader.is_some();
             if leader.is_none() && self.can_be_led(partition) {
                 told = told.min(made_at.unwrap_or(told));
             }
@@ -191,10 +183,7 @@ impl LocalLeaders<'_> {
         };
         // One that is out of service hears of no leader itself.
         let elsewhere = partition.out_of_service().and_then(|_| partition.led_elsewhere());
-        let elsewhere = elsewhere.map(|known| LeaderAndEpoch {
-            leader: known.node_id,
-            epoch: known.epoch,
-        });
+        let elsewhere = elsewhere.map(leader_and_epoch);
         elsewhere.or_else(|| epoch_of(partition).map(own)).or_else(other)
     }
 }
@@ -205,6 +194,11 @@ fn epoch_of(partition: &Partition) -> Option<i32> {
     let is_readable =
         || super::epochs::is_read_out_of_service(partition).then(|| partition.reader().latest_epoch().unwrap_or(0));
     partition.leader_epoch().or_else(is_readable)
+}
+
+fn leader_and_epoch(known: KnownLeader) -> LeaderAndEpoch {
+    let (leader, epoch) = (known.node_id, known.epoch);
+    LeaderAndEpoch { leader, epoch }
 }
 
 #[cfg(test)]

@@ -8,27 +8,21 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{late, propose, timeout_of};
+use super::metadata_change::{fail_remaining, late, propose, timeout_of};
 use super::throttle::mutations::paid;
 use super::{Context, answer};
-use crate::controller::decide::create_partitions;
+use crate::controller::decide::{create_partitions, partitions_result};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: CreatePartitionsRequest = or_close!(request.decode());
     if let Some(error) = late(body.timeout_ms) {
-        let failed = |topic: &CreatePartitionsTopic| {
-            CreatePartitionsTopicResult::default()
-                .with_name(topic.name.clone())
-                .with_error_code(error.code())
-                .with_error_message(error.text())
-        };
+        let failed = |topic: &CreatePartitionsTopic| partitions_result(&topic.name, Some(error.clone()));
         let results = body.topics.iter().map(failed).collect();
         let response = CreatePartitionsResponse::default().with_results(results);
         return answer(&request, &response, true);
     }
-    let refused = context
-        .authorizer(&request)
-        .take_refused(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
+    let authorizer = context.authorizer(&request);
+    let refused = authorizer.take_refused(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
     let refused: BTreeMap<_, _> = refused
         .into_iter()
         .map(|(topic, error)| (topic.name, error.code()))
@@ -39,12 +33,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.settled(&context.node, timeout_of(body.timeout_ms)).await;
-        if let Err(error) = result {
-            for topic in response.results.iter_mut().filter(|topic| topic.error_code == 0) {
-                topic.error_code = error.code();
-                topic.error_message = error.text();
-            }
-        }
+        fail_remaining(&mut response.results, result, |it| {
+            (&mut it.error_code, &mut it.error_message)
+        });
         let result = |(name, code)| {
             CreatePartitionsTopicResult::default()
                 .with_name(name)

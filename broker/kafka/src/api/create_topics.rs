@@ -10,7 +10,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
-use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
@@ -18,7 +17,7 @@ use super::guard::Authorizer;
 use super::metadata_change::{late, propose, timeout_of};
 use super::throttle::mutations::paid;
 use super::{Context, answer};
-use crate::controller::decide::{ApiError, create_topics};
+use crate::controller::decide::{ApiError, create_topics, failed_topic};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: CreateTopicsRequest = or_close!(request.decode());
@@ -28,16 +27,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         fail(&mut response, &error);
         return answer(&request, &response, true);
     }
-    let refused = context
-        .authorizer(&request)
-        .take_refused(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
+    let authorizer = context.authorizer(&request);
+    let refused = authorizer.take_refused(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
     let change = propose(context, &request, |decide| {
-        paid(
-            context,
-            &request,
-            decide.image,
-            create_topics(decide, &body, &mut Uuid::new_v4),
-        )
+        let decision = create_topics(decide, &body, &mut Uuid::new_v4);
+        paid(context, &request, decide.image, decision)
     });
     let context = context.clone();
     Outcome::later(async move {
@@ -67,23 +61,14 @@ fn restrict(
         }
     }
     let refused: BTreeMap<_, _> = refused.into_iter().map(|(topic, error)| (topic.name, error)).collect();
-    response.topics.extend(refused.into_iter().map(|(name, error)| {
-        CreatableTopicResult::default()
-            .with_name(name)
-            .with_error_code(error.code())
-            .with_error_message(Some(StrBytes::from_static_str("Authorization failed.")))
-            .with_configs(Some(Vec::new()))
-    }));
+    let denied = |(name, error)| failed_topic(&name, &ApiError::new(error, "Authorization failed."));
+    response.topics.extend(refused.into_iter().map(denied));
 }
 
 /// Turns what was to be answered as created into an error.
 fn fail(response: &mut CreateTopicsResponse, error: &ApiError) {
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
-        *topic = CreatableTopicResult::default()
-            .with_name(topic.name.clone())
-            .with_error_code(error.code())
-            .with_error_message(error.text())
-            .with_configs(Some(Vec::new()));
+        *topic = failed_topic(&topic.name, error);
     }
 }
 

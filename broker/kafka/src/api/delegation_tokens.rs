@@ -71,12 +71,8 @@ fn may_create(context: &Context, request: &Request, wanted: &NewToken) -> Result
     if wanted.owner != wanted.requester {
         context.authorizer(request).user(&wanted.owner.to_string())?;
     }
-    match wanted
-        .renewers
-        .iter()
-        .chain([&wanted.owner])
-        .all(|it| it.kind == Principal::USER)
-    {
+    let mut principals = wanted.renewers.iter().chain([&wanted.owner]);
+    match principals.all(|it| it.kind == Principal::USER) {
         true => Ok(()),
         false => Err(ResponseError::InvalidPrincipalType),
     }
@@ -113,32 +109,22 @@ fn created(
 
 pub(super) fn renew(context: &Arc<Context>, request: Request) -> Outcome {
     let body: RenewDelegationTokenRequest = or_close!(request.decode());
-    change(
-        context,
-        request,
-        body.hmac,
-        TokenChange::Renew(body.renew_period_ms),
-        |code, time| {
-            RenewDelegationTokenResponse::default()
-                .with_error_code(code)
-                .with_expiry_timestamp_ms(time)
-        },
-    )
+    let wanted = TokenChange::Renew(body.renew_period_ms);
+    change(context, request, body.hmac, wanted, |code, time| {
+        RenewDelegationTokenResponse::default()
+            .with_error_code(code)
+            .with_expiry_timestamp_ms(time)
+    })
 }
 
 pub(super) fn expire(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ExpireDelegationTokenRequest = or_close!(request.decode());
-    change(
-        context,
-        request,
-        body.hmac,
-        TokenChange::Expire(body.expiry_time_period_ms),
-        |code, time| {
-            ExpireDelegationTokenResponse::default()
-                .with_error_code(code)
-                .with_expiry_timestamp_ms(time)
-        },
-    )
+    let wanted = TokenChange::Expire(body.expiry_time_period_ms);
+    change(context, request, body.hmac, wanted, |code, time| {
+        ExpireDelegationTokenResponse::default()
+            .with_error_code(code)
+            .with_expiry_timestamp_ms(time)
+    })
 }
 
 /// `response` is made of an error code and the time at which the token expires.
@@ -203,10 +189,8 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
                 .map(|it| principal(&it.principal_type, &it.principal_name));
             names.map(|it| it.to_string()).collect()
         });
-        let (asker, authorizer) = (
-            request.connection.identity().principal.to_string(),
-            context.authorizer(&request).quiet(),
-        );
+        let asker = request.connection.identity().principal.to_string();
+        let authorizer = context.authorizer(&request).quiet();
         let is_shown = |token: &&DelegationTokenRecord| {
             let parties = || [&token.owner, &token.requester].into_iter().chain(&token.renewers);
             named
@@ -216,10 +200,8 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
                     || authorizer.delegation_token(&token.token_id).is_ok()
                     || authorizer.user(&token.owner).is_ok())
         };
-        let (tokens, version) = (
-            context.node.image().delegation_tokens().clone(),
-            request.header.api_version,
-        );
+        let tokens = context.node.image().delegation_tokens().clone();
+        let version = request.header.api_version;
         let shown = tokens.iter().filter(is_shown).map(|it| described(it, &config, version));
         answer(&request, &response.with_tokens(shown.collect()), false)
     })

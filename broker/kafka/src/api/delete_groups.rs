@@ -25,20 +25,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut of_coordinators: BTreeMap<i32, (Arc<Coordinator>, Vec<GroupId>)> = BTreeMap::new();
     let mut share_groups = Vec::new();
     for group_id in groups {
-        match context
-            .authorizer(&request)
-            .group(&group_id)
-            .and_then(|()| context.coordinators.find(&group_id))
-        {
+        let allowed = context.authorizer(&request).group(&group_id);
+        match allowed.and_then(|()| context.coordinators.find(&group_id)) {
             Ok(coordinator) if coordinator.read(|shard| shard.is_share_group(&group_id)) == Ok(true) => {
                 share_groups.push((coordinator, group_id));
             }
             Ok(coordinator) => {
-                let of_coordinator = of_coordinators.entry(coordinator.index());
-                of_coordinator
-                    .or_insert_with(|| (coordinator, Vec::new()))
-                    .1
-                    .push(group_id);
+                let entry = of_coordinators.entry(coordinator.index());
+                entry.or_insert_with(|| (coordinator, Vec::new())).1.push(group_id);
             }
             Err(error) => results.push(result(group_id, error)),
         }

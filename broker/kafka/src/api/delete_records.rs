@@ -39,11 +39,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut found = Vec::with_capacity(asked.len());
     for of_topic in asked.chunk_by(|one, next| one.0 == next.0) {
         let allowed = context.authorizer(&request).topic(&of_topic[0].0);
-        found.extend(
-            of_topic
-                .iter()
-                .map(|(topic, index, _)| allowed.and_then(|()| find(context, topic, *index))),
-        );
+        for (topic, index, _) in of_topic {
+            found.push(allowed.and_then(|()| find(context, topic, *index)));
+        }
     }
     let mut results: Results = found
         .iter()

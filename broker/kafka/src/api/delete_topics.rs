@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
-use kafka_protocol::messages::{ApiKey, DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use kafka_protocol::messages::{ApiKey, DeleteTopicsRequest, TopicName};
 use node::metadata::image::Image;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::{Authorizer, words};
-use super::metadata_change::{late, propose, timeout_of};
+use super::metadata_change::{fail_remaining, late, propose, timeout_of};
 use super::throttle::mutations::paid;
 use super::{Context, answer};
-use crate::controller::decide::{ApiError, delete_topics};
+use crate::controller::decide::{delete_topics, fail_deletions};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: DeleteTopicsRequest = or_close!(request.decode());
     let version = request.header.api_version;
     if let Some(error) = late(body.timeout_ms) {
-        let response = all_failed(&body, &error);
+        let response = fail_deletions(&body, &error);
         return answer(&request, &response, true);
     }
     let change = propose(context, &request, |decide| {
@@ -35,13 +35,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.settled(&context.node, timeout_of(body.timeout_ms)).await;
-        if let Err(error) = result {
-            for topic in response.responses.iter_mut().filter(|topic| topic.error_code == 0) {
-                topic.error_code = error.code();
-                topic.error_message = error.text();
-            }
-        }
-        let failed = response.responses.iter().any(|topic| topic.error_code != 0);
+        let failed = fail_remaining(&mut response.responses, result, |it| {
+            (&mut it.error_code, &mut it.error_message)
+        });
         answer(&request, &response, failed)
     })
 }
@@ -80,26 +76,6 @@ fn take_refused(
             .with_error_message(Some(words(error)))
     });
     results.collect()
-}
-
-/// The same error for every topic of the request.
-fn all_failed(body: &DeleteTopicsRequest, error: &ApiError) -> DeleteTopicsResponse {
-    let failed = |name: Option<TopicName>, id: Uuid| {
-        DeletableTopicResult::default()
-            .with_name(name)
-            .with_topic_id(id)
-            .with_error_code(error.code())
-            .with_error_message(error.text())
-    };
-    let names = body
-        .topic_names
-        .iter()
-        .map(|name| failed(Some(name.clone()), Uuid::nil()));
-    let topics = body
-        .topics
-        .iter()
-        .map(|topic| failed(topic.name.clone(), topic.topic_id));
-    DeleteTopicsResponse::default().with_responses(names.chain(topics).collect())
 }
 
 #[cfg(test)]

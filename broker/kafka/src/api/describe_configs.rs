@@ -48,14 +48,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let count = body.resources.iter().map(|resource| 1 + keys(resource)).sum();
     or_close!(check_names(&context.limits, count));
     if body.resources.len() <= AT_ONCE {
-        return respond(context, &request, &body);
+        return encode(context, &request, &body).into();
     }
     let context = context.clone();
-    Outcome::large(move || respond(&context, &request, &body))
-}
-
-fn respond(context: &Context, request: &Request, body: &DescribeConfigsRequest) -> Outcome {
-    encode(context, request, body).into()
+    Outcome::large(move || encode(&context, &request, &body).into())
 }
 
 fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -> Result<Response, EncodeError> {
@@ -68,12 +64,12 @@ fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -
     let mut failed = false;
     for resource in &body.resources {
         let entries = if budget.is_spent() {
-            Err(refused(TOO_LARGE, TOO_LARGE_MESSAGE.to_owned()))
+            Err(ApiError::new(TOO_LARGE, TOO_LARGE_MESSAGE))
         } else if let Err(error) = context
             .authorizer(request)
             .configured(resource.resource_type, &resource.resource_name)
         {
-            Err(refused(error, words(error).to_string()))
+            Err(ApiError::new(error, words(error).to_string()))
         } else {
             describe(context, &config, &image, resource)
         };
@@ -103,13 +99,16 @@ fn describe(
         return Ok(context.loggers.levels().into_iter().map(logger).collect());
     }
     let Some(kind) = ResourceType::from_code(resource.resource_type) else {
-        return Err(invalid(format!("Unknown resource type {}.", resource.resource_type)));
+        return Err(ApiError::invalid_request(format!(
+            "Unknown resource type {}.",
+            resource.resource_type
+        )));
     };
     let overrides = image.overrides(kind, name);
     let entries = match kind {
         ResourceType::Topic => {
             validate_topic_name(name)
-                .map_err(|error| refused(ResponseError::InvalidTopicException, error.to_string()))?;
+                .map_err(|error| ApiError::new(ResponseError::InvalidTopicException, error.to_string()))?;
             if image.topic(name).is_none() {
                 return Err(Refusal::no_topic(name).into());
             }
@@ -126,7 +125,9 @@ fn describe(
             describe_broker(config)
         }
         ResourceType::Group | ResourceType::ClientMetrics if name.is_empty() => {
-            return Err(invalid("The group or subscription name must not be empty.".to_owned()));
+            return Err(ApiError::invalid_request(
+                "The group or subscription name must not be empty.",
+            ));
         }
         ResourceType::Group => describe_group(config, overrides),
         ResourceType::ClientMetrics => describe_client_metrics(overrides),
@@ -154,7 +155,7 @@ fn describe_link(context: &Context, link: &str, settings: &Overrides) -> Vec<Des
 fn check_broker(config: &BrokerConfig, name: &str) -> Result<(), ApiError> {
     match name.parse::<i32>() {
         Ok(id) if id == config.node_id => Ok(()),
-        _ => Err(invalid(format!(
+        _ => Err(ApiError::invalid_request(format!(
             "Unexpected broker id '{name}': this is broker {}.",
             config.node_id
         ))),
@@ -218,17 +219,6 @@ fn of_resource(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
         .with_error_message(Some(StrBytes::new()))
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())
-}
-
-fn invalid(message: String) -> ApiError {
-    refused(ResponseError::InvalidRequest, message)
-}
-
-fn refused(error: ResponseError, message: String) -> ApiError {
-    ApiError {
-        error,
-        message: Some(message),
-    }
 }
 
 #[cfg(test)]

@@ -24,11 +24,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeGroupsRequest = or_close!(request.decode());
     let version = request.header.api_version;
     let authorizer = context.authorizer(&request);
-    let describe = |group_id: &GroupId| {
-        authorizer
-            .group(group_id)
-            .and_then(|()| describe(context, group_id, version))
-    };
+    let describe = |id: &GroupId| authorizer.group(id).and_then(|()| describe(context, id, version));
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
         let message = message.filter(|_| version >= ERROR_MESSAGE_VERSION);
         DescribedGroup::default()
@@ -48,11 +44,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         });
     }
     let failed = groups.iter().any(|group| group.error_code != 0);
-    encode(
-        &request.header,
-        &DescribeGroupsResponse::default().with_groups(groups),
-        failed,
-    )
+    let response = DescribeGroupsResponse::default().with_groups(groups);
+    encode(&request.header, &response, failed)
 }
 
 fn describe(context: &Context, group_id: &GroupId, version: i16) -> Result<DescribedGroup, ResponseError> {

@@ -36,21 +36,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -> Outcome {
-    let named = body
-        .topics
-        .iter()
-        .flatten()
-        .map(|topic| 1 + topic.partitions.len())
-        .sum();
+    let named = body.topics.iter().flatten().map(|it| 1 + it.partitions.len()).sum();
     or_close!(check_names(&context.limits, named));
-    let mut asked: Option<BTreeMap<&str, BTreeSet<i32>>> = None;
+    let mut asked: Option<BTreeMap<&str, BTreeSet<i32>>> = body.topics.as_ref().map(|_| BTreeMap::new());
     for topic in body.topics.iter().flatten() {
         let partitions = asked.get_or_insert_default().entry(topic.topic.as_str()).or_default();
         partitions.extend(&topic.partitions);
     }
-    if body.topics.is_some() {
-        asked.get_or_insert_default();
-    }
+
     let node = &context.node;
     let mut topics = contents(node, asked.as_ref());
     let describe = |dir: &Arc<LogDir>| describe(node, dir, topics.remove(&Arc::as_ptr(dir)).unwrap_or_default());

@@ -31,7 +31,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let partitions = topic.partition_indexes.iter().map(|&index| {
             let found = match &error {
                 Some(error) => Err(error.clone()),
-                None if budget.is_spent() => Err(refused(TOO_LARGE, Some(TOO_LARGE_MESSAGE.to_owned()))),
+                None if budget.is_spent() => Err(ApiError::new(TOO_LARGE, TOO_LARGE_MESSAGE.to_owned())),
                 None => producers(context, &topic.name, index),
             };
             let partition = PartitionResponse::default()
@@ -57,11 +57,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 
 fn check_topic(context: &Context, request: &Request, topic: &str) -> Result<(), ApiError> {
     validate_topic_name(topic)
-        .map_err(|error| refused(ResponseError::InvalidTopicException, Some(error.to_string())))?;
+        .map_err(|error| ApiError::new(ResponseError::InvalidTopicException, error.to_string()))?;
     context
         .authorizer(request)
         .topic(topic)
-        .map_err(|error| refused(error, Some(words(error).to_string())))?;
+        .map_err(|error| ApiError::new(error, words(error).to_string()))?;
     match context.node.image().topic(topic) {
         Some(_) => Ok(()),
         None => Err(Refusal::no_topic(topic).into()),
@@ -72,17 +72,17 @@ fn producers(context: &Context, topic: &str, index: i32) -> Result<Vec<ProducerS
     let image = context.node.image();
     let exists = image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
     if !exists {
-        return Err(refused(ResponseError::UnknownTopicOrPartition, None));
+        return Err(ApiError::bare(ResponseError::UnknownTopicOrPartition));
     }
     let locator = context.node.locator();
     let partition = locator.find(TopicKey::Name(topic), index).here();
-    let partition = partition.ok_or_else(|| refused(ResponseError::NotLeaderOrFollower, None))?;
+    let partition = partition.ok_or_else(|| ApiError::bare(ResponseError::NotLeaderOrFollower))?;
     if partition.out_of_service().is_some() {
-        return Err(refused(ResponseError::KafkaStorageError, None));
+        return Err(ApiError::bare(ResponseError::KafkaStorageError));
     }
     partition
         .with_producers(described)
-        .ok_or_else(|| refused(ResponseError::NotLeaderOrFollower, None))
+        .ok_or_else(|| ApiError::bare(ResponseError::NotLeaderOrFollower))
 }
 
 fn described(producers: &ProducerStates) -> Vec<ProducerState> {
@@ -96,10 +96,6 @@ fn described(producers: &ProducerStates) -> Vec<ProducerState> {
             .with_current_txn_start_offset(entry.transaction_first_offset().unwrap_or(NO_OFFSET))
     });
     described.collect()
-}
-
-fn refused(error: ResponseError, message: Option<String>) -> ApiError {
-    ApiError { error, message }
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::protocol::StrBytes;
 use node::{Isolation, Located, Locator, Node, Partition, TopicKey, Visible};
 use security::quota::Kind;
-use storage::log::{Fetched, LogError};
+use storage::log::LogError;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use weir_coordinator::error_codes as errors;
@@ -158,13 +158,8 @@ fn bar(
     by_replica: bool,
 ) -> Vec<Option<ResponseError>> {
     if by_replica {
-        return vec![
-            authorizer
-                .cluster()
-                .err()
-                .map(|_| ResponseError::TopicAuthorizationFailed);
-            asked.len()
-        ];
+        let is_denied = authorizer.cluster().is_err();
+        return vec![is_denied.then_some(ResponseError::TopicAuthorizationFailed); asked.len()];
     }
     let mut barred = Vec::with_capacity(asked.len());
     for of_topic in asked.chunk_by(|a, b| (&a.key.topic, a.key.topic_id) == (&b.key.topic, b.key.topic_id)) {
@@ -307,10 +302,7 @@ impl Fetch {
         }
         let (fetch, node) = (self.clone(), context.clone());
         let read = tokio::task::spawn_blocking(move || fetch.read(&node));
-        match read.await {
-            Ok(found) => found,
-            Err(_) => self.read(context),
-        }
+        read.await.unwrap_or_else(|_| self.read(context))
     }
 
     /// Whether finding the records may have to wait for the disk. Sending them is the connection's affair.
@@ -471,19 +463,13 @@ impl Fetch {
                 refused(index, ResponseError::KafkaStorageError)
             }
             Ok(Some(fetched)) => {
-                let Fetched {
-                    slice,
-                    available,
-                    is_older,
-                    aborted,
-                    ..
-                } = fetched;
+                let (slice, available) = (fetched.slice, fetched.available);
                 room.there = available.min(asked.max_bytes.max(0) as u64);
-                room.is_older = is_older;
+                room.is_older = fetched.is_older;
                 if slice.len <= max || is_first {
                     room.used = slice.len.max(available.min(max));
                     if let Some(told) = &mut answer.aborted_transactions {
-                        told.extend(aborted.iter().map(|aborted| AbortedTransaction {
+                        told.extend(fetched.aborted.iter().map(|aborted| AbortedTransaction {
                             producer_id: aborted.producer_id,
                             first_offset: aborted.first_offset,
                         }));
@@ -531,7 +517,7 @@ impl Fetch {
             })
     }
 
-    fn answer(&self, context: &Context, found: Vec<PartitionRead>) -> Outcome {
+    fn answer(&self, context: &Context, mut found: Vec<PartitionRead>) -> Outcome {
         let mut response = FetchResponse::default();
         if let Some(client) = &self.metered
             && let bytes @ 1.. = found
@@ -547,7 +533,7 @@ impl Fetch {
                 return response.into_response(&self.header).into();
             }
         }
-        let mut found = found;
+
         // What does not exist stands last, as in Kafka, ids that nobody knows before partitions that there are not.
         let unknown_id = ResponseError::UnknownTopicId.code();
         found.sort_by_key(|found| (!found.exists, found.answer.error_code != unknown_id));

@@ -26,7 +26,7 @@ use super::group_response::encode;
 use super::guard::{Authorizer, words};
 use super::metadata_change::propose;
 use super::response_budget::check_names;
-use crate::controller::decide::auto_create_topics;
+use crate::controller::decide::{ApiError, auto_create_topics};
 
 const LOG_TARGET: &str = "broker::api::find_coordinator";
 
@@ -44,12 +44,6 @@ const NO_ERROR: StrBytes = StrBytes::from_static_str("NONE");
 /// "No broker", and "no port".
 const NONE: i32 = -1;
 
-/// Why no coordinator was found for a key.
-struct LookupError {
-    error: ResponseError,
-    message: String,
-}
-
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: FindCoordinatorRequest = or_close!(request.decode());
     let is_batched = request.header.api_version >= BATCHED_VERSION;
@@ -65,12 +59,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         SHARE if request.header.api_version >= SHARES_FROM => {
             find(context, request, keys, |context| &context.coordinators.shares)
         }
-        _ => refuse(
-            &request,
-            keys,
-            ResponseError::InvalidRequest,
-            "Unsupported coordinator type.",
-        ),
+        _ => {
+            let error = ApiError::invalid_request("Unsupported coordinator type.");
+            answer(&request, keys.into_iter().map(|key| refused(key, &error)).collect())
+        }
     }
 }
 
@@ -193,38 +185,34 @@ fn respond<M: Machine>(context: &Context, of: ShardsOf<M>, request: &Request, ke
     // Among several keys of groups or transactions Kafka has no words for one that the rules refuse.
     let has_words = request.header.api_version < BATCHED_VERSION || M::TOPIC == SHARE_GROUP_STATE_TOPIC;
     let coordinators = keys.into_iter().map(|key| {
-        let allowed = check::<M>(context.authorizer(request), &key).map_err(|error| LookupError {
-            error,
-            message: if has_words {
-                words(error).to_string()
-            } else {
-                String::new()
-            },
-        });
+        let denied = |error| {
+            ApiError::new(
+                error,
+                if has_words {
+                    words(error).to_string()
+                } else {
+                    String::new()
+                },
+            )
+        };
+        let allowed = check::<M>(context.authorizer(request), &key).map_err(denied);
         match allowed.and_then(|()| locate(context, of, &request.connection.listener, &key)) {
             Ok(coordinator) => coordinator.with_key(key),
-            Err(LookupError { error, message }) => refused(key, error, message),
+            Err(error) => refused(key, &error),
         }
     });
     answer(request, coordinators.collect())
 }
 
 /// The broker that leads the key's partition, at its address on the client's listener.
-fn locate<M: Machine>(
-    context: &Context,
-    of: ShardsOf<M>,
-    listener: &str,
-    key: &str,
-) -> Result<Coordinator, LookupError> {
-    let unavailable = |message: &str| LookupError {
-        error: ResponseError::CoordinatorNotAvailable,
-        message: format!("The coordinator is not available: {message}"),
+fn locate<M: Machine>(context: &Context, of: ShardsOf<M>, listener: &str, key: &str) -> Result<Coordinator, ApiError> {
+    let unavailable = |why: &str| {
+        let message = format!("The coordinator is not available: {why}");
+        ApiError::new(ResponseError::CoordinatorNotAvailable, message)
     };
     if !is_valid::<M>(key) {
-        return Err(LookupError {
-            error: ResponseError::InvalidRequest,
-            message: "A share coordinator key must have the form GROUP:TOPIC_ID:PARTITION.".to_owned(),
-        });
+        let message = "A share coordinator key must have the form GROUP:TOPIC_ID:PARTITION.";
+        return Err(ApiError::invalid_request(message));
     }
     let config = context.config.load();
     let image = context.node.image();
@@ -251,18 +239,13 @@ fn locate<M: Machine>(
         .with_error_message(Some(StrBytes::new())))
 }
 
-fn refuse(request: &Request, keys: Vec<StrBytes>, error: ResponseError, message: &str) -> Outcome {
-    let refused = keys.into_iter().map(|key| refused(key, error, message.to_owned()));
-    answer(request, refused.collect())
-}
-
-fn refused(key: StrBytes, error: ResponseError, message: String) -> Coordinator {
+fn refused(key: StrBytes, error: &ApiError) -> Coordinator {
     Coordinator::default()
         .with_key(key)
         .with_node_id(BrokerId(NONE))
         .with_port(NONE)
         .with_error_code(error.code())
-        .with_error_message(Some(StrBytes::from_string(message)))
+        .with_error_message(error.text())
 }
 
 fn answer(request: &Request, mut coordinators: Vec<Coordinator>) -> Outcome {

@@ -1,12 +1,16 @@
 //! Turns a group coordinator's result into a Kafka response. Shared by the handlers of the group APIs.
 
+use std::sync::Arc;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Encodable;
 use tokio::sync::oneshot::error::TryRecvError;
-use weir_coordinator::coordinator::Answer;
+use weir_coordinator::coordinator::{Answer, Coordinator};
 use weir_coordinator::group::Response;
-use weir_network::connection::Outcome;
+use weir_network::connection::{Outcome, Request};
 use weir_wire::RequestHeader;
+
+use super::Context;
 
 /// The header of a request whose answer may take minutes, without what holds the memory of its frame.
 pub(super) fn detached(header: &RequestHeader) -> RequestHeader {
@@ -68,4 +72,15 @@ pub(super) fn respond<R: Encodable>(
 pub(super) fn encode(header: &RequestHeader, body: &impl Encodable, failed: bool) -> Outcome {
     let response = weir_wire::Response::encode(header, body);
     response.map(|response| response.failed(failed)).into()
+}
+
+/// The coordinator of a group, after checking that the client may access the group and that its id is valid.
+pub(super) fn coordinator_of(
+    context: &Context,
+    request: &Request,
+    group_id: &str,
+) -> Result<Arc<Coordinator>, ResponseError> {
+    context.authorizer(request).group(group_id)?;
+    check_group_id(group_id)?;
+    context.coordinators.find(group_id)
 }

@@ -20,10 +20,10 @@ use weir_config::broker::parse_per_ip_overrides;
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::words;
-use super::metadata_change::{DEFAULT_TIMEOUT, log, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, log, propose};
 use super::response_budget::check_names;
 use super::{Context, answer};
-use crate::controller::decide::{ApiError, incremental_alter_configs};
+use crate::controller::decide::{ApiError, incremental_alter_configs, occurrences, resource_response};
 use crate::controller::describe::BROKER_LOGGER;
 use crate::loggers::{Change, LoggerError};
 
@@ -50,19 +50,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .partition(|resource| resource.resource_type == BROKER_LOGGER);
     body.resources = resources;
     answered.extend(alter_loggers(context, &request, &loggers, body.validate_only));
-    if body
-        .resources
-        .iter()
-        .any(|resource| hosts_of(resource).next().is_some())
-    {
+    if body.resources.iter().any(|it| hosts_of(it).next().is_some()) {
         let context = context.clone();
         return Outcome::later(async move {
             answered.extend(take_unknown_hosts(&mut body).await);
             alter(&context, request, body, order, answered).await
         });
     }
-    let altered = alter(context, request, body, order, answered);
-    Outcome::later(altered)
+    Outcome::later(alter(context, request, body, order, answered))
 }
 
 /// Takes out the resources that the rules refuse, and answers them.
@@ -71,13 +66,12 @@ fn take_refused(
     request: &Request,
     body: &mut IncrementalAlterConfigsRequest,
 ) -> Vec<AlterConfigsResourceResponse> {
-    let refused = context
-        .authorizer(request)
-        .take_refused(&mut body.resources, |authorizer, resource| {
-            let given = resource.configs.iter().filter(|it| it.config_operation != DELETE);
-            let settings = given.map(|it| (it.name.as_str(), it.value.as_deref()));
-            authorizer.reconfigured((resource.resource_type, &resource.resource_name), settings)
-        });
+    let authorizer = context.authorizer(request);
+    let refused = authorizer.take_refused(&mut body.resources, |authorizer, resource| {
+        let given = resource.configs.iter().filter(|it| it.config_operation != DELETE);
+        let settings = given.map(|it| (it.name.as_str(), it.value.as_deref()));
+        authorizer.reconfigured((resource.resource_type, &resource.resource_name), settings)
+    });
     let answer = |(resource, error): (AlterConfigsResource, ResponseError)| {
         AlterConfigsResourceResponse::default()
             .with_error_code(error.code())
@@ -100,16 +94,9 @@ fn alter(
     let context = context.clone();
     async move {
         let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
-        if let Err(error) = result {
-            for resource in response
-                .responses
-                .iter_mut()
-                .filter(|resource| resource.error_code == 0)
-            {
-                resource.error_code = error.code();
-                resource.error_message = error.text();
-            }
-        }
+        fail_remaining(&mut response.responses, result, |it| {
+            (&mut it.error_code, &mut it.error_message)
+        });
         for resource in &response.responses {
             context.limits.named_in(resource.error_message.as_deref());
         }
@@ -155,13 +142,10 @@ async fn take_unknown_hosts(body: &mut IncrementalAlterConfigsRequest) -> Vec<Al
         }
         match problem {
             None => body.resources.push(resource),
-            Some(problem) => refused.push(
-                AlterConfigsResourceResponse::default()
-                    .with_error_code(ResponseError::InvalidConfig.code())
-                    .with_error_message(Some(StrBytes::from_string(problem)))
-                    .with_resource_type(resource.resource_type)
-                    .with_resource_name(resource.resource_name),
-            ),
+            Some(problem) => {
+                let error = ApiError::new(ResponseError::InvalidConfig, problem);
+                refused.push(resource_response(&resource, Some(error)));
+            }
         }
     }
     refused
@@ -195,21 +179,13 @@ fn alter_loggers(
     loggers: &[AlterConfigsResource],
     validate_only: bool,
 ) -> Vec<AlterConfigsResourceResponse> {
-    let mut counts: BTreeMap<&StrBytes, usize> = BTreeMap::new();
-    for resource in loggers {
-        *counts.entry(&resource.resource_name).or_default() += 1;
-    }
+    let counts = occurrences(loggers.iter().map(|resource| &resource.resource_name));
     let answer = |resource: &AlterConfigsResource| {
         let altered = match counts[&resource.resource_name] {
             1 => alter_logger(context, request, resource, validate_only),
-            _ => Err(invalid("Each resource may be named at most once.")),
+            _ => Err(ApiError::invalid_request("Each resource may be named at most once.")),
         };
-        let error = altered.err();
-        AlterConfigsResourceResponse::default()
-            .with_error_code(error.as_ref().map_or(0, ApiError::code))
-            .with_error_message(error.as_ref().and_then(ApiError::text))
-            .with_resource_type(resource.resource_type)
-            .with_resource_name(resource.resource_name.clone())
+        resource_response(resource, altered.err())
     };
     loggers.iter().map(answer).collect()
 }
@@ -223,13 +199,13 @@ fn alter_logger(
     let mut names = BTreeSet::new();
     for config in &resource.configs {
         if !names.insert(&config.name) {
-            return Err(invalid(&format!(
+            return Err(ApiError::invalid_request(format!(
                 "There are duplicate config keys: logger {} is given more than once.",
                 &*config.name
             )));
         }
         if config.value.is_none() && config.config_operation != DELETE {
-            return Err(invalid(&format!(
+            return Err(ApiError::invalid_request(format!(
                 "Null value not supported: logger {} has no value.",
                 &*config.name
             )));
@@ -237,7 +213,7 @@ fn alter_logger(
     }
     let own = context.config.load().node_id;
     if resource.resource_name.parse::<i32>() != Ok(own) {
-        return Err(invalid(&format!(
+        return Err(ApiError::invalid_request(format!(
             "Unexpected node id '{}': this is broker {own}.",
             &*resource.resource_name
         )));
@@ -249,10 +225,7 @@ fn alter_logger(
             APPEND | SUBTRACT => Change::OfList,
             // Kafka stumbles over it, and has no words for that.
             _ => {
-                return Err(ApiError {
-                    error: ResponseError::UnknownServerError,
-                    message: None,
-                });
+                return Err(ApiError::bare(ResponseError::UnknownServerError));
             }
         };
         Ok((config.name.as_str(), change))
@@ -269,10 +242,6 @@ fn alter_logger(
         };
         ApiError::new(code, error.to_string())
     })
-}
-
-fn invalid(message: &str) -> ApiError {
-    ApiError::new(ResponseError::InvalidRequest, message)
 }
 
 #[cfg(test)]

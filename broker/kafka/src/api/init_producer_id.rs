@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use weir_coordinator::error_codes as errors;
 use weir_coordinator::transaction::{Ask, Producer};
 use weir_network::connection::{Outcome, Request};
-use weir_network::peers::Forwarded;
+use weir_network::peers::{Forwarded, RequestOrigin};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, committed};
 use super::transactions::remote::Question;
@@ -76,10 +76,7 @@ pub(super) async fn new_id(context: &Context) -> Result<i64, ResponseError> {
     };
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let question = Question::of(ApiKey::InitProducerId, FENCED_VERSION, &request);
-    let answer = match cluster
-        .forward(weir_network::peers::RequestOrigin::default(), question.frame.clone())
-        .await
-    {
+    let answer = match cluster.forward(RequestOrigin::default(), question.frame.clone()).await {
         Forwarded::Answered(frame) if frame.len() > SIZE_BYTES => {
             question.read(frame.slice(SIZE_BYTES..), FENCED_VERSION)
         }
@@ -96,11 +93,9 @@ fn respond(request: &Request, result: Result<Producer, ResponseError>) -> Outcom
         id: NO_ID,
         epoch: NO_EPOCH,
     });
+    let code = transactions::code_of(&result, request.header.api_version >= FENCED_VERSION);
     let response = InitProducerIdResponse::default()
-        .with_error_code(transactions::code_of(
-            &result,
-            request.header.api_version >= FENCED_VERSION,
-        ))
+        .with_error_code(code)
         .with_producer_id(ProducerId(id))
         .with_producer_epoch(epoch);
     answer(request, &response, result.is_err())
@@ -166,10 +161,8 @@ impl ProducerIds {
 impl Blocks {
     /// None of a block from before a link was made: its source may have given the same.
     fn take(&mut self, context: &Context) -> Option<i64> {
-        let (id, is_left_behind) = (
-            self.next,
-            context.node.image().next_producer_id() - self.end >= SKIPPED_PRODUCER_IDS,
-        );
+        let id = self.next;
+        let is_left_behind = context.node.image().next_producer_id() - self.end >= SKIPPED_PRODUCER_IDS;
         (id < self.end && !is_left_behind).then(|| {
             self.next += 1;
             id
@@ -192,10 +185,7 @@ fn append_block(context: &Context, remembered: &BTreeSet<i64>) -> Result<(Produc
                 records: decision.records,
                 response: Ok(decision.response),
             },
-            Err(exhausted) => Decision {
-                records: Vec::new(),
-                response: Err(exhausted),
-            },
+            Err(exhausted) => Decision::without_records(Err(exhausted)),
         }
     });
     let proposal = proposal.map_err(|error| {

@@ -12,7 +12,7 @@ use weir_network::connection::{Outcome, Request};
 
 use super::Context;
 use super::group_members::Sender;
-use super::group_response::{check_group_id, respond_detached};
+use super::group_response::{coordinator_of, respond_detached};
 
 /// The version from which on the chosen protocol's name may be null.
 const NULLABLE_PROTOCOL_VERSION: i16 = 7;
@@ -20,16 +20,11 @@ const NULLABLE_PROTOCOL_VERSION: i16 = 7;
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: JoinGroupRequest = or_close!(request.decode());
     let (sender, version) = (Sender::of(&request), request.header.api_version);
-    let answer = context
-        .authorizer(&request)
-        .group(&body.group_id)
-        .and_then(|()| check_group_id(&body.group_id))
-        .and_then(|()| context.coordinators.find(&body.group_id))
-        .and_then(|coordinator| {
-            coordinator.call_for(&body.group_id, |shard, token, now| {
-                shard.join_group(token, sender.client(), &body, now)
-            })
-        });
+    let answer = coordinator_of(context, &request, &body.group_id).and_then(|coordinator| {
+        coordinator.call_for(&body.group_id, |shard, token, now| {
+            shard.join_group(token, sender.client(), &body, now)
+        })
+    });
     let limits = context.limits.clone();
     respond_detached(&request.header, answer, move |answer| {
         let mut response = match answer {

@@ -7,16 +7,12 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_response::{check_group_id, detached, respond};
+use super::group_response::{coordinator_of, detached, respond};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: LeaveGroupRequest = or_close!(request.decode());
     let version = request.header.api_version;
-    let answer = context
-        .authorizer(&request)
-        .group(&body.group_id)
-        .and_then(|()| check_group_id(&body.group_id))
-        .and_then(|()| context.coordinators.find(&body.group_id))
+    let answer = coordinator_of(context, &request, &body.group_id)
         .and_then(|coordinator| coordinator.call(|shard, token, now| shard.leave_group(token, version, &body, now)));
     respond(detached(&request.header), answer, |answer| {
         let response = match answer {

@@ -95,16 +95,13 @@ fn unsynced(context: &Context, request: &ListOffsetsRequest) -> Vec<(Arc<Partiti
     let locator = context.node.locator();
     let of_end = asked(request).filter(|(_, asked)| asked.timestamp == LATEST || needs_reading(asked));
     let partitions = of_end.filter_map(|(topic, asked)| {
-        let partition = locator
-            .find(TopicKey::Name(topic), asked.partition_index)
-            .here()?
-            .clone();
+        let partition = locator.find(TopicKey::Name(topic), asked.partition_index).here()?;
         let end = partition.uncommitted_end()?;
         // Who follows has no answer to wait for.
         if partition.has_company() && partition.leader_epoch().is_none() {
             return None;
         }
-        Some((Arc::as_ptr(&partition), (partition, end)))
+        Some((Arc::as_ptr(partition), (partition.clone(), end)))
     });
     let partitions: HashMap<_, _> = partitions.collect();
     partitions.into_values().collect()
@@ -198,9 +195,8 @@ fn partition_answer(
             .with_timestamp(found.timestamp)
             .with_offset(found.offset)
             .with_leader_epoch(found.leader_epoch),
-        Ok(None) => answer.with_timestamp(-1).with_offset(-1).with_leader_epoch(-1),
-        Err(error) => answer
-            .with_error_code(error.code())
+        none => answer
+            .with_error_code(none.err().map_or(0, |error| error.code()))
             .with_timestamp(-1)
             .with_offset(-1)
             .with_leader_epoch(-1),

@@ -61,37 +61,24 @@ pub(super) fn try_out(context: &Arc<Context>, request: Request, change: Change, 
 impl Change {
     fn read(request: &Request) -> Option<Self> {
         let is_incremental = request.header.api.is(ApiKey::IncrementalAlterConfigs);
-        let resources = if is_incremental {
-            let each = request
-                .decode::<IncrementalAlterConfigsRequest>()
-                .ok()?
-                .resources
-                .into_iter();
-            each.map(|resource| Resource {
-                kind: resource.resource_type,
-                name: resource.resource_name,
-                settings: resource
+        let mut resources = Vec::new();
+        let mut add = |kind, name, settings| resources.push(Resource { kind, name, settings });
+        if is_incremental {
+            for it in request.decode::<IncrementalAlterConfigsRequest>().ok()?.resources {
+                let settings = it
                     .configs
                     .into_iter()
-                    .map(|it| (it.name, it.config_operation, it.value))
-                    .collect(),
-            })
-            .collect()
+                    .map(|it| (it.name, it.config_operation, it.value));
+                add(it.resource_type, it.resource_name, settings.collect());
+            }
         } else if request.header.api.is(ApiKey::AlterConfigs) {
-            let each = request.decode::<AlterConfigsRequest>().ok()?.resources.into_iter();
-            each.map(|resource| Resource {
-                kind: resource.resource_type,
-                name: resource.resource_name,
-                settings: resource
-                    .configs
-                    .into_iter()
-                    .map(|it| (it.name, SET, it.value))
-                    .collect(),
-            })
-            .collect()
+            for it in request.decode::<AlterConfigsRequest>().ok()?.resources {
+                let settings = it.configs.into_iter().map(|it| (it.name, SET, it.value));
+                add(it.resource_type, it.resource_name, settings.collect());
+            }
         } else {
             return None;
-        };
+        }
         Some(Change {
             is_incremental,
             resources,
@@ -142,11 +129,8 @@ impl Change {
             true => image.overrides(ResourceType::Broker, &now.node_id.to_string()).clone(),
             false => Overrides::new(),
         };
-        let overrides = self
-            .brokers()
-            .next()?
-            .1
-            .applied_to(overrides, |name| now.settings().list(name));
+        let (_, broker) = self.brokers().next()?;
+        let overrides = broker.applied_to(overrides, |name| now.settings().list(name));
         let wanted = now.with_dynamic(image.overrides(ResourceType::Broker, ""), &overrides);
         let checked = context.entrances.get()?.check(&now, &wanted.ok()?);
         checked.err().map(|error| error.to_string())
@@ -165,11 +149,8 @@ impl Change {
                         .with_error_code(code)
                         .with_error_message(problem.clone())
                 });
-                answer(
-                    request,
-                    &<$response>::default().with_responses(each.collect()),
-                    true,
-                )
+                let response = <$response>::default().with_responses(each.collect());
+                answer(request, &response, true)
             }};
         }
         match self.is_incremental {

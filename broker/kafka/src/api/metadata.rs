@@ -17,6 +17,7 @@ use uuid::Uuid;
 use weir_network::audit::{Act, Ending, Kind};
 use weir_network::connection::{Outcome, Request};
 
+use super::guard::Authorizer;
 use super::metadata_change::propose;
 use super::throttle::mutations::paid;
 use super::{Context, answer, cluster_view};
@@ -40,12 +41,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         false => Vec::new(),
     };
     let authorizer = context.authorizer(&request).quiet();
-    missing.retain(|name| {
-        authorizer
-            .topic(name)
-            .and_then(|()| authorizer.as_for(ApiKey::CreateTopics).topic(name))
-            .is_ok()
-    });
+    missing.retain(|name| may_create(authorizer, name).is_ok());
     if missing.is_empty() {
         let response = cluster_view::describe(context, &request, |view| metadata(view, &body, version));
         if being_made(context, &response).is_empty() {
@@ -56,12 +52,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let change = is_here.then(|| {
         let names = missing.iter().map(String::as_str);
         propose(context, &request, |decide| {
-            paid(
-                context,
-                &request,
-                decide.image,
-                auto_create_topics(decide, names, &mut Uuid::new_v4),
-            )
+            let decision = auto_create_topics(decide, names, &mut Uuid::new_v4);
+            paid(context, &request, decide.image, decision)
         })
     });
     let context = context.clone();
@@ -133,11 +125,8 @@ fn finish(
     created: &[CreatedTopic],
 ) -> Outcome {
     log_refusals(created);
-    for topic in created {
-        let refusal = topic.result.as_ref().err();
-        context
-            .limits
-            .named_in(refusal.and_then(|refusal| refusal.message.as_deref()));
+    for refusal in created.iter().filter_map(|topic| topic.result.as_ref().err()) {
+        context.limits.named_in(refusal.message.as_deref());
     }
     tell_refusals(&mut response, created);
     if context.access.is_on() {
@@ -158,9 +147,7 @@ fn restrict(context: &Context, request: &Request, body: &MetadataRequest, respon
     let is_by_id = body.topics.iter().flatten().any(|topic| !topic.topic_id.is_nil());
     let creates = body.allow_auto_topic_creation && context.config.load().topics.auto_create_topics_enable;
     let check = |name: &str| match creates && !is_by_id && image.topic(name).is_none() {
-        true => authorizer
-            .topic(name)
-            .and_then(|()| authorizer.as_for(ApiKey::CreateTopics).topic(name)),
+        true => may_create(authorizer, name),
         false => authorizer.topic(name),
     };
     response.topics.retain_mut(|topic| {
@@ -220,6 +207,11 @@ fn tell_refusals(response: &mut MetadataResponse, created: &[CreatedTopic]) {
             topic.error_code = *code;
         }
     }
+}
+
+fn may_create(authorizer: Authorizer<'_>, topic: &str) -> Result<(), ResponseError> {
+    authorizer.topic(topic)?;
+    authorizer.as_for(ApiKey::CreateTopics).topic(topic)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use consensus::BatchEnd;
 use kafka_protocol::error::ResponseError;
+use kafka_protocol::protocol::StrBytes;
 use node::metadata::record::Record;
 use node::{Committed, Node};
 use storage::journal::GroupId;
@@ -108,7 +109,7 @@ impl<R> Change<R> {
         };
         let waiting = in_force(node, end, &self.made);
         let result = tokio::time::timeout(within, waiting).await.unwrap_or_else(|_| {
-            let message = "Timed out waiting for the metadata change. It may still be applied.".to_owned();
+            let message = "Timed out waiting for the metadata change. It may still be applied.";
             Err(ApiError::new(ResponseError::RequestTimedOut, message))
         });
         (self.response, result)
@@ -134,10 +135,10 @@ async fn in_force(node: &Node, end: BatchEnd, made: &[GroupId]) -> Result<(), Ap
         };
         // A topic that was deleted meanwhile was created all the same.
         if let Some(topic) = node.image().topic_by_id(id.topic_id).filter(|_| !is_writable) {
-            return Err(storage_error(format!(
-                "Partition {}-{} cannot be opened.",
-                topic.name, id.partition
-            )));
+            return Err(ApiError::new(
+                ResponseError::KafkaStorageError,
+                format!("Partition {}-{} cannot be opened.", topic.name, id.partition),
+            ));
         }
     }
     Ok(())
@@ -168,36 +169,42 @@ async fn led(node: &Node, id: GroupId) {
 pub(super) async fn committed(node: &Node, end: BatchEnd) -> Result<(), ApiError> {
     match node.metadata_partition().committed(end).await {
         Ok(Committed::Yes) => Ok(()),
-        Ok(Committed::Overruled) => Err(ApiError {
-            error: ResponseError::NotController,
-            message: Some(
-                "The controller changed, and the metadata change was not applied. Retry the request.".to_owned(),
-            ),
-        }),
+        Ok(Committed::Overruled) => Err(ApiError::new(
+            ResponseError::NotController,
+            "The controller changed, and the metadata change was not applied. Retry the request.",
+        )),
         Ok(Committed::Unknown) => Err(ApiError::new(
             ResponseError::RequestTimedOut,
             "A controller election is in progress. The metadata change may still be applied.",
         )),
-        Ok(Committed::Never) | Err(_) => Err(storage_error(
-            "The metadata log is offline. Run `weir cluster health` for the cause and the remedy.".to_owned(),
+        Ok(Committed::Never) | Err(_) => Err(ApiError::new(
+            ResponseError::KafkaStorageError,
+            "The metadata log is offline. Run `weir cluster health` for the cause and the remedy.",
         )),
     }
-}
-
-fn storage_error(message: String) -> ApiError {
-    ApiError::new(ResponseError::KafkaStorageError, message)
 }
 
 /// What is answered for all that a request with a negative timeout asks for, before anything is decided: its time is over
 /// (Kafka's controller gives such a request up unread).
 pub(super) fn late(timeout_ms: i32) -> Option<ApiError> {
-    (timeout_ms < 0).then_some(ApiError {
-        error: ResponseError::RequestTimedOut,
-        message: None,
-    })
+    (timeout_ms < 0).then_some(ApiError::bare(ResponseError::RequestTimedOut))
 }
 
 /// A request's `timeout_ms`.
 pub(super) fn timeout_of(timeout_ms: i32) -> Duration {
     Duration::from_millis(timeout_ms.max(0) as u64)
+}
+
+/// If the change was not applied, gives its error to every item that has none. Returns whether any item has an error.
+pub(super) fn fail_remaining<T>(
+    items: &mut [T],
+    result: Result<(), ApiError>,
+    error_of: fn(&mut T) -> (&mut i16, &mut Option<StrBytes>),
+) -> bool {
+    if let Err(error) = result {
+        for (code, message) in items.iter_mut().map(error_of).filter(|(code, _)| **code == 0) {
+            (*code, *message) = (error.code(), error.text());
+        }
+    }
+    items.iter_mut().any(|item| *error_of(item).0 != 0)
 }

@@ -115,8 +115,8 @@ use weir_network::connection::{Outcome, Request, Service};
 use weir_network::peers::Cluster;
 use weir_network::quotas::Quotas;
 use weir_registry::{Registry, RegistryContext};
+use weir_wire::ApiSpec;
 use weir_wire::versions::{APIS, KEY_SLOTS};
-use weir_wire::{ApiSpec, Response};
 
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
@@ -319,10 +319,8 @@ impl Context {
             validation_pool: Arc::default(),
         }
     }
-}
 
-impl Context {
-    /// With the loggers of the process.
+    ///  With the loggers of the process.
     pub fn with_loggers(mut self, loggers: Loggers) -> Self {
         self.loggers = loggers;
         self
@@ -424,9 +422,7 @@ impl Service for Api {
 
 /// Answers a request, and marks the answer if it carries an error code at some level.
 fn answer(request: &Request, body: &impl Encodable, failed: bool) -> Outcome {
-    Response::encode(&request.header, body)
-        .map(|response| response.failed(failed))
-        .into()
+    group_response::encode(&request.header, body, failed)
 }
 
 fn handlers() -> impl Iterator<Item = (i16, Handler)> {

@@ -57,14 +57,10 @@ pub(super) fn fill_in(
 ) {
     match answer {
         Ok(Response::OffsetCommit(answer)) => {
-            let codes = answer
-                .topics
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .map(|partition| partition.error_code);
-            open_partitions(response)
-                .zip(codes)
-                .for_each(|(partition, code)| partition.error_code = code);
+            let answered = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            for (partition, answered) in open_partitions(response).zip(answered) {
+                partition.error_code = answered.error_code;
+            }
         }
         Ok(other) => unreachable!("an OffsetCommit is not answered by {other:?}"),
         Err(error) => open_partitions(response).for_each(|partition| partition.error_code = error.code()),
@@ -84,15 +80,11 @@ pub(super) fn split(
 ) -> OffsetCommitResponse {
     let mut response = OffsetCommitResponse::default();
     for mut topic in std::mem::take(&mut request.topics) {
-        let known = if is_by_id {
-            image.topic_by_id(topic.topic_id)
+        let (known, name) = if is_by_id {
+            let known = image.topic_by_id(topic.topic_id);
+            (known, known.map(|known| &*known.name))
         } else {
-            image.topic(&topic.name)
-        };
-        let name = if is_by_id {
-            known.map(|known| &*known.name)
-        } else {
-            Some(topic.name.as_str())
+            (image.topic(&topic.name), Some(topic.name.as_str()))
         };
         let barred = allowed.and_then(|authorizer| authorizer.topics(name)).err();
         let known = known.filter(|_| barred.is_none());

@@ -125,14 +125,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 async fn answered(asked: RequestedGroup, version: i16, context: &Context, until: Instant) -> OffsetFetchResponseGroup {
-    let RequestedGroup {
-        request,
-        unknown,
-        answer,
-        confirmed,
-    } = asked;
-    let mut answer = received(answer).await;
-    if let Some(confirmed) = confirmed
+    let (request, unknown) = (asked.request, asked.unknown);
+    let mut answer = received(asked.answer).await;
+    if let Some(confirmed) = asked.confirmed
         && !matches!(timeout_at(until, confirmed).await, Ok(Ok(())))
     {
         answer = answer.and(Err(ResponseError::NotCoordinator));
@@ -145,7 +140,8 @@ async fn answered(asked: RequestedGroup, version: i16, context: &Context, until:
     group.group_id = request.group_id;
     if group.error_code != 0 {
         if version < GROUP_ERROR_VERSION {
-            group.topics = failed_topics(request.topics.unwrap_or_default(), group.error_code);
+            let topics = request.topics.iter().flatten();
+            group.topics = topics.map(|topic| failed_topic(topic, group.error_code)).collect();
             group.topics.extend(unknown);
         }
         return group;
@@ -178,10 +174,6 @@ fn name_topics(group: &mut OffsetFetchRequestGroup, image: &Image) -> Vec<Offset
         });
     });
     unknown
-}
-
-fn failed_topics(topics: Vec<OffsetFetchRequestTopics>, error_code: i16) -> Vec<OffsetFetchResponseTopics> {
-    topics.iter().map(|topic| failed_topic(topic, error_code)).collect()
 }
 
 fn failed_topic(topic: &OffsetFetchRequestTopics, error_code: i16) -> OffsetFetchResponseTopics {

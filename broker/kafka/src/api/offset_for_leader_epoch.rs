@@ -10,7 +10,6 @@ use node::TopicKey;
 use weir_coordinator::error_codes as errors;
 use weir_network::connection::limits::LARGE_REQUEST;
 use weir_network::connection::{Outcome, Request};
-use weir_wire::Response;
 
 use super::Context;
 use super::epochs::check_current_epoch;
@@ -38,17 +37,13 @@ fn answer(context: &Context, request: &Request) -> Outcome {
         for asked in &topic.partitions {
             let found = allowed.and_then(|()| end_offset(context, &topic.topic, asked));
             failed |= found.is_err();
-            result.partitions.push(match found {
-                Ok((epoch, offset)) => EpochEndOffset::default()
-                    .with_partition(asked.partition)
-                    .with_leader_epoch(epoch)
-                    .with_end_offset(offset),
-                Err(error) => EpochEndOffset::default()
-                    .with_partition(asked.partition)
-                    .with_error_code(error.code())
-                    .with_leader_epoch(-1)
-                    .with_end_offset(-1),
-            });
+            let (epoch, offset) = found.unwrap_or((-1, -1));
+            let partition = EpochEndOffset::default()
+                .with_partition(asked.partition)
+                .with_error_code(found.err().map_or(0, |error| error.code()))
+                .with_leader_epoch(epoch)
+                .with_end_offset(offset);
+            result.partitions.push(partition);
         }
         match allowed {
             Ok(()) => response.topics.push(result),
@@ -56,9 +51,7 @@ fn answer(context: &Context, request: &Request) -> Outcome {
         }
     }
     response.topics.append(&mut refused);
-    Response::encode(&request.header, &response)
-        .map(|response| response.failed(failed))
-        .into()
+    super::answer(request, &response, failed)
 }
 
 fn end_offset(context: &Context, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), ResponseError> {

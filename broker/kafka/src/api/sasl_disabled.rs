@@ -27,20 +27,13 @@ pub(super) fn handshake(context: &Arc<Context>, request: Request) -> Outcome {
             protocol(context, &request)
         );
     }
-    match request.decode::<SaslHandshakeRequest>() {
-        Ok(_) => answer(
-            &request,
-            &SaslHandshakeResponse::default().with_error_code(ILLEGAL_SASL_STATE),
-            true,
-        ),
-        Err(error) => error.into(),
-    }
+    or_close!(request.decode::<SaslHandshakeRequest>());
+    let response = SaslHandshakeResponse::default().with_error_code(ILLEGAL_SASL_STATE);
+    answer(&request, &response, true)
 }
 
 pub(super) fn authenticate(context: &Arc<Context>, request: Request) -> Outcome {
-    if let Err(error) = request.decode::<SaslAuthenticateRequest>() {
-        return error.into();
-    }
+    or_close!(request.decode::<SaslAuthenticateRequest>());
     let message = format!(
         "SASL is not enabled on this listener. Connect with security.protocol={}.",
         protocol(context, &request)

@@ -11,7 +11,7 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_response::{check_group_id, respond_detached};
+use super::group_response::{coordinator_of, respond_detached};
 
 /// The version from which on type and name of the protocol are mandatory.
 const NAMED_PROTOCOL_VERSION: i16 = 5;
@@ -22,11 +22,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let answer = if request.header.api_version >= NAMED_PROTOCOL_VERSION && !is_named {
         Err(ResponseError::InconsistentGroupProtocol)
     } else {
-        context
-            .authorizer(&request)
-            .group(&body.group_id)
-            .and_then(|()| check_group_id(&body.group_id))
-            .and_then(|()| context.coordinators.find(&body.group_id))
+        coordinator_of(context, &request, &body.group_id)
             .and_then(|coordinator| coordinator.call(|shard, token, now| shard.sync_group(token, &body, now)))
     };
     respond_detached(&request.header, answer, |answer| {

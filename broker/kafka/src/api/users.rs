@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use security::sasl::{Hash, USUAL_ITERATIONS};
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
 use super::response_budget::check_names;
 use super::transactions::remote::{Question, ask_here};
 use super::{Context, answer};
@@ -46,12 +46,9 @@ pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
-        if let Err(error) = result {
-            for result in response.results.iter_mut().filter(|it| it.error_code == 0) {
-                (result.error_code, result.error_message) = (error.code(), error.text());
-            }
-        }
-        let failed = response.results.iter().any(|it| it.error_code != 0);
+        let failed = fail_remaining(&mut response.results, result, |it| {
+            (&mut it.error_code, &mut it.error_message)
+        });
         answer(&request, &response, failed)
     })
 }

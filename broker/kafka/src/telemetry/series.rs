@@ -107,29 +107,22 @@ impl AllSeries {
 
     /// Writes all that is there.
     pub(super) fn collect(&self, instances: usize, out: &mut TextWriter) {
-        let (name, help) = ("weir_client_instances", "Client instances tracked for client telemetry");
-        out.single(name, Kind::Gauge, help, instances);
-        let (name, help) = ("weir_client_metric_series", "Metric series pushed by clients");
-        out.single(name, Kind::Gauge, help, self.count);
-        out.single(
-            "weir_client_metrics_dropped_total",
-            Kind::Counter,
-            "Data points pushed by clients and dropped because a limit was reached",
-            self.dropped,
+        let help = "Client instances tracked for client telemetry";
+        out.gauge("weir_client_instances", help, instances);
+        out.gauge(
+            "weir_client_metric_series",
+            "Metric series pushed by clients",
+            self.count,
         );
-        let (name, help) = (
-            "weir_client_metric",
-            "Latest gauge value pushed by a client, by metric name",
-        );
-        out.family(name, Kind::Gauge, help);
+        let help = "Data points pushed by clients and dropped because a limit was reached";
+        out.counter("weir_client_metrics_dropped_total", help, self.dropped);
+        let help = "Latest gauge value pushed by a client, by metric name";
+        out.family("weir_client_metric", Kind::Gauge, help);
         for (id, client) in &self.clients {
             client.write(*id, &client.gauges, out);
         }
-        let (name, help) = (
-            "weir_client_metric_total",
-            "Counter value pushed by a client, by metric name",
-        );
-        out.family(name, Kind::Counter, help);
+        let help = "Counter value pushed by a client, by metric name";
+        out.family("weir_client_metric_total", Kind::Counter, help);
         for (id, client) in &self.clients {
             client.write(*id, &client.sums, out);
         }

@@ -53,19 +53,15 @@ pub(super) fn describe_acls(_: &Context, request: &Request) -> Refusal {
 pub(super) fn create_acls(context: &Context, request: &Request) -> Refusal {
     let count = request.decode::<CreateAclsRequest>()?.creations.len();
     check_names(&context.limits, count)?;
-    with(
-        request,
-        CreateAclsResponse::default().with_results(vec![refused!(AclCreationResult); count]),
-    )
+    let response = CreateAclsResponse::default().with_results(vec![refused!(AclCreationResult); count]);
+    with(request, response)
 }
 
 pub(super) fn delete_acls(context: &Context, request: &Request) -> Refusal {
     let count = request.decode::<DeleteAclsRequest>()?.filters.len();
     check_names(&context.limits, count)?;
-    with(
-        request,
-        DeleteAclsResponse::default().with_filter_results(vec![refused!(DeleteAclsFilterResult); count]),
-    )
+    let response = DeleteAclsResponse::default().with_filter_results(vec![refused!(DeleteAclsFilterResult); count]);
+    with(request, response)
 }
 
 pub(super) fn alter_replica_log_dirs(context: &Context, request: &Request) -> Refusal {
@@ -82,10 +78,8 @@ pub(super) fn alter_replica_log_dirs(context: &Context, request: &Request) -> Re
             .with_topic_name(topic.name.clone())
             .with_partitions(topic.partitions.iter().map(partition).collect())
     });
-    with(
-        request,
-        AlterReplicaLogDirsResponse::default().with_results(results.collect()),
-    )
+    let response = AlterReplicaLogDirsResponse::default().with_results(results.collect());
+    with(request, response)
 }
 
 /// Before version 3 the answer has no place for an error: it has no directory.
@@ -98,14 +92,10 @@ pub(super) fn describe_log_dirs(_: &Context, request: &Request) -> Refusal {
 
 /// In version 0 only the partitions have a place for it.
 pub(super) fn elect_leaders(context: &Context, request: &Request) -> Refusal {
-    let topics = request
-        .decode::<ElectLeadersRequest>()?
-        .topic_partitions
-        .unwrap_or_default();
-    check_names(
-        &context.limits,
-        topics.iter().map(|topic| 1 + topic.partitions.len()).sum(),
-    )?;
+    let body: ElectLeadersRequest = request.decode()?;
+    let topics = body.topic_partitions.unwrap_or_default();
+    let count = topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
+    check_names(&context.limits, count)?;
     let results = topics.into_iter().map(|topic| {
         let partitions = topic
             .partitions
@@ -116,20 +106,16 @@ pub(super) fn elect_leaders(context: &Context, request: &Request) -> Refusal {
             .with_topic(topic.topic)
     });
     let code = if request.header.api_version >= 1 { CODE } else { 0 };
-    with(
-        request,
-        ElectLeadersResponse::default()
-            .with_error_code(code)
-            .with_replica_election_results(results.collect()),
-    )
+    let response = ElectLeadersResponse::default()
+        .with_error_code(code)
+        .with_replica_election_results(results.collect());
+    with(request, response)
 }
 
 pub(super) fn reassign(context: &Context, request: &Request) -> Refusal {
     let topics = request.decode::<AlterPartitionReassignmentsRequest>()?.topics;
-    check_names(
-        &context.limits,
-        topics.iter().map(|topic| 1 + topic.partitions.len()).sum(),
-    )?;
+    let count = topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
+    check_names(&context.limits, count)?;
     let results = topics.into_iter().map(|topic| {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         let partitions = indexes.map(|index| refused!(ReassignablePartitionResponse).with_partition_index(index));
@@ -137,48 +123,36 @@ pub(super) fn reassign(context: &Context, request: &Request) -> Refusal {
             .with_partitions(partitions.collect())
             .with_name(topic.name)
     });
-    with(
-        request,
-        refused!(AlterPartitionReassignmentsResponse).with_responses(results.collect()),
-    )
+    let response = refused!(AlterPartitionReassignmentsResponse).with_responses(results.collect());
+    with(request, response)
 }
 
 pub(super) fn list_reassignments(context: &Context, request: &Request) -> Refusal {
-    let topics = request
-        .decode::<ListPartitionReassignmentsRequest>()?
-        .topics
-        .unwrap_or_default();
-    check_names(
-        &context.limits,
-        topics.iter().map(|topic| 1 + topic.partition_indexes.len()).sum(),
-    )?;
+    let body: ListPartitionReassignmentsRequest = request.decode()?;
+    let topics = body.topics.unwrap_or_default();
+    let count = topics.iter().map(|topic| 1 + topic.partition_indexes.len()).sum();
+    check_names(&context.limits, count)?;
     let results = topics.into_iter().map(|topic| {
         let partition = |index: &i32| OngoingPartitionReassignment::default().with_partition_index(*index);
         OngoingTopicReassignment::default()
             .with_partitions(topic.partition_indexes.iter().map(partition).collect())
             .with_name(topic.name)
     });
-    with(
-        request,
-        refused!(ListPartitionReassignmentsResponse).with_topics(results.collect()),
-    )
+    let response = refused!(ListPartitionReassignmentsResponse).with_topics(results.collect());
+    with(request, response)
 }
 
 pub(super) fn describe_quotas(_: &Context, request: &Request) -> Refusal {
-    with(
-        request,
-        refused!(DescribeClientQuotasResponse)
-            .with_error_message(None)
-            .with_entries(None),
-    )
+    let response = refused!(DescribeClientQuotasResponse)
+        .with_error_message(None)
+        .with_entries(None);
+    with(request, response)
 }
 
 pub(super) fn alter_quotas(context: &Context, request: &Request) -> Refusal {
     let entries = request.decode::<AlterClientQuotasRequest>()?.entries;
-    check_names(
-        &context.limits,
-        entries.iter().map(|entry| 1 + entry.entity.len()).sum(),
-    )?;
+    let count = entries.iter().map(|entry| 1 + entry.entity.len()).sum();
+    check_names(&context.limits, count)?;
     let results = entries.into_iter().map(|entry| {
         let parts = entry.entity.into_iter();
         let parts = parts.map(|it| {
@@ -188,25 +162,19 @@ pub(super) fn alter_quotas(context: &Context, request: &Request) -> Refusal {
         });
         refused!(EntryData).with_entity(parts.collect())
     });
-    with(
-        request,
-        AlterClientQuotasResponse::default().with_entries(results.collect()),
-    )
+    let response = AlterClientQuotasResponse::default().with_entries(results.collect());
+    with(request, response)
 }
 
 pub(super) fn describe_users(context: &Context, request: &Request) -> Refusal {
-    let count = request
-        .decode::<DescribeUserScramCredentialsRequest>()?
-        .users
-        .map_or(0, |users| users.len());
+    let body: DescribeUserScramCredentialsRequest = request.decode()?;
+    let count = body.users.map_or(0, |users| users.len());
     check_names(&context.limits, count)?;
     let results = vec![refused!(DescribeUserScramCredentialsResult).with_error_message(None); count];
-    with(
-        request,
-        refused!(DescribeUserScramCredentialsResponse)
-            .with_error_message(None)
-            .with_results(results),
-    )
+    let response = refused!(DescribeUserScramCredentialsResponse)
+        .with_error_message(None)
+        .with_results(results);
+    with(request, response)
 }
 
 pub(super) fn alter_users(context: &Context, request: &Request) -> Refusal {
@@ -217,10 +185,8 @@ pub(super) fn alter_users(context: &Context, request: &Request) -> Refusal {
     let results = users
         .into_iter()
         .map(|user| refused!(AlterUserScramCredentialsResult).with_user(user));
-    with(
-        request,
-        AlterUserScramCredentialsResponse::default().with_results(results.collect()),
-    )
+    let response = AlterUserScramCredentialsResponse::default().with_results(results.collect());
+    with(request, response)
 }
 
 pub(super) fn describe_quorum(_: &Context, request: &Request) -> Refusal {

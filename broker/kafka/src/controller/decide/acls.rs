@@ -46,24 +46,17 @@ pub fn describe_acls(image: &Image, request: &DescribeAclsRequest) -> DescribeAc
     let Some(filter) = filter_of(&same) else {
         return DescribeAclsResponse::default();
     };
-    let chosen: BTreeSet<Rule> = image
-        .acls()
-        .iter()
-        .filter_map(rule_of)
-        .filter(|rule| filter.chooses(rule))
-        .collect();
+    let rules = image.acls().iter().filter_map(rule_of);
+    let chosen: BTreeSet<Rule> = rules.filter(|rule| filter.chooses(rule)).collect();
     let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
     for rule in chosen {
-        resources
-            .entry((rule.resource, rule.name, rule.pattern))
-            .or_default()
-            .push(
-                AclDescription::default()
-                    .with_principal(rule.principal.into())
-                    .with_host(rule.host.into())
-                    .with_operation(rule.operation.code())
-                    .with_permission_type(rule.permission.code()),
-            );
+        let acl = AclDescription::default()
+            .with_principal(rule.principal.into())
+            .with_host(rule.host.into())
+            .with_operation(rule.operation.code())
+            .with_permission_type(rule.permission.code());
+        let resource = (rule.resource, rule.name, rule.pattern);
+        resources.entry(resource).or_default().push(acl);
     }
     let resources = resources.into_iter().map(|((resource, name, pattern), acls)| {
         DescribeAclsResource::default()
@@ -95,14 +88,10 @@ pub fn create_acls(
     }
     // Only those that may be the same as a new one are copied.
     let names: HashSet<&str> = request.creations.iter().map(|it| it.resource_name.as_str()).collect();
-    let alike = image
-        .acls()
-        .iter()
-        .filter(|it| names.contains(it.resource_name.as_str()));
+    let acls = || image.acls().iter();
+    let alike = acls().filter(|it| names.contains(it.resource_name.as_str()));
     let mut known: HashSet<Rule> = alike.filter_map(rule_of).collect();
-    let mut counted: usize = image
-        .acls()
-        .iter()
+    let mut counted: usize = acls()
         .map(|it| count([&it.resource_name, &it.principal, &it.host]))
         .sum();
     let (mut records, is_upgraded) = (Vec::new(), knows_security(image));

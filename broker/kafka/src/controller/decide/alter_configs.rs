@@ -43,10 +43,7 @@ impl Operation {
             2 => Ok(Self::Append),
             3 => Ok(Self::Subtract),
             // Kafka's controller stumbles over it, and has no words for that.
-            _ => Err(ApiError {
-                error: ResponseError::UnknownServerError,
-                message: None,
-            }),
+            _ => Err(ApiError::bare(ResponseError::UnknownServerError)),
         }
     }
 }
@@ -63,11 +60,8 @@ pub fn incremental_alter_configs(
         |it| (it.resource_type, it.resource_name.as_str()),
         alter_resource,
     );
-    let responses = request
-        .resources
-        .iter()
-        .zip(errors)
-        .map(|(resource, error)| answer(resource, error));
+    let resources = request.resources.iter().zip(errors);
+    let responses = resources.map(|(resource, error)| resource_response(resource, error));
     Decision {
         records,
         response: IncrementalAlterConfigsResponse::default().with_responses(responses.collect()),
@@ -309,7 +303,10 @@ fn elements_of(text: &str) -> impl Iterator<Item = &str> {
     kept.split(',').filter(move |_| !is_nothing)
 }
 
-fn answer(resource: &AlterConfigsResource, error: Option<ApiError>) -> AlterConfigsResourceResponse {
+pub(crate) fn resource_response(
+    resource: &AlterConfigsResource,
+    error: Option<ApiError>,
+) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse::default()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())

@@ -27,28 +27,26 @@ pub fn alter_partition_reassignments(
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let begun = records.len();
-        let mut partitions: Vec<_> = topic
-            .partitions
-            .iter()
-            .map(|target| {
-                let result = match is_late {
-                    true => Err(bare(ResponseError::RequestTimedOut)),
-                    false if records.len() >= MAX_RECORDS_PER_OPERATION => Err(bare(ResponseError::PolicyViolation)),
-                    false => moved(image, &topic.name, target, request.allow_replication_factor_change),
-                };
-                let result = result.map(|record| records.extend(record));
-                let error = result.err();
-                ReassignablePartitionResponse::default()
-                    .with_partition_index(target.partition_index)
-                    .with_error_code(error.as_ref().map_or(0, ApiError::code))
-                    .with_error_message(error.as_ref().and_then(ApiError::text))
-            })
-            .collect();
+        let partitions = topic.partitions.iter().map(|target| {
+            let result = match is_late {
+                true => Err(ApiError::bare(ResponseError::RequestTimedOut)),
+                false if records.len() >= MAX_RECORDS_PER_OPERATION => {
+                    Err(ApiError::bare(ResponseError::PolicyViolation))
+                }
+                false => moved(image, &topic.name, target, request.allow_replication_factor_change),
+            };
+            let result = result.map(|record| records.extend(record));
+            let error = result.err();
+            ReassignablePartitionResponse::default()
+                .with_partition_index(target.partition_index)
+                .with_error_code(error.as_ref().map_or(0, ApiError::code))
+                .with_error_message(error.as_ref().and_then(ApiError::text))
+        });
+        let mut partitions: Vec<_> = partitions.collect();
         if let Err(error) = check_table(image, &topic.name, &records[begun..]) {
             records.truncate(begun);
-            for partition in partitions.iter_mut().filter(|it| it.error_code == 0) {
-                partition.error_code = error.code();
-                partition.error_message = error.text();
+            for it in partitions.iter_mut().filter(|it| it.error_code == 0) {
+                (it.error_code, it.error_message) = (error.code(), error.text());
             }
         }
         let answered = ReassignableTopicResponse::default()
@@ -58,13 +56,14 @@ pub fn alter_partition_reassignments(
     }
     // Kafka answers a request for nothing with an empty message in place of none.
     let message = request.topics.is_empty().then(StrBytes::default);
+    let late_code = if is_late {
+        ResponseError::RequestTimedOut.code()
+    } else {
+        0
+    };
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(request.allow_replication_factor_change)
-        .with_error_code(if is_late {
-            ResponseError::RequestTimedOut.code()
-        } else {
-            0
-        })
+        .with_error_code(late_code)
         .with_error_message(message.filter(|_| !is_late))
         .with_responses(topics);
     Decision { records, response }
@@ -112,7 +111,7 @@ fn moved(
     };
     let Some(replicas) = &target.replicas else {
         if !partition.is_changing() {
-            return Err(bare(ResponseError::NoReassignmentInProgress));
+            return Err(ApiError::bare(ResponseError::NoReassignmentInProgress));
         }
         // Back to those from before: also to one that only has another disk, and is filled again.
         let was_there = |node: &&i32| !partition.adding_replicas.contains(node) || partition.isr.contains(node);
@@ -137,8 +136,4 @@ fn moved(
         return Err(ApiError::new(ResponseError::InvalidReplicationFactor, message));
     }
     Ok(reassign(partition, group, &wanted.replicas))
-}
-
-fn bare(error: ResponseError) -> ApiError {
-    ApiError { error, message: None }
 }

@@ -34,7 +34,7 @@ pub fn create_partitions(
         } else {
             add_partitions(context, topic, &mut records)
         };
-        results.push(answer(&topic.name, result.err()));
+        results.push(partitions_result(&topic.name, result.err()));
     }
     if request.validate_only {
         records.clear();
@@ -121,7 +121,7 @@ fn add_partitions(
     Ok(())
 }
 
-fn answer(name: &TopicName, error: Option<ApiError>) -> CreatePartitionsTopicResult {
+pub(crate) fn partitions_result(name: &TopicName, error: Option<ApiError>) -> CreatePartitionsTopicResult {
     CreatePartitionsTopicResult::default()
         .with_name(name.clone())
         .with_error_code(error.as_ref().map_or(0, ApiError::code))

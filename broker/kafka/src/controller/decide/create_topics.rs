@@ -51,12 +51,12 @@ pub fn create_topics(
                 records.extend(made.records);
                 result
             }
-            Err(error) => failed(&topic.name, &error),
+            Err(error) => failed_topic(&topic.name, &error),
         });
     }
     if records.len() > MAX_RECORDS_PER_OPERATION {
         let error = ApiError::too_many_records();
-        results = answered.iter().map(|name| failed(name, &error)).collect();
+        results = answered.iter().map(|name| failed_topic(name, &error)).collect();
         records.clear();
     }
     if request.validate_only {
@@ -127,7 +127,7 @@ fn overrides_of(configs: &[CreatableTopicConfig]) -> Result<Overrides, ApiError>
     Ok(overrides)
 }
 
-fn failed(name: &TopicName, error: &ApiError) -> CreatableTopicResult {
+pub(crate) fn failed_topic(name: &TopicName, error: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name.clone())
         .with_error_code(error.code())

@@ -101,21 +101,9 @@ fn topics_of(request: &DeleteTopicsRequest) -> Vec<Named> {
 
 /// Topics that the request names both by their name and by their id. Neither is obeyed.
 fn named_by_name_and_id(context: &Context<'_>, named: &[Named]) -> BTreeSet<Uuid> {
-    let ids: BTreeSet<Uuid> = named
-        .iter()
-        .filter_map(|topic| if let Named::Id(id) = topic { Some(*id) } else { None })
-        .collect();
-    let names = named.iter().filter_map(|topic| {
-        if let Named::Name(name) = topic {
-            Some(name)
-        } else {
-            None
-        }
-    });
-    names
-        .filter_map(|name| Some(context.image.topic(name)?.id))
-        .filter(|id| ids.contains(id))
-        .collect()
+    let all: BTreeSet<&Named> = named.iter().collect();
+    let ids_of_names = named.iter().filter_map(|topic| id_of(context, topic));
+    ids_of_names.filter(|id| all.contains(&Named::Id(*id))).collect()
 }
 
 /// The id of a topic that is named by its name.
@@ -129,19 +117,14 @@ fn id_of(context: &Context<'_>, topic: &Named) -> Option<Uuid> {
 /// The topic that is to go.
 fn existing<'a>(context: &Context<'a>, topic: &Named, named_twice: &BTreeSet<Uuid>) -> Result<&'a Topic, ApiError> {
     let existing = match topic {
-        Named::Name(name) => {
-            let existing = context.image.topic(name);
-            existing.ok_or_else(|| Refusal::no_topic(name))?
-        }
+        Named::Name(name) => context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?,
         Named::Id(id) => context.image.topic_by_id(*id).ok_or_else(|| {
             ApiError::new(
                 ResponseError::UnknownTopicId,
                 format!("No topic has the id {id}: this server does not host this topic ID."),
             )
         })?,
-        Named::Neither => {
-            return Err(ApiError::invalid_request("Neither topic name nor id was specified."));
-        }
+        Named::Neither => return Err(ApiError::invalid_request("Neither topic name nor id was specified.")),
         Named::Both(..) => {
             return Err(ApiError::invalid_request(
                 "You may not specify both topic name and topic id.",
@@ -178,4 +161,10 @@ fn failed(topic: &Named, error: &ApiError) -> DeletableTopicResult {
         .with_topic_id(id)
         .with_error_code(error.code())
         .with_error_message(error.text())
+}
+
+/// The same error for every topic of the request.
+pub(crate) fn fail_deletions(request: &DeleteTopicsRequest, error: &ApiError) -> DeleteTopicsResponse {
+    let responses = topics_of(request).into_iter().map(|topic| failed(&topic, error));
+    DeleteTopicsResponse::default().with_responses(responses.collect())
 }

@@ -32,13 +32,17 @@ use node::metadata::decide::{self, Refusal, RefusalKind, Settings, too_many_reco
 use node::metadata::image::Image;
 
 pub use alter_client_quotas::alter_client_quotas;
+pub(crate) use alter_configs::resource_response;
 pub use alter_configs::{alter_configs, incremental_alter_configs};
 pub use alter_partition_reassignments::alter_partition_reassignments;
 pub use auto_create::{CreatedTopic, auto_create_topics};
 pub use create_partitions::create_partitions;
+pub(crate) use create_partitions::partitions_result;
 pub use create_topics::create_topics;
+pub(crate) use create_topics::failed_topic;
 pub use delegation_tokens::{NewToken, TokenChange, change_token, create_token, remove_expired_tokens};
 pub use delete_topics::delete_topics;
+pub(crate) use delete_topics::fail_deletions;
 pub use node::metadata::Decision;
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids};
 pub use update_features::{refuse_features, update_features};
@@ -96,7 +100,11 @@ impl ApiError {
         self.message.clone().map(StrBytes::from_string)
     }
 
-    fn invalid_request(message: impl Into<String>) -> Self {
+    pub(crate) fn bare(error: ResponseError) -> Self {
+        Self { error, message: None }
+    }
+
+    pub(crate) fn invalid_request(message: impl Into<String>) -> Self {
         Self::new(ResponseError::InvalidRequest, message)
     }
 
@@ -128,7 +136,7 @@ impl From<Refusal> for ApiError {
 }
 
 /// How often each key occurs in a request.
-fn occurrences<K: Ord>(keys: impl IntoIterator<Item = K>) -> BTreeMap<K, usize> {
+pub(crate) fn occurrences<K: Ord>(keys: impl IntoIterator<Item = K>) -> BTreeMap<K, usize> {
     let mut counts = BTreeMap::new();
     for key in keys {
         *counts.entry(key).or_default() += 1;

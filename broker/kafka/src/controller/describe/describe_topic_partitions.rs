@@ -38,19 +38,15 @@ pub fn describe_some_topic_partitions(
         .cursor
         .as_ref()
         .map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
-    let mut names: BTreeSet<&str> = if all {
-        view.image
-            .topics()
-            .map(|topic| &*topic.name)
-            .filter(|name| *name >= from)
-            .collect()
-    } else {
-        request
+    let is_due = |name: &&str| *name >= from;
+    let mut names: BTreeSet<&str> = match all {
+        true => view.image.topics().map(|topic| &*topic.name).filter(is_due).collect(),
+        false => request
             .topics
             .iter()
-            .map(|topic| topic.name.as_str())
-            .filter(|name| *name >= from)
-            .collect()
+            .map(|it| it.name.as_str())
+            .filter(is_due)
+            .collect(),
     };
     let cursor_is_among_them = all || request.cursor.is_none() || names.contains(from);
     let Some(from_partition) = usize::try_from(from_partition).ok().filter(|_| cursor_is_among_them) else {

@@ -8,7 +8,7 @@ use node::metadata::image::ResourceType;
 use security::acl::CLUSTER;
 use weir_network::connection::Request;
 
-use super::{AuditEvent, AuditEvents, EventResult, event, listed, only, result, setting, whole};
+use super::{AuditEvent, AuditEvents, EventResult, decode_unless, event, listed, only, result, setting, whole};
 use crate::api::Context;
 use crate::controller::decide::acls::{created_rule, filter_of, removed_rule};
 use crate::controller::describe::BROKER_LOGGER;
@@ -36,20 +36,15 @@ fn each_on(resource: String, details: impl Iterator<Item = String>) -> impl Iter
 }
 
 pub(in crate::api::guard) fn alter_configs(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = request
-        .decode::<AlterConfigsRequest>()
-        .ok()
-        .filter(|body| !body.validate_only)?;
+    let body = decode_unless(request, |it: &AlterConfigsRequest| it.validate_only)?;
     let events = body.resources.iter().flat_map(|resource| {
         let kind = resource.resource_type;
         let settings = resource
             .configs
             .iter()
             .map(move |it| format!("set {}", setting(kind, &it.name, it.value.as_deref())));
-        each_on(
-            configured(kind, &resource.resource_name),
-            ["remove all".to_owned()].into_iter().chain(settings),
-        )
+        let changes = ["remove all".to_owned()].into_iter().chain(settings);
+        each_on(configured(kind, &resource.resource_name), changes)
     });
     Some(AuditEvents::new(events, |answer: AlterConfigsResponse| {
         let each = answer.responses.iter();
@@ -59,10 +54,7 @@ pub(in crate::api::guard) fn alter_configs(_: &Context, request: &Request) -> Op
 }
 
 pub(in crate::api::guard) fn incremental_alter_configs(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = request
-        .decode::<IncrementalAlterConfigsRequest>()
-        .ok()
-        .filter(|body| !body.validate_only)?;
+    let body = decode_unless(request, |it: &IncrementalAlterConfigsRequest| it.validate_only)?;
     let events = body.resources.iter().flat_map(|resource| {
         let kind = resource.resource_type;
         let changes = resource.configs.iter().map(move |it| {
@@ -82,23 +74,18 @@ pub(in crate::api::guard) fn incremental_alter_configs(_: &Context, request: &Re
 
 pub(in crate::api::guard) fn create_acls(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: CreateAclsRequest = request.decode().ok()?;
-    let events = body
-        .creations
-        .iter()
-        .enumerate()
-        .map(|(place, creation)| match created_rule(creation) {
-            Some(rule) => event(
-                &place.to_string(),
-                format!("{}:{}", rule.resource, rule.name),
-                Some(rule.to_string()),
-            ),
-            None => event(&place.to_string(), cluster(), None),
-        });
+    let creations = body.creations.iter().enumerate();
+    let events = creations.map(|(place, creation)| match created_rule(creation) {
+        Some(rule) => event(
+            &place.to_string(),
+            format!("{}:{}", rule.resource, rule.name),
+            Some(rule.to_string()),
+        ),
+        None => event(&place.to_string(), cluster(), None),
+    });
     Some(AuditEvents::new(events, |answer: CreateAclsResponse| {
-        answer
-            .results
-            .iter()
-            .enumerate()
+        let results = answer.results.iter().enumerate();
+        results
             .map(|(place, it)| result(&place.to_string(), it.error_code))
             .collect()
     }))
@@ -110,15 +97,9 @@ pub(in crate::api::guard) fn delete_acls(_: &Context, request: &Request) -> Opti
     let events = body.filters.iter().enumerate().map(|(place, filter)| {
         let filter = filter_of(filter).unwrap_or_default();
         let resource = filter.resource.map_or("*", |it| it.name());
-        let (name, whose) = (
-            filter.name.as_deref().unwrap_or("*"),
-            filter.principal.as_deref().unwrap_or("anybody"),
-        );
-        event(
-            &place.to_string(),
-            format!("{resource}:{name}"),
-            Some(format!("matching ACLs for {whose}")),
-        )
+        let name = filter.name.as_deref().unwrap_or("*");
+        let detail = format!("matching ACLs for {}", filter.principal.as_deref().unwrap_or("anybody"));
+        event(&place.to_string(), format!("{resource}:{name}"), Some(detail))
     });
     Some(AuditEvents::new(events, |answer: DeleteAclsResponse| {
         let each = answer.filter_results.iter().enumerate().flat_map(|(place, filter)| {
@@ -139,22 +120,16 @@ pub(in crate::api::guard) fn alter_users(_: &Context, request: &Request) -> Opti
     let body: AlterUserScramCredentialsRequest = request.decode().ok()?;
     let change = |name: &str, how: &str, mechanism: i8| {
         let bits = if mechanism == 1 { 256 } else { 512 };
-        event(
-            name,
-            format!("User:{name}"),
-            Some(format!("{how} the credential for SCRAM-SHA-{bits}")),
-        )
+        let detail = format!("{how} the credential for SCRAM-SHA-{bits}");
+        event(name, format!("User:{name}"), Some(detail))
     };
     let deleted = body.deletions.iter().map(|it| change(&it.name, "remove", it.mechanism));
     let set = body.upsertions.iter().map(|it| change(&it.name, "set", it.mechanism));
     Some(AuditEvents::new(
         deleted.chain(set),
         |answer: AlterUserScramCredentialsResponse| {
-            answer
-                .results
-                .iter()
-                .map(|it| result(&it.user, it.error_code))
-                .collect()
+            let results = answer.results.iter();
+            results.map(|it| result(&it.user, it.error_code)).collect()
         },
     ))
 }
@@ -185,10 +160,8 @@ pub(in crate::api::guard) fn renew_token(_: &Context, request: &Request) -> Opti
 }
 
 pub(in crate::api::guard) fn expire_token(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let period_ms = request
-        .decode::<ExpireDelegationTokenRequest>()
-        .ok()?
-        .expiry_time_period_ms;
+    let body: ExpireDelegationTokenRequest = request.decode().ok()?;
+    let period_ms = body.expiry_time_period_ms;
     let ending = only("DelegationToken:", Some(format!("in {} ms", period_ms.max(0))));
     Some(AuditEvents::new([ending], |answer: ExpireDelegationTokenResponse| {
         vec![whole(answer.error_code)]
@@ -204,36 +177,26 @@ fn entity<'a>(parts: impl Iterator<Item = (&'a StrBytes, &'a Option<StrBytes>)>)
 }
 
 pub(in crate::api::guard) fn alter_quotas(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = request
-        .decode::<AlterClientQuotasRequest>()
-        .ok()
-        .filter(|body| !body.validate_only)?;
+    let body = decode_unless(request, |it: &AlterClientQuotasRequest| it.validate_only)?;
     let events = body.entries.iter().flat_map(|entry| {
         let changes = entry.ops.iter().map(|it| match it.remove {
             true => format!("remove {}", it.key.as_str()),
             false => format!("set {}={}", it.key.as_str(), it.value),
         });
-        each_on(
-            entity(entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name))),
-            changes,
-        )
+        let parts = entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name));
+        each_on(entity(parts), changes)
     });
     Some(AuditEvents::new(events, |answer: AlterClientQuotasResponse| {
         let each = answer.entries.iter().map(|entry| {
-            result(
-                &entity(entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name))),
-                entry.error_code,
-            )
+            let parts = entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name));
+            result(&entity(parts), entry.error_code)
         });
         each.collect()
     }))
 }
 
 pub(in crate::api::guard) fn update_features(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = request
-        .decode::<UpdateFeaturesRequest>()
-        .ok()
-        .filter(|body| !body.validate_only)?;
+    let body = decode_unless(request, |it: &UpdateFeaturesRequest| it.validate_only)?;
     let levels = body
         .feature_updates
         .iter()

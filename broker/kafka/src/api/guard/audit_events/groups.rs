@@ -18,11 +18,8 @@ pub(in crate::api::guard) fn delete_groups(_: &Context, request: &Request) -> Op
     let body: DeleteGroupsRequest = request.decode().ok()?;
     let events = body.groups_names.iter().map(|id| event(id, group(id), None));
     Some(AuditEvents::new(events, |answer: DeleteGroupsResponse| {
-        answer
-            .results
-            .iter()
-            .map(|it| result(&it.group_id, it.error_code))
-            .collect()
+        let results = answer.results.iter();
+        results.map(|it| result(&it.group_id, it.error_code)).collect()
     }))
 }
 
@@ -51,24 +48,16 @@ pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request)
     let body = codec_gaps::offset_commit::decode(&request.body, request.header.api_version).ok();
     let body = body.filter(|body| body.generation_id_or_member_epoch < 0)?;
     let (group, image) = (group(&body.group_id), context.node.image());
-    let events = body
-        .topics
-        .iter()
-        .filter(|topic| !topic.partitions.is_empty())
-        .map(|topic| {
-            let name = image
-                .topic_by_id(topic.topic_id)
-                .map_or(topic.name.as_str(), |it| &it.name);
-            let offsets = topic
-                .partitions
-                .iter()
-                .map(|it| format!("{}={}", it.partition_index, it.committed_offset));
-            event(
-                &format!("{}{}", topic.topic_id, topic.name.as_str()),
-                group.clone(),
-                listed(name, offsets),
-            )
-        });
+    let topics = body.topics.iter().filter(|topic| !topic.partitions.is_empty());
+    let events = topics.map(|topic| {
+        let name = image
+            .topic_by_id(topic.topic_id)
+            .map_or(topic.name.as_str(), |it| &it.name);
+        let partitions = topic.partitions.iter();
+        let offsets = partitions.map(|it| format!("{}={}", it.partition_index, it.committed_offset));
+        let key = format!("{}{}", topic.topic_id, topic.name.as_str());
+        event(&key, group.clone(), listed(name, offsets))
+    });
     let mut events = AuditEvents::new(events, |answer: OffsetCommitResponse| {
         let each = answer.topics.iter().flat_map(|topic| {
             let key = format!("{}{}", topic.topic_id, topic.name.as_str());
@@ -83,14 +72,11 @@ pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request)
 pub(in crate::api::guard) fn offset_delete(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: OffsetDeleteRequest = request.decode().ok()?;
     let group = group(&body.group_id);
-    let events = body
-        .topics
-        .iter()
-        .filter(|topic| !topic.partitions.is_empty())
-        .map(|topic| {
-            let partitions = topic.partitions.iter().map(|it| it.partition_index);
-            event(&topic.name, group.clone(), listed(topic.name.as_str(), partitions))
-        });
+    let topics = body.topics.iter().filter(|topic| !topic.partitions.is_empty());
+    let events = topics.map(|topic| {
+        let partitions = topic.partitions.iter().map(|it| it.partition_index);
+        event(&topic.name, group.clone(), listed(topic.name.as_str(), partitions))
+    });
     Some(AuditEvents::new(events, |answer: OffsetDeleteResponse| {
         let topics = answer.topics.iter();
         let each = topics.flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
@@ -101,21 +87,13 @@ pub(in crate::api::guard) fn offset_delete(_: &Context, request: &Request) -> Op
 pub(in crate::api::guard) fn alter_share_offsets(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: AlterShareGroupOffsetsRequest = request.decode().ok()?;
     let group = group(&body.group_id);
-    let events = body
-        .topics
-        .iter()
-        .filter(|topic| !topic.partitions.is_empty())
-        .map(|topic| {
-            let offsets = topic
-                .partitions
-                .iter()
-                .map(|it| format!("{}={}", it.partition_index, it.start_offset));
-            event(
-                &topic.topic_name,
-                group.clone(),
-                listed(topic.topic_name.as_str(), offsets),
-            )
-        });
+    let topics = body.topics.iter().filter(|topic| !topic.partitions.is_empty());
+    let events = topics.map(|topic| {
+        let partitions = topic.partitions.iter();
+        let offsets = partitions.map(|it| format!("{}={}", it.partition_index, it.start_offset));
+        let name = topic.topic_name.as_str();
+        event(name, group.clone(), listed(name, offsets))
+    });
     Some(AuditEvents::new(events, |answer: AlterShareGroupOffsetsResponse| {
         let topics = answer.responses.iter();
         let each =

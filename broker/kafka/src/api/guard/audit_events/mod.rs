@@ -100,3 +100,8 @@ fn is_secret(name: &str) -> bool {
         .iter()
         .any(|word| name.contains(word))
 }
+
+/// The request's body, unless it is malformed or changes nothing.
+fn decode_unless<R: kafka_protocol::protocol::Request>(request: &Request, is_dry_run: fn(&R) -> bool) -> Option<R> {
+    request.decode().ok().filter(|body| !is_dry_run(body))
+}

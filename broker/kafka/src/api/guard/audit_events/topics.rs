@@ -6,14 +6,11 @@ use node::metadata::image::ResourceType;
 use weir_coordinator::transaction::by_topic;
 use weir_network::connection::Request;
 
-use super::{AuditEvents, event, listed, of_parts, on_topic, only, result, setting, whole};
+use super::{AuditEvents, decode_unless, event, listed, of_parts, on_topic, only, result, setting, whole};
 use crate::api::Context;
 
 pub(in crate::api::guard) fn create_topics(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = request
-        .decode::<CreateTopicsRequest>()
-        .ok()
-        .filter(|body| !body.validate_only)?;
+    let body = decode_unless(request, |it: &CreateTopicsRequest| it.validate_only)?;
     let events = body.topics.iter().map(|topic| {
         let sizes = format!(
             "partitions={} replicas={}",
@@ -26,7 +23,8 @@ pub(in crate::api::guard) fn create_topics(_: &Context, request: &Request) -> Op
         on_topic(&topic.name, listed(sizes, settings))
     });
     Some(AuditEvents::new(events, |answer: CreateTopicsResponse| {
-        answer.topics.iter().map(|it| result(&it.name, it.error_code)).collect()
+        let results = answer.topics.iter();
+        results.map(|it| result(&it.name, it.error_code)).collect()
     }))
 }
 
@@ -44,50 +42,34 @@ pub(in crate::api::guard) fn delete_topics(context: &Context, request: &Request)
     Some(AuditEvents::new(
         by_name.chain(others),
         |answer: DeleteTopicsResponse| {
-            let by_id = answer
-                .responses
-                .iter()
-                .map(|it| result(&it.topic_id.to_string(), it.error_code));
-            let by_name = answer
-                .responses
-                .iter()
-                .filter_map(|it| Some(result(it.name.as_ref()?, it.error_code)));
+            let topics = || answer.responses.iter();
+            let by_id = topics().map(|it| result(&it.topic_id.to_string(), it.error_code));
+            let by_name = topics().filter_map(|it| Some(result(it.name.as_ref()?, it.error_code)));
             by_id.chain(by_name).collect()
         },
     ))
 }
 
 pub(in crate::api::guard) fn create_partitions(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = request
-        .decode::<CreatePartitionsRequest>()
-        .ok()
-        .filter(|body| !body.validate_only)?;
+    let body = decode_unless(request, |it: &CreatePartitionsRequest| it.validate_only)?;
     let events = body
         .topics
         .iter()
         .map(|it| on_topic(&it.name, Some(format!("partitions={}", it.count))));
     Some(AuditEvents::new(events, |answer: CreatePartitionsResponse| {
-        answer
-            .results
-            .iter()
-            .map(|it| result(&it.name, it.error_code))
-            .collect()
+        let results = answer.results.iter();
+        results.map(|it| result(&it.name, it.error_code)).collect()
     }))
 }
 
 pub(in crate::api::guard) fn delete_records(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: DeleteRecordsRequest = request.decode().ok()?;
-    let events = body
-        .topics
-        .iter()
-        .filter(|topic| !topic.partitions.is_empty())
-        .map(|topic| {
-            let offsets = topic
-                .partitions
-                .iter()
-                .map(|it| format!("{}={}", it.partition_index, it.offset));
-            on_topic(&topic.name, listed("before", offsets))
-        });
+    let topics = body.topics.iter().filter(|topic| !topic.partitions.is_empty());
+    let events = topics.map(|topic| {
+        let partitions = topic.partitions.iter();
+        let offsets = partitions.map(|it| format!("{}={}", it.partition_index, it.offset));
+        on_topic(&topic.name, listed("before", offsets))
+    });
     Some(AuditEvents::new(events, |answer: DeleteRecordsResponse| {
         let topics = answer.topics.iter();
         topics
@@ -99,10 +81,8 @@ pub(in crate::api::guard) fn delete_records(_: &Context, request: &Request) -> O
 pub(in crate::api::guard) fn write_txn_markers(_: &Context, request: &Request) -> Option<AuditEvents> {
     let all = weir_coordinator::codec::write_txn_markers::decode(&request.body, request.header.api_version).ok()?;
     let events = all.iter().flat_map(|markers| {
-        let (producer, ending) = (
-            markers.marker.producer_id,
-            if markers.marker.commits { "commit" } else { "abort" },
-        );
+        let producer = markers.marker.producer_id;
+        let ending = if markers.marker.commits { "commit" } else { "abort" };
         let what = format!("{ending} the transaction of producer {producer} in partitions");
         let topics = by_topic(&markers.partitions).into_iter();
         topics.map(move |(topic, indexes)| on_topic(topic, listed(&what, indexes)))
