@@ -21,10 +21,7 @@ pub(super) struct Unreachable {
 pub(super) async fn dial(address: &HostPort, limit: Duration) -> Result<TcpStream, Unreachable> {
     let connecting = async {
         let found = lookup_host((address.host.as_str(), address.port)).await;
-        let addresses: Vec<_> = match found {
-            Ok(addresses) => addresses.collect(),
-            Err(problem) => return Err(unknown_name(&address.host, Some(&problem))),
-        };
+        let addresses: Vec<_> = found.map_err(|it| unknown_name(&address.host, Some(&it)))?.collect();
         if addresses.is_empty() {
             return Err(unknown_name(&address.host, None));
         }

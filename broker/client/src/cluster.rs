@@ -283,16 +283,8 @@ impl Cluster {
             nodes.insert(node.id, node);
         }
         // A broker that moved is dialled anew.
-        let moved = |id: &i32, nodes: &BTreeMap<i32, Node>| nodes.get(id) != state.nodes.get(id);
-        let gone: Vec<i32> = state
-            .connections
-            .keys()
-            .filter(|id| moved(id, &nodes))
-            .copied()
-            .collect();
-        for id in gone {
-            state.connections.remove(&id);
-        }
+        let before = std::mem::take(&mut state.nodes);
+        state.connections.retain(|id, _| nodes.get(id) == before.get(id));
         state.nodes = nodes;
         // What it is called may have its id before the address.
         let told_by = connection.peer().rsplit(' ').next();
@@ -325,11 +317,11 @@ impl Cluster {
         };
         let answer = connection.call(&request.with_key_type(key_type)).await?;
         let subject = || format!("{called}{key}");
-        let said = |message: &Option<StrBytes>| message.as_ref().map(|message| message.to_string());
-        check(answer.error_code, said(&answer.error_message).as_deref(), subject)?;
+
+        check(answer.error_code, &answer.error_message, subject)?;
         let (id, host, port) = match answer.coordinators.first() {
             Some(found) => {
-                check(found.error_code, said(&found.error_message).as_deref(), subject)?;
+                check(found.error_code, &found.error_message, subject)?;
                 (found.node_id.0, &found.host, found.port)
             }
             None if !answer.host.is_empty() => (answer.node_id.0, &answer.host, answer.port),
@@ -434,12 +426,7 @@ impl Cluster {
         address: &HostPort,
         name: String,
     ) -> Result<Result<Connection, Unreachable>, ClientError> {
-        let Options {
-            security,
-            client_id,
-            timeout: patience,
-            ..
-        } = &self.options;
+        let (security, client_id, patience) = (&self.options.security, &self.options.client_id, &self.options.timeout);
         let silent = |seconds| format!("connected, but no response within {seconds} s");
         let mut opening = pin!(async {
             let secured = match &self.way {

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::address::in_words;
-use super::error::{ClientError, check};
+use super::error::{ClientError, check_code};
 use super::reader::DecodeError;
 use super::text;
 use super::versions::{Versions, ours};
@@ -165,10 +165,8 @@ impl Connection {
     /// Sends a request that has no answer: Produce with acks 0.
     pub async fn send<R: Request>(&self, request: &R) -> Result<(), ClientError> {
         let (frame, _) = self.frame(request, self.version::<R>()?)?;
-        match tokio::time::timeout(self.timeout, self.write(&frame)).await {
-            Ok(written) => written,
-            Err(_) => Err(self.too_late(R::KEY, self.timeout)),
-        }
+        let written = tokio::time::timeout(self.timeout, self.write(&frame)).await;
+        written.map_err(|_| self.too_late(R::KEY, self.timeout))?
     }
 
     async fn ask_versions(&self) -> Result<Versions, ClientError> {
@@ -183,16 +181,13 @@ impl Connection {
         }
         let version = if is_old { 0 } else { 3 };
         let answer = self.decode::<ApiVersionsResponse>(&mut answer, ApiKey::ApiVersions as i16, version)?;
-        check(answer.error_code, None, || format!("versions of {}", self.peer))?;
+        check_code(answer.error_code, || format!("versions of {}", self.peer))?;
         Ok(Versions::new(&answer.api_keys))
     }
 
     async fn exchange<R: Request>(&self, request: &R, version: i16, held: Duration) -> Result<Bytes, ClientError> {
-        let _permit = self
-            .in_flight
-            .acquire()
-            .await
-            .map_err(|_| self.lost("closed by the client".to_owned()))?;
+        let permit = self.in_flight.acquire().await;
+        let _permit = permit.map_err(|_| self.lost("closed by the client".to_owned()))?;
         let (frame, correlation) = self.frame(request, version)?;
         let receiver = self.expect(correlation)?;
         let limit = self.timeout + held;
@@ -200,10 +195,7 @@ impl Connection {
             self.write(&frame).await?;
             receiver.await.map_err(|_| self.why_closed())
         });
-        match answered.await {
-            Ok(answer) => answer,
-            Err(_) => Err(self.too_late(R::KEY, limit)),
-        }
+        answered.await.map_err(|_| self.too_late(R::KEY, limit))?
     }
 
     /// Where the answer of this number will come.

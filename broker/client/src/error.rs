@@ -1,6 +1,7 @@
 //! What a question to a cluster can end in, besides an answer.
 
 use std::fmt;
+use std::ops::Deref;
 
 use kafka_protocol::ResponseError;
 use thiserror::Error;
@@ -260,14 +261,18 @@ impl ClientError {
 }
 
 /// An error unless the code is 0.
-pub(super) fn check(code: i16, message: Option<&str>, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
+pub(super) fn check(
+    code: i16,
+    message: &Option<impl Deref<Target = str>>,
+    subject: impl FnOnce() -> String,
+) -> Result<(), ClientError> {
     if code == 0 {
         return Ok(());
     }
     Err(ClientError::Refused {
         subject: subject(),
         code: ErrorCode(code),
-        message: message.filter(|message| !message.is_empty()).map(str::to_owned),
+        message: message.as_deref().filter(|text| !text.is_empty()).map(str::to_owned),
     })
 }
 
@@ -277,4 +282,9 @@ pub(super) fn lacks(broker: &str, subject: &str) -> ClientError {
         broker: broker.to_owned(),
         reason: format!("the response does not include {subject}"),
     }
+}
+
+/// Like [`check`], for a response without an error message.
+pub(super) fn check_code(code: i16, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
+    check(code, &None::<String>, subject)
 }

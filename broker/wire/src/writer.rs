@@ -67,10 +67,7 @@ impl Writer {
 
     /// A string; bytes beyond what the format can say (32,767) are cut at a character.
     pub fn string(&mut self, value: &str) {
-        let mut end = value.len().min(i16::MAX as usize);
-        while !value.is_char_boundary(end) {
-            end -= 1;
-        }
+        let end = value.floor_char_boundary(i16::MAX as usize);
         if self.flexible {
             self.unsigned_varint(end as u32 + 1);
         } else {

@@ -3,10 +3,10 @@
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
-use kafka_protocol::protocol::StrBytes;
 use security::acl::{Names, Operation, Pattern, Permission, ResourceType, Rule};
 
-use crate::{ClientError, Cluster, Effect, ErrorCode};
+use crate::error::check;
+use crate::{ClientError, Cluster, Effect};
 
 /// In a filter: whichever.
 const ANY: i8 = 1;
@@ -26,7 +26,7 @@ impl Cluster {
             .with_permission_type(ANY);
         let answer = self.retry(Effect::None, async || {
             let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message).map(|()| answer)
+            check(answer.error_code, &answer.error_message, subject).map(|()| answer)
         });
         let mut rules = Vec::new();
         for resource in answer.await?.resources {
@@ -61,10 +61,8 @@ impl Cluster {
         let request = CreateAclsRequest::default().with_creations(creations.collect());
         let created = self.retry(Effect::None, async || {
             let answer = self.controller().await?.call(&request).await?;
-            answer
-                .results
-                .iter()
-                .try_for_each(|it| check(it.error_code, &it.error_message))
+            let mut results = answer.results.iter();
+            results.try_for_each(|it| check(it.error_code, &it.error_message, subject))
         });
         created.await
     }
@@ -85,10 +83,8 @@ impl Cluster {
             let request = DeleteAclsRequest::default().with_filters(filters.collect());
             let deleted = self.retry(Effect::None, async || {
                 let answer = self.controller().await?.call(&request).await?;
-                answer
-                    .filter_results
-                    .iter()
-                    .try_for_each(|it| check(it.error_code, &it.error_message))
+                let mut results = answer.filter_results.iter();
+                results.try_for_each(|it| check(it.error_code, &it.error_message, subject))
             });
             deleted.await?;
         }
@@ -96,13 +92,6 @@ impl Cluster {
     }
 }
 
-fn check(code: i16, message: &Option<StrBytes>) -> Result<(), ClientError> {
-    if code == 0 {
-        return Ok(());
-    }
-    Err(ClientError::Refused {
-        subject: "ACLs".to_owned(),
-        code: ErrorCode(code),
-        message: message.as_deref().filter(|it| !it.is_empty()).map(str::to_owned),
-    })
+fn subject() -> String {
+    "ACLs".to_owned()
 }

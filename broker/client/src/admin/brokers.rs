@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check};
+use crate::error::{ClientError, check, check_code};
 use crate::topic_name;
 
 /// The tagged field of an unclean ElectLeaders request by which Weir is told to accept a loss: the id of the broker whose logs the
@@ -36,14 +36,11 @@ impl Cluster {
             .with_unknown_tagged_field(SURVIVOR_TAG, survivor.to_be_bytes().to_vec().into());
         self.retry(Effect::Change, async || {
             let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, None, || format!("topic {topic}"))?;
-            for partition in answer
-                .replica_election_results
-                .iter()
-                .flat_map(|it| &it.partition_result)
-            {
+            check_code(answer.error_code, || format!("topic {topic}"))?;
+            let topics = answer.replica_election_results.iter();
+            for partition in topics.flat_map(|it| &it.partition_result) {
                 let subject = || format!("{topic}-{}", partition.partition_id);
-                check(partition.error_code, partition.error_message.as_deref(), subject)?;
+                check(partition.error_code, &partition.error_message, subject)?;
             }
             Ok(())
         })
@@ -70,13 +67,13 @@ impl Cluster {
             .with_topics(topics.into_iter().map(topic).collect());
         self.retry(Effect::Change, async || {
             let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, answer.error_message.as_deref(), || {
+            check(answer.error_code, &answer.error_message, || {
                 "the partition reassignment".to_owned()
             })?;
             for topic in &answer.responses {
                 for partition in &topic.partitions {
                     let subject = || format!("{}-{}", &*topic.name, partition.partition_index);
-                    check(partition.error_code, partition.error_message.as_deref(), subject)?;
+                    check(partition.error_code, &partition.error_message, subject)?;
                 }
             }
             Ok(())
@@ -91,23 +88,17 @@ impl Cluster {
             .with_topics(None);
         self.retry(Effect::None, async || {
             let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, answer.error_message.as_deref(), || {
+            check(answer.error_code, &answer.error_message, || {
                 "the partition reassignments".to_owned()
             })?;
-            let partitions = answer.topics.iter().flat_map(|topic| {
-                let name = |partition: &_| (topic.name.to_string(), i32::clone(partition));
-                topic
-                    .partitions
-                    .iter()
-                    .map(|it| {
-                        (
-                            name(&it.partition_index),
-                            it.removing_replicas.iter().map(|id| id.0).collect(),
-                        )
-                    })
-                    .collect::<Vec<_>>()
-            });
-            Ok(partitions.collect())
+            let mut leaving = BTreeMap::new();
+            for topic in &answer.topics {
+                for it in &topic.partitions {
+                    let replicas = it.removing_replicas.iter().map(|id| id.0).collect();
+                    leaving.insert((topic.name.to_string(), it.partition_index), replicas);
+                }
+            }
+            Ok(leaving)
         })
         .await
     }
@@ -117,9 +108,7 @@ impl Cluster {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
         self.retry(Effect::Change, async || {
             let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, answer.error_message.as_deref(), || {
-                format!("broker {broker}")
-            })
+            check(answer.error_code, &answer.error_message, || format!("broker {broker}"))
         })
         .await
     }

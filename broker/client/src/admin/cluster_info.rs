@@ -64,11 +64,11 @@ impl Cluster {
             .with_feature_updates(features.iter().map(update).collect());
         self.retry(Effect::None, async || {
             let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, answer.error_message.as_deref(), || {
+            check(answer.error_code, &answer.error_message, || {
                 "the cluster's features".to_owned()
             })?;
             answer.results.iter().try_for_each(|result| {
-                check(result.error_code, result.error_message.as_deref(), || {
+                check(result.error_code, &result.error_message, || {
                     format!("feature {}", &*result.feature)
                 })
             })
@@ -93,9 +93,7 @@ impl Cluster {
         let mut controller = Some(metadata.controller_id.0).filter(|id| *id >= 0);
         if connection.serves(ApiKey::DescribeCluster).is_some() {
             let answer = connection.call(&DescribeClusterRequest::default()).await?;
-            check(answer.error_code, answer.error_message.as_deref(), || {
-                "the cluster".to_owned()
-            })?;
+            check(answer.error_code, &answer.error_message, || "the cluster".to_owned())?;
             id = Some(answer.cluster_id.to_string());
             // Metadata names some broker while none is the controller.
             controller = Some(answer.controller_id.0).filter(|id| *id >= 0);

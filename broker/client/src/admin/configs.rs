@@ -54,6 +54,14 @@ impl Resource {
         let (kind, name) = (ResourceKind::Broker, id.to_string());
         Resource { kind, name }
     }
+
+    /// Asks for one setting, or for all.
+    fn to_describe(&self, setting: Option<&str>) -> DescribeConfigsResource {
+        DescribeConfigsResource::default()
+            .with_resource_type(self.kind as i8)
+            .with_resource_name(text(&self.name))
+            .with_configuration_keys(setting.map(|name| vec![text(name)]))
+    }
 }
 
 impl fmt::Display for Resource {
@@ -171,19 +179,14 @@ impl ConfigChange {
 impl Connection {
     /// The settings of something as this broker has them, asked once.
     pub async fn configs(&self, resource: &Resource, documentation: bool) -> Result<Vec<ConfigEntry>, ClientError> {
-        let asked = DescribeConfigsResource::default()
-            .with_resource_type(resource.kind as i8)
-            .with_resource_name(text(&resource.name))
-            .with_configuration_keys(None);
+        let asked = resource.to_describe(None);
         let request = DescribeConfigsRequest::default()
             .with_resources(vec![asked])
             .with_include_documentation(documentation && self.version::<DescribeConfigsRequest>()? >= 3);
         let answer = self.call(&request).await?;
         let result = answer.results.first();
         let result = result.ok_or_else(|| lacks(self.peer(), &resource.to_string()))?;
-        check(result.error_code, result.error_message.as_deref(), || {
-            resource.to_string()
-        })?;
+        check(result.error_code, &result.error_message, || resource.to_string())?;
         let mut entries: Vec<ConfigEntry> = (result.configs.iter())
             .map(|config| ConfigEntry {
                 name: config.name.to_string(),
@@ -208,19 +211,14 @@ impl Cluster {
 
     /// Everything that is configured for one setting, under any of its names, in order of precedence.
     pub async fn config_synonyms(&self, resource: &Resource, name: &str) -> Result<Vec<ConfigEntry>, ClientError> {
-        let asked = DescribeConfigsResource::default()
-            .with_resource_type(resource.kind as i8)
-            .with_resource_name(text(&resource.name))
-            .with_configuration_keys(Some(vec![text(name)]));
+        let asked = resource.to_describe(Some(name));
         let request = DescribeConfigsRequest::default()
             .with_resources(vec![asked])
             .with_include_synonyms(true);
         let ask = async || self.keeper(resource).await?.call(&request).await;
         let mut synonyms = Vec::new();
         for result in self.retry(Effect::None, ask).await?.results {
-            check(result.error_code, result.error_message.as_deref(), || {
-                resource.to_string()
-            })?;
+            check(result.error_code, &result.error_message, || resource.to_string())?;
             for config in result.configs.iter().filter(|config| config.name.as_str() == name) {
                 synonyms.extend(config.synonyms.iter().map(|synonym| ConfigEntry {
                     name: synonym.name.to_string(),
@@ -243,12 +241,7 @@ impl Cluster {
     ) -> Result<BTreeMap<String, String>, ClientError> {
         let mut values = BTreeMap::new();
         for some in topics.chunks(MAX_ASKED) {
-            let resource = |topic: &&str| {
-                DescribeConfigsResource::default()
-                    .with_resource_type(ResourceKind::Topic as i8)
-                    .with_resource_name(text(topic))
-                    .with_configuration_keys(Some(vec![text(name)]))
-            };
+            let resource = |topic: &&str| Resource::topic(topic).to_describe(Some(name));
             let request = DescribeConfigsRequest::default().with_resources(some.iter().map(resource).collect());
             let answer = self
                 .retry(Effect::None, async || self.any().await?.call(&request).await)
@@ -281,9 +274,7 @@ impl Cluster {
             let answer = connection.call(&request).await?;
             let result = answer.responses.first();
             let result = result.ok_or_else(|| lacks(connection.peer(), &resource.to_string()))?;
-            check(result.error_code, result.error_message.as_deref(), || {
-                resource.to_string()
-            })
+            check(result.error_code, &result.error_message, || resource.to_string())
         })
         .await
     }

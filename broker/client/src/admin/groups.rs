@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, lacks};
+use crate::error::{ClientError, ErrorCode, check, check_code, lacks};
 use crate::member::{Generation, assigned_partitions};
 use crate::{text, topic_name};
 
@@ -76,7 +76,7 @@ impl Cluster {
             let answer = self.retry(Effect::None, async || {
                 let connection = self.broker(node.id).await?;
                 let answer = connection.call(&ListGroupsRequest::default()).await?;
-                check(answer.error_code, None, || format!("the groups of broker {}", node.id))?;
+                check_code(answer.error_code, || format!("the groups of broker {}", node.id))?;
                 Ok(answer)
             });
             let some = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
@@ -112,20 +112,10 @@ impl Cluster {
             }
             let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(name))]);
             let answer = connection.call(&request).await?;
-            let found = answer
-                .groups
-                .into_iter()
-                .next()
-                .ok_or_else(|| lacks(connection.peer(), name))?;
-            check(found.error_code, found.error_message.as_deref(), || {
-                format!("group {name}")
-            })?;
+            let found = answer.groups.first().ok_or_else(|| lacks(connection.peer(), name))?;
+            check(found.error_code, &found.error_message, || format!("group {name}"))?;
             if found.group_state.as_str() == "Dead" {
-                return Err(ClientError::Refused {
-                    subject: format!("group {name}"),
-                    code: ErrorCode::GROUP_ID_NOT_FOUND,
-                    message: None,
-                });
+                check_code(ErrorCode::GROUP_ID_NOT_FOUND.0, || format!("group {name}"))?;
             }
             let members = found.members.iter().map(|member| GroupMember {
                 id: member.member_id.to_string(),
@@ -149,14 +139,8 @@ impl Cluster {
         let connection = self.coordinator(name).await?;
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(name))]);
         let answer = connection.call(&request).await?;
-        let found = answer
-            .groups
-            .into_iter()
-            .next()
-            .ok_or_else(|| lacks(connection.peer(), name))?;
-        check(found.error_code, found.error_message.as_deref(), || {
-            format!("group {name}")
-        })?;
+        let found = answer.groups.first().ok_or_else(|| lacks(connection.peer(), name))?;
+        check(found.error_code, &found.error_message, || format!("group {name}"))?;
         let members = found.members.iter().map(|member| {
             let topics = member.assignment.topic_partitions.iter();
             let partitions = topics.flat_map(|topic| {
@@ -197,16 +181,14 @@ impl Cluster {
             let answer = connection.call(&request).await?;
             let mut committed = BTreeMap::new();
             let mut note = |(topic, partition): (&str, i32), offset: i64, metadata: Option<&str>, code: i16| {
-                check(code, None, || {
-                    format!("the offset of group {group} for {topic}-{partition}")
-                })?;
+                check_code(code, || format!("the offset of group {group} for {topic}-{partition}"))?;
                 if offset >= 0 {
                     let metadata = metadata.unwrap_or_default().to_owned();
                     committed.insert((topic.to_owned(), partition), Committed { offset, metadata });
                 }
                 Ok::<(), ClientError>(())
             };
-            check(answer.error_code, None, || format!("the offsets of group {group}"))?;
+            check_code(answer.error_code, || format!("the offsets of group {group}"))?;
             for topic in &answer.topics {
                 for it in &topic.partitions {
                     let at = (topic.name.as_str(), it.partition_index);
@@ -214,7 +196,7 @@ impl Cluster {
                 }
             }
             for found in &answer.groups {
-                check(found.error_code, None, || format!("the offsets of group {group}"))?;
+                check_code(found.error_code, || format!("the offsets of group {group}"))?;
                 for topic in &found.topics {
                     for it in &topic.partitions {
                         let at = (topic.name.as_str(), it.partition_index);
@@ -291,7 +273,7 @@ impl Cluster {
                 for partition in &topic.partitions {
                     let code = ErrorCode(partition.error_code);
                     if code.is_refused_for_now() {
-                        check(partition.error_code, None, || format!("group {group}"))?;
+                        check_code(partition.error_code, || format!("group {group}"))?;
                     }
                     let outcome = if code.0 == 0 { Ok(()) } else { Err(code) };
                     outcomes.insert((topic.name.to_string(), partition.partition_index), outcome);
@@ -309,7 +291,7 @@ impl Cluster {
             let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(name))]);
             let answer = connection.call(&request).await?;
             let result = answer.results.first().ok_or_else(|| lacks(connection.peer(), name))?;
-            check(result.error_code, None, || format!("group {name}"))
+            check_code(result.error_code, || format!("group {name}"))
         })
         .await
     }

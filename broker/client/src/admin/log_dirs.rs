@@ -59,11 +59,9 @@ impl Cluster {
             sizes: Some(BTreeMap::new()),
             ..Disks::default()
         };
+        let request = DescribeLogDirsRequest::default().with_topics(None);
         for node in self.nodes().await {
-            match self
-                .log_dirs_of(node.id, &DescribeLogDirsRequest::default().with_topics(None))
-                .await
-            {
+            match self.log_dirs_of(node.id, &request).await {
                 Ok(Some(answer)) => answer.results.iter().for_each(|dir| disks.note(node.id, dir)),
                 Ok(None) => disks.sizes = None,
                 Err(problem) => {

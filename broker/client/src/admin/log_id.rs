@@ -9,7 +9,7 @@ use storage::leader_epochs::{FIRST_RECOVERY_EPOCH, RECOVERY_GAP};
 
 use super::Topic;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check};
+use crate::error::{ClientError, check_code};
 use crate::topic_name;
 
 impl Topic {
@@ -77,7 +77,7 @@ impl Cluster {
             let answer = self.broker(leader.ok_or_else(no_leader)?).await?.call(&request).await?;
             let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
             let found = found.ok_or_else(no_leader)?;
-            check(found.error_code, None, subject)?;
+            check_code(found.error_code, subject)?;
             Ok(Some(found.end_offset).filter(|end| *end >= 0))
         })
         .await

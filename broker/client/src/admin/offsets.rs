@@ -6,7 +6,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check, lacks};
+use crate::error::{ClientError, check_code, lacks};
 use crate::topic_name;
 
 /// Partitions in one request, at most.
@@ -25,6 +25,8 @@ pub enum OffsetSpec {
     /// That of the first record that is not older, ms since the epoch; `None` if there is none.
     Time(i64),
 }
+
+type OffsetQuery = (TopicPartition, OffsetSpec);
 
 impl OffsetSpec {
     fn wire(self) -> i64 {
@@ -45,11 +47,13 @@ impl Cluster {
     ) -> Result<BTreeMap<TopicPartition, Option<i64>>, ClientError> {
         let mut found = BTreeMap::new();
         self.retry(Effect::None, async || {
-            let left: Vec<_> = asked
-                .iter()
-                .filter(|(partition, _)| !found.contains_key(partition))
-                .collect();
-            for (leader, asked) in self.by_leader(&left).await? {
+            let mut left = asked.to_vec();
+            left.retain(|(partition, _)| !found.contains_key(partition));
+            let (by_leader, leaderless) = self.by_leader(&left).await?;
+            if let Some(partition) = leaderless.first() {
+                return Err(no_leader(partition));
+            }
+            for (leader, asked) in by_leader {
                 for (partition, offset) in self.offsets_of(leader, &asked, committed).await? {
                     found.insert(partition, offset?);
                 }
@@ -66,28 +70,13 @@ impl Cluster {
         asked: &[(TopicPartition, OffsetSpec)],
     ) -> Result<BTreeMap<TopicPartition, Result<Option<i64>, ClientError>>, ClientError> {
         let mut found = BTreeMap::new();
-        let all: Vec<_> = asked.iter().collect();
-        let leaders = self
-            .retry(Effect::None, async || self.leaders(&topics_of(&all)).await)
-            .await?;
-        let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-        for (partition, spec) in asked {
-            match leaders.get(partition) {
-                Some(leader) => by_leader.entry(*leader).or_default().push((partition.clone(), *spec)),
-                None => {
-                    found.insert(partition.clone(), Err(no_leader(partition)));
-                }
-            }
-        }
+        let (by_leader, leaderless) = self.retry(Effect::None, async || self.by_leader(asked).await).await?;
+        found.extend(leaderless.iter().map(|it| (it.clone(), Err(no_leader(it)))));
         for (leader, asked) in by_leader {
             match self.offsets_of(leader, &asked, false).await {
                 Ok(offsets) => found.extend(offsets),
                 // The others' leaders may answer.
-                Err(problem) => found.extend(
-                    asked
-                        .into_iter()
-                        .map(|(partition, _)| (partition, Err(problem.clone()))),
-                ),
+                Err(problem) => found.extend(asked.into_iter().map(|(it, _)| (it, Err(problem.clone())))),
             }
         }
         Ok(found)
@@ -98,16 +87,8 @@ impl Cluster {
         &self,
         partitions: Vec<TopicPartition>,
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
-        let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
-        let topics: Vec<&str> = topics.into_iter().collect();
-        let leaders = self.leaders(&topics).await?;
-        let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-        for partition in &partitions {
-            if let Some(leader) = leaders.get(partition) {
-                let asked = (partition.clone(), OffsetSpec::Earliest);
-                by_leader.entry(*leader).or_default().push(asked);
-            }
-        }
+        let asked: Vec<_> = partitions.into_iter().map(|it| (it, OffsetSpec::Earliest)).collect();
+        let (by_leader, _) = self.by_leader(&asked).await?;
         let mut found = BTreeMap::new();
         for (leader, asked) in by_leader {
             for (partition, begin) in self.offsets_of(leader, &asked, false).await? {
@@ -123,7 +104,7 @@ impl Cluster {
         let mut leaders = BTreeMap::new();
         for topic in &answer.topics {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-            check(topic.error_code, None, || format!("topic {name}"))?;
+            check_code(topic.error_code, || format!("topic {name}"))?;
             for partition in topic.partitions.iter().filter(|partition| partition.leader_id.0 >= 0) {
                 leaders.insert((name.clone(), partition.partition_index), partition.leader_id.0);
             }
@@ -131,17 +112,21 @@ impl Cluster {
         Ok(leaders)
     }
 
+    /// Groups the partitions by their current leader. Also returns those that have none.
     async fn by_leader(
         &self,
-        asked: &[&(TopicPartition, OffsetSpec)],
-    ) -> Result<BTreeMap<i32, Vec<(TopicPartition, OffsetSpec)>>, ClientError> {
-        let leaders = self.leaders(&topics_of(asked)).await?;
-        let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+        asked: &[OffsetQuery],
+    ) -> Result<(BTreeMap<i32, Vec<OffsetQuery>>, Vec<TopicPartition>), ClientError> {
+        let topics: BTreeSet<&str> = asked.iter().map(|((topic, _), _)| topic.as_str()).collect();
+        let leaders = self.leaders(&Vec::from_iter(topics)).await?;
+        let (mut by_leader, mut leaderless) = (BTreeMap::<i32, Vec<_>>::new(), Vec::new());
         for (partition, spec) in asked {
-            let leader = leaders.get(partition).ok_or_else(|| no_leader(partition))?;
-            by_leader.entry(*leader).or_default().push((partition.clone(), *spec));
+            match leaders.get(partition) {
+                Some(leader) => by_leader.entry(*leader).or_default().push((partition.clone(), *spec)),
+                None => leaderless.push(partition.clone()),
+            }
         }
-        Ok(by_leader)
+        Ok((by_leader, leaderless))
     }
 
     async fn offsets_of(
@@ -192,9 +177,7 @@ impl Cluster {
         for topic in &answer.topics {
             for partition in &topic.partitions {
                 let name = topic.name.to_string();
-                let checked = check(partition.error_code, None, || {
-                    format!("{name}-{}", partition.partition_index)
-                });
+                let checked = check_code(partition.error_code, || format!("{name}-{}", partition.partition_index));
                 let offset = checked.map(|()| Some(partition.offset).filter(|offset| *offset >= 0));
                 found.insert((name, partition.partition_index), offset);
             }
@@ -206,14 +189,6 @@ impl Cluster {
         }
         Ok(found)
     }
-}
-
-/// The topics of partitions, each once.
-fn topics_of<'a>(asked: &[&'a (TopicPartition, OffsetSpec)]) -> Vec<&'a str> {
-    let mut topics: Vec<&str> = asked.iter().map(|((topic, _), _)| topic.as_str()).collect();
-    topics.sort_unstable();
-    topics.dedup();
-    topics
 }
 
 pub(super) fn no_leader(partition: &TopicPartition) -> ClientError {

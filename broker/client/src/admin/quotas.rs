@@ -18,9 +18,7 @@ impl Cluster {
         let answer = self
             .retry(Effect::None, async || {
                 let answer = self.any().await?.call(&DescribeClientQuotasRequest::default()).await?;
-                check(answer.error_code, answer.error_message.as_deref(), || {
-                    "quotas".to_owned()
-                })?;
+                check(answer.error_code, &answer.error_message, || "quotas".to_owned())?;
                 Ok(answer)
             })
             .await?;
@@ -58,7 +56,7 @@ impl Cluster {
             // The broker that lists them afterwards: it has the change when it answers.
             let answer = self.any().await?.call(&request).await?;
             let mut entries = answer.entries.iter();
-            entries.try_for_each(|it| check(it.error_code, it.error_message.as_deref(), || "quotas".to_owned()))
+            entries.try_for_each(|it| check(it.error_code, &it.error_message, || "quotas".to_owned()))
         })
         .await
     }

@@ -53,9 +53,7 @@ impl Cluster {
         if [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION].contains(&ErrorCode(found.error_code)) {
             return Ok(None);
         }
-        check(found.error_code, found.error_message.as_deref(), || {
-            format!("group {name}")
-        })?;
+        check(found.error_code, &found.error_message, || format!("group {name}"))?;
         let members = found.members.iter().map(|member| {
             let topics = member.assignment.topic_partitions.iter();
             let partitions = topics.flat_map(|topic| {
@@ -95,7 +93,7 @@ impl Cluster {
             let found = answer.await?;
             let found = found.ok_or_else(|| lacks(connection.peer(), group))?;
             let subject = || format!("the offsets of group {group}");
-            check(found.error_code, found.error_message.as_deref(), subject)?;
+            check(found.error_code, &found.error_message, subject)?;
             Ok(found.offsets)
         })
         .await
@@ -124,13 +122,13 @@ impl Cluster {
         self.retry(Effect::None, async || {
             let answer = self.coordinator(group).await?.call(&request).await?;
             let subject = || format!("group {group}");
-            check(answer.error_code, answer.error_message.as_deref(), subject)?;
+            check(answer.error_code, &answer.error_message, subject)?;
             let mut outcomes = BTreeMap::new();
             for topic in &answer.responses {
                 for partition in &topic.partitions {
                     let code = ErrorCode(partition.error_code);
                     if code.is_refused_for_now() {
-                        check(partition.error_code, partition.error_message.as_deref(), subject)?;
+                        check(partition.error_code, &partition.error_message, subject)?;
                     }
                     let outcome = if code.0 == 0 { Ok(()) } else { Err(code) };
                     outcomes.insert((topic.topic_name.to_string(), partition.partition_index), outcome);

@@ -23,7 +23,7 @@ impl Cluster {
         let found = found.ok_or_else(|| lacks(connection.peer(), name))?;
         let subject = || format!("group {name}");
         let none = [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION];
-        match check(found.error_code, found.error_message.as_deref(), subject) {
+        match check(found.error_code, &found.error_message, subject) {
             Err(problem) if problem.code().is_some_and(|code| none.contains(&code)) => return Ok(None),
             checked => checked?,
         }

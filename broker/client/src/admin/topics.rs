@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, lacks};
+use crate::error::{ClientError, ErrorCode, check, check_code, lacks};
 use crate::{text, topic_name};
 
 /// A topic to be created.
@@ -91,11 +91,9 @@ impl Cluster {
         self.retry(effect, async || {
             let connection = self.controller().await?;
             let answer = connection.call(&request).await?;
-            let result = answer
-                .topics
-                .first()
-                .ok_or_else(|| lacks(connection.peer(), &topic.name))?;
-            check(result.error_code, result.error_message.as_deref(), || {
+            let result = answer.topics.first();
+            let result = result.ok_or_else(|| lacks(connection.peer(), &topic.name))?;
+            check(result.error_code, &result.error_message, || {
                 format!("topic {}", topic.name)
             })?;
             Ok(CreatedTopic {
@@ -126,9 +124,7 @@ impl Cluster {
             };
             let answer = connection.call(&request).await?;
             let result = answer.responses.first().ok_or_else(|| lacks(connection.peer(), name))?;
-            check(result.error_code, result.error_message.as_deref(), || {
-                format!("topic {name}")
-            })
+            check(result.error_code, &result.error_message, || format!("topic {name}"))
         })
         .await
     }
@@ -147,9 +143,7 @@ impl Cluster {
             let connection = self.controller().await?;
             let answer = connection.call(&request).await?;
             let result = answer.results.first().ok_or_else(|| lacks(connection.peer(), name))?;
-            check(result.error_code, result.error_message.as_deref(), || {
-                format!("topic {name}")
-            })
+            check(result.error_code, &result.error_message, || format!("topic {name}"))
         })
         .await
     }
@@ -159,12 +153,8 @@ impl Cluster {
         let answer = self
             .retry(Effect::None, async || self.metadata(None, false).await)
             .await?;
-        let mut topics: Vec<Topic> = answer
-            .topics
-            .into_iter()
-            .filter(|topic| topic.name.is_some())
-            .map(topic)
-            .collect();
+        let named = answer.topics.into_iter().filter(|topic| topic.name.is_some());
+        let mut topics: Vec<Topic> = named.map(topic).collect();
         topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
@@ -204,7 +194,7 @@ impl Cluster {
             let answer = self.metadata(Some(&[name]), create).await?;
             let found = answer.topics.into_iter().next();
             let found = found.ok_or_else(|| lacks("the broker", name))?;
-            check(found.error_code, None, || format!("topic {name}"))?;
+            check_code(found.error_code, || format!("topic {name}"))?;
             Ok(Topic {
                 name: name.to_owned(),
                 ..topic(found)

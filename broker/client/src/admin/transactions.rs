@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 
 use super::offsets::{TopicPartition, no_leader};
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check, lacks};
+use crate::error::{ClientError, check, check_code, lacks};
 use crate::{text, topic_name};
 
 /// Partitions whose producers are asked for at once.
@@ -72,9 +72,7 @@ impl Cluster {
         for node in self.nodes().await {
             let answer = self.retry(Effect::None, async || {
                 let answer = self.broker(node.id).await?.call(&request).await?;
-                check(answer.error_code, None, || {
-                    format!("the transactions of broker {}", node.id)
-                })?;
+                check_code(answer.error_code, || format!("the transactions of broker {}", node.id))?;
                 Ok(answer)
             });
             listed.extend(answer.await?.transaction_states.iter().map(|it| ListedTransaction {
@@ -95,7 +93,7 @@ impl Cluster {
             let connection = self.transaction_coordinator(id).await?;
             let found = connection.call(&request).await?.transaction_states.pop();
             let found = found.ok_or_else(|| lacks(connection.peer(), id))?;
-            check(found.error_code, None, || format!("transactional id {id}"))?;
+            check_code(found.error_code, || format!("transactional id {id}"))?;
             let topics = found.topics.iter();
             let partitions = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic.to_string(), *index)));
             let mut partitions: Vec<_> = partitions.collect();
@@ -119,7 +117,7 @@ impl Cluster {
             .with_transaction_timeout_ms(timeout_ms);
         self.retry(Effect::Change, async || {
             let answer = self.transaction_coordinator(id).await?.call(&request).await?;
-            check(answer.error_code, None, || format!("transactional id {id}"))
+            check_code(answer.error_code, || format!("transactional id {id}"))
         })
         .await
     }
@@ -146,7 +144,7 @@ impl Cluster {
             for topic in self.broker(leader).await?.call(&request).await?.topics {
                 for answer in topic.partitions {
                     let partition = (topic.name.to_string(), answer.partition_index);
-                    check(answer.error_code, answer.error_message.as_deref(), || {
+                    check(answer.error_code, &answer.error_message, || {
                         format!("the producers of {}-{}", partition.0, partition.1)
                     })?;
                     let writing = answer
@@ -185,15 +183,10 @@ impl Cluster {
             let leader = leaders.get(&open.partition).ok_or_else(|| no_leader(&open.partition))?;
             let connection = self.broker(*leader).await?;
             let mut answer = connection.call(&request).await?;
-            let result = answer
-                .markers
-                .pop()
-                .and_then(|mut it| it.topics.pop()?.partitions.pop());
-            check(
-                result.ok_or_else(|| lacks(connection.peer(), &subject()))?.error_code,
-                None,
-                subject,
-            )
+            let marker = answer.markers.pop();
+            let result = marker.and_then(|mut it| it.topics.pop()?.partitions.pop());
+            let result = result.ok_or_else(|| lacks(connection.peer(), &subject()))?;
+            check_code(result.error_code, subject)
         })
         .await
     }
@@ -208,12 +201,8 @@ impl Cluster {
         let mut sorted: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
         for partition in partitions {
             let leader = leaders.get(partition).ok_or_else(|| no_leader(partition))?;
-            sorted
-                .entry(*leader)
-                .or_default()
-                .entry(&partition.0)
-                .or_default()
-                .push(partition.1);
+            let of_leader = sorted.entry(*leader).or_default();
+            of_leader.entry(&partition.0).or_default().push(partition.1);
         }
         Ok(sorted)
     }

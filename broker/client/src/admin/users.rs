@@ -36,17 +36,13 @@ impl Cluster {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
         let ask = async || {
             let answer = self.any().await?.call(&request).await?;
-            check(answer.error_code, answer.error_message.as_deref(), || {
-                "users".to_owned()
-            })?;
+            check(answer.error_code, &answer.error_message, || "users".to_owned())?;
             Ok(answer.results)
         };
         let mut users = Vec::new();
         for result in self.retry(Effect::None, ask).await? {
             let name = result.user.to_string();
-            check(result.error_code, result.error_message.as_deref(), || {
-                format!("user {name}")
-            })?;
+            check(result.error_code, &result.error_message, || format!("user {name}"))?;
             let infos = result.credential_infos.iter();
             let known = infos.filter_map(|it| Some((Hash::with_id(it.mechanism)?, it.iterations.unsigned_abs())));
             let mut credentials: Vec<_> = known.collect();
@@ -86,7 +82,7 @@ impl Cluster {
             let broker = self.any().await?;
             let answer = broker.call(request).await?;
             let result = answer.results.first().ok_or_else(|| lacks(broker.peer(), &subject()))?;
-            check(result.error_code, result.error_message.as_deref(), subject)
+            check(result.error_code, &result.error_message, subject)
         })
         .await
     }

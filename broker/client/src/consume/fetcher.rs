@@ -20,7 +20,7 @@ use super::decode::{DecodeFailure, Decoded, decode, sound};
 use super::{FetchOptions, MAX_DECODING, MAX_WAITING};
 use crate::admin::TopicPartition;
 use crate::cluster::{Cluster, Delay};
-use crate::error::{ClientError, ErrorCode, check};
+use crate::error::{ClientError, ErrorCode, check_code};
 use crate::{joined, topic_name};
 
 /// How often it is looked for partitions that were added.
@@ -443,7 +443,7 @@ impl Fetcher {
             position.next = begin;
             return Ok(());
         }
-        check(data.error_code, None, || format!("{}-{}", partition.0, partition.1))?;
+        check_code(data.error_code, || format!("{}-{}", partition.0, partition.1))?;
         let bytes = data.records.unwrap_or_default();
         if bytes.is_empty() {
             return Ok(());
@@ -522,7 +522,7 @@ impl Fetcher {
             .with_session_epoch(-1)
             .with_topics(topics);
         let answer = connection.call_within(&request, max_wait).await?;
-        check(answer.error_code, None, || format!("a fetch from broker {leader}"))?;
+        check_code(answer.error_code, || format!("a fetch from broker {leader}"))?;
         let mut data = Vec::new();
         for topic in answer.responses {
             let name = topic.topic.to_string();

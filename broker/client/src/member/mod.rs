@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use super::admin::TopicPartition;
 use super::cluster::Cluster;
-use super::error::{ClientError, ErrorCode, check};
+use super::error::{ClientError, ErrorCode, check_code};
 use super::text;
 use assign::{WAYS, assign};
 pub(super) use protocol::partitions as assigned_partitions;
@@ -148,7 +148,7 @@ impl Member {
             .await?;
         for ((topic, partition), outcome) in outcomes {
             if let Err(code) = outcome {
-                check(code.0, None, || {
+                check_code(code.0, || {
                     format!("the offset of group {} for {topic}-{partition}", self.group)
                 })?;
             }
@@ -169,7 +169,7 @@ impl Member {
             _ => request.with_member_id(text(&generation.member)),
         };
         let answer = connection.call(&request).await?;
-        check(answer.error_code, None, || format!("group {}", self.group))
+        check_code(answer.error_code, || format!("group {}", self.group))
     }
 
     fn id(&self) -> GroupId {
@@ -199,7 +199,7 @@ impl Member {
                 number: joined.generation_id,
             });
         }
-        check(joined.error_code, None, || format!("group {}", self.group))?;
+        check_code(joined.error_code, || format!("group {}", self.group))?;
         let way = joined
             .protocol_name
             .as_ref()
@@ -221,7 +221,7 @@ impl Member {
                 .with_protocol_name(Some(text(&way)));
         }
         let answer = connection.call_within(&request, REBALANCE_TIMEOUT).await?;
-        check(answer.error_code, None, || format!("group {}", self.group))?;
+        check_code(answer.error_code, || format!("group {}", self.group))?;
         Ok(protocol::partitions(&answer.assignment).unwrap_or_default())
     }
 
@@ -280,7 +280,7 @@ impl Member {
 
 async fn beat(cluster: &Cluster, group: &str, request: &HeartbeatRequest) -> Result<(), ClientError> {
     let answer = cluster.coordinator(group).await?.call(request).await?;
-    check(answer.error_code, None, || format!("group {group}"))
+    check_code(answer.error_code, || format!("group {group}"))
 }
 
 /// Whether a topic has got partitions since these were counted.

@@ -17,7 +17,7 @@ use super::state::{Identity, PartitionState, SealedBatch};
 use super::{Acks, MAX_BUFFERED_BYTES, NewRecord, ProducerOptions};
 use crate::admin::Topic;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, lacks};
+use crate::error::{ClientError, ErrorCode, check, check_code, lacks};
 use crate::{joined, topic_name};
 
 /// Bytes of records in one request, about.
@@ -303,7 +303,7 @@ async fn identity(cluster: &Cluster) -> Result<Identity, ClientError> {
     cluster
         .retry(Effect::None, async || {
             let answer = cluster.any().await?.call(&request).await?;
-            check(answer.error_code, None, || "the producer id request".to_owned())?;
+            check_code(answer.error_code, || "the producer id request".to_owned())?;
             Ok(Identity {
                 id: answer.producer_id.0,
                 epoch: answer.producer_epoch,
@@ -330,10 +330,8 @@ async fn send(
                 None => Err(lacks("the leader", &format!("{topic}-{partition}"))),
                 // It was written the last time, nobody says where.
                 Some(answer) if ErrorCode(answer.code) == ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(None),
-                Some(answer) => check(answer.code, answer.message.as_deref(), || {
-                    format!("{topic}-{partition}")
-                })
-                .map(|()| Some(answer.first_offset).filter(|offset| *offset >= 0)),
+                Some(answer) => check(answer.code, &answer.message, || format!("{topic}-{partition}"))
+                    .map(|()| Some(answer.first_offset).filter(|offset| *offset >= 0)),
             },
             Err(problem) => Err(problem.clone()),
         };

@@ -30,13 +30,7 @@ fn group(reader: &mut Reader<'_>) -> Result<OffsetFetchRequestGroup, DecodeError
     group.member_epoch = reader.i32()?;
     group.topics = match reader.nullable_count(18)? {
         None => None,
-        Some(count) => {
-            let mut topics = Vec::with_capacity(count);
-            for _ in 0..count {
-                topics.push(topic(reader)?);
-            }
-            Some(topics)
-        }
+        Some(count) => Some((0..count).map(|_| topic(reader)).collect::<Result<_, _>>()?),
     };
     reader.skip_tagged_fields()?;
     Ok(group)
