@@ -12,6 +12,7 @@ use kafka_protocol::messages::LeaveGroupResponse;
 use super::appends::{AppendId, Change, Completion, InTransaction, Waiter};
 use super::classic::{ClassicGroup, PendingJoin, static_member, sync};
 use super::errors::{append_error, fetch_error};
+use super::group_entry::Group;
 use super::offset_commit::error_answer;
 use super::offset_fetch;
 use super::runtime::Response;
@@ -129,7 +130,7 @@ impl Shard {
             return;
         };
         group.stored_metadata = None;
-        let Some(classic) = group.kind.classic_mut() else {
+        let Some(classic) = group.classic_mut() else {
             return;
         };
         for PendingJoin { timer, .. } in std::mem::take(&mut classic.pending_joins).into_values() {
@@ -147,16 +148,12 @@ impl Shard {
                 generation,
                 assignment,
             } => {
-                if let Some(classic) = self.groups.get_mut(&group).and_then(|group| group.kind.classic_mut()) {
+                if let Some(classic) = self.groups.get_mut(&group).and_then(Group::classic_mut) {
                     sync::assignment_stored(classic, &mut self.runtime, generation, assignment, result);
                 }
             }
             Completion::StaticMember(stored) => {
-                if let Some(classic) = self
-                    .groups
-                    .get_mut(&stored.group)
-                    .and_then(|group| group.kind.classic_mut())
-                {
+                if let Some(classic) = self.groups.get_mut(&stored.group).and_then(Group::classic_mut) {
                     static_member::stored(classic, &mut self.runtime, *stored, result);
                 }
             }
@@ -164,11 +161,7 @@ impl Shard {
     }
 
     fn answer_static_member(&mut self, stored: &super::appends::StaticMemberStored, error: ResponseError) {
-        if let Some(classic) = self
-            .groups
-            .get_mut(&stored.group)
-            .and_then(|group| group.kind.classic_mut())
-        {
+        if let Some(classic) = self.groups.get_mut(&stored.group).and_then(Group::classic_mut) {
             static_member::store_timed_out(classic, &mut self.runtime, stored, error);
         }
     }

@@ -26,10 +26,7 @@ pub(crate) const CONSUMER: &str = "consumer";
 /// every later version, so this reads them all.
 pub(crate) fn add_subscribed_topics(subscription: &[u8], topics: &mut BTreeSet<String>) -> Option<()> {
     let mut reader = Reader::new(subscription);
-    let version = reader.int16("version").ok()?;
-    if version < 0 {
-        return None;
-    }
+    read_version(&mut reader)?;
     let count = reader.int32("topics").ok()?;
     for _ in 0..u32::try_from(count).ok()? {
         let topic = reader.string("topic").ok()?;

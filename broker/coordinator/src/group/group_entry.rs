@@ -72,7 +72,7 @@ impl Kind {
     pub(crate) fn state_name(&self) -> &'static str {
         match self {
             Kind::Classic(classic) => classic.state().name(),
-            Kind::Share(share) => share.state_name(),
+            Kind::Share(share) => share.state().name(),
             Kind::Consumer(consumer) => consumer.state().name(),
             Kind::Streams(streams) => streams.state().name(),
         }
@@ -107,16 +107,16 @@ impl Kind {
             Kind::Streams(streams) => streams.is_subscribed_to(topic),
         }
     }
+}
 
+impl Group {
     pub(crate) fn classic_mut(&mut self) -> Option<&mut ClassicGroup> {
-        match self {
+        match &mut self.kind {
             Kind::Classic(classic) => Some(classic),
             _ => None,
         }
     }
-}
 
-impl Group {
     /// A classic group without members.
     pub(crate) fn new(id: Arc<str>, wall_ms: i64, memory: &OffsetMemory) -> Self {
         let mut names = memory.charge();

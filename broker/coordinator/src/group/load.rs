@@ -62,13 +62,8 @@ impl Shard {
                 let id: Arc<str> = group.into();
                 let stored = value.map(GroupMetadata::decode).transpose()?;
                 let value = value.map(Bytes::copy_from_slice);
-                self.apply(
-                    Change::Metadata {
-                        group: Arc::clone(&id),
-                        value,
-                    },
-                    offset,
-                );
+                let group = Arc::clone(&id);
+                self.apply(Change::Metadata { group, value }, offset);
                 if let Some(stored) = stored {
                     let classic =
                         ClassicGroup::from_metadata(Arc::clone(&id), &stored, &self.runtime.config.member_memory);

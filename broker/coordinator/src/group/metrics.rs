@@ -1,10 +1,10 @@
 //! What a shard counts.
 
 use super::classic::State;
-use super::consumer;
 use super::group_entry::Kind;
 use super::shard::Shard;
 use super::streams;
+use super::{assigned, consumer};
 
 /// Kept up to date as things happen.
 #[derive(Debug, Default)]
@@ -41,6 +41,16 @@ pub struct StateCounts {
 }
 
 impl StateCounts {
+    fn of(&mut self, state: assigned::State) -> &mut usize {
+        match state {
+            assigned::State::Empty => &mut self.empty,
+            assigned::State::NotReady => &mut self.not_ready,
+            assigned::State::Assigning => &mut self.assigning,
+            assigned::State::Reconciling => &mut self.reconciling,
+            assigned::State::Stable => &mut self.stable,
+        }
+    }
+
     /// In any state.
     pub fn all(&self) -> usize {
         self.empty
@@ -117,34 +127,17 @@ impl Shard {
                     };
                     (classic.size(), of_state)
                 }
-                Kind::Share(share) if share.size() == 0 => {
-                    metrics.share_groups.empty += 1;
-                    (0, &mut states.empty)
-                }
                 Kind::Share(share) => {
-                    metrics.share_groups.stable += 1;
-                    (share.size(), &mut states.stable)
+                    *metrics.share_groups.of(share.state()) += 1;
+                    (share.size(), states.of(share.state()))
                 }
                 Kind::Streams(streams) => {
                     metrics.streams_groups += 1;
-                    let of_state = match streams.state() {
-                        streams::State::Empty => &mut states.empty,
-                        streams::State::NotReady => &mut states.not_ready,
-                        streams::State::Assigning => &mut states.assigning,
-                        streams::State::Reconciling => &mut states.reconciling,
-                        streams::State::Stable => &mut states.stable,
-                    };
-                    (streams.size(), of_state)
+                    (streams.size(), states.of(streams.state()))
                 }
                 Kind::Consumer(consumer) => {
                     metrics.consumer_groups += 1;
-                    let of_state = match consumer.state() {
-                        consumer::State::Empty => &mut states.empty,
-                        consumer::State::Assigning => &mut states.assigning,
-                        consumer::State::Reconciling => &mut states.reconciling,
-                        consumer::State::Stable => &mut states.stable,
-                    };
-                    (consumer.size(), of_state)
+                    (consumer.size(), states.of(consumer.state()))
                 }
             };
             *of_state += 1;

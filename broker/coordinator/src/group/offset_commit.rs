@@ -42,10 +42,7 @@ impl Shard {
         self.runtime.now = now;
         let (changes, response) = match self.check_commit(api_version, request, false) {
             Ok(()) => self.changes(request, false),
-            Err(error) => {
-                let response = error_answer(empty_answer(request), error);
-                return self.runtime.respond(token, Response::OffsetCommit(response));
-            }
+            Err(error) => (Vec::new(), error_answer(empty_answer(request), error)),
         };
         if changes.is_empty() {
             return self.runtime.respond(token, Response::OffsetCommit(response));
@@ -80,10 +77,8 @@ impl Shard {
         }
         self.runtime.counters.offset_commits += changes.len() as u64;
         let records = changes.iter().map(Change::record).collect();
-        let (part, waiter) = (
-            InTransaction::Offsets(producer.id),
-            Waiter::OffsetCommit { token, response },
-        );
+        let part = InTransaction::Offsets(producer.id);
+        let waiter = Waiter::OffsetCommit { token, response };
         let id = self.runtime.await_in_transaction(changes, part, waiter);
         let append = Effect::AppendInTransaction { id, records, producer };
         self.runtime.effects.push_back(append);
@@ -137,14 +132,12 @@ impl Shard {
             DEFAULT_RETENTION => None,
             retention_ms => Some(now_ms.saturating_add(retention_ms)),
         };
-        let group: Arc<str> = self
-            .groups
-            .get(&*request.group_id.0)
-            .map_or_else(|| request.group_id.as_str().into(), |group| Arc::clone(&group.id));
+        let known = self.groups.get(request.group_id.as_str());
+        let group: Arc<str> = known.map_or_else(|| request.group_id.as_str().into(), |group| Arc::clone(&group.id));
         let has_expiry = expire_timestamp_ms.is_some();
         let mut changes = Vec::new();
         let mut response = empty_answer(request);
-        let known = self.groups.get(&*group);
+
         let mut more = if known.is_some() { 0 } else { names_bytes(&group, "") };
         for (topic, answered) in request.topics.iter().zip(&mut response.topics) {
             let name: Arc<str> = topic.name.as_str().into();

@@ -7,8 +7,10 @@
 //! Member id and epoch (version 9) matter to consumer and streams groups only. An offset that was committed for another
 //! topic of the same name, by its id, is not shown.
 
+use std::sync::Arc;
+
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
@@ -70,26 +72,20 @@ impl Shard {
         let offsets = self.groups.get(&*request.group_id.0).map(|group| &group.offsets);
         // The metadata stand twice: in the answer, and in its bytes.
         let metadata = |offset: &CommittedOffset| 2 * offset.metadata.len();
+        let of_named = |topic: &OffsetFetchRequestTopics| {
+            let partitions = topic.partition_indexes.iter().map(|&partition| {
+                let offset = offsets.and_then(|offsets| offsets.get(&topic.name, partition));
+                PARTITION + offset.map_or(0, metadata)
+            });
+            TOPIC + topic.name.len() + partitions.sum::<usize>()
+        };
+        let of_whole = |(name, partitions): (&Arc<str>, &Partitions)| {
+            let metadata: usize = partitions.iter().map(|(_, offset)| metadata(offset)).sum();
+            TOPIC + 2 * name.len() + partitions.len() * PARTITION + metadata
+        };
         let topics: usize = match &request.topics {
-            Some(topics) => topics
-                .iter()
-                .map(|topic| {
-                    let partitions = topic.partition_indexes.iter().map(|&partition| {
-                        let offset = offsets.and_then(|offsets| offsets.get(&topic.name, partition));
-                        PARTITION + offset.map_or(0, metadata)
-                    });
-                    TOPIC + topic.name.len() + partitions.sum::<usize>()
-                })
-                .sum(),
-            None => {
-                let topics = offsets.into_iter().flat_map(|offsets| offsets.topics());
-                topics
-                    .map(|(name, partitions)| {
-                        let metadata: usize = partitions.iter().map(|(_, offset)| metadata(offset)).sum();
-                        TOPIC + 2 * name.len() + partitions.len() * PARTITION + metadata
-                    })
-                    .sum()
-            }
+            Some(topics) => topics.iter().map(of_named).sum(),
+            None => offsets.into_iter().flat_map(|it| it.topics()).map(of_whole).sum(),
         };
         size_of::<OffsetFetchResponseGroup>() + request.group_id.len() + topics
     }

@@ -83,11 +83,7 @@ impl Timers {
             deadline_ms: now_ms,
             sequence: u64::MAX,
         };
-        let key = *self
-            .queue
-            .range(..=end)
-            .map(|(key, _)| key)
-            .find(|key| key.sequence < mark)?;
+        let (&key, _) = self.queue.range(..=end).find(|(key, _)| key.sequence < mark)?;
         self.queue.remove(&key)
     }
 

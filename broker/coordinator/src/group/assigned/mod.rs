@@ -39,3 +39,29 @@ impl fmt::Display for Family {
         })
     }
 }
+
+/// The state of a group. Only a streams group can be `NotReady`, and a share group is either `Empty` or `Stable`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum State {
+    Empty,
+    /// Topics are missing, or have the wrong number of partitions.
+    NotReady,
+    /// The targets are older than the group's epoch.
+    Assigning,
+    /// Members are on the way to their targets.
+    Reconciling,
+    Stable,
+}
+
+impl State {
+    /// The name in ListGroups and in describe responses.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            State::Empty => "Empty",
+            State::NotReady => "NotReady",
+            State::Assigning => "Assigning",
+            State::Reconciling => "Reconciling",
+            State::Stable => "Stable",
+        }
+    }
+}

@@ -99,7 +99,7 @@ impl Shard {
             }
             migration::give_way(group, runtime);
         }
-        let classic = group.kind.classic_mut().expect("it was one, or has become one");
+        let classic = group.classic_mut().expect("it was one, or has become one");
         if !has_room(classic, runtime, join.member_id) {
             rebalance::remove_member(classic, runtime, join.member_id);
             refuse(runtime, token, "", ResponseError::GroupMaxSizeReached);

@@ -37,37 +37,30 @@ impl Shard {
         let group_id: &str = &request.group_id;
         let runtime = &mut self.runtime;
         let mut append = None;
-        let members: Vec<MemberResponse> = match self.groups.get_mut(group_id) {
-            None
-            | Some(Group {
-                kind: Kind::Share(_) | Kind::Streams(_),
-                ..
-            }) => identities
-                .iter()
-                .map(|identity| answer(identity, Err(ResponseError::UnknownMemberId)))
-                .collect(),
+        let results = match self.groups.get_mut(group_id) {
             Some(Group {
                 kind: Kind::Classic(classic),
                 ..
             }) => {
-                let mut leave = |identity| answer(identity, remove(classic, runtime, identity));
-                let members: Vec<MemberResponse> = identities.iter().map(&mut leave).collect();
-                if members.iter().any(|member| member.error_code == 0) && classic.state() != State::Empty {
+                let results: Vec<_> = identities.iter().map(|it| remove(classic, runtime, it)).collect();
+                if results.iter().any(Result::is_ok) && classic.state() != State::Empty {
                     append = rebalance::prepare_or_complete(classic, runtime, "members left");
                 }
-                members
+                results
             }
-            Some(group) => {
+            Some(group) if matches!(group.kind, Kind::Consumer(_)) => {
                 let before = group.parts_append;
                 let results = classic_members::leave(group, identities, runtime);
                 append = group.parts_append.filter(|id| Some(*id) != before);
-                identities
-                    .iter()
-                    .zip(results)
-                    .map(|(identity, result)| answer(identity, result))
-                    .collect()
+                results
             }
+            _ => vec![Err(ResponseError::UnknownMemberId); identities.len()],
         };
+        let members: Vec<_> = identities
+            .iter()
+            .zip(results)
+            .map(|(it, end)| answer(it, end))
+            .collect();
         let response = if is_single {
             LeaveGroupResponse::default().with_error_code(members.first().map_or(0, |member| member.error_code))
         } else {

@@ -12,6 +12,7 @@ use kafka_protocol::ResponseError;
 use super::member::{Current, Member, Profile};
 use super::regex::Lookups;
 use super::subscriptions::{Resolved, Subscriptions, count, discount};
+use crate::group::assigned::State;
 use crate::group::assigned::deadlines::{self, Deadlines};
 use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::classic::member::Protocol;
@@ -21,29 +22,6 @@ use crate::group::records::{self, ConsumerValue, Part};
 use crate::group::runtime::Runtime;
 use crate::group::stored::Stored;
 use crate::group::topics::TopicPartition;
-
-/// The states of a consumer group that exists.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
-    Empty,
-    /// The targets are older than the group's epoch.
-    Assigning,
-    /// Members are on the way to their targets.
-    Reconciling,
-    Stable,
-}
-
-impl State {
-    /// As ListGroups and ConsumerGroupDescribe say it.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            State::Empty => "Empty",
-            State::Assigning => "Assigning",
-            State::Reconciling => "Reconciling",
-            State::Stable => "Stable",
-        }
-    }
-}
 
 /// See the module.
 #[derive(Debug)]

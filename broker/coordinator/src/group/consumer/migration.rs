@@ -12,9 +12,10 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 
-use super::group::{ConsumerGroup, State};
+use super::group::ConsumerGroup;
 use super::member::{ClassicProfile, Current, Held, Member, Profile};
 use super::subscriptions::Subscription;
+use crate::group::assigned::State;
 use crate::group::assigned::epochs::{Progress, TargetEpoch};
 use crate::group::classic::{self, ClassicGroup, rebalance};
 use crate::group::config::GroupConfig;

@@ -28,7 +28,7 @@ mod subscriptions;
 pub(super) use advance::{deadline_passed, resume};
 pub use assignors::Assignor;
 pub use config::ConsumerConfig;
-pub(super) use group::{ConsumerGroup, State};
+pub(super) use group::ConsumerGroup;
 pub use heartbeat::CheckedHeartbeat;
 pub(super) use member::{ClassicProfile, Current, Held, Profile};
 pub use regex::{Lookup, LookupResult};

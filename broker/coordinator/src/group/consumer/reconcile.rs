@@ -95,12 +95,8 @@ fn without_unsubscribed(
     if dropped.is_empty() {
         return None;
     }
-    let revoking: Held = dropped
-        .entries()
-        .iter()
-        .chain(current.revoking.entries())
-        .copied()
-        .collect();
+    let revoking = dropped.entries().iter().chain(current.revoking.entries());
+    let revoking: Held = revoking.copied().collect();
     Some(if may_own(owned, &revoking) {
         revoke(current, kept, revoking)
     } else {

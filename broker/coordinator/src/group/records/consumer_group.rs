@@ -172,15 +172,12 @@ pub(crate) fn member_value(profile: &Profile) -> Bytes {
 /// The value of [`Part::Target`].
 pub(crate) fn target_value(target: &[TopicPartition]) -> Bytes {
     value(|buffer| {
-        put_compact_array(
-            buffer,
-            &by_topic(target.iter().copied()),
-            |buffer, (topic, partitions)| {
-                buffer.put_slice(topic.as_bytes());
-                put_compact_array(buffer, partitions, |buffer, partition| buffer.put_i32(*partition));
-                put_unsigned_varint(buffer, NO_TAGS);
-            },
-        );
+        let topics = by_topic(target.iter().copied());
+        put_compact_array(buffer, &topics, |buffer, (topic, partitions)| {
+            buffer.put_slice(topic.as_bytes());
+            put_compact_array(buffer, partitions, |buffer, partition| buffer.put_i32(*partition));
+            put_unsigned_varint(buffer, NO_TAGS);
+        });
         put_unsigned_varint(buffer, NO_TAGS);
     })
 }
@@ -220,7 +217,7 @@ pub(crate) fn regex_value(resolved: &Resolved) -> Bytes {
 }
 
 /// It takes no more memory than its bytes, for it is kept.
-pub(super) fn value(put_fields: impl FnOnce(&mut BytesMut)) -> Bytes {
+pub(crate) fn value(put_fields: impl FnOnce(&mut BytesMut)) -> Bytes {
     let mut buffer = BytesMut::with_capacity(256);
     buffer.put_i16(VERSION);
     put_fields(&mut buffer);

@@ -107,10 +107,7 @@ impl GroupMetadata {
             NO_TIMESTAMP
         };
         let count = fields.member_count()?;
-        let mut members = Vec::with_capacity(count);
-        for _ in 0..count {
-            members.push(fields.member()?);
-        }
+        let members = (0..count).map(|_| fields.member()).collect::<Result<_, _>>()?;
         fields.skip_tags()?;
         Ok(Self {
             protocol_type,
@@ -186,22 +183,15 @@ impl Fields<'_> {
         };
         let client_id = self.string("client id")?;
         let client_host = self.string("client host")?;
-        let rebalance_timeout_ms = if self.version >= 1 {
-            self.reader.int32("rebalance timeout")?
-        } else {
-            -1
-        };
+        let rebalance_timeout_ms = (self.version >= 1).then(|| self.reader.int32("rebalance timeout"));
+        let rebalance_timeout_ms = rebalance_timeout_ms.transpose()?.filter(|ms| *ms >= 0);
         let session_timeout_ms = self.reader.int32("session timeout")?;
         let member = MemberMetadata {
             member_id,
             instance_id,
             client_id,
             client_host,
-            rebalance_timeout_ms: if rebalance_timeout_ms < 0 {
-                session_timeout_ms
-            } else {
-                rebalance_timeout_ms
-            },
+            rebalance_timeout_ms: rebalance_timeout_ms.unwrap_or(session_timeout_ms),
             session_timeout_ms,
             subscription: self.bytes("subscription")?,
             assignment: self.bytes("assignment")?,

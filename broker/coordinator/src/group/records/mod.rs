@@ -20,7 +20,7 @@ use super::config::MAX_NAME_BYTES;
 use crate::machine::{Reader, RecordError};
 
 pub(crate) use consumer_group::{
-    ConsumerValue, current_value, epoch_value, member_value, regex_value, target_epoch_value, target_value,
+    ConsumerValue, current_value, epoch_value, member_value, regex_value, target_epoch_value, target_value, value,
 };
 pub(crate) use group_metadata::{GroupMetadata, MemberMetadata, metadata_key};
 pub(crate) use offset_commit::{offset_key, offset_value, read_offset_value};

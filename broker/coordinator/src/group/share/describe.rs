@@ -25,7 +25,7 @@ impl Shard {
         };
         let image = self.runtime.image();
         described
-            .with_group_state(str_bytes(group.state_name()))
+            .with_group_state(str_bytes(group.state().name()))
             .with_group_epoch(group.epoch())
             .with_assignment_epoch(group.target_epoch())
             .with_assignor_name(str_bytes(assignor::NAME))

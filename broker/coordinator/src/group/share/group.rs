@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::member::{Current, Member, Profile};
 use super::states::States;
+use crate::group::assigned::State;
 use crate::group::assigned::deadlines::{self, Deadlines};
 use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::config::GroupConfig;
@@ -133,8 +134,12 @@ impl ShareGroup {
     }
 
     /// As ListGroups and ShareGroupDescribe say it.
-    pub(crate) fn state_name(&self) -> &'static str {
-        if self.members.is_empty() { "Empty" } else { "Stable" }
+    pub(crate) fn state(&self) -> State {
+        if self.members.is_empty() {
+            State::Empty
+        } else {
+            State::Stable
+        }
     }
 
     pub(crate) fn size(&self) -> usize {

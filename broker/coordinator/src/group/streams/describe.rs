@@ -12,11 +12,11 @@ use client::streams::{
 use node::metadata::image::Image;
 
 use super::advance;
-use super::group::{State, StreamsGroup};
+use super::group::StreamsGroup;
 use super::member::{Member, Role, Task, Tasks};
 use super::records::assignment;
 use super::topology::{Topology, inputs};
-use crate::group::assigned::Family;
+use crate::group::assigned::{Family, State};
 use crate::group::group_entry::Kind;
 use crate::group::group_error::GroupError;
 use crate::group::shard::Shard;

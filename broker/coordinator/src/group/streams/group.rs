@@ -13,6 +13,7 @@ use super::layout::Layout;
 use super::member::{Current, Member, Profile, Role, Task, Tasks};
 use super::records::{self, Epoch, StreamsPart, Value};
 use super::topology::{self, Topology};
+use crate::group::assigned::State;
 use crate::group::assigned::deadlines::{self, Deadlines};
 use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch};
 use crate::group::config::GroupConfig;
@@ -20,32 +21,6 @@ use crate::group::member_memory::{Charge, MemberMemory};
 use crate::group::records::{Part, target_epoch_value};
 use crate::group::runtime::Runtime;
 use crate::group::stored::Stored;
-
-/// The states of a streams group that exists.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
-    Empty,
-    /// Topics are missing, or have the wrong number of partitions.
-    NotReady,
-    /// The targets are older than the group's epoch.
-    Assigning,
-    /// Members are on the way to their targets.
-    Reconciling,
-    Stable,
-}
-
-impl State {
-    /// As ListGroups and StreamsGroupDescribe say it.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            State::Empty => "Empty",
-            State::NotReady => "NotReady",
-            State::Assigning => "Assigning",
-            State::Reconciling => "Reconciling",
-            State::Stable => "Stable",
-        }
-    }
-}
 
 /// Group state that is not persisted.
 #[derive(Debug, Default)]

@@ -35,7 +35,7 @@ mod tests;
 
 pub(super) use advance::{deadline_passed, resume};
 pub use config::StreamsConfig;
-pub(super) use group::{State, StreamsGroup};
+pub(super) use group::StreamsGroup;
 pub use request::CheckedStreamsHeartbeat;
 
 /// The type of these groups, and their protocol's.

@@ -23,7 +23,7 @@ use client::streams::{self as wire, Assignment, Field, KeyValue, TaskIds};
 use super::member::{Current, Held, Profile, Role, Task, Tasks};
 use super::topology::Topology;
 use crate::group::assigned::epochs::{Progress, TargetEpoch};
-use crate::group::records::put_unsigned_varint;
+use crate::group::records::{put_unsigned_varint, value};
 use crate::machine::RecordError;
 
 const VERSION: i16 = 0;
@@ -347,14 +347,6 @@ pub(super) fn current_value(current: &Current, topology: &Topology) -> Bytes {
         }
         out.put_u8(0);
     })
-}
-
-/// It takes no more memory than its bytes, for it is kept.
-fn value(put_fields: impl FnOnce(&mut BytesMut)) -> Bytes {
-    let mut out = BytesMut::with_capacity(256);
-    out.put_i16(VERSION);
-    put_fields(&mut out);
-    Bytes::copy_from_slice(&out)
 }
 
 fn put_tagged(out: &mut BytesMut, tag: u8, field: &impl Field) {
