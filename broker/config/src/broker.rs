@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use super::HostPort;
 use super::access::{self, AccessConfig};
 use super::cluster::ClusterConfig;
+use super::error::{conflict, invalid};
 use super::key_source::KeySource;
 use super::listeners::Listeners;
 use super::secured::{self, HandshakeConfig};
@@ -426,41 +427,31 @@ fn unsigned(settings: &Settings, name: &str) -> u64 {
     u64::try_from(settings.long(name)).expect("the table says that it is at least 0")
 }
 
-fn conflict<T>(settings: &Settings, name: &str, problem: impl Into<String>) -> Result<T, ConfigError> {
-    Err(ConfigError::Conflict {
-        origin: settings.origin(name),
-        problem: problem.into(),
-    })
-}
-
 /// What Kafka's broker checks beyond each property's own check.
 fn check_values(settings: &Settings) -> Result<(), ConfigError> {
-    if settings.long("group.initial.rebalance.delay.ms") < 0 {
-        let name = "group.initial.rebalance.delay.ms";
-        return conflict(settings, name, format!("{name} must be at least 0"));
-    }
-    for name in ["group.min.session.timeout.ms", "default.replication.factor"] {
-        if settings.long(name) < 1 {
-            return conflict(settings, name, format!("{name} must be at least 1"));
+    for (name, least) in [
+        ("group.initial.rebalance.delay.ms", 0),
+        ("group.min.session.timeout.ms", 1),
+        ("default.replication.factor", 1),
+        ("offset.metadata.max.bytes", 0),
+    ] {
+        if settings.long(name) < least {
+            return Err(conflict(settings, name, format!("{name} must be at least {least}")));
         }
-    }
-    if settings.long("offset.metadata.max.bytes") < 0 {
-        let name = "offset.metadata.max.bytes";
-        return conflict(settings, name, "offset.metadata.max.bytes must be at least 0");
     }
     if settings.long("group.min.session.timeout.ms") > settings.long("group.max.session.timeout.ms") {
         let problem = "group.min.session.timeout.ms must not exceed group.max.session.timeout.ms";
-        return conflict(settings, "group.min.session.timeout.ms", problem);
+        return Err(conflict(settings, "group.min.session.timeout.ms", problem));
     }
     if !settings.list("weir.doors").iter().any(|door| door == "kafka") {
         let problem = "the Kafka protocol cannot be disabled, because the tools need it: add kafka to weir.doors";
-        return conflict(settings, "weir.doors", problem);
+        return Err(conflict(settings, "weir.doors", problem));
     }
     let roles = settings.list("process.roles");
     if !roles.is_empty() && !roles.iter().any(|role| role == "broker") {
         let problem = "Weir does not need or support controller-only nodes: do not start this one. Brokers use \
             process.roles=broker,controller";
-        return conflict(settings, "process.roles", problem);
+        return Err(conflict(settings, "process.roles", problem));
     }
     Ok(())
 }
@@ -472,29 +463,14 @@ fn admin_listen(settings: &Settings) -> Result<HostPort, ConfigError> {
         Ok(address) if address.host.is_empty() => Err(InvalidValue::Malformed { expected: "HOST:PORT" }),
         parsed => parsed,
     };
-    let origin = settings.origin(NAME);
-    parsed.map_err(|problem| ConfigError::Invalid {
-        origin,
-        name: NAME.to_owned(),
-        value,
-        problem,
-    })
+    parsed.map_err(|problem| invalid(settings, NAME, problem))
 }
 
 fn per_ip_overrides(settings: &Settings) -> Result<BTreeMap<String, usize>, ConfigError> {
     const NAME: &str = "max.connections.per.ip.overrides";
     let value = settings.text(NAME).unwrap_or_default();
-    parse_per_ip_overrides(&value).ok_or_else(|| {
-        let problem = InvalidValue::Malformed {
-            expected: "a list of HOST:COUNT",
-        };
-        ConfigError::Invalid {
-            origin: settings.origin(NAME),
-            name: NAME.to_owned(),
-            value: value.clone(),
-            problem,
-        }
-    })
+    let expected = "a list of HOST:COUNT";
+    parse_per_ip_overrides(&value).ok_or_else(|| invalid(settings, NAME, InvalidValue::Malformed { expected }))
 }
 
 /// Reads a value of `max.connections.per.ip.overrides`: connections by host. `None`: it is none.

@@ -6,6 +6,7 @@
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::Value;
+use super::error::unknown;
 use super::properties;
 use super::settings::{Origin, checked_property};
 use super::{ConfigError, InvalidValue};
@@ -80,14 +81,8 @@ impl Subscription {
             patterns: Vec::new(),
         };
         for (name, text) in overrides {
-            let Some(property) = properties::client_metrics_property(name) else {
-                let known = properties::client_metrics_properties().map(|property| property.name);
-                return Err(ConfigError::Unknown {
-                    origin,
-                    name: name.clone(),
-                    nearest: properties::nearest(name, known).to_owned(),
-                });
-            };
+            let property = properties::client_metrics_property(name);
+            let property = property.ok_or_else(|| unknown(&origin, name, properties::client_metrics_properties()))?;
             let value = checked_property(property, name, text, &origin)?;
             match (name.as_str(), value) {
                 (INTERVAL, Value::Int(value)) if INTERVALS_MS.contains(&value) => {
@@ -123,9 +118,7 @@ fn patterns(text: &str) -> Result<Vec<(ClientField, Regex)>, ConfigError> {
     };
     let mut patterns: Vec<(ClientField, Regex)> = Vec::new();
     for (place, element) in elements(text).enumerate() {
-        let Some((name, pattern)) = element.split_once('=') else {
-            return Err(malformed());
-        };
+        let (name, pattern) = element.split_once('=').ok_or_else(malformed)?;
         let field = ClientField::from_name(name.trim()).ok_or_else(malformed)?;
         let pattern = pattern.trim();
         if pattern.is_empty() || pattern.contains('=') || pattern.len() > MAX_PATTERN_LEN || place == MAX_PATTERNS {

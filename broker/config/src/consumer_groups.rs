@@ -1,6 +1,7 @@
 //! The properties `group.consumer.*`, and what they ask of each other.
 
 use super::ConfigError;
+use super::error::conflict;
 use super::settings::Settings;
 use weir_coordinator::group::{Assignor, Bounded, ConsumerConfig, Family, Timing};
 
@@ -40,7 +41,7 @@ pub(super) fn timing(settings: &Settings, family: Family, node_id: i32) -> Resul
     })
 }
 
-fn bounded(settings: &Settings, family: Family, rest: &str) -> Result<Bounded, ConfigError> {
+pub(super) fn bounded(settings: &Settings, family: Family, rest: &str) -> Result<Bounded, ConfigError> {
     let [name, min, max] = ["", "min.", "max."].map(|which| format!("group.{family}.{which}{rest}"));
     let [default_ms, min_ms, max_ms] = [&name, &min, &max].map(|name| settings.int(name));
     if !(min_ms..=max_ms).contains(&default_ms) {
@@ -61,11 +62,4 @@ fn assignors(settings: &Settings) -> Result<Vec<Assignor>, ConfigError> {
         Assignor::named(name).ok_or_else(|| conflict(settings, property, problem()))
     };
     settings.list(property).iter().map(find).collect()
-}
-
-pub(super) fn conflict(settings: &Settings, name: &str, problem: String) -> ConfigError {
-    ConfigError::Conflict {
-        origin: settings.origin(name),
-        problem,
-    }
 }

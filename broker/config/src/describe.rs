@@ -3,6 +3,8 @@
 //! Invariant: the names of a resource are those that Kafka reports, and Weir's own; an entry's source is the place that
 //! its value is from. Sensitive values never leave.
 
+use std::collections::BTreeSet;
+
 use super::Value;
 use super::broker::BrokerConfig;
 use super::node_id;
@@ -42,6 +44,13 @@ pub struct ConfigEntry {
     pub synonyms: Vec<ConfigSynonym>,
     /// What it is.
     pub documentation: String,
+}
+
+impl ConfigSynonym {
+    fn new(name: &str, value: Option<String>, source: ConfigSource) -> Self {
+        let name = name.to_owned();
+        ConfigSynonym { name, value, source }
+    }
 }
 
 impl ConfigEntry {
@@ -85,15 +94,9 @@ pub fn describe_topic(broker: &BrokerConfig, overrides: &Overrides, kind: TopicK
         let mut synonyms = said_by_broker(broker.settings(), effective.synonyms(property.name), false);
         let value = match own {
             Some(value) => {
-                let (name, value) = (property.name.to_owned(), Some(value.to_string()));
-                synonyms.insert(
-                    0,
-                    ConfigSynonym {
-                        name,
-                        value: value.clone(),
-                        source: ConfigSource::DynamicTopic,
-                    },
-                );
+                let value = Some(value.to_string());
+                let own = ConfigSynonym::new(property.name, value.clone(), ConfigSource::DynamicTopic);
+                synonyms.insert(0, own);
                 value
             }
             None => effective.inherited(property).to_text(),
@@ -120,17 +123,10 @@ pub fn default_of_topic(broker: &BrokerConfig, name: &str) -> Option<String> {
 /// A broker's properties: all that Kafka reports, and beside them what else was set, ordered by name.
 pub fn describe_broker(broker: &BrokerConfig) -> Vec<ConfigEntry> {
     let settings = broker.settings();
-    let mut names: Vec<&str> = properties::broker_properties()
-        .filter(|p| p.is_reported())
-        .map(|p| p.name)
-        .collect();
+    let reported = properties::broker_properties().filter(|it| it.is_reported());
+    let mut names: BTreeSet<&str> = reported.map(|it| it.name).collect();
     names.extend(settings.names());
-    names.sort_unstable();
-    names.dedup();
-    names
-        .into_iter()
-        .filter_map(|name| broker_entry(broker, name))
-        .collect()
+    names.iter().filter_map(|name| broker_entry(broker, name)).collect()
 }
 
 /// What requests have set on all brokers, ordered by name.
@@ -171,13 +167,8 @@ pub fn describe_group(broker: &BrokerConfig, overrides: &Overrides) -> Vec<Confi
 /// The properties of a subscription to client metrics, ordered by name.
 pub fn describe_client_metrics(overrides: &Overrides) -> Vec<ConfigEntry> {
     let entry = |property: &'static Property| {
-        simple_entry(
-            property,
-            overrides,
-            ConfigSource::ClientMetrics,
-            property.default_value(),
-            Vec::new(),
-        )
+        let default = property.default_value();
+        simple_entry(property, overrides, ConfigSource::ClientMetrics, default, Vec::new())
     };
     properties::client_metrics_properties().map(entry).collect()
 }
@@ -191,15 +182,7 @@ fn simple_entry(
 ) -> ConfigEntry {
     let own = overrides.get(property.name).and_then(|text| property.parse(text).ok());
     if let Some(value) = &own {
-        let value = Some(value.to_string());
-        synonyms.insert(
-            0,
-            ConfigSynonym {
-                name: property.name.to_owned(),
-                value,
-                source,
-            },
-        );
+        synonyms.insert(0, ConfigSynonym::new(property.name, Some(value.to_string()), source));
     }
     ConfigEntry::new(property, property.name, own.unwrap_or(inherited).to_text(), synonyms)
 }
@@ -236,11 +219,8 @@ fn broker_entry(broker: &BrokerConfig, name: &str) -> Option<ConfigEntry> {
         synonyms.retain(|synonym| synonym.source != ConfigSource::Default);
     }
     // What is said under another name comes after what is said under this one.
-    let first = synonyms
-        .iter()
-        .position(|synonym| synonym.name == name)
-        .unwrap_or(synonyms.len());
-    synonyms.drain(..first);
+    let first = synonyms.iter().position(|synonym| synonym.name == name);
+    synonyms.drain(..first.unwrap_or(synonyms.len()));
     let value = match name {
         "node.id" | "broker.id" => {
             said_of_id(broker, name, &mut synonyms);
@@ -260,8 +240,7 @@ fn said_of_id(broker: &BrokerConfig, name: &str, synonyms: &mut Vec<ConfigSynony
     let is_given = node_id::is_given(broker.settings());
     synonyms.retain(|said| said.source != source && !(is_given && name == "node.id"));
     if is_given {
-        let (name, value) = (name.to_owned(), Some(broker.node_id.to_string()));
-        synonyms.insert(0, ConfigSynonym { name, value, source });
+        synonyms.insert(0, ConfigSynonym::new(name, Some(broker.node_id.to_string()), source));
     }
 }
 
@@ -273,11 +252,7 @@ fn foreign_entry(name: &str, reason: properties::Reason) -> ConfigEntry {
         source: ConfigSource::StaticBroker,
         read_only: true,
         sensitive: true,
-        synonyms: vec![ConfigSynonym {
-            name: name.to_owned(),
-            value: None,
-            source: ConfigSource::StaticBroker,
-        }],
+        synonyms: vec![ConfigSynonym::new(name, None, ConfigSource::StaticBroker)],
         documentation: format!("Accepted without effect: {}.", reason.text()),
     }
 }
@@ -298,11 +273,7 @@ fn said(settings: &Settings, names: &[&str], sensitive: bool) -> Vec<ConfigSynon
         let said = move |name: &&str| {
             let value = settings.at(source, name)?;
             let value = (!sensitive).then(|| value.to_string());
-            Some(ConfigSynonym {
-                name: (*name).to_owned(),
-                value,
-                source,
-            })
+            Some(ConfigSynonym::new(name, value, source))
         };
         names.iter().filter_map(said)
     };

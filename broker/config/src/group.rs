@@ -5,6 +5,7 @@
 
 use super::ConfigError;
 use super::Value;
+use super::error::unknown;
 use super::properties::{self, Property};
 use super::settings::{Origin, Settings, checked_property};
 use node::metadata::image::Overrides;
@@ -16,14 +17,8 @@ const FAMILIES: [&str; 3] = ["consumer", "share", "streams"];
 pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigError> {
     let origin = Origin::Request("group");
     for (name, text) in overrides {
-        let Some(property) = properties::group_property(name) else {
-            let known = properties::group_properties().map(|property| property.name);
-            return Err(ConfigError::Unknown {
-                origin,
-                name: name.clone(),
-                nearest: properties::nearest(name, known).to_owned(),
-            });
-        };
+        let property = properties::group_property(name);
+        let property = property.ok_or_else(|| unknown(&origin, name, properties::group_properties()))?;
         let value = checked_property(property, name, text, &origin)?;
         super::queues::check_text(name, text, &origin)?;
         if let Value::Int(value) = value {

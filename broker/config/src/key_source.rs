@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::ConfigError;
+use super::error::conflict;
 use super::settings::Settings;
 
 const FILE: &str = "weir.encryption.key.file";
@@ -21,10 +22,7 @@ pub enum KeySource {
 impl KeySource {
     /// `None`: nothing is encrypted. A value that is empty, as of a variable that nobody has set, is refused and does not mean that.
     pub(super) fn of(settings: &Settings) -> Result<Option<Self>, ConfigError> {
-        let refused = |name: &str, problem: String| {
-            let origin = settings.origin(name);
-            Err(ConfigError::Conflict { origin, problem })
-        };
+        let refused = |name: &str, problem: String| Err(conflict(settings, name, problem));
         let empty = |name: &str| refused(name, format!("{name} is empty: set a value or remove it"));
         match (settings.value(FILE).to_text(), settings.value(COMMAND).to_text()) {
             (None, None) => Ok(None),

@@ -21,6 +21,7 @@ mod coordinator;
 pub mod describe;
 pub mod encryption;
 pub mod environment;
+mod error;
 pub mod group;
 pub mod java_properties;
 mod key_source;

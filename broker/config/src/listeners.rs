@@ -9,6 +9,7 @@ use security::{Properties, Protocol};
 
 use super::HostPort;
 use super::advertised::Advertised;
+use super::error::{conflict, invalid};
 use super::hint;
 use super::secured;
 use super::settings::{Origin, Settings};
@@ -48,11 +49,8 @@ impl Listeners {
     pub fn new(settings: &Settings, host_name: &str) -> Result<Self, ConfigError> {
         let clients = of_clients(settings, "listeners")?;
         if clients.is_empty() {
-            return conflict(
-                settings,
-                "listeners",
-                "listeners has no client listener: add PLAINTEXT://HOST:PORT",
-            );
+            let problem = "listeners has no client listener: add PLAINTEXT://HOST:PORT";
+            return Err(conflict(settings, "listeners", problem));
         }
         let protocols = protocols(settings, &clients)?;
         check_ports(settings, &clients)?;
@@ -92,7 +90,7 @@ fn protocols(settings: &Settings, clients: &[(String, HostPort)]) -> Result<Vec<
     let map = protocol_map(settings)?;
     let of = |(name, _): &(String, HostPort)| match Protocol::named(map.get(name).unwrap_or(name)) {
         Some(protocol) => Ok(protocol),
-        None => conflict(settings, "listeners", without_protocol(settings, name)),
+        None => Err(conflict(settings, "listeners", without_protocol(settings, name))),
     };
     clients.iter().map(of).collect()
 }
@@ -118,7 +116,7 @@ fn check_ports(settings: &Settings, clients: &[(String, HostPort)]) -> Result<()
                 "{other} and {name} both listen on port {}: use different ports",
                 address.port
             );
-            return conflict(settings, "listeners", problem);
+            return Err(conflict(settings, "listeners", problem));
         }
     }
     Ok(())
@@ -206,21 +204,10 @@ pub(super) fn protocol_map(settings: &Settings) -> Result<BTreeMap<String, Strin
         let known = Protocol::named(&protocol).is_some();
         known.then(|| (listener.trim().to_ascii_uppercase(), protocol))
     };
-    let map: Option<BTreeMap<_, _>> = text
-        .split(',')
-        .filter(|text| !text.trim().is_empty())
-        .map(entry)
-        .collect();
-    map.ok_or_else(|| {
-        invalid(
-            settings,
-            NAME,
-            text.clone(),
-            InvalidValue::Malformed {
-                expected: "a list of LISTENER:PROTOCOL, as in PLAINTEXT:PLAINTEXT",
-            },
-        )
-    })
+    let entries = text.split(',').filter(|text| !text.trim().is_empty());
+    let map: Option<BTreeMap<_, _>> = entries.map(entry).collect();
+    let expected = "a list of LISTENER:PROTOCOL, as in PLAINTEXT:PLAINTEXT";
+    map.ok_or_else(|| invalid(settings, NAME, InvalidValue::Malformed { expected }))
 }
 
 fn parse_all(settings: &Settings, property: &str) -> Result<Vec<(String, HostPort)>, ConfigError> {
@@ -233,7 +220,7 @@ fn parse_all(settings: &Settings, property: &str) -> Result<Vec<(String, HostPor
                 Some(hint) => InvalidValue::Hinted { hint },
                 None => InvalidValue::Malformed { expected },
             };
-            invalid(settings, property, whole.clone(), problem)
+            invalid(settings, property, problem)
         };
         let (name, address) = text.split_once("://").ok_or_else(malformed)?;
         let name = name.to_ascii_uppercase();
@@ -243,26 +230,9 @@ fn parse_all(settings: &Settings, property: &str) -> Result<Vec<(String, HostPor
         }
         if all.iter().any(|(other, _)| *other == name) {
             let problem = format!("{property} has {name} twice: listener names must be unique");
-            return conflict(settings, property, problem);
+            return Err(conflict(settings, property, problem));
         }
         all.push((name, address));
     }
     Ok(all)
-}
-
-pub(super) fn conflict<T>(settings: &Settings, name: &str, problem: impl Into<String>) -> Result<T, ConfigError> {
-    Err(ConfigError::Conflict {
-        origin: settings.origin(name),
-        problem: problem.into(),
-    })
-}
-
-fn invalid(settings: &Settings, name: &str, value: String, problem: InvalidValue) -> ConfigError {
-    let (origin, name) = (settings.origin(name), name.to_owned());
-    ConfigError::Invalid {
-        origin,
-        name,
-        value,
-        problem,
-    }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use node::dirs::{names_dir, whole};
 use node::metadata::image::CORDONED;
 
-use super::listeners::conflict;
+use super::error::conflict;
 use super::settings::Settings;
 use super::{BrokerConfig, ConfigError, ConfigSource, Value};
 
@@ -21,14 +21,14 @@ pub(super) fn of(settings: &Settings) -> Result<(PathBuf, Vec<PathBuf>), ConfigE
     let mut dirs: Vec<PathBuf> = settings.list(name).into_iter().map(PathBuf::from).collect();
     if !(1..=MAX_DIRS).contains(&dirs.len()) {
         let problem = format!("{name} has {} directories: give 1 to {MAX_DIRS}", dirs.len());
-        return conflict(settings, name, problem);
+        return Err(conflict(settings, name, problem));
     }
     if let Some(problem) = overlap(&dirs) {
-        return conflict(settings, name, format!("{name} {problem}"));
+        return Err(conflict(settings, name, format!("{name} {problem}")));
     }
     // What a request sets is checked by the broker that it is for.
     if let Some(problem) = unknown_cordon(&dirs, &cordoned_at_start(settings)) {
-        return conflict(settings, CORDONED, problem);
+        return Err(conflict(settings, CORDONED, problem));
     }
     Ok((dirs.remove(0), dirs))
 }

@@ -78,16 +78,9 @@ fn blamed(settings: &Settings, problem: &ConfigError) -> Option<String> {
         .set_at_start()
         .filter(|(_, _, origin)| Some(*origin) == problem.origin());
     let names: Vec<&str> = there.map(|(name, ..)| name).collect();
-    match names.as_slice() {
-        [name] => Some((*name).to_owned()),
-        names => {
-            let text = problem.to_string();
-            names
-                .iter()
-                .find(|name| text.contains(**name))
-                .map(|name| (*name).to_owned())
-        }
-    }
+    let text = problem.to_string();
+    let blamed = names.iter().find(|name| names.len() == 1 || text.contains(**name));
+    blamed.map(|name| (*name).to_owned())
 }
 
 fn forget(settings: &mut Settings, name: &str) {

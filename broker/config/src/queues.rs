@@ -1,36 +1,27 @@
 //! The properties by which share groups get their records, and what they ask of each other.
 
 use super::ConfigError;
+use super::consumer_groups::bounded;
 use super::settings::{Origin, Settings};
 use node::metadata::topic_name::validate_topic_name;
+use weir_coordinator::group::Family;
 use weir_coordinator::share::{DEAD_LETTER_TOPIC, OFFSET_RESET, OffsetReset, Rules, ShareConfig};
 
 /// What a broker has.
 pub(super) fn read(settings: &Settings) -> Result<ShareConfig, ConfigError> {
+    let bounded = |rest| bounded(settings, Family::Share, rest).map(|it| it.default_ms);
     let short = |value: i32| i16::try_from(value).expect("the table bounds it");
     Ok(ShareConfig {
         rules: Rules {
-            lock_ms: bounded(settings, "record.lock.duration.ms")?,
-            delivery_limit: short(bounded(settings, "delivery.count.limit")?),
-            max_locks: bounded(settings, "partition.max.record.locks")?.into(),
+            lock_ms: bounded("record.lock.duration.ms")?,
+            delivery_limit: short(bounded("delivery.count.limit")?),
+            max_locks: bounded("partition.max.record.locks")?.into(),
             ..Rules::default()
         },
         max_sessions: settings.count("group.share.max.share.sessions"),
         max_state_bytes: settings.count("weir.max.share.state.bytes"),
         topic_replication_factor: short(settings.int("share.coordinator.state.topic.replication.factor")),
     })
-}
-
-fn bounded(settings: &Settings, rest: &str) -> Result<i32, ConfigError> {
-    let [name, min, max] = ["", "min.", "max."].map(|which| format!("group.share.{which}{rest}"));
-    let [value, least, most] = [&name, &min, &max].map(|name| settings.int(name));
-    (least..=most)
-        .contains(&value)
-        .then_some(value)
-        .ok_or_else(|| ConfigError::Conflict {
-            origin: settings.origin(&name),
-            problem: format!("{name} ({value}) must be between {min} ({least}) and {max} ({most})"),
-        })
 }
 
 /// Checks the texts among a group's properties.

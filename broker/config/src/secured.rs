@@ -5,7 +5,8 @@ use std::time::Duration;
 use node::config::hint;
 use security::{Properties, Protocol};
 
-use super::listeners::{Listener, conflict, protocol_map};
+use super::error::conflict;
+use super::listeners::{Listener, protocol_map};
 use super::properties::{BrokerName, find_broker_name};
 use super::settings::{Origin, Settings};
 use super::{ConfigError, HostPort, PeerTls};
@@ -74,7 +75,7 @@ pub(super) fn check_principals(settings: &Settings, listeners: &[Listener]) -> R
                 "{PRINCIPALS} is {class}, but Weir cannot load Java classes: remove it, and map certificates to users with \
                  ssl.principal.mapping.rules"
             );
-            conflict(settings, PRINCIPALS, problem)
+            Err(conflict(settings, PRINCIPALS, problem))
         }
         None => Ok(()),
     }
@@ -106,7 +107,7 @@ pub(super) fn of_admin(
                 "{OF_ADMIN} is {name}, which is not a listener: use one of {}, or none",
                 names.join(", ")
             );
-            conflict(settings, OF_ADMIN, problem)
+            Err(conflict(settings, OF_ADMIN, problem))
         }
     }
 }
@@ -123,7 +124,7 @@ pub(super) fn check_secrets(settings: &Settings, listeners: &[Listener]) -> Resu
     for (name, value, _) in settings.set_at_start().filter(|(name, ..)| is_secret(name)) {
         let hint = value.to_text().and_then(|text| hint::of_secret(&text));
         if let Some(hint) = hint.filter(|_| unused(settings, name).is_none()) {
-            return conflict(settings, name, format!("{name}: {hint}"));
+            return Err(conflict(settings, name, format!("{name}: {hint}")));
         }
     }
     Ok(())

@@ -1,7 +1,8 @@
 //! Those of the properties `group.share.*` that are about members.
 
 use super::ConfigError;
-use super::consumer_groups::{conflict, timing};
+use super::consumer_groups::timing;
+use super::error::conflict;
 use super::settings::Settings;
 use weir_coordinator::group::{Family, ShareGroupConfig};
 

@@ -1,7 +1,8 @@
 //! The properties `group.streams.*`, and what they ask of each other.
 
 use super::ConfigError;
-use super::consumer_groups::{conflict, timing};
+use super::consumer_groups::timing;
+use super::error::conflict;
 use super::settings::Settings;
 use weir_coordinator::group::{Family, StreamsConfig};
 

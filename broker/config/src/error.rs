@@ -1,0 +1,30 @@
+//! Constructors for the errors that validation of several settings has in common.
+
+use super::properties::{self, Property};
+use super::settings::{Origin, Settings};
+use super::{ConfigError, InvalidValue};
+
+/// A problem with the setting `name`, reported where it was set.
+pub(super) fn conflict(settings: &Settings, name: &str, problem: impl Into<String>) -> ConfigError {
+    let (origin, problem) = (settings.origin(name), problem.into());
+    ConfigError::Conflict { origin, problem }
+}
+
+/// The value of the setting `name` is invalid.
+pub(super) fn invalid(settings: &Settings, name: &str, problem: InvalidValue) -> ConfigError {
+    ConfigError::Invalid {
+        origin: settings.origin(name),
+        name: name.to_owned(),
+        value: settings.text(name).unwrap_or_default(),
+        problem,
+    }
+}
+
+/// `name` is none of the `known` properties.
+pub(super) fn unknown(origin: &Origin, name: &str, known: impl Iterator<Item = &'static Property>) -> ConfigError {
+    ConfigError::Unknown {
+        origin: origin.clone(),
+        name: name.to_owned(),
+        nearest: properties::nearest(name, known.map(|property| property.name)).to_owned(),
+    }
+}
