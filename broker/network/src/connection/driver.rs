@@ -165,6 +165,14 @@ impl Control {
         }
     }
 
+    /// Completes when the connection is told to drain or abort.
+    pub(crate) fn stopped(&self) -> impl Future<Output = ()> {
+        poll_fn(|cx| match self.order(cx) {
+            Order::GoOn => Poll::Pending,
+            Order::Drain | Order::Abort => Poll::Ready(()),
+        })
+    }
+
     /// Takes no more requests, answers those taken, then closes.
     pub fn drain(&self) {
         self.state.fetch_max(DRAIN, SeqCst);
@@ -301,27 +309,19 @@ impl<S: Service> Connection<S> {
 
     /// The connection for who serves its protocol, after [`Ended::Elsewhere`].
     pub fn hand_over(self) -> HandedOver {
-        let Connection {
-            stream,
-            guest,
-            shared,
-            frames,
-            address,
-            ..
-        } = self;
+        let (shared, read) = (self.shared, self.frames.into_read());
         let network = &shared.metrics.network;
-        let read = frames.into_read();
         HandedOver {
             toll: Arc::new(ByteThrottle::new(shared.doors.quotas.get().cloned(), read.len())),
-            guest,
-            address,
+            guest: self.guest,
+            address: self.address,
             memory: SharedMemory {
                 requests: shared.budget.clone(),
                 answers: shared.responses.clone(),
             },
             limits: shared.limits.clone(),
             read,
-            stream,
+            stream: self.stream,
             bytes_in: network.bytes_in.clone(),
             bytes_out: network.bytes_out.clone(),
             unread: None,
@@ -385,10 +385,7 @@ impl<S: Service> Connection<S> {
                 break;
             }
         }
-        match self.poll_timer(cx) {
-            Some(ended) => Poll::Ready(ended),
-            None => Poll::Pending,
-        }
+        self.poll_timer(cx).map_or(Poll::Pending, Poll::Ready)
     }
 
     /// One round; whether anything moved.
@@ -482,10 +479,8 @@ impl<S: Service> Connection<S> {
                 }
                 Outcome::Silent | Outcome::Later(_) | Outcome::Detached(_) | Outcome::Large(_) => {}
             }
-            self.shared
-                .metrics
-                .requests
-                .answered(front.api, failed, now.duration_since(front.received_at));
+            let requests = &self.shared.metrics.requests;
+            requests.answered(front.api, failed, now.duration_since(front.received_at));
         }
         let settled = self.settle_produces(cx);
         now.is_some() || settled

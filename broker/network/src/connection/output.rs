@@ -203,15 +203,10 @@ impl Output {
         step: u64,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        let descriptor = match &self.descriptor {
-            Some(descriptor) => descriptor.clone(),
-            None => {
-                let descriptor = file.descriptor()?;
-                self.descriptor = Some(descriptor.clone());
-                descriptor
-            }
-        };
-        let Some(descriptor) = descriptor else {
+        if self.descriptor.is_none() {
+            self.descriptor = Some(file.descriptor()?);
+        }
+        let Some(descriptor) = self.descriptor.clone().flatten() else {
             return Poll::Ready(self.copy_in(&*file, position, step));
         };
         let mut offset = position;
@@ -223,17 +218,14 @@ impl Output {
             }
         }))?;
         match sent {
-            None => {
-                self.descriptor = Some(None);
-                Poll::Ready(Ok(()))
-            }
-            Some(0) => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
+            None => self.descriptor = Some(None),
+            Some(0) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
             Some(n) => {
                 self.written += n as u64;
                 self.advance_file(n as u64);
-                Poll::Ready(Ok(()))
             }
         }
+        Poll::Ready(Ok(()))
     }
 
     /// Encrypts the next bytes of the file at the front, which are in memory.

@@ -158,10 +158,9 @@ impl Cluster {
                 source,
             })?;
         let listen_on = &config.peer_listen;
-        let host = if listen_on.host.is_empty() {
-            "::"
-        } else {
-            &listen_on.host
+        let host = match listen_on.host.as_str() {
+            "" => "::",
+            host => host,
         };
         let failed = |source| ClusterError::Listen {
             address: listen_on.to_string(),
@@ -177,10 +176,8 @@ impl Cluster {
             },
             |own| own.address.clone(),
         );
-        let known = config
-            .founders
-            .iter()
-            .filter_map(|it| Some((it.id?, it.address.clone())));
+        let founders = config.founders.iter();
+        let known = founders.filter_map(|it| Some((it.id?, it.address.clone())));
         let cluster = Arc::new(Cluster {
             keys,
             node_id,
@@ -206,9 +203,7 @@ impl Cluster {
             config: config.clone(),
         });
         let listening = cluster.clone();
-        let thread = Builder::new().name("weir-peers".to_owned());
-        let run = move || listen::run(&listening, &listener);
-        thread.spawn(run).map_err(ClusterError::Threads)?;
+        spawn("weir-peers", move || listen::run(&listening, &listener)).map_err(ClusterError::Threads)?;
         cluster.keep_tls_fresh().map_err(ClusterError::Threads)?;
         Ok(cluster)
     }
@@ -231,9 +226,9 @@ impl Cluster {
         node.sessions().set_timeout(self.config.session_timeout_ms);
         for (number, lane) in files::LANES.into_iter().enumerate() {
             let (cluster, node) = (self.clone(), node.clone());
-            let thread = Builder::new().name(format!("weir-install-{number}"));
+
             let take_over = move || files::take_over_all(&cluster, &node, lane);
-            thread.spawn(take_over).map_err(ClusterError::Threads)?;
+            spawn(format!("weir-install-{number}"), take_over).map_err(ClusterError::Threads)?;
         }
         let (cluster, node) = (self.clone(), node.clone());
         let look_for_others = move || {
@@ -247,9 +242,8 @@ impl Cluster {
                         continue;
                     }
                     let (cluster, node) = (cluster.clone(), node.clone());
-                    let thread = Builder::new().name(format!("weir-to-{id}"));
-                    match thread.spawn(move || dial::run(&cluster, &node, id)) {
-                        Ok(_) => _ = dialled.insert(id),
+                    match spawn(format!("weir-to-{id}"), move || dial::run(&cluster, &node, id)) {
+                        Ok(()) => _ = dialled.insert(id),
                         Err(error) => {
                             tracing::warn!(target: LOG_TARGET, %error, "cannot start a thread for a peer connection")
                         }
@@ -258,12 +252,9 @@ impl Cluster {
                 cluster.pause(ROUND);
             }
         };
-        let thread = Builder::new().name("weir-nodes".to_owned());
-        thread.spawn(look_for_others).map_err(ClusterError::Threads)?;
-        let (cluster, thread) = (self.clone(), Builder::new().name("weir-hearsay".to_owned()));
-        let ask_about_unheard = move || cluster.ask_about_unheard();
-        thread.spawn(ask_about_unheard).map_err(ClusterError::Threads)?;
-        Ok(())
+        spawn("weir-nodes", look_for_others).map_err(ClusterError::Threads)?;
+        let cluster = self.clone();
+        spawn("weir-hearsay", move || cluster.ask_about_unheard()).map_err(ClusterError::Threads)
     }
 
     /// Whether it is known who answers at each address of the list, which may have none of their ids.
@@ -388,4 +379,8 @@ impl Cluster {
             self.ended.1.wait_for(&mut nothing, pause);
         }
     }
+}
+
+fn spawn(name: impl Into<String>, run: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
+    Builder::new().name(name.into()).spawn(run).map(drop)
 }

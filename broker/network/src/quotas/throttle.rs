@@ -3,10 +3,8 @@
 //! All that a connection brings counts as written, and all that it takes away as read, at once: a client that makes a connection for each
 //! request pays as well.
 
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::task::Poll;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -14,7 +12,7 @@ use security::Identity;
 use security::quota::Kind;
 
 use super::{Client, Quotas};
-use crate::connection::{Control, Order};
+use crate::connection::Control;
 
 /// Nobody notices that a client has gone which pauses, and its connection counts until then.
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
@@ -77,10 +75,7 @@ impl ByteThrottle {
         };
         let mut left = pause.min(LONGEST_PAUSE);
         while !left.is_zero() && self.quotas.as_ref().is_some_and(|it| it.of(identity, door).is_some()) {
-            let stop = poll_fn(|cx| match control.order(cx) {
-                Order::GoOn => Poll::Pending,
-                Order::Drain | Order::Abort => Poll::Ready(()),
-            });
+            let stop = control.stopped();
             if Box::pin(tokio::time::timeout(left.min(LOOKS_EACH), stop)).await.is_ok() {
                 return;
             }

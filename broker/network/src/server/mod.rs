@@ -12,12 +12,10 @@ mod connection_rate;
 mod workers;
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -34,7 +32,7 @@ use crate::authentication::{Authenticator, IncomingConnection, Port};
 use crate::connection::driver::Ended;
 use crate::connection::handover::ProtocolHandler;
 use crate::connection::stream::ReadAhead;
-use crate::connection::{Connection, ConnectionInfo, Control, Limits, Order, Service, Shared};
+use crate::connection::{Connection, ConnectionInfo, Control, Limits, Service, Shared};
 use crate::peers::Session;
 use crate::quotas::Quotas;
 use crate::traces::Traces;
@@ -315,10 +313,7 @@ impl<S: Service> Server<S> {
                 Ok(stream) => stream,
                 Err(error) => return warn!(target: LOGGER, id, %peer, %error, "connection closed"),
             };
-            let stop = poll_fn(|cx| match place.control.order(cx) {
-                Order::GoOn => Poll::Pending,
-                Order::Drain | Order::Abort => Poll::Ready(()),
-            });
+            let stop = place.control.stopped();
             let _ = guest.beside(pin!(place.serve(stream, session, &guest)), stop).await;
         });
     }
@@ -351,8 +346,7 @@ impl<S: Service> Server<S> {
 
 /// What helps where no connection can be accepted.
 fn advice(error: &io::Error) -> &'static str {
-    let errno = rustix::io::Errno::from_io_error(error);
-    match errno {
+    match rustix::io::Errno::from_io_error(error) {
         Some(rustix::io::Errno::MFILE) => ": raise the open file limit (LimitNOFILE)",
         _ => "",
     }

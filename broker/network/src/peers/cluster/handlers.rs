@@ -5,16 +5,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use consensus::member_of;
 use model::Error;
-use node::Committed;
+use node::metadata::Decision;
 use node::metadata::decide::{Registration, admit, is_out, register_with_dirs};
 use node::metadata::features::finalize;
 use node::metadata::image::Image;
 use node::metadata::record::{BrokerEndpoint, Directory};
+use node::{Committed, Node};
 use uuid::Uuid;
 
 use super::Cluster;
 use super::requests::APPLIED_WITHIN;
-use crate::peers::bootstrap::NodeState;
 use crate::peers::call::{Endpoint, PeerRequest, PeerResponse, RequestOrigin, TableChange};
 
 impl Cluster {
@@ -22,38 +22,26 @@ impl Cluster {
     pub(in crate::peers) fn answer(&self, question: PeerRequest, body: Bytes) -> (PeerResponse, Bytes) {
         let answer = match question {
             PeerRequest::State => {
-                let NodeState {
-                    node_id,
-                    cluster_id,
-                    list,
-                } = self.told();
+                let state = self.told();
                 PeerResponse::State {
-                    node_id,
-                    cluster_id,
-                    list,
+                    node_id: state.node_id,
+                    cluster_id: state.cluster_id,
+                    list: state.list,
                     life: self.life,
                 }
             }
             PeerRequest::Join { node_id, directory } => self.runtime.block_on(self.admit(node_id, directory)),
             PeerRequest::Register {
                 node_id,
-                directory,
+                directory: (id, epoch),
                 life,
                 endpoints,
                 rack,
                 further_dirs,
             } => {
                 // The committed metadata is the controller's: who is not in it was taken out.
-                if let Some(reason) = self.controlled_here().and_then(|image| {
-                    is_out(
-                        &image,
-                        node_id,
-                        Directory {
-                            id: directory.0,
-                            epoch: directory.1,
-                        },
-                    )
-                }) {
+                let image = self.controlled_here();
+                if let Some(reason) = image.and_then(|image| is_out(&image, node_id, Directory { id, epoch })) {
                     return (PeerResponse::Refused(reason), Bytes::new());
                 }
                 let endpoint = |endpoint: Endpoint| BrokerEndpoint {
@@ -93,12 +81,21 @@ impl Cluster {
         Some(node.image().clone())
     }
 
+    /// The node and `service`, if both have started and this node is the controller; otherwise the response to send.
+    fn as_controller<T>(&self, service: Option<T>) -> Result<(Arc<Node>, T), PeerResponse> {
+        let starting = || PeerResponse::Later("the node is still starting".to_owned());
+        let (node, service) = self.node().zip(service).ok_or_else(starting)?;
+        if !node.is_controller() {
+            let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
+            return Err(PeerResponse::NotController { controller });
+        }
+        Ok((node, service))
+    }
+
     async fn change_here(&self, topic: &str, change: TableChange) -> (PeerResponse, Bytes) {
-        let (Some(node), Some(tables)) = (self.node(), self.served.tables.get()) else {
-            return (
-                PeerResponse::Later("the node is still starting".to_owned()),
-                Bytes::new(),
-            );
+        let (node, tables) = match self.as_controller(self.served.tables.get()) {
+            Ok(ready) => ready,
+            Err(response) => return (response, Bytes::new()),
         };
         if !node.is_controller() {
             let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
@@ -133,11 +130,9 @@ impl Cluster {
     }
 
     fn answer_request(&self, asker: &RequestOrigin, frame: Bytes) -> (PeerResponse, Bytes) {
-        let (Some(node), Some(api)) = (self.node(), self.api.get()) else {
-            return (
-                PeerResponse::Later("the node is still starting".to_owned()),
-                Bytes::new(),
-            );
+        let (node, api) = match self.as_controller(self.api.get()) {
+            Ok(ready) => ready,
+            Err(response) => return (response, Bytes::new()),
         };
         if !node.is_controller() {
             let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
@@ -164,39 +159,23 @@ impl Cluster {
     }
 
     /// Decides on the metadata, which this node has to lead, and waits until that is committed and applied.
-    async fn decide_here<R>(
-        &self,
-        decide: impl FnOnce(&node::metadata::image::Image) -> node::metadata::Decision<R>,
-    ) -> (Option<R>, PeerResponse) {
-        let Some(node) = self.node() else {
-            return (None, PeerResponse::Later("the node is still starting".to_owned()));
+    async fn decide_here<R>(&self, decide: impl FnOnce(&Image) -> Decision<R>) -> (Option<R>, PeerResponse) {
+        let (node, ()) = match self.as_controller(Some(())) {
+            Ok(ready) => ready,
+            Err(response) => return (None, response),
         };
-        let controller = || node.metadata_partition().known_leader().map(|(leader, _)| leader);
-        if !node.is_controller() {
-            return (
-                None,
-                PeerResponse::NotController {
-                    controller: controller(),
-                },
-            );
-        }
         let seen = node.metadata_partition().end();
-        match node.propose(decide) {
-            Ok(proposal) => {
-                let end = proposal.end.unwrap_or(seen);
-                match node.metadata_partition().committed(end).await {
-                    Ok(Committed::Yes) => {
-                        let mut applied = node.applied();
-                        _ = applied.wait_for(|applied| *applied >= end.offset).await;
-                        (Some(proposal.response), PeerResponse::Done { applied: end.offset })
-                    }
-                    _ => (
-                        None,
-                        PeerResponse::Later("another node has become the controller".to_owned()),
-                    ),
-                }
-            }
-            Err(error) => (None, PeerResponse::Later(error.to_string())),
+        let proposal = match node.propose(decide) {
+            Ok(proposal) => proposal,
+            Err(error) => return (None, PeerResponse::Later(error.to_string())),
+        };
+        let end = proposal.end.unwrap_or(seen);
+        if !matches!(node.metadata_partition().committed(end).await, Ok(Committed::Yes)) {
+            let reason = "another node has become the controller";
+            return (None, PeerResponse::Later(reason.to_owned()));
         }
+        let mut applied = node.applied();
+        _ = applied.wait_for(|applied| *applied >= end.offset).await;
+        (Some(proposal.response), PeerResponse::Done { applied: end.offset })
     }
 }

@@ -4,19 +4,18 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread::Builder;
 use std::time::{Duration, Instant};
 
 use consensus::{FOUNDER, member_of};
 use node::metadata::decide::Registration;
-use node::metadata::image::Image;
+use node::metadata::image::{Broker, Image};
 use node::metadata::record::{BrokerEndpoint, Directory};
 use node::{ClusterIdentity, DataDirError, Meta, Node, read_meta, topic_id, write_meta};
 use storage::disk::{Disk, read_file, replace_file};
 use uuid::Uuid;
 use weir_config::HostPort;
 
-use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND};
+use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND, spawn};
 use crate::peers::bootstrap::{Decision, decide};
 use crate::peers::call::{Endpoint, PeerRequest, PeerResponse};
 use crate::peers::dial::UNREACHABLE_GRACE;
@@ -46,10 +45,9 @@ impl Cluster {
                 }));
             }
             let (answers, _) = self.ask_all();
-            let others = answers
-                .into_iter()
-                .filter_map(|(address, told)| Some((address, told?.cluster_id?)));
-            if let Some((address, theirs)) = others.into_iter().find(|(_, theirs)| *theirs != meta.cluster_id) {
+            let answers = answers.into_iter();
+            let mut others = answers.filter_map(|(address, told)| Some((address, told?.cluster_id?)));
+            if let Some((address, theirs)) = others.find(|(_, theirs)| *theirs != meta.cluster_id) {
                 return Err(ClusterError::OfAnother {
                     dir: data_dir.to_owned(),
                     ours: meta.cluster_id,
@@ -99,12 +97,8 @@ impl Cluster {
                 }
                 Decision::Wait(reason) => reason,
             };
-            if let Some(error) = self
-                .keys
-                .refusal
-                .lock()
-                .take()
-                .filter(|_| refusals.len() < MAX_REFUSALS)
+            let refusal = self.keys.refusal.lock().take();
+            if let Some(error) = refusal.filter(|_| refusals.len() < MAX_REFUSALS)
                 && refusals.insert(error.clone())
             {
                 tracing::warn!(target: LOG_TARGET, error, "cannot connect to another node");
@@ -159,9 +153,9 @@ impl Cluster {
         });
         let (tell, registered) = mpsc::channel();
         let (cluster, own, wanted) = (self.clone(), node.clone(), registration.clone());
-        let thread = Builder::new().name("weir-register".to_owned());
+
         let register = move || _ = tell.send(cluster.register_with_controller(&own, &wanted));
-        thread.spawn(register).map_err(ClusterError::Threads)?;
+        spawn("weir-register", register).map_err(ClusterError::Threads)?;
         let begun = Instant::now();
         let registered_until = loop {
             match registered.recv_timeout(ROUND) {
@@ -187,16 +181,12 @@ impl Cluster {
         _ = self
             .runtime
             .block_on(applied.wait_for(|applied| *applied >= registered_until));
-        let has_registered = |broker: &&node::metadata::image::Broker| !broker.endpoints.is_empty();
+        let is_known = |it: &&Broker| !it.endpoints.is_empty() || it.directory.is_some_and(|it| it.is_given_up());
         let wanted = self.config.founders.len();
-        let is_given_up = |broker: &node::metadata::image::Broker| broker.directory.is_some_and(|it| it.is_given_up());
         let mut said = false;
         loop {
             let image = node.image().clone();
-            let known = image
-                .brokers()
-                .filter(|broker| has_registered(broker) || is_given_up(broker));
-            let known = known.count();
+            let known = image.brokers().filter(is_known).count();
             if image.topic_count() > 0 || (known >= wanted && node.has_metadata_voters()) {
                 self.await_leaders(&node);
                 return Ok(());
@@ -287,10 +277,8 @@ fn directory_id(disk: &dyn Disk, data_dir: &Path) -> Result<Uuid, DataDirError> 
     let written = disk
         .create_dir_all(data_dir)
         .and_then(|()| replace_file(disk, &path, new.to_string().as_bytes()));
-    match written {
-        Ok(()) => Ok(new),
-        Err(source) => Err(DataDirError::Io { path, source }),
-    }
+    written.map_err(|source| DataDirError::Io { path, source })?;
+    Ok(new)
 }
 
 fn question_of(registration: &Registration, directory: Directory, further_dirs: u32) -> PeerRequest {

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
-use std::thread::{Builder, sleep};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use node::Node;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::Cluster;
+use super::{Cluster, spawn};
 use crate::peers::call::{PeerRequest, PeerResponse, ask};
 use crate::peers::handshake::Purpose;
 
@@ -93,7 +93,7 @@ impl Cluster {
         let (asking, all_answered) = mpsc::channel::<()>();
         for peer in node.peers().connected() {
             let (cluster, asking) = (self.clone(), asking.clone());
-            _ = Builder::new().name("weir-leave".to_owned()).spawn(move || {
+            _ = spawn("weir-leave", move || {
                 let (node_id, life) = (cluster.node_id, cluster.life);
                 let question = PeerRequest::Stopping { node_id, life };
                 _ = ask(cluster.dial(peer, Purpose::Call), (&question, &[]), ANNOUNCE_TIMEOUT);

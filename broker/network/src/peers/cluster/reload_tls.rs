@@ -68,6 +68,6 @@ impl Cluster {
                 said = problem;
             }
         };
-        Builder::new().name("weir-peer-keys".to_owned()).spawn(renew).map(drop)
+        spawn("weir-peer-keys", renew)
     }
 }

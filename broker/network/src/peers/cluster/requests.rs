@@ -48,16 +48,13 @@ impl Cluster {
         });
         let (mut answers, mut is_listed) = (BTreeMap::new(), false);
         for (address, answer) in asked {
-            let told = match answer {
-                Ok(Ok((
-                    PeerResponse::State {
-                        node_id,
-                        cluster_id,
-                        list,
-                        life,
-                    },
-                    _,
-                ))) => {
+            let told = match answer.ok().and_then(|it| it.ok()).map(|(response, _)| response) {
+                Some(PeerResponse::State {
+                    node_id,
+                    cluster_id,
+                    list,
+                    life,
+                }) => {
                     if life == self.life {
                         is_listed = true;
                         *self.own_address.lock() = address.clone();
@@ -87,14 +84,9 @@ impl Cluster {
 
     fn call_controller(&self, (question, body): (&PeerRequest, &[u8])) -> ControllerReply {
         let known = self.node().and_then(|node| node.metadata_partition().known_leader());
-        let mut next: Vec<i32> = self
-            .addresses
-            .lock()
-            .keys()
-            .copied()
-            .filter(|id| *id != self.node_id)
-            .collect();
-        next.extend(known.map(|(leader, _)| leader).filter(|leader| *leader != self.node_id));
+        let mut next: Vec<i32> = self.addresses.lock().keys().copied().collect();
+        next.extend(known.map(|(leader, _)| leader));
+        next.retain(|id| *id != self.node_id);
         let mut asked = BTreeSet::new();
         while let Some(id) = next.pop() {
             if !asked.insert(id) {
