@@ -3,10 +3,9 @@
 //! Invariant: every listener gets an address that a client can connect to. What stands there for no listener is told, in
 //! a warning where nothing is lost by it, else in a refusal.
 
-use super::ConfigError;
-use super::HostPort;
 use super::settings::{Origin, Settings};
 use super::stale_advertised::{are_listeners_newer, is_of_overridden};
+use super::{ConfigError, HostPort};
 
 const NAME: &str = "advertised.listeners";
 

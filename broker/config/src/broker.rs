@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::HostPort;
 use super::access::{self, AccessConfig};
 use super::cluster::ClusterConfig;
 use super::error::{conflict, invalid};
@@ -15,8 +14,7 @@ use super::secured::{self, HandshakeConfig};
 use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
 use super::users::UsersConfig;
-use super::{ConfigError, InvalidValue};
-use super::{NodeConfig, node_id, overridden, standalone};
+use super::{ConfigError, HostPort, InvalidValue, NodeConfig, node_id, overridden, standalone};
 use node::metadata::image::Overrides;
 use weir_coordinator::group::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
 use weir_coordinator::transaction::TransactionConfig;

@@ -3,11 +3,10 @@
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::ConfigSchema;
 use crate::client_metrics::Subscription;
 use crate::properties::{self, ConfigType};
 use crate::topic::{self, TopicKind};
-use crate::{BrokerConfig, ConfigError, InvalidValue, describe, group};
+use crate::{BrokerConfig, ConfigError, ConfigSchema, InvalidValue, describe, group};
 use node::metadata::decide::{ConfigRules, Refusal, RefusalKind};
 use node::metadata::image::{Image, Overrides, ResourceType};
 

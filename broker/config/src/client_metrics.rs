@@ -5,11 +5,9 @@
 
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::Value;
 use super::error::unknown;
-use super::properties;
 use super::settings::{Origin, checked_property};
-use super::{ConfigError, InvalidValue};
+use super::{ConfigError, InvalidValue, Value, properties};
 use node::metadata::image::Overrides;
 
 /// How often a client pushes, in milliseconds, where nothing is said.

@@ -5,13 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use super::Value;
 use super::broker::BrokerConfig;
-use super::node_id;
 use super::properties::{self, BrokerName, ConfigType, Property};
 use super::settings::Settings;
 use super::source::ConfigSource;
 use super::topic::{BrokerSynonym, Effective, TopicKind};
+use super::{Value, node_id};
 use node::metadata::image::Overrides;
 
 /// One place that says something about a value.

@@ -3,11 +3,10 @@
 //! The broker bounds them: `consumer.session.timeout.ms` by `group.consumer.min.session.timeout.ms` and `.max.`, and so on
 //! for every property and family that has such bounds (Kafka: `GroupConfig.validate`).
 
-use super::ConfigError;
-use super::Value;
 use super::error::unknown;
 use super::properties::{self, Property};
 use super::settings::{Origin, Settings, checked_property};
+use super::{ConfigError, Value};
 use node::metadata::image::Overrides;
 
 /// The protocols that groups speak, the first words of their properties.

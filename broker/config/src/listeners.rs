@@ -7,14 +7,11 @@ use std::collections::BTreeMap;
 
 use security::{Properties, Protocol};
 
-use super::HostPort;
 use super::advertised::Advertised;
 use super::error::{conflict, invalid};
-use super::hint;
-use super::secured;
 use super::settings::{Origin, Settings};
 use super::stale_advertised::KAFKA_PORT;
-use super::{ConfigError, InvalidValue};
+use super::{ConfigError, HostPort, InvalidValue, hint, secured};
 
 /// What every file that comes with a Kafka sets, of one release or another.
 const OF_KAFKAS_FILES: [&str; 3] = ["broker.id", "process.roles", "zookeeper.connect"];

@@ -3,11 +3,10 @@
 //! An overridden value is not validated, so that a flag can correct a file. An operator who relies on the file still has to
 //! learn that connections are not secured.
 
-use super::ConfigError;
 use super::access::{AUTHORIZER, NO_AUTHORIZER};
 use super::listeners::protocol_map;
-use super::properties;
 use super::settings::{Assignment, Settings, checked_property};
+use super::{ConfigError, properties};
 
 /// A sentence for each such promise, with both places.
 pub(super) fn warnings(settings: &Settings) -> Vec<String> {

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::Value;
 use super::properties::{self, BrokerName, Class, Property, Reason};
-use super::secured;
 use super::settings::{Origin, Settings};
 use super::topic::SYNONYMS;
 use super::typing_error::typing_error;
+use super::{Value, secured};
 
 /// A sentence for each reason why something that was set has no effect, and each file, or other place, that sets it.
 pub(super) fn without_effect(settings: &Settings) -> Vec<String> {

@@ -65,13 +65,11 @@ impl Finding {
             (Some(topic), [one]) => Some(format!("{topic}-{one}")),
             (Some(topic), all) => {
                 let named: Vec<String> = all.iter().take(MAX_NAMED).map(i32::to_string).collect();
-                let more = all.len().saturating_sub(MAX_NAMED);
-                let more = if more > 0 {
-                    format!(" and {more} more")
-                } else {
-                    String::new()
-                };
-                Some(format!("{topic}, partitions {}{more}", named.join(", ")))
+                let named = named.join(", ");
+                Some(match all.len().saturating_sub(MAX_NAMED) {
+                    0 => format!("{topic}, partitions {named}"),
+                    more => format!("{topic}, partitions {named} and {more} more"),
+                })
             }
         };
         match (topic, self.broker) {
@@ -109,11 +107,10 @@ pub fn group_by_cause(findings: &[Finding]) -> Vec<(String, &Finding)> {
 pub fn cluster_findings(facts: &Facts) -> Vec<Finding> {
     let mut findings = of_brokers(facts);
     let is_told = |id| findings.iter().any(|it| it.broker == Some(id));
-    let of_nodes = facts
-        .status
-        .as_ref()
-        .map(|status| of_nodes(status, &facts.disks, is_told));
-    findings.extend(of_nodes.into_iter().flatten());
+    if let Some(status) = &facts.status {
+        let of_nodes = of_nodes(status, &facts.disks, is_told);
+        findings.extend(of_nodes);
+    }
     findings.extend(of_disks(&facts.disks));
     findings.extend(of_partitions(facts));
     findings.sort();
@@ -149,12 +146,8 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         Some((dir.broker, trouble, detail))
     });
     // Metadata names the broker that was asked if there is no controller.
-    if facts
-        .status
-        .as_ref()
-        .map_or(facts.controller, |it| it.controller)
-        .is_none()
-    {
+    let controller = facts.status.as_ref().map_or(facts.controller, |it| it.controller);
+    if controller.is_none() {
         let (detail, step) = match troubled.next() {
             Some((broker, trouble, detail)) => (
                 format!("there is no controller: on broker {broker}, {detail}"),
@@ -250,22 +243,13 @@ fn of_disks(disks: &Disks) -> Vec<Finding> {
     let mut findings = Vec::new();
     for dir in &disks.dirs {
         let mut note = |severity, kind, detail, step| {
-            findings.push(of_broker(
-                severity,
-                kind,
-                Some(dir.broker),
-                format!("{}: {detail}", dir.path),
-                step,
-            ));
+            let detail = format!("{}: {detail}", dir.path);
+            findings.push(of_broker(severity, kind, Some(dir.broker), detail, step));
         };
         if let Some(code) = dir.error {
             let step = "check the broker's log, repair the disk, and restart the broker";
-            note(
-                Severity::Problem,
-                "disk_offline",
-                format!("the directory is offline ({code})"),
-                step,
-            );
+            let detail = format!("the directory is offline ({code})");
+            note(Severity::Problem, "disk_offline", detail, step);
         }
         if dir.strays > 0 {
             let dirs = if dir.strays == 1 { "directory" } else { "directories" };
@@ -321,14 +305,8 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
     let least = facts.min_isr.get(topic).copied().unwrap_or(0).min(replicas);
     let finding = |severity, kind: &str, detail: String, step: &str| {
         Some(Finding {
-            severity,
-            kind: kind.to_owned(),
             topic: Some(topic.to_owned()),
-            partitions: Vec::new(),
-            broker: None,
-            detail,
-            step: step.to_owned(),
-            cause: String::new(),
+            ..of_broker(severity, kind, None, detail, step)
         })
     };
     if let Some(trouble) = facts.disks.troubles.get(&name) {

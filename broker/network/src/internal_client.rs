@@ -3,12 +3,11 @@
 //! Invariant: these connections are a node's, to which everything is allowed. Who uses one for a visitor asks
 //! [`Rights`](weir_gateways::Rights) first, and tells the visitor nothing of a topic or group that is not his to see.
 
-use std::fmt;
-use std::io;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use client::{ClientError, Options, Way};
 use security::client::{Settings, Stream};

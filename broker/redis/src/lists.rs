@@ -187,13 +187,8 @@ fn or_all(count: u64) -> u64 {
 pub(crate) fn lrem(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let count = integer(&words[2])?;
     let mut list = Collection::open(rows, &words[1], List)?;
-    let mut ranks = find(
-        rows,
-        &list,
-        &words[3],
-        count < 0,
-        (or_all(count.unsigned_abs()), u64::MAX),
-    )?;
+    let most = or_all(count.unsigned_abs());
+    let mut ranks = find(rows, &list, &words[3], count < 0, (most, u64::MAX))?;
     ranks.sort_unstable();
     out.number(ranks.len() as i64);
     for rank in ranks.into_iter().rev() {

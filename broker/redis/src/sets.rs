@@ -92,15 +92,10 @@ pub(crate) fn smove(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> 
 }
 
 fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8) -> Result<BTreeSet<Bytes>, Halt> {
-    let sets = keys
-        .iter()
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .filter(|key| **key != keys[0]);
-    let mut sets = std::iter::once(&keys[0])
-        .chain(sets)
-        .map(|key| Collection::open(rows, key, Set))
-        .collect::<Result<Vec<_>, _>>()?;
+    let other_keys: BTreeSet<_> = keys.iter().filter(|key| **key != keys[0]).collect();
+    let distinct = std::iter::once(&keys[0]).chain(other_keys);
+    let sets = distinct.map(|key| Collection::open(rows, key, Set));
+    let mut sets = sets.collect::<Result<Vec<_>, _>>()?;
     let mut members = BTreeSet::new();
     match how {
         COMMON => sets.sort_by_key(Collection::len),

@@ -131,8 +131,7 @@ impl Collector for NodeCollector {
             + closed(TRANSACTION_STATE_TOPIC, self.coordinators.transactions.not_serving())
             + closed(SHARE_GROUP_STATE_TOPIC, self.coordinators.shares.not_serving());
         let help = "Partitions that are fully or partly out of service.";
-        out.family("weir_partitions_out_of_service", Kind::Gauge, help);
-        out.sample(&[], out_of_service as f64);
+        out.gauge("weir_partitions_out_of_service", help, out_of_service as f64);
         self.collect_cleaner(out);
         super::ring_metrics::collect(&self.node, out);
         let (flusher, scrub) = (self.node.flusher(), self.node.scrubber().counters());

@@ -11,9 +11,8 @@ use super::statement::{COMMANDS, Statement};
 use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
 use crate::http_client::{self, HttpClient, HttpRequest, escaped};
-use crate::kv::missing_table;
-use crate::kv::snapshot;
 use crate::kv::stats::Stats;
+use crate::kv::{missing_table, snapshot};
 use crate::output::OutputArgs;
 use crate::sql;
 

@@ -7,13 +7,11 @@ use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use kafka_protocol::messages::{ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use super::offsets::TopicPartition;
-use crate::cluster::COORDINATOR_OF;
-use crate::cluster::Cluster;
+use crate::cluster::{COORDINATOR_OF, Cluster};
 use crate::error::{ClientError, ErrorCode};
 use crate::topic_name;
 use node::fault::PartitionFault;
-use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
-use node::metadata::topic_name::offsets_partition;
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
 use node::strays_of;
 
 /// The tagged field, which is empty, by which a directory says that it is of a node in a cluster of Weir.

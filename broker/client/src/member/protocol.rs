@@ -9,10 +9,9 @@ use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as As
 use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use kafka_protocol::protocol::Encodable;
 
-use crate::DecodeError;
 use crate::admin::TopicPartition;
 use crate::reader::Reader;
-use crate::{text, topic_name};
+use crate::{DecodeError, text, topic_name};
 
 /// The version that is written: it has all that is said here.
 const WRITTEN: i16 = 0;

@@ -14,10 +14,9 @@ use super::classic::{ClassicGroup, PendingJoin, static_member, sync};
 use super::errors::{append_error, fetch_error};
 use super::group_entry::Group;
 use super::offset_commit::error_answer;
-use super::offset_fetch;
 use super::runtime::Response;
 use super::shard::Shard;
-use super::{deletion, stored};
+use super::{deletion, offset_fetch, stored};
 
 const LOG_TARGET: &str = "broker::group::resolve";
 

@@ -7,13 +7,12 @@ use kafka_protocol::ResponseError;
 
 use super::appends::{Change, Waiter};
 use super::classic::{ClassicGroup, rebalance};
-use super::expiry;
 use super::group_entry::Kind;
 use super::records::share_group::ShareValue;
 use super::records::{self, ConsumerValue, GroupMetadata, Key, Part};
 use super::runtime::Now;
 use super::shard::Shard;
-use super::share;
+use super::{expiry, share};
 use crate::machine::{RecordError, replay_once};
 
 impl Shard {

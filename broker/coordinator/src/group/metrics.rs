@@ -3,8 +3,7 @@
 use super::classic::State;
 use super::group_entry::Kind;
 use super::shard::Shard;
-use super::streams;
-use super::{assigned, consumer};
+use super::{assigned, consumer, streams};
 
 /// Kept up to date as things happen.
 #[derive(Debug, Default)]

@@ -21,12 +21,11 @@ use uuid::Uuid;
 use super::appends::{Change, Completion, InTransaction, Waiter};
 use super::classic::{ClassicGroup, State, heartbeat};
 use super::config::{MAX_NAME_BYTES, MAX_PENDING_APPENDS};
-use super::consumer;
 use super::group_entry::{Kind, names_bytes};
 use super::offsets::{CommittedOffset, topic_bytes};
 use super::runtime::{Effect, Now, Response, Runtime, Token};
 use super::shard::{Shard, are_storable};
-use super::streams;
+use super::{consumer, streams};
 use crate::machine::Enlisted;
 
 /// The version from which on a missing group is said to be missing.

@@ -17,12 +17,11 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::appends::Waiter;
-use super::consumer;
 use super::group_entry::Kind;
 use super::offsets::{CommittedOffset, Partitions};
 use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
-use super::streams;
+use super::{consumer, streams};
 
 /// About the bytes of a partition, or of a topic without its name, in an answer that is sent.
 const PARTITION_BYTES: usize = 24;

@@ -16,8 +16,7 @@ use super::offsets::Offsets;
 use super::records::{self, Key};
 use super::runtime::{Effect, Now, Response, Token};
 use super::shard::Shard;
-use crate::machine::checkpoint;
-use crate::machine::{RecordError, replay_once};
+use crate::machine::{RecordError, checkpoint, replay_once};
 
 /// In a checkpoint the key of a pending offset has this kind, which no record of a log has, and the producer id before it.
 const PENDING_KEY: [u8; 2] = (-1_i16).to_be_bytes();

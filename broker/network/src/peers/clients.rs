@@ -2,12 +2,11 @@
 //!
 //! On them the nodes speak as clients do, HTTP or Redis' protocol. Topics are changed by the node that decides on the metadata.
 
-use std::fmt;
-use std::io;
 use std::net::TcpStream;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use std::{fmt, io};
 
 use model::{Error, Result};
 use security::client::Stream;

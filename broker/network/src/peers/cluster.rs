@@ -29,14 +29,13 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 use weir_config::{ClusterConfig, HostPort, TransferRates};
 
-use super::ForwardedRequests;
 use super::bootstrap::NodeState;
 use super::handshake::Identity;
 use super::keys::Keys;
 use super::listen::Streams;
 use super::relay::Relayed;
 use super::secret::{self, SecretError};
-use super::{brokers, clients, dial, files, listen};
+use super::{ForwardedRequests, brokers, clients, dial, files, listen};
 
 const LOG_TARGET: &str = "broker::peers::cluster";
 

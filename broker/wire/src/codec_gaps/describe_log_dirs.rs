@@ -4,9 +4,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::reader::DecodeError;
-use crate::request;
 use crate::writer::Writer;
-use crate::{EncodeError, Part, RequestHeader, Response};
+use crate::{EncodeError, Part, RequestHeader, Response, request};
 
 /// The newest version that the codec has.
 const NEWEST_OF_CODEC: i16 = 4;

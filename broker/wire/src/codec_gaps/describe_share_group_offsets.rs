@@ -6,9 +6,8 @@ use kafka_protocol::messages::{DescribeShareGroupOffsetsRequest, GroupId, TopicN
 use uuid::Uuid;
 
 use crate::reader::DecodeError;
-use crate::request;
 use crate::writer::Writer;
-use crate::{EncodeError, Part, RequestHeader, Response};
+use crate::{EncodeError, Part, RequestHeader, Response, request};
 
 /// The newest version that the codec has.
 const NEWEST_OF_CODEC: i16 = 0;

@@ -4,8 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::reader::DecodeError;
-use crate::request;
-use crate::{EncodeError, RequestHeader, Response};
+use crate::{EncodeError, RequestHeader, Response, request};
 
 /// The newest version that the codec has.
 const NEWEST_OF_CODEC: i16 = 10;

@@ -4,8 +4,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-use super::rebalance;
-use super::{ClassicGroup, State};
+use super::{ClassicGroup, State, rebalance};
 use crate::group::consumer::classic_members;
 use crate::group::group_entry::Kind;
 use crate::group::runtime::{Now, Response, Runtime, Token, millis};

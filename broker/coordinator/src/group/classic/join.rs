@@ -16,9 +16,7 @@ use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::member::{Member, Protocol, protocols_of};
-use super::rebalance;
-use super::static_member;
-use super::{ClassicGroup, PendingJoin, State};
+use super::{ClassicGroup, PendingJoin, State, rebalance, static_member};
 use crate::group::config::{MAX_NAME_BYTES, MAX_PENDING_JOINS, NEW_MEMBER_JOIN_TIMEOUT_MS};
 use crate::group::consumer::{classic_members, migration};
 use crate::group::group_entry::{Kind, names_bytes};

@@ -11,8 +11,7 @@ use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use super::rebalance;
-use super::{ClassicGroup, State};
+use super::{ClassicGroup, State, rebalance};
 use crate::group::appends::Waiter;
 use crate::group::consumer::classic_members;
 use crate::group::group_entry::{Group, Kind};

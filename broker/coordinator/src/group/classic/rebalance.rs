@@ -10,8 +10,7 @@ use kafka_protocol::ResponseError;
 
 use super::join::{generation_answer, refuse};
 use super::member::Member;
-use super::{ClassicGroup, State};
-use super::{heartbeat, sync};
+use super::{ClassicGroup, State, heartbeat, sync};
 use crate::group::appends::{AppendId, Change, Completion};
 use crate::group::config::MIN_REBALANCE_RETRY_MS;
 use crate::group::runtime::{Response, Runtime, millis};

@@ -10,9 +10,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::join::{self, Join, generation_answer};
-use super::rebalance;
-use super::sync;
-use super::{ClassicGroup, State};
+use super::{ClassicGroup, State, rebalance, sync};
 use crate::group::appends::{Completion, StaticMemberStored};
 use crate::group::runtime::{Response, Runtime, millis, str_bytes};
 

@@ -14,8 +14,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use super::rebalance;
-use super::{ClassicGroup, State};
+use super::{ClassicGroup, State, rebalance};
 use crate::group::appends::Completion;
 use crate::group::consumer::classic_members;
 use crate::group::group_entry::Kind;
