@@ -1,9 +1,9 @@
 //! What a shard counts.
 
+use super::assigned;
 use super::classic::State;
 use super::group_entry::Kind;
 use super::shard::Shard;
-use super::{assigned, consumer, streams};
 
 /// Kept up to date as things happen.
 #[derive(Debug, Default)]

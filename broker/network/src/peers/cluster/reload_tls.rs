@@ -2,13 +2,13 @@
 
 use std::io;
 use std::sync::Arc;
-use std::thread::Builder;
 use std::time::Duration;
 
 use security::tls;
 use weir_config::BrokerConfig;
 
 use super::Cluster;
+use super::spawn;
 
 const LOG_TARGET: &str = "broker::peers::cluster::renew";
 
