@@ -1,11 +1,12 @@
 //! What a question to a cluster can end in, besides an answer.
 
 use std::fmt;
+use std::ops::Deref;
 
 use kafka_protocol::ResponseError;
 use thiserror::Error;
 
-use node::trouble::{Trouble, TroubleKind};
+use node::fault::{FaultKind, PartitionFault};
 
 /// One of Kafka's error codes; never 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -210,7 +211,7 @@ pub enum ClientError {
         /// Topic and partition.
         subject: String,
         /// What the broker says of it.
-        trouble: Trouble,
+        trouble: PartitionFault,
     },
     /// The cluster has no broker of that id.
     #[error("broker {id} does not exist; the cluster has brokers {known}")]
@@ -234,7 +235,7 @@ impl ClientError {
         match self {
             // A name that is not there will not be there the next time either, as far as a tool is concerned.
             ClientError::Refused { code, .. } => code.is_retriable() && *code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-            ClientError::OutOfService { trouble, .. } => trouble.kind == TroubleKind::Unavailable,
+            ClientError::OutOfService { trouble, .. } => trouble.kind == FaultKind::Unavailable,
             ClientError::Connect { is_wrong, .. } => !is_wrong,
             ClientError::Protocol { .. }
             | ClientError::Unreadable { .. }
@@ -260,14 +261,18 @@ impl ClientError {
 }
 
 /// An error unless the code is 0.
-pub(super) fn check(code: i16, message: Option<&str>, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
+pub(super) fn check(
+    code: i16,
+    message: &Option<impl Deref<Target = str>>,
+    subject: impl FnOnce() -> String,
+) -> Result<(), ClientError> {
     if code == 0 {
         return Ok(());
     }
     Err(ClientError::Refused {
         subject: subject(),
         code: ErrorCode(code),
-        message: message.filter(|message| !message.is_empty()).map(str::to_owned),
+        message: message.as_deref().filter(|text| !text.is_empty()).map(str::to_owned),
     })
 }
 
@@ -277,4 +282,9 @@ pub(super) fn lacks(broker: &str, subject: &str) -> ClientError {
         broker: broker.to_owned(),
         reason: format!("the response does not include {subject}"),
     }
+}
+
+/// Like [`check`], for a response without an error message.
+pub(super) fn check_code(code: i16, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
+    check(code, &None::<String>, subject)
 }

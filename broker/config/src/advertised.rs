@@ -3,10 +3,9 @@
 //! Invariant: every listener gets an address that a client can connect to. What stands there for no listener is told, in
 //! a warning where nothing is lost by it, else in a refusal.
 
-use super::ConfigError;
-use super::HostPort;
-use super::outdated::{are_listeners_newer, is_of_hidden};
 use super::settings::{Origin, Settings};
+use super::stale_advertised::{are_listeners_newer, is_of_overridden};
+use super::{ConfigError, HostPort};
 
 const NAME: &str = "advertised.listeners";
 
@@ -27,7 +26,7 @@ impl Advertised {
         let is_older = are_listeners_newer(&listeners_origin, &origin);
         let of_hidden: Vec<HostPort> = all
             .iter()
-            .filter(|(name, address)| is_older && is_of_hidden(settings, &origin, name, address))
+            .filter(|(name, address)| is_older && is_of_overridden(settings, &origin, name, address))
             .map(|(_, address)| address.clone())
             .collect();
         let conflict = |problem| {

@@ -3,10 +3,10 @@
 //! The broker bounds them: `consumer.session.timeout.ms` by `group.consumer.min.session.timeout.ms` and `.max.`, and so on
 //! for every property and family that has such bounds (Kafka: `GroupConfig.validate`).
 
-use super::ConfigError;
-use super::Value;
+use super::error::unknown;
 use super::properties::{self, Property};
 use super::settings::{Origin, Settings, checked_property};
+use super::{ConfigError, Value};
 use node::metadata::image::Overrides;
 
 /// The protocols that groups speak, the first words of their properties.
@@ -16,14 +16,8 @@ const FAMILIES: [&str; 3] = ["consumer", "share", "streams"];
 pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigError> {
     let origin = Origin::Request("group");
     for (name, text) in overrides {
-        let Some(property) = properties::group_property(name) else {
-            let known = properties::group_properties().map(|property| property.name);
-            return Err(ConfigError::Unknown {
-                origin,
-                name: name.clone(),
-                nearest: properties::nearest(name, known).to_owned(),
-            });
-        };
+        let property = properties::group_property(name);
+        let property = property.ok_or_else(|| unknown(&origin, name, properties::group_properties()))?;
         let value = checked_property(property, name, text, &origin)?;
         super::queues::check_text(name, text, &origin)?;
         if let Value::Int(value) = value {

@@ -8,14 +8,14 @@ use std::num::NonZeroUsize;
 
 use backup::{ClusterSource, Error, Store};
 use clap::{Args, Subcommand};
-use objects::Place;
+use objects::Location;
 use rustix::fs::Mode;
 
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
 use super::output::OutputArgs;
 use super::progress::Progress;
-use report::{BackupList, BackupReport};
+use report::BackupReport;
 pub use restore::RestoreArgs;
 pub(super) use restore::run as restore;
 
@@ -118,7 +118,7 @@ async fn list(at: &LocationArgs) -> Result<(), ToolError> {
             Err(error) => unread.push(error.to_string()),
         }
     }
-    at.output.show(&BackupList(listed))?;
+    at.output.show(&listed)?;
     match unread.is_empty() {
         true => Ok(()),
         false => Err(ToolError::Failed(unread.join("\n"))),
@@ -137,7 +137,7 @@ async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), To
 /// From here on all that this process makes is its user's alone: a backup has every record, and is not encrypted.
 fn open(place: &str) -> Result<Store, ToolError> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    let place = Place::named(place).map_err(|error| ToolError::Usage(error.to_string()))?;
+    let place = Location::named(place).map_err(ToolError::usage)?;
     Ok(Store::at(place))
 }
 
@@ -160,7 +160,7 @@ impl From<Error> for ToolError {
                 "{error}\n  `weir backup verify --all` lists all such files; an earlier backup (--backup) or other topics (--topic) \
                  may be intact"
             )),
-            error => ToolError::Failed(error.to_string()),
+            error => ToolError::failed(error),
         }
     }
 }

@@ -8,7 +8,7 @@ mod set;
 use clap::{ArgGroup, Args, Subcommand};
 use clap_complete::ArgValueCompleter;
 
-use super::cluster_args::block_on;
+use super::cluster_args::existing_topic;
 use super::complete;
 use super::error::{ToolError, did_you_mean};
 use client::admin::{ConfigEntry, Resource, ResourceKind};
@@ -35,14 +35,12 @@ enum ConfigCommand {
 }
 
 /// Runs `weir config …`.
-pub(super) fn run(args: &ConfigArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            ConfigCommand::List(args) => list::run(args).await,
-            ConfigCommand::Get(args) => get::run(args).await,
-            ConfigCommand::Set(args) => set::run(args).await,
-        }
-    })
+pub(super) async fn run(args: &ConfigArgs) -> Result<(), ToolError> {
+    match &args.command {
+        ConfigCommand::List(args) => list::run(args).await,
+        ConfigCommand::Get(args) => get::run(args).await,
+        ConfigCommand::Set(args) => set::run(args).await,
+    }
 }
 
 /// Whose settings.
@@ -70,7 +68,7 @@ pub(super) struct ResourceArgs {
 }
 
 impl ResourceArgs {
-    pub(super) fn resource(&self) -> Resource {
+    fn resource(&self) -> Resource {
         let id = |id: &Option<i32>| id.map(|id| id.to_string());
         let given = [
             (ResourceKind::Topic, self.topic.clone()),
@@ -83,6 +81,14 @@ impl ResourceArgs {
             .into_iter()
             .filter_map(|(kind, name)| Some(Resource { kind, name: name? }));
         given.next().unwrap_or(Resource::broker(""))
+    }
+
+    /// The selected resource. A topic must exist.
+    async fn existing(&self, cluster: &Cluster) -> Result<Resource, ToolError> {
+        if let Some(topic) = &self.topic {
+            existing_topic(cluster, topic).await?;
+        }
+        Ok(self.resource())
     }
 }
 

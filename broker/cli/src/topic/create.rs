@@ -1,13 +1,14 @@
 //! `weir topic create`.
 
 use clap::Args;
+use node::topic_id;
 use serde::Serialize;
 
 use crate::cluster_args::ClusterArgs;
 use crate::config::explain_config;
 use crate::error::ToolError;
 use crate::name_value::NameValue;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use client::ErrorCode;
 use client::admin::{NewTopic, Resource};
 
@@ -46,34 +47,24 @@ struct CreateResult {
     outcome: &'static str,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct CreateReport(Vec<CreateResult>);
-
-impl Report for CreateReport {
+impl Report for Vec<CreateResult> {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &CreateResult| {
-            vec![
-                Cell::strong(&it.name),
-                Cell::some(it.partitions),
-                Cell::some(it.replication_factor),
-                match it.outcome {
-                    "exists" => Cell::dim(it.outcome),
-                    _ => Cell::good(it.outcome),
-                },
-            ]
-        };
-        page.table(
-            &["topic", ">partitions", ">replicas", "outcome"],
-            self.0.iter().map(row).collect(),
-        );
+        Table::of(self)
+            .column("topic", |it| Cell::strong(&it.name))
+            .column(">partitions", |it| Cell::some(it.partitions))
+            .column(">replicas", |it| Cell::some(it.replication_factor))
+            .column("outcome", |it| match it.outcome {
+                "exists" => Cell::dim(it.outcome),
+                _ => Cell::good(it.outcome),
+            })
+            .draw(page);
     }
 }
 
 pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     // Why a topic was not made: each is told for itself.
-    let (mut all, mut refused) = (CreateReport(Vec::new()), Vec::new());
+    let (mut all, mut refused) = (Vec::new(), Vec::new());
     for name in &args.names {
         let configs = args.configs.iter().map(|it| (it.name.clone(), it.value.clone()));
         let topic = NewTopic {
@@ -91,7 +82,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 }
                 CreateResult {
                     name: name.clone(),
-                    id: Some(created.id).filter(|id| !id.is_nil()).map(kafka_id),
+                    id: Some(created.id).filter(|id| !id.is_nil()).map(topic_id::encode),
                     partitions: created.partitions.or(args.partitions),
                     replication_factor: created.replication_factor.or(args.replication_factor),
                     outcome: if args.dry_run { "would be created" } else { "created" },
@@ -101,7 +92,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 let topic = cluster.topic(name).await?;
                 CreateResult {
                     name: name.clone(),
-                    id: Some(topic.id).filter(|id| !id.is_nil()).map(kafka_id),
+                    id: Some(topic.id).filter(|id| !id.is_nil()).map(topic_id::encode),
                     partitions: i32::try_from(topic.partitions.len()).ok(),
                     replication_factor: topic
                         .partitions
@@ -117,10 +108,10 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 continue;
             }
         };
-        all.0.push(created);
+        all.push(created);
     }
     // What was done stays done, and is told.
-    if refused.is_empty() || !all.0.is_empty() {
+    if refused.is_empty() || !all.is_empty() {
         args.output.show(&all)?;
     }
     let last = refused.pop();
@@ -128,10 +119,4 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         problem.end();
     }
     last.map_or(Ok(()), Err)
-}
-
-/// A topic's id as Kafka writes it: URL-safe base64 without padding.
-pub(super) fn kafka_id(id: uuid::Uuid) -> String {
-    use base64::Engine;
-    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(id.as_bytes())
 }

@@ -6,7 +6,7 @@ mod password;
 use clap::{Args, Subcommand};
 use security::sasl::{Hash, ITERATIONS, Mechanism, USUAL_ITERATIONS};
 
-use super::cluster_args::{ClusterArgs, block_on};
+use super::cluster_args::ClusterArgs;
 use super::confirm::confirm;
 use super::error::{ToolError, did_you_mean, explain};
 use super::outcomes::{Outcome, Outcomes};
@@ -74,29 +74,22 @@ struct DeleteArgs {
 }
 
 /// Runs `weir user …`.
-pub(super) fn run(args: &UserArgs) -> Result<(), ToolError> {
-    block_on(async {
-        match &args.command {
-            UserCommand::Add(args) => add(args).await,
-            UserCommand::List(args) => list::run(args).await,
-            UserCommand::Passwd(args) => passwd(args).await,
-            UserCommand::Delete(args) => delete(args).await,
-        }
-    })
+pub(super) async fn run(args: &UserArgs) -> Result<(), ToolError> {
+    match &args.command {
+        UserCommand::Add(args) => add(&args.set, args.if_not_exists).await,
+        UserCommand::List(args) => list::run(args).await,
+        UserCommand::Passwd(args) => passwd(args).await,
+        UserCommand::Delete(args) => delete(args).await,
+    }
 }
 
-async fn add(
-    AddArgs {
-        if_not_exists,
-        set: args,
-    }: &AddArgs,
-) -> Result<(), ToolError> {
+async fn add(args: &SetArgs, if_not_exists: bool) -> Result<(), ToolError> {
     let (cluster, name) = (args.cluster.connect().await?, &args.name);
     let mut outcomes = Outcomes::new("user", "added");
     if !cluster.users().await?.iter().any(|user| user.name == *name) {
         set(&cluster, args, &Hash::ALL.map(|hash| (hash, USUAL_ITERATIONS))).await?;
         outcomes.push(Outcome::done(name));
-    } else if *if_not_exists {
+    } else if if_not_exists {
         outcomes.push(Outcome::skipped(name, "exists"));
     } else {
         return Err(ToolError::Failed(format!(

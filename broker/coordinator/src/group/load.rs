@@ -7,13 +7,12 @@ use kafka_protocol::ResponseError;
 
 use super::appends::{Change, Waiter};
 use super::classic::{ClassicGroup, rebalance};
-use super::expiry;
 use super::group_entry::Kind;
 use super::records::share_group::ShareValue;
 use super::records::{self, ConsumerValue, GroupMetadata, Key, Part};
 use super::runtime::Now;
 use super::shard::Shard;
-use super::share;
+use super::{expiry, share};
 use crate::machine::{RecordError, replay_once};
 
 impl Shard {
@@ -62,13 +61,8 @@ impl Shard {
                 let id: Arc<str> = group.into();
                 let stored = value.map(GroupMetadata::decode).transpose()?;
                 let value = value.map(Bytes::copy_from_slice);
-                self.apply(
-                    Change::Metadata {
-                        group: Arc::clone(&id),
-                        value,
-                    },
-                    offset,
-                );
+                let group = Arc::clone(&id);
+                self.apply(Change::Metadata { group, value }, offset);
                 if let Some(stored) = stored {
                     let classic =
                         ClassicGroup::from_metadata(Arc::clone(&id), &stored, &self.runtime.config.member_memory);

@@ -21,12 +21,11 @@ use uuid::Uuid;
 use super::appends::{Change, Completion, InTransaction, Waiter};
 use super::classic::{ClassicGroup, State, heartbeat};
 use super::config::{MAX_NAME_BYTES, MAX_PENDING_APPENDS};
-use super::consumer;
 use super::group_entry::{Kind, names_bytes};
 use super::offsets::{CommittedOffset, topic_bytes};
 use super::runtime::{Effect, Now, Response, Runtime, Token};
 use super::shard::{Shard, are_storable};
-use super::streams;
+use super::{consumer, streams};
 use crate::machine::Enlisted;
 
 /// The version from which on a missing group is said to be missing.
@@ -42,10 +41,7 @@ impl Shard {
         self.runtime.now = now;
         let (changes, response) = match self.check_commit(api_version, request, false) {
             Ok(()) => self.changes(request, false),
-            Err(error) => {
-                let response = error_answer(empty_answer(request), error);
-                return self.runtime.respond(token, Response::OffsetCommit(response));
-            }
+            Err(error) => (Vec::new(), error_answer(empty_answer(request), error)),
         };
         if changes.is_empty() {
             return self.runtime.respond(token, Response::OffsetCommit(response));
@@ -80,10 +76,8 @@ impl Shard {
         }
         self.runtime.counters.offset_commits += changes.len() as u64;
         let records = changes.iter().map(Change::record).collect();
-        let (part, waiter) = (
-            InTransaction::Offsets(producer.id),
-            Waiter::OffsetCommit { token, response },
-        );
+        let part = InTransaction::Offsets(producer.id);
+        let waiter = Waiter::OffsetCommit { token, response };
         let id = self.runtime.await_in_transaction(changes, part, waiter);
         let append = Effect::AppendInTransaction { id, records, producer };
         self.runtime.effects.push_back(append);
@@ -137,14 +131,12 @@ impl Shard {
             DEFAULT_RETENTION => None,
             retention_ms => Some(now_ms.saturating_add(retention_ms)),
         };
-        let group: Arc<str> = self
-            .groups
-            .get(&*request.group_id.0)
-            .map_or_else(|| request.group_id.as_str().into(), |group| Arc::clone(&group.id));
+        let known = self.groups.get(request.group_id.as_str());
+        let group: Arc<str> = known.map_or_else(|| request.group_id.as_str().into(), |group| Arc::clone(&group.id));
         let has_expiry = expire_timestamp_ms.is_some();
         let mut changes = Vec::new();
         let mut response = empty_answer(request);
-        let known = self.groups.get(&*group);
+
         let mut more = if known.is_some() { 0 } else { names_bytes(&group, "") };
         for (topic, answered) in request.topics.iter().zip(&mut response.topics) {
             let name: Arc<str> = topic.name.as_str().into();

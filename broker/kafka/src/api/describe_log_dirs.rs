@@ -17,7 +17,7 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use node::dirs::LogDir;
-use node::{Node, Trouble, tagged_strays, trouble};
+use node::{Node, PartitionFault, fault, tagged_strays};
 use tables::Tables;
 use weir_network::broker_context::BrokerContext;
 use weir_network::connection::{Outcome, Request};
@@ -36,21 +36,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -> Outcome {
-    let named = body
-        .topics
-        .iter()
-        .flatten()
-        .map(|topic| 1 + topic.partitions.len())
-        .sum();
+    let named = body.topics.iter().flatten().map(|it| 1 + it.partitions.len()).sum();
     or_close!(check_names(&context.limits, named));
-    let mut asked: Option<BTreeMap<&str, BTreeSet<i32>>> = None;
+    let mut asked: Option<BTreeMap<&str, BTreeSet<i32>>> = body.topics.as_ref().map(|_| BTreeMap::new());
     for topic in body.topics.iter().flatten() {
         let partitions = asked.get_or_insert_default().entry(topic.topic.as_str()).or_default();
         partitions.extend(&topic.partitions);
     }
-    if body.topics.is_some() {
-        asked.get_or_insert_default();
-    }
+
     let node = &context.node;
     let mut topics = contents(node, asked.as_ref());
     let describe = |dir: &Arc<LogDir>| describe(node, dir, topics.remove(&Arc::as_ptr(dir)).unwrap_or_default());
@@ -165,9 +158,9 @@ fn contents(node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> BTree
     all
 }
 
-fn tagged(trouble: Option<&Trouble>) -> BTreeMap<i32, Bytes> {
+fn tagged(trouble: Option<&PartitionFault>) -> BTreeMap<i32, Bytes> {
     trouble
-        .map(|trouble| (trouble::TAG, trouble.tagged()))
+        .map(|trouble| (fault::TAG, trouble.tagged()))
         .into_iter()
         .collect()
 }

@@ -108,15 +108,15 @@ use weir_config::BrokerConfig;
 use weir_coordinator::coordinator::{CoordinatorSettings, Coordinators};
 use weir_metrics::LimitCounters;
 use weir_network::audit::Audit;
-use weir_network::authentication::renew::Entrances;
+use weir_network::authentication::reload::Authenticators;
 use weir_network::authorization::{Access, STALE_ACLS};
 use weir_network::broker_context::BrokerContext;
 use weir_network::connection::{Outcome, Request, Service};
 use weir_network::peers::Cluster;
 use weir_network::quotas::Quotas;
 use weir_registry::{Registry, RegistryContext};
+use weir_wire::ApiSpec;
 use weir_wire::versions::{APIS, KEY_SLOTS};
-use weir_wire::{ApiSpec, Response};
 
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
@@ -256,7 +256,7 @@ pub struct Context {
     /// The other nodes, where there are any.
     pub cluster: Option<Arc<Cluster>>,
     /// The listeners' TLS and logins, once they are made.
-    pub entrances: OnceLock<Arc<Entrances>>,
+    pub entrances: OnceLock<Arc<Authenticators>>,
     /// The schema registry, once it is made.
     pub registry: OnceLock<Arc<Registry>>,
     /// The links from other clusters, once they run.
@@ -319,10 +319,8 @@ impl Context {
             validation_pool: Arc::default(),
         }
     }
-}
 
-impl Context {
-    /// With the loggers of the process.
+    ///  With the loggers of the process.
     pub fn with_loggers(mut self, loggers: Loggers) -> Self {
         self.loggers = loggers;
         self
@@ -424,9 +422,7 @@ impl Service for Api {
 
 /// Answers a request, and marks the answer if it carries an error code at some level.
 fn answer(request: &Request, body: &impl Encodable, failed: bool) -> Outcome {
-    Response::encode(&request.header, body)
-        .map(|response| response.failed(failed))
-        .into()
+    group_response::encode(&request.header, body, failed)
 }
 
 fn handlers() -> impl Iterator<Item = (i16, Handler)> {

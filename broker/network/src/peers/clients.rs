@@ -2,12 +2,11 @@
 //!
 //! On them the nodes speak as clients do, HTTP or Redis' protocol. Topics are changed by the node that decides on the metadata.
 
-use std::fmt;
-use std::io;
 use std::net::TcpStream;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use std::{fmt, io};
 
 use model::{Error, Result};
 use security::client::Stream;
@@ -134,7 +133,7 @@ impl TableChange {
                 values,
                 indexes,
                 is_given,
-            } => Definition::Define(tables::Made {
+            } => Definition::Define(tables::TableSpec {
                 keys: keys.parse().map_err(|error| Error::invalid(format!("keys: {error}")))?,
                 values: values.parse()?,
                 indexes: model::Index::list(&indexes)?,
@@ -148,17 +147,17 @@ impl TableChange {
 
 #[cfg(test)]
 mod tests {
-    use tables::{Made, Values};
+    use tables::{TableSpec, Values};
 
     use super::*;
 
     #[test]
     fn a_change_arrives_as_it_was_asked_for() {
         let index = "city+age".parse::<model::Index>().unwrap();
-        let made = Made {
+        let made = TableSpec {
             keys: "string/int".parse().unwrap(),
             indexes: vec![index.clone(), "email:unique".parse().unwrap()],
-            ..Made::of(Values::Json)
+            ..TableSpec::of(Values::Json)
         };
         let settings = vec![("write.caching".to_owned(), "true".to_owned())];
         for change in [

@@ -15,7 +15,7 @@ use super::status::{self, named};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
 use crate::log::KeyArgs;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use weir_health::status::{DegradedPartition, OfflineReplica, Status};
 
 /// Nodes say within this time that their replicas find no leader, and that they have one again.
@@ -90,19 +90,12 @@ impl Report for Plan {
         if self.partitions.is_empty() {
             return page.line(Cell::plain("all partitions have a leader"));
         }
-        let row = |step: &PartitionRecovery| {
-            let (node, end) = step.survivor.map(|it| (it.node, it.end)).unzip();
-            vec![
-                Cell::strong(step.name()),
-                Cell::some(node),
-                Cell::some(end),
-                Cell::plain(step.remark()),
-            ]
-        };
-        page.table(
-            &["partition", ">surviving node", ">end offset", ""],
-            self.partitions.iter().map(row).collect(),
-        );
+        Table::of(&self.partitions)
+            .column("partition", |step| Cell::strong(step.name()))
+            .column(">surviving node", |step| Cell::some(step.survivor.map(|it| it.node)))
+            .column(">end offset", |step| Cell::some(step.survivor.map(|it| it.end)))
+            .column("", |step| Cell::plain(step.remark()))
+            .draw(page);
         page.line(Cell::plain(match self.done {
             true => "these partitions have one replica until the lost nodes are replaced (`weir cluster replace`)",
             false => "nothing was changed: --accept-loss discards the records that only other replicas have, starting at these offsets",
@@ -199,9 +192,9 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         let have_all_told = |status: &Status| steps(status).iter().all(|step| step.silent.is_empty());
         let status = status_when(&args.cluster, have_all_told).await?;
         if status.controller.is_none() {
-            return Err(ToolError::Failed(
+            return Err(ToolError::failed(
                 "the cluster has no controller: restart the missing nodes. If they are permanently lost, stop the others and run `weir \
-                 cluster recover --data-dir DIR`".to_owned(),
+                 cluster recover --data-dir DIR`",
             ));
         }
         if let Some(name) = args

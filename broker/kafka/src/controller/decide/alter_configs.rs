@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-use node::metadata::decide::{ConfigRoom, MAX_RECORDS_PER_OPERATION, check_lengths, configure};
+use node::metadata::decide::{ConfigBudget, MAX_RECORDS_PER_OPERATION, check_lengths, configure};
 use node::metadata::image::{Overrides, ResourceType};
 use node::metadata::record::{MAX_STRING_LEN, Record};
 use node::metadata::topic_name::validate_topic_name;
@@ -43,10 +43,7 @@ impl Operation {
             2 => Ok(Self::Append),
             3 => Ok(Self::Subtract),
             // Kafka's controller stumbles over it, and has no words for that.
-            _ => Err(ApiError {
-                error: ResponseError::UnknownServerError,
-                message: None,
-            }),
+            _ => Err(ApiError::bare(ResponseError::UnknownServerError)),
         }
     }
 }
@@ -63,11 +60,8 @@ pub fn incremental_alter_configs(
         |it| (it.resource_type, it.resource_name.as_str()),
         alter_resource,
     );
-    let responses = request
-        .resources
-        .iter()
-        .zip(errors)
-        .map(|(resource, error)| answer(resource, error));
+    let resources = request.resources.iter().zip(errors);
+    let responses = resources.map(|(resource, error)| resource_response(resource, error));
     Decision {
         records,
         response: IncrementalAlterConfigsResponse::default().with_responses(responses.collect()),
@@ -80,10 +74,10 @@ fn decide_each<R>(
     resources: &[R],
     validate_only: bool,
     key: fn(&R) -> (i8, &str),
-    alter: fn(&Context<'_>, &mut ConfigRoom, &R) -> Result<Vec<Record>, ApiError>,
+    alter: fn(&Context<'_>, &mut ConfigBudget, &R) -> Result<Vec<Record>, ApiError>,
 ) -> (Vec<Record>, Vec<Option<ApiError>>) {
     let counts = occurrences(resources.iter().map(key));
-    let mut room = ConfigRoom::new(&context.plain());
+    let mut room = ConfigBudget::new(&context.plain());
     let mut records = Vec::new();
     let mut errors = Vec::with_capacity(resources.len());
     for resource in resources {
@@ -106,7 +100,7 @@ fn decide_each<R>(
 /// The records that change one resource: one for each property whose value becomes another.
 fn alter_resource(
     context: &Context<'_>,
-    room: &mut ConfigRoom,
+    room: &mut ConfigBudget,
     resource: &AlterConfigsResource,
 ) -> Result<Vec<Record>, ApiError> {
     let name = resource.resource_name.as_str();
@@ -149,7 +143,7 @@ pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> De
 /// The records that replace all that one resource has.
 fn replace_resource(
     context: &Context<'_>,
-    room: &mut ConfigRoom,
+    room: &mut ConfigBudget,
     resource: &LegacyResource,
 ) -> Result<Vec<Record>, ApiError> {
     let name = resource.resource_name.as_str();
@@ -309,7 +303,10 @@ fn elements_of(text: &str) -> impl Iterator<Item = &str> {
     kept.split(',').filter(move |_| !is_nothing)
 }
 
-fn answer(resource: &AlterConfigsResource, error: Option<ApiError>) -> AlterConfigsResourceResponse {
+pub(crate) fn resource_response(
+    resource: &AlterConfigsResource,
+    error: Option<ApiError>,
+) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse::default()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone())

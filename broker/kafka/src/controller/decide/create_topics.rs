@@ -12,8 +12,8 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use node::metadata::decide::assignment::limited_partitions;
 use node::metadata::decide::{
-    ConfigRoom, MAX_PARTITIONS_PER_OPERATION, MAX_RECORDS_PER_OPERATION, MadeTopic, NewTopic, TopicIds, check_lengths,
-    check_name, create_topic, too_many_partitions,
+    ConfigBudget, MAX_PARTITIONS_PER_OPERATION, MAX_RECORDS_PER_OPERATION, MadeTopic, NewTopic, TopicIds,
+    check_lengths, check_name, create_topic, too_many_partitions,
 };
 use node::metadata::image::Overrides;
 use uuid::Uuid;
@@ -29,7 +29,7 @@ pub fn create_topics(
     let counts = occurrences(request.topics.iter().map(|topic| &topic.name));
     let mut ids = TopicIds::new(context.image, new_topic_id);
     let mut records = Vec::new();
-    let mut room = ConfigRoom::new(&context.plain());
+    let mut room = ConfigBudget::new(&context.plain());
     let mut partitions = limited_partitions(context.image);
     let mut results = Vec::with_capacity(counts.len());
     let too_large = partitions_asked(context, request) > MAX_PARTITIONS_PER_OPERATION;
@@ -51,12 +51,12 @@ pub fn create_topics(
                 records.extend(made.records);
                 result
             }
-            Err(error) => failed(&topic.name, &error),
+            Err(error) => failed_topic(&topic.name, &error),
         });
     }
     if records.len() > MAX_RECORDS_PER_OPERATION {
         let error = ApiError::too_many_records();
-        results = answered.iter().map(|name| failed(name, &error)).collect();
+        results = answered.iter().map(|name| failed_topic(name, &error)).collect();
         records.clear();
     }
     if request.validate_only {
@@ -83,7 +83,7 @@ fn create(
     context: &Context<'_>,
     topic: &CreatableTopic,
     existing: usize,
-    room: &mut ConfigRoom,
+    room: &mut ConfigBudget,
     ids: &mut TopicIds<'_>,
 ) -> Result<(MadeTopic, CreatableTopicResult), ApiError> {
     // What is wrong with the name is told before what is wrong with a property.
@@ -127,7 +127,7 @@ fn overrides_of(configs: &[CreatableTopicConfig]) -> Result<Overrides, ApiError>
     Ok(overrides)
 }
 
-fn failed(name: &TopicName, error: &ApiError) -> CreatableTopicResult {
+pub(crate) fn failed_topic(name: &TopicName, error: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name.clone())
         .with_error_code(error.code())

@@ -2,13 +2,13 @@
 
 use std::io;
 use std::sync::Arc;
-use std::thread::Builder;
 use std::time::Duration;
 
 use security::tls;
 use weir_config::BrokerConfig;
 
 use super::Cluster;
+use super::spawn;
 
 const LOG_TARGET: &str = "broker::peers::cluster::renew";
 
@@ -68,6 +68,6 @@ impl Cluster {
                 said = problem;
             }
         };
-        Builder::new().name("weir-peer-keys".to_owned()).spawn(renew).map(drop)
+        spawn("weir-peer-keys", renew)
     }
 }
