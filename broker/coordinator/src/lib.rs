@@ -1,7 +1,8 @@
 //! The group, transaction and share coordinators.
 //!
 //! [`group`], [`transaction`] and [`share`] are pure state machines; [`coordinator`] runs them on the partitions of their internal
-//! topics. Log targets start with `broker::`, because operators set log levels by those names.
+//! topics, and [`service`] is the asynchronous work around them, between brokers and on data partitions.
+//! Log targets start with `broker::`, because operators set log levels by those names.
 
 #![forbid(unsafe_code)]
 
@@ -11,5 +12,6 @@ pub mod dump;
 pub mod error_codes;
 pub mod group;
 pub mod machine;
+pub mod service;
 pub mod share;
 pub mod transaction;

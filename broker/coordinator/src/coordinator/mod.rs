@@ -64,7 +64,7 @@ const MAX_TIMER_SLEEP_MS: u64 = 60_000;
 /// All coordinators of this node.
 pub struct Coordinators {
     node: Weak<Node>,
-    settings: CoordinatorSettings,
+    pub(crate) settings: CoordinatorSettings,
     shared: Arc<Shared>,
     /// Those of `__consumer_offsets`.
     pub groups: Shards<group::Shard>,

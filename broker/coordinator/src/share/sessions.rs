@@ -207,3 +207,6 @@ fn take(left: &AtomicUsize, count: usize) -> bool {
     left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(count))
         .is_ok()
 }
+
+#[cfg(test)]
+mod tests;

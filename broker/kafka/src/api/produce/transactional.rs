@@ -9,12 +9,12 @@ use node::Partition;
 use node::metadata::topic_name::is_internal_topic;
 use storage::journal::GroupId;
 use storage::record_batch::{Admitted, BatchHeader};
+use weir_coordinator::service::transaction::{TransactionProtocol, TransactionalProducer, Verification};
 use weir_coordinator::transaction::Producer;
 use weir_wire::produce::{ProducePartition, ProduceTopic};
 
 use super::{Refusal, TOPIC_IDS_FROM};
 use crate::api::guard::Gate;
-use crate::api::transactions::enlist::{Manner, Recruit, Verdict};
 use crate::api::{Context, located};
 
 /// From this version on clients add no partitions themselves.
@@ -22,11 +22,11 @@ const BUMPING_FROM: i16 = 12;
 
 /// The verdicts of the partitions that have a transactional batch in a request.
 #[derive(Debug, Default)]
-pub(super) struct Verdicts(BTreeMap<GroupId, Verdict>);
+pub(super) struct Verdicts(BTreeMap<GroupId, Verification>);
 
 /// The transactional batches of a request.
 pub(super) struct Transactional {
-    recruit: Recruit,
+    producer: TransactionalProducer,
     /// Those of their partitions that are here.
     partitions: Vec<Arc<Partition>>,
 }
@@ -69,10 +69,10 @@ impl Transactional {
             }
         }
         Ok(first.map(|producer| Transactional {
-            recruit: Recruit {
+            producer: TransactionalProducer {
                 transactional_id,
                 producer,
-                manner: Manner::of(version, BUMPING_FROM),
+                protocol: TransactionProtocol::of(version, BUMPING_FROM),
             },
             partitions,
         }))
@@ -80,13 +80,14 @@ impl Transactional {
 
     /// The verdicts, where nobody has to be asked for any.
     pub(super) fn known(&self, context: &Context) -> Option<Verdicts> {
-        let known = |partition: &Arc<Partition>| Some((partition.id, self.recruit.known(context, partition)?));
+        let known =
+            |partition: &Arc<Partition>| Some((partition.id, self.producer.verify_locally(context, partition)?));
         self.partitions.iter().map(known).collect::<Option<_>>().map(Verdicts)
     }
 
     /// The verdicts.
     pub(super) async fn ask(&self, context: &Context) -> Verdicts {
-        let verdicts = self.recruit.enlist(context, &self.partitions).await;
+        let verdicts = self.producer.verify(context, &self.partitions).await;
         Verdicts(self.partitions.iter().map(|it| it.id).zip(verdicts).collect())
     }
 }

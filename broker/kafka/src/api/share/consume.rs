@@ -19,7 +19,9 @@ use node::metadata::features::SHARE_VERSION;
 use tokio::time::{Instant, timeout_at};
 use weir_coordinator::codec::share_fetch::{self, Answered, Limits, ShareRequest, ShareResponse};
 use weir_coordinator::group::MAX_NAME_BYTES;
-use weir_coordinator::share::queue::{Acknowledgement, Version, Wish};
+use weir_coordinator::service::Broker;
+use weir_coordinator::service::share::{ShareFetch, manager};
+use weir_coordinator::share::queue::{Acknowledgement, Wish};
 use weir_coordinator::share::sessions::{CLOSE, Member, OPEN, Place};
 use weir_coordinator::share::{Key, Refused, Rules};
 use weir_metrics::Limit;
@@ -28,9 +30,6 @@ use weir_network::connection::{ConnectionInfo, Outcome, Request};
 use weir_wire::fetch_response::NodeEndpoint;
 use weir_wire::{ApiSpec, RequestHeader};
 
-use super::fetch::Fetch;
-use super::served::Served;
-use super::{queues, rules_of};
 use crate::api::answer_budget::check_names;
 use crate::api::group_answer::detached;
 use crate::api::{Context, leader_hints};
@@ -80,25 +79,25 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         context: context.clone(),
         connection: request.connection,
         api: header.api,
-        rules: rules_of(context, &member.group),
+        rules: context.share_rules(&member.group),
         member,
         answers: BTreeMap::new(),
     };
     let saves = exchange.acknowledge(body.places, fetches);
     if body.epoch == CLOSE {
-        queues::release(context, &exchange.member);
+        manager::release(&**context, &exchange.member);
     }
     Outcome::later(async move {
         exchange.await_saves(saves).await;
         if body.limits.max_records > 0 && body.limits.max_bytes > 0 {
             let fetch = exchange.prepare(&places, body.limits);
             let fetched: Vec<Place> = fetch
-                .queues
+                .partitions
                 .iter()
                 .map(|it| (it.key.topic_id, it.key.partition))
                 .collect();
             if !fetched.is_empty() {
-                let answers = fetch.run(deadline, patience).await;
+                let answers = fetch.run(deadline.into_std(), patience.over()).await;
                 fetched
                     .into_iter()
                     .zip(answers)
@@ -166,9 +165,9 @@ fn enter(
         return Err(invalid("The request that opens a session cannot acknowledge."));
     }
     if opens {
-        queues::release_if_gone(context, &member);
+        manager::release_if_disconnected(&**context, &member);
     }
-    let places = queues::with_sessions(context, &member, |sessions| {
+    let places = manager::with_sessions(context, &member, |sessions| {
         if context.access.is_on() {
             // Whose a session is, is known while its connection lasts.
             let opener = sessions.connection_of(&member).and_then(Weak::upgrade);
@@ -189,7 +188,7 @@ fn enter(
         }
     });
     if places == Err(ResponseError::ShareSessionLimitReached) {
-        queues::release(context, &member);
+        manager::release(&**context, &member);
     }
     Ok((member, places?))
 }
@@ -212,8 +211,7 @@ struct Exchange {
     answers: BTreeMap<Place, Answered>,
 }
 
-/// What has to be saved before a partition's verdicts are answered.
-type Save = (Arc<Served>, Version);
+type Save = manager::PendingSave<Context>;
 
 impl Exchange {
     /// Asked at every request, for verdicts and for records.
@@ -233,7 +231,6 @@ impl Exchange {
 
     /// A ShareFetch also names partitions only to fetch from them. A request without any verdict is told of errors alone.
     fn acknowledge(&mut self, places: Vec<(Place, Result<Vec<Acknowledgement>, Refused>)>, fetches: bool) -> Vec<Save> {
-        let now_ms = self.context.node.clock().monotonic_ms();
         let says_nothing = places.iter().all(|(_, all)| all.as_ref().is_ok_and(Vec::is_empty));
         let mut saves = Vec::new();
         for (place, verdicts) in places {
@@ -248,17 +245,14 @@ impl Exchange {
                     ));
                 }
                 self.check(place)?;
-                let served = queues::find(&self.context, &self.key(place))?;
-                if verdicts.is_empty() {
-                    return Ok(());
-                }
-                let forgotten = || Refused::new(ResponseError::InvalidRecordState, "No record is locked here.");
-                let served = served.ok_or_else(forgotten)?;
-                let version = served.change(|queue| {
-                    let taken = queue.acknowledge(&self.member.id, &verdicts, &self.rules, now_ms);
-                    taken.map(|()| queue.version())
-                });
-                saves.push((served, version?.ok_or_else(forgotten)??));
+                let (key, member_id) = (self.key(place), &self.member.id);
+                saves.extend(manager::acknowledge(
+                    &*self.context,
+                    &key,
+                    member_id,
+                    &verdicts,
+                    &self.rules,
+                )?);
                 Ok(())
             });
             if says_nothing && taken.is_ok() {
@@ -272,34 +266,34 @@ impl Exchange {
 
     async fn await_saves(&mut self, saves: Vec<Save>) {
         let until = Instant::now() + SAVED_WITHIN;
-        for (served, version) in saves {
-            let saved = timeout_at(until, served.until_saved(version)).await;
+        for (share_partition, version) in saves {
+            let saved = timeout_at(until, share_partition.until_saved(version)).await;
             if let Err(refused) = saved.unwrap_or_else(|_| Err(ResponseError::CoordinatorNotAvailable.into())) {
-                let place = (served.key.topic_id, served.key.partition);
+                let place = (share_partition.key.topic_id, share_partition.key.partition);
                 self.answers.entry(place).or_default().not_acknowledged = Some(refused);
             }
         }
     }
 
     /// The fetch from those partitions that are led here; the others have their answers.
-    fn prepare(&mut self, places: &[Place], limits: Limits) -> Fetch {
+    fn prepare(&mut self, places: &[Place], limits: Limits) -> ShareFetch<Context> {
         let mut found = Vec::with_capacity(places.len());
         for &place in places {
-            let is_new_member = queues::with_sessions(&self.context, &self.member, |sessions| {
+            let is_new_member = manager::with_sessions(&self.context, &self.member, |sessions| {
                 sessions.is_due(&self.member, place)
             });
             match self
                 .check(place)
-                .and_then(|()| queues::find_or_begin(&self.context, &self.key(place), is_new_member))
+                .and_then(|()| manager::find_or_load(&self.context, &self.key(place), is_new_member))
             {
-                Ok(served) => found.push(served),
+                Ok(share_partition) => found.push(share_partition),
                 Err(error) => self.answers.entry(place).or_default().not_fetched = Some(error.into()),
             }
         }
         let max_bytes = (limits.max_bytes as u64).min(self.context.config.load().network.fetch_max_bytes as u64);
-        Fetch {
-            context: self.context.clone(),
-            queues: found,
+        ShareFetch {
+            broker: self.context.clone(),
+            partitions: found,
             wish: Wish {
                 member: self.member.id.clone(),
                 max_records: limits.max_records.into(),
@@ -315,7 +309,7 @@ impl Exchange {
     /// Takes what a partition has fetched into the answer, if it is news.
     fn tell(&mut self, place: Place, mut fetched: Answered) {
         let has_failed = fetched.not_fetched.is_some();
-        let is_due = queues::with_sessions(&self.context, &self.member, |sessions| {
+        let is_due = manager::with_sessions(&self.context, &self.member, |sessions| {
             sessions.tells(&self.member, place, has_failed)
         });
         if is_due || !fetched.acquired.is_empty() {

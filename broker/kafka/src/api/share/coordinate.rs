@@ -5,14 +5,12 @@
 //! Deviation: a write never moves the start offset back, nor makes available what is settled.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use weir_coordinator::codec::share_state::{self, Told};
-use weir_coordinator::group::MAX_NAME_BYTES;
-use weir_coordinator::share::state::{Ask, Span};
+use weir_coordinator::codec::share_state;
+use weir_coordinator::service::share::persister;
+use weir_coordinator::share::state::Span;
 use weir_coordinator::share::{Key, Refused};
 use weir_network::connection::{Outcome, Request};
 use weir_wire::{Part, Response};
@@ -20,9 +18,6 @@ use weir_wire::{Part, Response};
 use crate::api::Context;
 use crate::api::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names, keys_with};
 use crate::api::group_answer::detached;
-
-/// So long a record may take to be committed, or a coordinator to learn that it is one still.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
@@ -46,7 +41,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
                 topic_id,
                 partition,
             };
-            let asked = allowed.map(|()| ask(context, &key, question));
+            let asked = allowed.map(|()| persister::call_local_coordinator(&**context, &key, question));
             async move { (partition, async { asked?.await }.await) }
         });
         let told = join_all(asked);
@@ -67,43 +62,4 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let response = Response::from_parts(&header, vec![Part::Bytes(body)]);
         response.map(|response| response.failed(failed)).into()
     })
-}
-
-/// Hands a request to the coordinator of a key on this node, at once; its answer comes later.
-pub(super) fn ask(context: &Context, key: &Key, ask: Ask) -> impl Future<Output = Told> + use<> {
-    let asked = (|| {
-        let coordinator = context.coordinators.shares.find(&key.to_string())?;
-        if key.partition < 0 || key.group.len() > MAX_NAME_BYTES {
-            return Err(ResponseError::InvalidRequest);
-        }
-        let image = context.node.image();
-        let exists = image
-            .topic_by_id(key.topic_id)
-            .and_then(|topic| topic.partition(key.partition))
-            .is_some();
-        let is_stored = coordinator.read(|shard| shard.get(key).is_some())?;
-        let needs_partition = match ask.plain() {
-            Ask::Read { .. } | Ask::Write(_) => is_stored,
-            // What a deleted topic has left behind can go.
-            Ask::Delete => !is_stored,
-            _ => true,
-        };
-        if needs_partition && !exists {
-            return Err(ResponseError::UnknownTopicOrPartition);
-        }
-        Ok((coordinator.ask_about(key, ask)?, coordinator))
-    })();
-    let told = async move {
-        let (answer, coordinator) = asked?;
-        let reply = answer.await.map_err(|_| ResponseError::NotCoordinator)?;
-        // One that was deposed would give a leader a state without what was settled since.
-        if !reply.is_written {
-            coordinator.confirm().await.map_err(|_| ResponseError::NotCoordinator)?;
-        }
-        reply.result
-    };
-    async move {
-        let told = tokio::time::timeout(ANSWERED_WITHIN, told).await;
-        told.unwrap_or_else(|_| Err(ResponseError::CoordinatorNotAvailable.into()))
-    }
 }

@@ -11,11 +11,11 @@ use kafka_protocol::messages::{
 use node::{Commit, Committed};
 use storage::disk::simulated::{CrashOptions, Keep};
 use storage::record_batch::{ProducedBatch, Record, Records, skipping};
+use weir_coordinator::service::share::{manager, persister};
 use weir_coordinator::share::Key;
 use weir_coordinator::share::state::{Ask, Stored};
 use weir_network::connection::{ConnectionInfo, Outcome};
 
-use super::states;
 use crate::api::test_node::{TestNode, batch, decode, request, text};
 
 const GROUP: &str = "workers";
@@ -58,7 +58,7 @@ impl Scene {
             topic_id: node.context.node.image().topic("jobs").unwrap().id,
             partition: 0,
         };
-        states::initialize(&node.context, &key, None, 1, start_offset)
+        persister::initialize(&node.context, &key, None, 1, start_offset)
             .await
             .unwrap();
         let scene = Scene { node, key };
@@ -143,7 +143,7 @@ impl Scene {
     }
 
     async fn until_start_is(&self, offset: i64) {
-        while states::summary(&self.node.context, &self.key)
+        while persister::summary(&self.node.context, &self.key)
             .await
             .unwrap()
             .start_offset
@@ -243,7 +243,7 @@ async fn a_leader_that_missed_a_reset_is_fenced_and_begins_anew() {
     let scene = Scene::new(3, 0).await;
     let mut one = consumer("one");
     assert_eq!(scene.take(&mut one, 1).await, [(0, 1)]);
-    states::initialize(&scene.node.context, &scene.key, None, 2, 2)
+    persister::initialize(&scene.node.context, &scene.key, None, 2, 2)
         .await
         .unwrap();
     assert_eq!(
@@ -259,8 +259,8 @@ async fn a_new_member_finds_a_reset_while_an_old_session_lingers() {
     let mut old = consumer("old");
     assert_eq!(scene.take(&mut old, 9).await, [(0, 1)]);
     assert_eq!(scene.say(&mut old, &[ACCEPT]).await, 0);
-    states::delete(&scene.node.context, &scene.key, None).await.unwrap();
-    states::initialize(&scene.node.context, &scene.key, None, 1, 0)
+    persister::delete(&scene.node.context, &scene.key, None).await.unwrap();
+    persister::initialize(&scene.node.context, &scene.key, None, 1, 0)
         .await
         .unwrap();
     let mut new = consumer("new");
@@ -273,7 +273,7 @@ async fn a_new_member_gets_nothing_from_before_a_reset_while_an_old_one_holds_a_
     let scene = Scene::new(3, 0).await;
     let (mut old, mut new) = (consumer("old"), consumer("new"));
     assert_eq!(scene.take(&mut old, 1).await, [(0, 1)]);
-    states::initialize(&scene.node.context, &scene.key, None, 2, 2)
+    persister::initialize(&scene.node.context, &scene.key, None, 2, 2)
         .await
         .unwrap();
     let first = &scene.ask(&mut new, &[], 9, 60_000).await.responses[0].partitions[0];
@@ -307,10 +307,10 @@ async fn a_state_that_is_ahead_of_its_log_skips_no_new_record() {
     let mut one = consumer("one");
     assert_eq!(scene.take(&mut one, 9).await.len(), 3);
     let mut ahead = Stored::initialized(1, 5);
-    let summary = states::summary(&scene.node.context, &scene.key).await.unwrap();
+    let summary = persister::summary(&scene.node.context, &scene.key).await.unwrap();
     ahead.summary.leader_epoch = summary.leader_epoch;
     let write = Ask::Write(ahead).strict(None);
-    states::ask(&scene.node.context, &scene.key, write).await.unwrap();
+    persister::call(&scene.node.context, &scene.key, write).await.unwrap();
     let scene = scene.after_power_cut();
     for _ in 0..4 {
         scene.produce("new").await;
@@ -392,4 +392,12 @@ async fn dead_letters_wait_for_their_topic_and_say_where_from_and_why() {
         "jobs|0|2|workers|1|Offset rejected by client.|job 2",
     ];
     assert_eq!(letters, expected);
+}
+
+#[tokio::test]
+async fn a_locked_shard_blocks_no_other_member_and_no_other_share_partition() {
+    let node = TestNode::start(&[]);
+    node.create_topic("jobs", 1, &[]).await;
+    let topic_id = node.context.node.image().topic("jobs").unwrap().id;
+    manager::test_support::use_beside_locked_shards(&node.context, topic_id);
 }

@@ -11,17 +11,17 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Asked;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
+use weir_coordinator::service::share::{MAX_CONCURRENT_STATES, persister};
 use weir_coordinator::share::Key;
 use weir_metrics::Limit;
 use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::describe_share_group_offsets::{self as codec, Group, Partition, Topic};
 
-use super::{STATES_AT_A_TIME, check_feature};
+use super::check_feature;
 use crate::api::Context;
 use crate::api::answer_budget::{MAX_NAMES, NO_ROOM, check_names, keys_with};
 use crate::api::group_answer::detached;
 use crate::api::guard::{Gate, words};
-use crate::api::share::states;
 
 /// The version from which on the answer has the lag.
 const LAG_VERSION: i16 = 1;
@@ -118,7 +118,7 @@ async fn fill_in(context: &Arc<Context>, group_id: &str, topics: &mut [Topic], w
     for topic in topics.iter_mut().filter(|topic| !topic.id.is_nil()) {
         wanted.extend(topic.partitions.iter_mut().map(|partition| (topic.id, partition)));
     }
-    for some in wanted.chunks_mut(STATES_AT_A_TIME) {
+    for some in wanted.chunks_mut(MAX_CONCURRENT_STATES) {
         let mut asked = Vec::with_capacity(some.len());
         for (topic_id, partition) in some {
             let key = Key {
@@ -133,7 +133,7 @@ async fn fill_in(context: &Arc<Context>, group_id: &str, topics: &mut [Topic], w
 }
 
 async fn describe(context: &Arc<Context>, key: Key, partition: &mut Partition, with_lag: bool) {
-    let Ok(summary) = states::summary(context, &key).await else {
+    let Ok(summary) = persister::summary(context, &key).await else {
         return;
     };
     // Kafka says 0 of a state that no leader has read.
@@ -141,7 +141,7 @@ async fn describe(context: &Arc<Context>, key: Key, partition: &mut Partition, w
     if !with_lag || summary.start_offset == -1 || summary.delivery_complete_count == -1 {
         return;
     }
-    match states::end_offset(context, key.topic_id, key.partition).await {
+    match persister::end_offset(context, key.topic_id, key.partition).await {
         Ok(end) => {
             let behind = end.saturating_sub(summary.start_offset);
             partition.lag = behind.saturating_sub(summary.delivery_complete_count.into());

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
+use weir_coordinator::service::transaction::{call_coordinator, code_of};
 use weir_coordinator::transaction::{Ask, Partitions, Producer};
 use weir_network::connection::{Outcome, Request};
 
-use super::{ask, code_of};
 use crate::api::Context;
 use crate::api::group_answer::{detached, encode};
 
@@ -41,7 +41,10 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         partitions: Partitions::from([(CONSUMER_OFFSETS_TOPIC.into(), index.unwrap_or_else(to_be))]),
         bumps_epoch: false,
     };
-    let (header, added) = (detached(&request.header), ask(context, &body.transactional_id, add));
+    let (header, added) = (
+        detached(&request.header),
+        call_coordinator(&**context, &body.transactional_id, add),
+    );
     Outcome::later(async move {
         let code = code_of(&added.await, header.api_version >= FENCED_VERSION);
         encode(

@@ -5,10 +5,10 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
+use weir_coordinator::service::transaction::{call_coordinator, code_of};
 use weir_coordinator::transaction::{Ask, Producer};
 use weir_network::connection::{Outcome, Request};
 
-use super::{ask, code_of};
 use crate::api::Context;
 use crate::api::group_answer::{detached, encode};
 
@@ -35,7 +35,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         commits: body.committed,
         bumps_epoch,
     };
-    let ended = ask(context, &body.transactional_id, end);
+    let ended = call_coordinator(&**context, &body.transactional_id, end);
     Outcome::later(async move {
         let ended = ended.await;
         let mut response =

@@ -12,12 +12,11 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-use weir_coordinator::group::{Response, append_error};
-use weir_coordinator::machine::Enlisted;
+use weir_coordinator::group::Response;
+use weir_coordinator::service::transaction::{TransactionProtocol, TransactionalProducer};
 use weir_coordinator::transaction::Producer;
 use weir_network::connection::{Outcome, Request};
 
-use super::enlist::{Manner, Recruit};
 use crate::api::group_answer::{check_group_id, detached, encode, received};
 use crate::api::{Context, offset_commit};
 
@@ -32,13 +31,13 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let (context, header) = (context.clone(), detached(&request.header));
-    let recruit = Recruit {
+    let producer = TransactionalProducer {
         transactional_id: body.transactional_id.0.clone(),
         producer: Producer {
             id: body.producer_id.0,
             epoch: body.producer_epoch,
         },
-        manner: Manner::of(header.api_version, BUMPING_VERSION),
+        protocol: TransactionProtocol::of(header.api_version, BUMPING_VERSION),
     };
     let gate = context.gate(&request);
     let allowed = gate
@@ -48,7 +47,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let mut response = offset_commit::split(&mut commit, &context.node.image(), false, allowed.map(|()| gate));
     Outcome::later(async move {
         if !commit.topics.is_empty() {
-            let answer = commit_in_transaction(&context, &recruit, &commit).await;
+            let answer = commit_in_transaction(&context, &producer, &commit).await;
             offset_commit::fill_in(&mut response, answer, &context.limits);
         }
         let failed = offset_commit::has_error(&response);
@@ -58,24 +57,11 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 
 async fn commit_in_transaction(
     context: &Context,
-    recruit: &Recruit,
+    producer: &TransactionalProducer,
     commit: &OffsetCommitRequest,
 ) -> Result<Response, ResponseError> {
     check_group_id(&commit.group_id)?;
-    let coordinator = context.coordinators.find(&commit.group_id)?;
-    coordinator.read(|_| ())?;
-    let mut verdicts = recruit
-        .enlist(context, std::slice::from_ref(coordinator.partition()))
-        .await;
-    let producer = Enlisted {
-        id: recruit.producer.id,
-        epoch: recruit.producer.epoch,
-        admitted: verdicts.pop().expect("one for each partition").map_err(append_error)?,
-    };
-    let answer = coordinator.call_for(&commit.group_id, |shard, token, now| {
-        shard.offset_commit_in(producer, token, commit, now);
-    });
-    received(answer).await
+    received(producer.commit_offsets(context, commit).await).await
 }
 
 fn as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {

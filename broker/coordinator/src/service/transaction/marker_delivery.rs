@@ -1,4 +1,4 @@
-//! Carries out what the transaction coordinators of this node cannot do themselves.
+//! Executes the orders of this node's transaction coordinators: delivers markers to the partitions' leaders, and gets producer ids.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,37 +8,36 @@ use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, WriteTxnMarkersResponse};
 use storage::record_batch::Marker;
-use weir_coordinator::codec::write_txn_markers::{self, Markers};
-use weir_coordinator::coordinator::Orderer;
-use weir_coordinator::transaction::{Order, Partitions, Shard};
-use weir_network::peers::Lane;
 
-use super::markers;
-use super::remote::{self, Question};
-use crate::api::{Context, init_producer_id};
+use super::marker_writer;
+use crate::codec::write_txn_markers::{self, Markers};
+use crate::coordinator::Orderer;
+use crate::service::peer_request::{call_remote_leader, leader_of};
+use crate::service::planted::ServiceBug;
+use crate::service::{Broker, PeerRequest, timeout};
+use crate::transaction::{Order, Partitions, Shard};
 
-/// So long it may take to learn whether a topic is gone.
-const KNOWN_WITHIN: Duration = Duration::from_secs(2);
+/// How long the metadata may take to catch up, to show whether a topic was deleted.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Context {
-    /// Writes the markers of transactions that are decided, for as long as it is polled. Only the first call does anything.
-    pub fn carry_out_orders(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
-        let (context, orders) = (Arc::downgrade(self), self.coordinators.transactions.take_orders());
-        async move {
-            let Some(mut orders) = orders else { return };
-            while let Some((orderer, order)) = orders.recv().await
-                && let Some(context) = context.upgrade()
-            {
-                tokio::spawn(async move { carry_out(&context, &orderer, order).await });
-            }
+/// Executes the transaction coordinators' orders for as long as it is polled. Only the first call has an effect.
+pub fn run_orders<B: Broker>(broker: &Arc<B>) -> impl Future<Output = ()> + use<B> {
+    let (broker, orders) = (Arc::downgrade(broker), broker.coordinators().transactions.take_orders());
+    async move {
+        let Some(mut orders) = orders else { return };
+        while let Some((orderer, order)) = orders.recv().await
+            && let Some(broker) = broker.upgrade()
+        {
+            let owned = broker.clone();
+            broker.spawn(async move { execute(&*owned, &orderer, order).await });
         }
     }
 }
 
-async fn carry_out(context: &Context, orderer: &Orderer<Shard>, order: Order) {
+async fn execute(broker: &impl Broker, orderer: &Orderer<Shard>, order: Order) {
     match order {
         Order::ProducerId { id } => {
-            let new_id = init_producer_id::new_id(context).await;
+            let new_id = broker.new_producer_id().await;
             orderer.tell(|shard, now| shard.producer_id_came(&id, new_id, now));
         }
         Order::Markers {
@@ -57,7 +56,7 @@ async fn carry_out(context: &Context, orderer: &Orderer<Shard>, order: Order) {
                     coordinator_epoch,
                     commits,
                 };
-                written = deliver(context, (marker, bumps_epoch), decided_ms, partitions).await;
+                written = deliver(broker, (marker, bumps_epoch), decided_ms, partitions).await;
             }
             orderer.tell(|shard, now| shard.markers_written(&id, &written, now));
         }
@@ -66,17 +65,17 @@ async fn carry_out(context: &Context, orderer: &Orderer<Shard>, order: Order) {
 
 /// Has each partition's leader write the marker. Returns the partitions that need it no more.
 async fn deliver(
-    context: &Context,
+    broker: &impl Broker,
     (marker, bumps_epoch): (Marker, bool),
     decided_ms: i64,
     partitions: Partitions,
 ) -> Partitions {
     let mut by_leader: BTreeMap<Option<i32>, Partitions> = BTreeMap::new();
     for (topic, index) in partitions {
-        let leader = remote::leader_of(context, &topic, index);
+        let leader = leader_of(broker, &topic, index);
         by_leader.entry(leader).or_default().insert((topic, index));
     }
-    let own_id = context.config.load().node_id;
+    let own_id = broker.node().meta().node_id;
     let delivered = by_leader.into_iter().map(|(leader, partitions)| async move {
         let markers = Markers {
             marker,
@@ -85,16 +84,16 @@ async fn deliver(
             partitions,
         };
         match leader {
-            None => gone(context, markers.partitions).await,
+            None => deleted(broker, markers.partitions).await,
             Some(leader) if leader == own_id => {
-                let results = markers::write(context, &markers).await;
+                let results = marker_writer::write(broker, &markers, Ok(())).await;
                 let results = markers.partitions.into_iter().zip(results);
                 results
                     .filter(|(_, result)| is_done(*result))
                     .map(|(it, _)| it)
                     .collect()
             }
-            Some(leader) => elsewhere(context, leader, &markers).await.unwrap_or_default(),
+            Some(leader) => deliver_remotely(broker, leader, &markers).await.unwrap_or_default(),
         }
     });
     join_all(delivered).await.into_iter().flatten().collect()
@@ -105,26 +104,28 @@ fn is_done(result: Result<(), ResponseError>) -> bool {
     matches!(result, Ok(()) | Err(ResponseError::InvalidProducerEpoch))
 }
 
-async fn elsewhere(context: &Context, leader: i32, markers: &Markers) -> Option<Partitions> {
-    let question = Question::new(ApiKey::WriteTxnMarkers, write_txn_markers::NEWEST, |frame| {
+async fn deliver_remotely(broker: &impl Broker, leader: i32, markers: &Markers) -> Option<Partitions> {
+    let request = PeerRequest::new(ApiKey::WriteTxnMarkers, write_txn_markers::NEWEST, |frame| {
         write_txn_markers::encode_request(frame, markers);
     });
     let (topic, index) = markers.partitions.first()?;
-    let answer = remote::ask_leader(context, (leader, Lane::Markers), (topic, *index), &question).await?;
-    let mut answer: WriteTxnMarkersResponse = question.read(answer, write_txn_markers::NEWEST_OF_CODEC)?;
+    let response = call_remote_leader(broker, leader, (topic, *index), &request).await?;
+    let mut response: WriteTxnMarkersResponse = request.read(response, write_txn_markers::NEWEST_OF_CODEC)?;
     let mut written = Partitions::new();
-    for topic in answer.markers.pop()?.topics {
+    for topic in response.markers.pop()?.topics {
         let name: Arc<str> = topic.name.as_str().into();
+        let result = |code| ResponseError::try_from_code(code).map_or(Ok(()), Err);
         let done = topic.partitions.iter();
-        let done = done.filter(|it| is_done(ResponseError::try_from_code(it.error_code).map_or(Ok(()), Err)));
+        let done =
+            done.filter(|it| is_done(result(it.error_code)) || ServiceBug::RemoteMarkerErrorIgnored.is_planted());
         written.extend(done.map(|it| (name.clone(), it.partition_index)));
     }
     Some(written)
 }
 
 /// Those of the partitions that were deleted. The metadata here may be older than they are: it is brought up to date first.
-async fn gone(context: &Context, mut partitions: Partitions) -> Partitions {
-    let node = &context.node;
+async fn deleted(broker: &impl Broker, mut partitions: Partitions) -> Partitions {
+    let node = broker.node();
     let is_missing = |(topic, index): &(Arc<str>, i32)| {
         node.image()
             .topic(topic)
@@ -143,8 +144,8 @@ async fn gone(context: &Context, mut partitions: Partitions) -> Partitions {
             .ok()
             .map(drop)
     };
-    let is_known =
-        partitions.iter().any(is_missing) && tokio::time::timeout(KNOWN_WITHIN, up_to_date).await == Ok(Some(()));
+    let is_known = partitions.iter().any(is_missing)
+        && timeout(broker.sleep(METADATA_TIMEOUT), up_to_date).await == Some(Some(()));
     partitions.retain(|partition| is_known && is_missing(partition));
     partitions
 }

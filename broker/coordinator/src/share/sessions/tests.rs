@@ -1,9 +1,9 @@
+use std::collections::HashSet;
+
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use weir_coordinator::share::sessions::CLOSE;
 
 use super::*;
-use crate::api::test_node::TestNode;
 
 fn member(number: usize) -> Member {
     Member {
@@ -46,32 +46,4 @@ fn shards_of_sessions_keep_the_limits_as_one_map_would() {
             }
         }
     }
-}
-
-/// With a broker-wide lock this test would deadlock.
-#[tokio::test]
-async fn a_locked_shard_blocks_no_other_member_and_no_other_share_partition() {
-    let node = TestNode::start(&[]);
-    node.create_topic("jobs", 1, &[]).await;
-    let (context, queues) = (&node.context, &node.context.queues);
-    let key = |number: usize| Key {
-        group: number.to_string().into(),
-        topic_id: context.node.image().topic("jobs").unwrap().id,
-        partition: 0,
-    };
-    let locked = (queues.sessions.of(member(0)).lock(), queues.shard_of(&key(0)).lock());
-    let member = (1..100)
-        .map(member)
-        .find(|it| !queues.sessions.of(it).is_locked())
-        .unwrap();
-    let key = (1..100).map(key).find(|it| !queues.shard_of(it).is_locked()).unwrap();
-
-    with_sessions(context, &member, |sessions| sessions.open(&member, Weak::new())).unwrap();
-    let begun = find_or_begin(context, &key, true).unwrap();
-    assert!(Arc::ptr_eq(&begun, &find(context, &key).unwrap().unwrap()));
-    drop((locked, begun));
-
-    // The member has no connection, so one round ends its session, its queue and the task.
-    assert!(!keep(context));
-    assert!(queues.is_empty() && !queues.is_kept.load(SeqCst));
 }

@@ -1,10 +1,10 @@
-//! One queue at its partition's leader, with the tasks that load and save it.
+//! A share-partition: one group's [`Queue`] at the partition's leader, with the tasks that load and save its state.
 //!
 //! Invariants:
-//! - It lasts for one lead of the partition. One save is under way at a time, and takes all that has happened before it.
-//! - A record is synced before a state that speaks of it is written. Else, after a power cut, the state would settle the next
-//!   record that gets its offset.
-//! - Whoever waits is woken by each change.
+//! - It lasts for one leader epoch. One save is in flight at a time, and covers all earlier changes.
+//! - A record is synced before any state that refers to it is written. Otherwise, after a power failure, the state would apply to the
+//!   next record that gets the same offset.
+//! - Every change wakes all waiters.
 
 use std::sync::{Arc, Weak};
 
@@ -13,24 +13,27 @@ use kafka_protocol::ResponseError;
 use node::Partition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use weir_coordinator::error_codes::of_log;
-use weir_coordinator::share::queue::{Dead, Version};
-use weir_coordinator::share::state::{Ask, Stored, is_final};
-use weir_coordinator::share::{Key, OffsetReset, Queue, Refused, Rules};
 
-use super::states::{self, LONGEST_PAUSE};
-use super::{dead_letters, rules_of};
-use crate::api::Context;
-use crate::api::synced::until_synced;
+use super::dead_letters;
+use super::persister::{self, MAX_BACKOFF};
+use crate::error_codes::of_log;
+use crate::service::Broker;
+use crate::service::planted::ServiceBug;
+use crate::service::sync::until_synced;
+use crate::share::queue::{Dead, Version};
+use crate::share::state::{Ask, Stored, is_final};
+use crate::share::{Key, OffsetReset, Queue, Refused, Rules};
 
 const LOG_TARGET: &str = "broker::api::share::served";
 
-/// See the [module](self).
-pub(super) struct Served {
-    pub(super) key: Key,
+/// One group's delivery state for one partition, during one leader epoch.
+pub struct SharePartition<B> {
+    /// The group and the partition.
+    pub key: Key,
     pub(super) partition: Arc<Partition>,
-    leader_epoch: i32,
-    context: Weak<Context>,
+    /// The epoch in which this node leads the partition.
+    pub leader_epoch: i32,
+    broker: Weak<B>,
     inner: Mutex<Inner>,
 }
 
@@ -39,31 +42,31 @@ struct Inner {
     queue: Result<Option<Queue>, Refused>,
     waiting: Vec<Arc<Notify>>,
     is_saving: bool,
-    writes_letters: bool,
+    writes_dead_letters: bool,
 }
 
-impl Served {
+impl<B: Broker> SharePartition<B> {
     /// Begins to load.
-    pub(super) fn new(context: &Arc<Context>, key: Key, partition: Arc<Partition>, leader_epoch: i32) -> Arc<Self> {
-        let served = Arc::new(Served {
+    pub(super) fn new(broker: &Arc<B>, key: Key, partition: Arc<Partition>, leader_epoch: i32) -> Arc<Self> {
+        let share_partition = Arc::new(SharePartition {
             key,
             partition,
             leader_epoch,
-            context: Arc::downgrade(context),
+            broker: Arc::downgrade(broker),
             inner: Mutex::new(Inner {
                 queue: Ok(None),
                 waiting: Vec::new(),
                 is_saving: false,
-                writes_letters: false,
+                writes_dead_letters: false,
             }),
         });
-        tokio::spawn(served.clone().load());
-        served
+        broker.spawn(share_partition.clone().load());
+        share_partition
     }
 
-    /// What it is served in, for as long as it is.
-    pub(super) fn context(&self) -> Option<Arc<Context>> {
-        self.context.upgrade().filter(|_| self.inner.lock().queue.is_ok())
+    /// What it is share_partition in, for as long as it is.
+    pub(super) fn broker(&self) -> Option<Arc<B>> {
+        self.broker.upgrade().filter(|_| self.inner.lock().queue.is_ok())
     }
 
     /// Whether it goes on. It ends here if the lead has.
@@ -91,7 +94,7 @@ impl Served {
         if queue.version() != before {
             inner.wake();
             if !std::mem::replace(&mut inner.is_saving, true) {
-                tokio::spawn(self.clone().save());
+                self.spawn(self.clone().save());
             }
         }
         Ok(Some(result))
@@ -105,7 +108,7 @@ impl Served {
     }
 
     /// Waits until the coordinator has committed a version.
-    pub(super) async fn until_saved(&self, version: Version) -> Result<(), Refused> {
+    pub async fn until_saved(&self, version: Version) -> Result<(), Refused> {
         loop {
             let changed = Arc::new(Notify::new());
             self.watch(&changed);
@@ -140,8 +143,14 @@ impl Served {
             .next()
             .map(Queue::dying)
             .unwrap_or_default();
-        inner.writes_letters = !dead.is_empty();
+        inner.writes_dead_letters = !dead.is_empty();
         dead
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if let Some(broker) = self.broker.upgrade() {
+            broker.spawn(task);
+        }
     }
 
     fn close(&self, why: Refused) {
@@ -154,13 +163,14 @@ impl Served {
 
     async fn load(self: Arc<Self>) {
         let leader_epoch = self.leader_epoch;
-        while let Some(context) = self.context() {
-            let rules = rules_of(&context, &self.key.group);
-            let loaded = match states::take_over(&context, &self.key, &self.partition, leader_epoch).await {
-                Ok(stored) => self.begin(&context, &stored, &rules).await,
-                Err(refused) if states::passes(&refused) => {
-                    drop(context);
-                    tokio::time::sleep(LONGEST_PAUSE).await;
+        while let Some(broker) = self.broker() {
+            let rules = broker.share_rules(&self.key.group);
+            let loaded = match persister::take_over(&broker, &self.key, &self.partition, leader_epoch).await {
+                Ok(stored) => self.begin(&broker, &stored, &rules).await,
+                Err(refused) if persister::is_retriable(&refused) => {
+                    let backoff = broker.sleep(MAX_BACKOFF);
+                    drop(broker);
+                    backoff.await;
                     continue;
                 }
                 Err(refused) => Err(for_consumer(refused)),
@@ -174,16 +184,16 @@ impl Served {
         self.save().await;
     }
 
-    async fn begin(&self, context: &Context, stored: &Stored, rules: &Rules) -> Result<Queue, Refused> {
+    async fn begin(&self, broker: &B, stored: &Stored, rules: &Rules) -> Result<Queue, Refused> {
         let reader = self.partition.reader().clone();
         let end = reader.high_watermark();
         let first_offset = match rules.offset_reset {
             OffsetReset::Earliest => self.partition.start_offset(),
             OffsetReset::Since(age_ms) if stored.summary.start_offset < 0 => {
-                let since = context.node.clock().wall_ms().saturating_sub(age_ms).max(0);
-                let bound = context.config.load().node.log.max_decompressed_batch_bytes;
-                let found = tokio::task::spawn_blocking(move || reader.offset_for_timestamp(since, end, bound)).await;
-                let found = found.map_err(|_| ResponseError::NotLeaderOrFollower)?;
+                let since = broker.node().clock().wall_ms().saturating_sub(age_ms).max(0);
+                let bound = broker.max_decompressed_batch_bytes();
+                let found = broker.run_blocking(move || reader.offset_for_timestamp(since, end, bound));
+                let found = found.await.map_err(|_| ResponseError::NotLeaderOrFollower)?;
                 found
                     .map_err(|error| of_log(&error))?
                     .map_or(end.offset, |found| found.offset)
@@ -195,23 +205,27 @@ impl Served {
 
     async fn save(self: Arc<Self>) {
         while let Some((version, write)) = self.next_save()
-            && let Some(context) = self.context.upgrade()
+            && let Some(broker) = self.broker.upgrade()
         {
             if let Err(error) = self.until_records_are_synced(&write).await {
                 return self.close(error.into());
             }
-            let result = states::ask(&context, &self.key, Ask::Write(write).strict(None)).await;
+            let result = persister::call(&broker, &self.key, Ask::Write(write).strict(None)).await;
             if let Err(refused) = &result {
-                self.say_refused(&context, refused);
+                self.log_failed_save(&broker, refused);
             }
-            drop(context);
+            let backoff = broker.sleep(MAX_BACKOFF);
+            drop(broker);
             // It fails only when the queue is over, which the next round sees.
             match result {
                 Ok(_) => _ = self.change(|queue| queue.saved(version)),
                 Err(refused) if is_final(refused.error) => self.close(for_consumer(refused)),
+                Err(_) if ServiceBug::FailedShareSaveIgnored.is_planted() => {
+                    _ = self.change(|queue| queue.saved(version))
+                }
                 Err(_) => {
                     _ = self.change(Queue::not_saved);
-                    tokio::time::sleep(LONGEST_PAUSE).await;
+                    backoff.await;
                 }
             }
         }
@@ -229,9 +243,12 @@ impl Served {
     }
 
     /// Says what stalls the queue, unless that passes or ends it.
-    fn say_refused(&self, context: &Context, refused: &Refused) {
-        let (error, is_news) = (refused.error, !states::passes(refused) && !is_final(refused.error));
-        if is_news && let Some(repeated) = context.node.may_say("saving a share group's state", &error) {
+    fn log_failed_save(&self, broker: &B, refused: &Refused) {
+        let (error, is_news) = (
+            refused.error,
+            !persister::is_retriable(refused) && !is_final(refused.error),
+        );
+        if is_news && let Some(repeated) = broker.node().may_say("saving a share group's state", &error) {
             let (group, partition) = (&*self.key.group, &self.partition);
             tracing::warn!(
                 target: LOG_TARGET,
@@ -250,8 +267,8 @@ impl Served {
             queue.and_then(Queue::unsaved),
             queue.is_some_and(|it| !it.dying().is_empty()),
         );
-        if has_dead && !std::mem::replace(&mut inner.writes_letters, true) {
-            tokio::spawn(dead_letters::write_all(self.clone()));
+        if has_dead && !std::mem::replace(&mut inner.writes_dead_letters, true) {
+            self.spawn(dead_letters::write_all(self.clone()));
         }
         inner.is_saving = unsaved.is_some();
         unsaved

@@ -1,4 +1,4 @@
-//! Waits for a sync that `write.caching` has put off, for what is about to be stored elsewhere and rests on a partition's records.
+//! Waits for a sync that `write.caching` has deferred, before state that depends on a partition's records is stored elsewhere.
 
 use std::sync::Arc;
 

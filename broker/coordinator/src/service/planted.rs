@@ -1,0 +1,35 @@
+//! Bugs that tests plant in this module, to show that the simulation catches them. Works like [`storage::planted`].
+
+/// A mistake that this module could make.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServiceBug {
+    /// A marker is acknowledged before it is committed.
+    MarkerAcknowledgedBeforeCommit,
+    /// A marker counts as written although the partition's leader returned an error.
+    RemoteMarkerErrorIgnored,
+    /// A partition counts as verified although a coordinator on another node returned an error.
+    RemoteVerificationErrorIgnored,
+    /// A new leader truncates the share state to the start of the previous leader's epoch instead of its end.
+    ShareStateTruncatedOnLoad,
+    /// A failed write of the share state counts as saved.
+    FailedShareSaveIgnored,
+    /// Records are archived although their dead letters were not written.
+    FailedDeadLetterIgnored,
+}
+
+#[cfg(feature = "planted-bugs")]
+thread_local! {
+    /// The bug that is planted in this thread.
+    pub static PLANTED: std::cell::Cell<Option<ServiceBug>> = const { std::cell::Cell::new(None) };
+}
+
+impl ServiceBug {
+    /// Whether this bug is planted in this thread. Always `false` without the feature `planted-bugs`.
+    #[inline]
+    pub fn is_planted(self) -> bool {
+        #[cfg(feature = "planted-bugs")]
+        return PLANTED.get() == Some(self);
+        #[cfg(not(feature = "planted-bugs"))]
+        false
+    }
+}

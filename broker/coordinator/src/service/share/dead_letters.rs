@@ -1,0 +1,126 @@
+//! Writes a share-partition's dead letters to their topic, like a producer with acks=all.
+//!
+//! Invariant: a record is archived only after its dead letter is committed. So each is written at least once, and the share-partition's
+//! start offset does not advance while the topic rejects them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use super::SharePartition;
+use crate::service::peer_request::call_leader;
+use crate::service::planted::ServiceBug;
+use crate::service::{Broker, PeerRequest};
+use crate::share::letters::{self, Form};
+use crate::share::queue::Dead;
+use crate::share::{DEAD_LETTER_TOPIC, Refused};
+
+const LOG_TARGET: &str = "broker::api::share::dead_letters";
+
+/// Before letters are written again that were refused.
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
+const PRODUCE_VERSION: i16 = 9;
+const PRODUCE_TIMEOUT_MS: i32 = 5_000;
+/// What is tried in turn while the topic finds a batch too large: its bytes, and whether records may be copied.
+const SIZES: [(usize, bool); 3] = [(256 << 10, true), (0, true), (0, false)];
+
+/// Writes letters until the queue has no more dead.
+pub(super) async fn write_all<B: Broker>(share_partition: Arc<SharePartition<B>>) {
+    while let Some(dead) = Some(share_partition.next_dead()).filter(|dead| !dead.is_empty())
+        && let Some(broker) = share_partition.broker()
+    {
+        let dead: Arc<[Dead]> = dead.into();
+        match write_some(&broker, &share_partition, &dead).await {
+            Ok(end) => _ = share_partition.change(|queue| queue.buried(&dead, end)),
+            Err(_) if ServiceBug::FailedDeadLetterIgnored.is_planted() => {
+                _ = share_partition.change(|queue| queue.buried(&dead, i64::MAX))
+            }
+            Err(Refused { error, message }) => {
+                if let Some(repeated) = broker.node().may_say("dead letters", &error) {
+                    let (group, partition) = (&*share_partition.key.group, &share_partition.partition);
+                    tracing::warn!(target: LOG_TARGET, group, %partition, %error, why = message, repeated, "dead letters wait, and with them the queue");
+                }
+                let backoff = broker.sleep(RETRY_BACKOFF);
+                drop(broker);
+                backoff.await;
+            }
+        }
+    }
+}
+
+/// Writes one batch. The dead below the offset that it returns need no more.
+async fn write_some<B: Broker>(
+    broker: &Arc<B>,
+    share_partition: &Arc<SharePartition<B>>,
+    dead: &Arc<[Dead]>,
+) -> Result<i64, Refused> {
+    let rules = broker.share_rules(&share_partition.key.group);
+    let Some(topic) = rules.dead_letter_topic else {
+        return Ok(i64::MAX);
+    };
+    let max_decompressed_bytes = broker.max_decompressed_batch_bytes();
+    let now_ms = broker.node().clock().wall_ms();
+    for (max_bytes, may_copy) in SIZES {
+        let (of, dead) = (share_partition.clone(), dead.clone());
+        let written = broker.run_blocking(move || {
+            let form = Form {
+                group: &of.key.group,
+                copies: may_copy && rules.copies_dead_letters,
+                max_bytes,
+                max_decompressed_bytes,
+                now_ms,
+            };
+            letters::write(&of.partition, &dead, form).map_err(|error| error.to_string())
+        });
+        let written = written.await.flatten();
+        let letters = written.map_err(|why| Refused::new(ResponseError::KafkaStorageError, why))?;
+        let Some(batch) = letters.batch else {
+            return Ok(letters.end);
+        };
+        match produce(broker, &topic, share_partition.key.partition, batch).await {
+            Err(it)
+                if matches!(
+                    it.error,
+                    ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge
+                ) => {}
+            result => return result.map(|()| letters.end),
+        }
+    }
+    Err(ResponseError::MessageTooLarge.into())
+}
+
+/// Produces a batch with acks=all. All batches with the same `source` go to the same partition.
+pub async fn produce(broker: &Arc<impl Broker>, topic: &str, source: i32, batch: Bytes) -> Result<(), Refused> {
+    let count = broker.node().image().topic(topic).map(|topic| topic.partitions.len());
+    let index = count
+        .and_then(|count| source.checked_rem(count.try_into().ok()?))
+        .ok_or_else(|| {
+            let why = format!("there is no topic {topic}: create it, or change {DEAD_LETTER_TOPIC}");
+            Refused::new(ResponseError::UnknownTopicOrPartition, why)
+        })?;
+    let data = PartitionProduceData::default()
+        .with_index(index)
+        .with_records(Some(batch));
+    let data = TopicProduceData::default()
+        .with_name(StrBytes::from_string(topic.to_owned()).into())
+        .with_partition_data(vec![data]);
+    let request = ProduceRequest::default()
+        .with_acks(-1)
+        .with_timeout_ms(PRODUCE_TIMEOUT_MS)
+        .with_topic_data(vec![data]);
+    let request = PeerRequest::of(ApiKey::Produce, PRODUCE_VERSION, &request);
+    let response = call_leader(broker, (topic, index), &request).await;
+    let response = response.and_then(|response| request.read::<ProduceResponse>(response, PRODUCE_VERSION));
+    let result = response.and_then(|mut response| response.responses.pop()?.partition_responses.pop());
+    let result = result.ok_or(ResponseError::LeaderNotAvailable)?;
+    let why = format!(
+        "{topic} takes none. {}",
+        result.error_message.unwrap_or_default().as_str()
+    );
+    ResponseError::try_from_code(result.error_code).map_or(Ok(()), |error| Err(Refused::new(error, why)))
+}

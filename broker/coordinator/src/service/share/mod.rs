@@ -1,0 +1,21 @@
+//! What brokers do for share groups.
+//!
+//! The leader of a partition keeps a [`SharePartition`] for each group that reads it. The [`SharePartitionManager`] holds those and the
+//! share sessions, and [`ShareFetch`] acquires records from them. A share-partition loads and saves its state through the [`persister`],
+//! and writes its `dead_letters`. `state_changes` initializes and deletes states for the group coordinators.
+
+mod dead_letters;
+mod fetch;
+pub mod manager;
+mod partition;
+pub mod persister;
+mod state_changes;
+
+pub use dead_letters::produce;
+pub use fetch::ShareFetch;
+pub use manager::SharePartitionManager;
+pub use partition::SharePartition;
+pub use state_changes::run_orders;
+
+/// How many states are requested concurrently for one client request or one order.
+pub const MAX_CONCURRENT_STATES: usize = 256;

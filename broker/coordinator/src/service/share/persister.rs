@@ -1,0 +1,228 @@
+//! Reads and writes share-partition states at their share coordinator, which may be on any broker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest, ListOffsetsRequest, ListOffsetsResponse};
+use kafka_protocol::protocol::StrBytes;
+use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
+use node::{Partition, TopicKey};
+use uuid::Uuid;
+
+use crate::codec::share_state::{self, Told};
+use crate::group::MAX_NAME_BYTES;
+use crate::service::peer_request::{call_leader, call_remote_leader, leader_of};
+use crate::service::planted::ServiceBug;
+use crate::service::{Broker, PeerRequest, timeout};
+use crate::share::state::{Ask, EpochEnd, Fence, OrderId, UNSET};
+use crate::share::{Key, Refused, Summary};
+
+/// How long a request is retried while its coordinator is unavailable.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first and the longest delay between two attempts.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
+pub(super) const MAX_BACKOFF: Duration = Duration::from_millis(200);
+/// How long a coordinator may take to commit a record, or to confirm that it is still the leader.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The version of FindCoordinator that is sent, and its key type for share-partitions.
+const FIND_COORDINATOR: (i16, i8) = (6, 2);
+/// The version of ListOffsets that is asked, and its timestamp for the end.
+const LIST_OFFSETS: (i16, i64) = (6, -1);
+
+/// Has a group begin anew in a partition; at −1, where `share.auto.offset.reset` says.
+pub async fn initialize(
+    broker: &Arc<impl Broker>,
+    key: &Key,
+    order: Option<OrderId>,
+    state_epoch: i32,
+    start_offset: i64,
+) -> Result<(), Refused> {
+    let ask = Ask::Initialize {
+        state_epoch,
+        start_offset,
+    };
+    call_with_retries(broker, key, ask.strict(order.map(Fence::Order))).await?;
+    // A state without a leader epoch counts as older than its partition's last recovery: see `epoch_end`.
+    if let Some(recovered_in) = recovery_epoch(broker, key).filter(|_| start_offset >= 0) {
+        let topic = TopicKey::Id(key.topic_id);
+        let leader = broker.node().locator().find(topic, key.partition).leader();
+        let leader_epoch = leader.map_or(recovered_in, |leader| leader.epoch.max(recovered_in));
+        match call_with_retries(broker, key, Ask::Read { leader_epoch }.strict(None)).await {
+            Err(refused) if refused.error != ResponseError::FencedLeaderEpoch => return Err(refused),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Has it forgotten where a group stands in a partition.
+pub async fn delete(broker: &Arc<impl Broker>, key: &Key, order: Option<OrderId>) -> Result<(), Refused> {
+    let ask = Ask::Delete.strict(order.map(Fence::Order));
+    call_with_retries(broker, key, ask).await.map(drop)
+}
+
+/// Where a group stands in a partition.
+pub async fn summary(broker: &Arc<impl Broker>, key: &Key) -> Result<Summary, Refused> {
+    Ok(call_with_retries(broker, key, Ask::Summary.strict(None)).await?.summary)
+}
+
+/// Takes a state over for the partition's leader, without what it says of records that the log has lost. Asks once.
+pub(super) async fn take_over(broker: &Arc<impl Broker>, key: &Key, partition: &Partition, leader_epoch: i32) -> Told {
+    let last_read_in = call(broker, key, Ask::Summary.strict(None)).await?.summary.leader_epoch;
+    let end = epoch_end(partition, last_read_in, recovery_epoch(broker, key));
+    let fence = end.filter(|_| last_read_in < leader_epoch).map(Fence::EpochEnd);
+    call(broker, key, Ask::Read { leader_epoch }.strict(fence)).await
+}
+
+/// The end of the records that a state can speak of, if a leader last read it in this epoch. One that an administrator has reset since
+/// has no epoch, and ends where the log was recovered.
+fn epoch_end(partition: &Partition, leader_epoch: i32, recovered_in: Option<i32>) -> Option<EpochEnd> {
+    let epoch = if leader_epoch == UNSET {
+        // Earlier releases reset states without an epoch even after their recoveries.
+        recovered_in.filter(|epoch| *epoch >= storage::leader_epochs::FIRST_RECOVERY_EPOCH)? - 1
+    } else {
+        leader_epoch
+    };
+    let epoch = epoch - i32::from(ServiceBug::ShareStateTruncatedOnLoad.is_planted());
+    let (_, end_offset) = partition.reader().end_offset_for_epoch(epoch);
+    (end_offset >= 0).then_some(EpochEnd {
+        leader_epoch,
+        end_offset,
+    })
+}
+
+/// The least leader epoch since the partition's last recovery; `None` if it has had none.
+fn recovery_epoch(broker: &Arc<impl Broker>, key: &Key) -> Option<i32> {
+    let image = broker.node().image();
+    let partition = image.topic_by_id(key.topic_id)?.partition(key.partition)?;
+    partition.refounded()?.term.try_into().ok()
+}
+
+/// A partition's high watermark, as its leader has it.
+pub async fn end_offset(broker: &Arc<impl Broker>, topic_id: Uuid, partition: i32) -> Result<i64, Refused> {
+    let name = broker
+        .node()
+        .image()
+        .topic_by_id(topic_id)
+        .map(|topic| topic.name.clone());
+    let name = name.ok_or(ResponseError::UnknownTopicId)?;
+    let (version, latest) = LIST_OFFSETS;
+    let asked = ListOffsetsPartition::default()
+        .with_partition_index(partition)
+        .with_timestamp(latest);
+    let topic = ListOffsetsTopic::default()
+        .with_name(StrBytes::from_string(name.to_string()).into())
+        .with_partitions(vec![asked]);
+    let request = ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_topics(vec![topic]);
+    let request = PeerRequest::of(ApiKey::ListOffsets, version, &request);
+    let answer = call_leader(broker, (&name, partition), &request).await;
+    let answer = answer.and_then(|answer| request.read::<ListOffsetsResponse>(answer, version));
+    let result = answer.and_then(|mut answer| answer.topics.pop()?.partitions.pop());
+    let result = result.ok_or(ResponseError::LeaderNotAvailable)?;
+    ResponseError::try_from_code(result.error_code).map_or(Ok(result.offset), |error| Err(error.into()))
+}
+
+/// Whether a refusal says only that the coordinator is to be asked again.
+pub(super) fn is_retriable(refused: &Refused) -> bool {
+    use ResponseError::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+    matches!(
+        refused.error,
+        NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress
+    )
+}
+
+/// Asks until there is an answer, or for some seconds. The coordinator's broker may have yet to learn of a new topic.
+async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, ask: Ask) -> Told {
+    let (until, mut backoff) = (broker.now() + RETRY_TIMEOUT, INITIAL_BACKOFF);
+    loop {
+        let result = call(broker, key, ask.clone()).await;
+        let is_new = |refused: &Refused| {
+            let image = broker.node().image();
+            let known = image
+                .topic_by_id(key.topic_id)
+                .and_then(|topic| topic.partition(key.partition));
+            refused.error == ResponseError::UnknownTopicOrPartition && known.is_some()
+        };
+        match result {
+            Err(refused) if (is_retriable(&refused) || is_new(&refused)) && broker.now() < until => {}
+            Err(refused) if is_retriable(&refused) => return Err(ResponseError::CoordinatorNotAvailable.into()),
+            result => return result,
+        }
+        broker.sleep(backoff).await;
+        backoff = MAX_BACKOFF.min(2 * backoff);
+    }
+}
+
+/// Asks once.
+pub async fn call(broker: &Arc<impl Broker>, key: &Key, ask: Ask) -> Told {
+    let unavailable = || Refused::from(ResponseError::CoordinatorNotAvailable);
+    let name = key.to_string();
+    if broker.coordinators().shares.partition_of(&name).is_none() {
+        // FindCoordinator creates the topic.
+        let (version, key_type) = FIND_COORDINATOR;
+        let find = FindCoordinatorRequest::default()
+            .with_key_type(key_type)
+            .with_coordinator_keys(vec![StrBytes::from_string(name.clone())]);
+        broker
+            .call_self(&PeerRequest::of(ApiKey::FindCoordinator, version, &find))
+            .await;
+    }
+    let index = broker
+        .coordinators()
+        .shares
+        .partition_of(&name)
+        .ok_or_else(unavailable)?;
+    let leader = leader_of(&**broker, SHARE_GROUP_STATE_TOPIC, index).ok_or_else(unavailable)?;
+    if leader == broker.node().meta().node_id {
+        return call_local_coordinator(&**broker, key, ask).await;
+    }
+    let (api, version) = share_state::api_of(&ask);
+    let request = PeerRequest::new(api, version, |frame| share_state::encode_request(frame, key, &ask));
+    let answer = call_remote_leader(&**broker, leader, (SHARE_GROUP_STATE_TOPIC, index), &request).await;
+    let result = answer.and_then(|answer| share_state::decode_response(api, version, request.body(answer)?));
+    result.unwrap_or_else(|| Err(unavailable()))
+}
+
+/// Submits a request to the share coordinator on this node immediately, and returns a future of the response.
+pub fn call_local_coordinator<B: Broker>(broker: &B, key: &Key, ask: Ask) -> impl Future<Output = Told> + use<B> {
+    let asked = (|| {
+        let coordinator = broker.coordinators().shares.find(&key.to_string())?;
+        if key.partition < 0 || key.group.len() > MAX_NAME_BYTES {
+            return Err(ResponseError::InvalidRequest);
+        }
+        let image = broker.node().image();
+        let exists = image
+            .topic_by_id(key.topic_id)
+            .and_then(|topic| topic.partition(key.partition))
+            .is_some();
+        let is_stored = coordinator.read(|shard| shard.get(key).is_some())?;
+        let needs_partition = match ask.plain() {
+            Ask::Read { .. } | Ask::Write(_) => is_stored,
+            // What a deleted topic has left behind can go.
+            Ask::Delete => !is_stored,
+            _ => true,
+        };
+        if needs_partition && !exists {
+            return Err(ResponseError::UnknownTopicOrPartition);
+        }
+        Ok((coordinator.ask_about(key, ask)?, coordinator))
+    })();
+    let result = async move {
+        let (answer, coordinator) = asked?;
+        let reply = answer.await.map_err(|_| ResponseError::NotCoordinator)?;
+        // One that was deposed would give a leader a state without what was settled since.
+        if !reply.is_written {
+            coordinator.confirm().await.map_err(|_| ResponseError::NotCoordinator)?;
+        }
+        reply.result
+    };
+    let expiry = broker.sleep(COMMIT_TIMEOUT);
+    async move {
+        let result = timeout(expiry, result).await;
+        result.unwrap_or_else(|| Err(ResponseError::CoordinatorNotAvailable.into()))
+    }
+}
