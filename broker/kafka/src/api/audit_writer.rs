@@ -9,11 +9,10 @@ use kafka_protocol::protocol::StrBytes;
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use weir_config::AuditTarget;
+use weir_coordinator::service::{Broker, PeerRequest, share};
 use weir_network::audit::file;
 
 use super::Context;
-use super::share::produce_letters;
-use super::transactions::remote::{Question, ask_here};
 
 const LOG_TARGET: &str = "broker::api::audit_writer";
 
@@ -83,7 +82,7 @@ impl Context {
         for line in lines {
             batch.push(now_ms, Some(key.as_bytes()), Some(line.as_bytes()), &[]);
         }
-        let produced = produce_letters(self, topic, node_id, batch.build()).await;
+        let produced = share::produce(self, topic, node_id, batch.build()).await;
         produced.map_err(|refused| format!("topic {topic}: {}", refused.error))
     }
 
@@ -96,8 +95,8 @@ impl Context {
         let request = CreateTopicsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(CREATE_TIMEOUT_MS);
-        let question = Question::of(ApiKey::CreateTopics, CREATE_VERSION, &request);
-        let answer = ask_here(self, &question).await;
+        let question = PeerRequest::of(ApiKey::CreateTopics, CREATE_VERSION, &request);
+        let answer = self.call_self(&question).await;
         let answer = answer.and_then(|answer| question.read::<CreateTopicsResponse>(answer, CREATE_VERSION));
         match answer.and_then(|mut answer| answer.topics.pop()?.error_message) {
             Some(why) if self.node.image().topic(name).is_none() => Err(format!("topic {name}: {}", why.as_str())),

@@ -14,13 +14,13 @@ use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResp
 use node::metadata::decide::SKIPPED_PRODUCER_IDS;
 use parking_lot::Mutex;
 use weir_coordinator::error_codes as errors;
+use weir_coordinator::service::{PeerRequest, transaction};
 use weir_coordinator::transaction::{Ask, Producer};
 use weir_network::connection::{Outcome, Request};
 use weir_network::peers::Forwarded;
 
 use super::changes::{DEFAULT_TIMEOUT, committed};
-use super::transactions::remote::Question;
-use super::{Context, answer, transactions};
+use super::{Context, answer};
 use crate::controller::decide::{
     Decision, PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids,
 };
@@ -55,7 +55,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     if let Some(id) = &body.transactional_id {
         let timeout_ms = body.transaction_timeout_ms;
-        let granted = transactions::ask(context, id, Ask::Init { timeout_ms, known });
+        let granted = transaction::call_coordinator(&**context, id, Ask::Init { timeout_ms, known });
         return Outcome::later(async move { respond(&request, granted.await.map(|granted| granted.producer)) });
     }
     if let Some(id) = context.producer_ids.take(context) {
@@ -78,7 +78,7 @@ pub(super) async fn new_id(context: &Context) -> Result<i64, ResponseError> {
             .map_err(|_| ResponseError::CoordinatorLoadInProgress);
     };
     let request = InitProducerIdRequest::default().with_transactional_id(None);
-    let question = Question::of(ApiKey::InitProducerId, FENCED_VERSION, &request);
+    let question = PeerRequest::of(ApiKey::InitProducerId, FENCED_VERSION, &request);
     let answer = match cluster
         .forward(weir_network::peers::Asker::default(), question.frame.clone())
         .await
@@ -100,7 +100,7 @@ fn respond(request: &Request, result: Result<Producer, ResponseError>) -> Outcom
         epoch: NO_EPOCH,
     });
     let response = InitProducerIdResponse::default()
-        .with_error_code(transactions::code_of(
+        .with_error_code(transaction::code_of(
             &result,
             request.header.api_version >= FENCED_VERSION,
         ))

@@ -17,6 +17,7 @@ mod api_versions;
 mod audit_writer;
 mod changes;
 mod consumer_groups;
+mod coordinator_runtime;
 mod create_partitions;
 mod create_topics;
 mod delegation_tokens;
@@ -66,7 +67,6 @@ mod share;
 mod share_groups;
 mod streams;
 mod sync_group;
-mod synced;
 mod throttle;
 mod transactions;
 mod unregister_broker;
@@ -96,6 +96,7 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 use weir_config::BrokerConfig;
 use weir_coordinator::coordinator::{CoordinatorSettings, Coordinators};
+use weir_coordinator::service::share::SharePartitionManager;
 use weir_metrics::LimitCounters;
 use weir_network::audit::Audit;
 use weir_network::authentication::renew::Entrances;
@@ -252,7 +253,7 @@ pub struct Context {
     patience: Patience,
     producer_ids: ProducerIds,
     /// What share groups read here.
-    queues: share::Queues,
+    share_partitions: SharePartitionManager<Context>,
     /// One push of metrics is read at a time.
     telemetry_turns: Semaphore,
     /// So many groups' regular expressions are matched against the topics at a time.
@@ -283,7 +284,10 @@ impl Context {
                 config.network.max_fetch_session_partitions,
             )
             .counted_in(limits.clone()),
-            queues: share::Queues::new(&config),
+            share_partitions: SharePartitionManager::new(
+                config.shares.max_sessions,
+                config.network.max_fetch_session_partitions,
+            ),
             config: Arc::new(ArcSwap::new(config)),
             coordinators: Arc::new(coordinators),
             telemetry: Arc::new(ClientTelemetry::new(limits.clone())),

@@ -10,11 +10,11 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ApiKey, DescribeUserScramCredentialsRequest,
 };
 use security::sasl::{Hash, USUAL_ITERATIONS};
+use weir_coordinator::service::{Broker, PeerRequest};
 use weir_network::connection::{Outcome, Request};
 
 use super::answer_budget::check_names;
 use super::changes::{DEFAULT_TIMEOUT, propose};
-use super::transactions::remote::{Question, ask_here};
 use super::{Context, answer};
 use crate::controller::decide::{ApiError, add_first_user, alter_users};
 use crate::controller::describe::describe_users;
@@ -68,8 +68,8 @@ impl Context {
     pub async fn add_first_user(self: &Arc<Self>, user: &str, password: &str) -> Result<(), ApiError> {
         let credentials = Hash::ALL.map(|hash| credential_of(user, password, hash, USUAL_ITERATIONS));
         let body = AlterUserScramCredentialsRequest::default().with_upsertions(credentials.into());
-        let question = Question::of(ApiKey::AlterUserScramCredentials, 0, &body);
-        let frame = ask_here(self, &question).await;
+        let question = PeerRequest::of(ApiKey::AlterUserScramCredentials, 0, &body);
+        let frame = self.call_self(&question).await;
         let response = frame.and_then(|frame| question.read::<AlterUserScramCredentialsResponse>(frame, 0));
         let Some(result) = response.and_then(|mut response| response.results.pop()) else {
             return Err(ApiError::new(
