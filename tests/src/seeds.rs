@@ -9,6 +9,8 @@ use tracing_subscriber::filter::LevelFilter;
 
 #[cfg(feature = "planted-bugs")]
 use storage::planted::{Bug, Defect, plant};
+#[cfg(feature = "planted-bugs")]
+use weir_coordinator::service::planted::{PLANTED, ServiceBug};
 
 use crate::simulation::{Report, Violation};
 
@@ -85,6 +87,13 @@ impl Plantable for Bug {
 impl Plantable for Defect {
     fn plant(bug: Option<Self>) {
         Defect::plant(bug);
+    }
+}
+
+#[cfg(feature = "planted-bugs")]
+impl Plantable for ServiceBug {
+    fn plant(bug: Option<Self>) {
+        PLANTED.set(bug);
     }
 }
 

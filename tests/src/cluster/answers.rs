@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker::controller::decide::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
 use consensus::{BatchEnd, Fate};
 use node::Partition;
 use node::metadata::Decision;
+use weir_kafka::controller::decide::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
 
 use super::world::World;
 use crate::simulation::Broken;

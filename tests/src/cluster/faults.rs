@@ -239,6 +239,8 @@ impl World {
         self.say(|| format!("node {id}: {how}"));
         self.report.fault(how);
         self.disconnect_all(id);
+        self.transactions.iter_mut().for_each(|it| it.end_process(id));
+        self.assigned.iter_mut().for_each(|it| it.end_process(id));
         // A write that was reported is over, and no kill cuts it.
         let cut = self.random.percent(50) && self.fragile != Fragile::Cached;
         let caches = self.member(id).lost_caches;

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker::coordinator::{CoordinatorSettings, Coordinators};
-use broker::group::GroupConfig;
 use node::{CleanRound, CleanerSettings, FlushPass, Node, OpenNode, Place, read_meta, write_meta};
 use storage::disk::simulated::{CrashOptions, Fault, Keep};
 use storage::disk::{Disk, SimulatedDisk};
 use uuid::Uuid;
+use weir_coordinator::coordinator::{CoordinatorSettings, Coordinators};
+use weir_coordinator::group::GroupConfig;
 
 use crate::simulation::{
     ERRORS, NAME_ERRORS, Random, SimulatedClock, SimulatedSettings, metadata_settings, ring_settings,

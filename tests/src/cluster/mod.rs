@@ -11,22 +11,24 @@
 
 mod admin;
 mod answers;
+mod broker;
 mod calm;
 mod check;
 mod damage;
 mod faults;
 mod fragile;
 mod groups;
+mod handler;
 mod idle;
 mod install;
 mod link;
 mod member;
 mod network;
 mod offsets;
+mod peer_requests;
 mod plots;
 mod producer;
 mod promises;
-mod serving;
 mod stage;
 mod transactions;
 mod world;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use broker::coordinator::{Answer, Coordinator};
-use broker::group::Response;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
+use weir_coordinator::coordinator::{Answer, Coordinator};
+use weir_coordinator::group::Response;
 
 use super::world::World;
 use crate::simulation::Broken;

@@ -1,17 +1,22 @@
 //! Where producers, consumers and the brokers' errands run: futures that are polled in turn, on the simulation's clock.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::task::{Context, Poll, Wake, Waker};
 
-use broker::coordinator::Coordinators;
+use bytes::Bytes;
 use node::{Node, Partition};
 use storage::journal::GroupId;
+use weir_coordinator::coordinator::Coordinators;
+use weir_coordinator::service::{share, transaction};
+use weir_coordinator::share::Rules;
 
+use super::broker::SimulatedBroker;
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
 
@@ -44,6 +49,39 @@ struct Task {
     /// The node and its life, with which it pauses and ends; a client has none.
     home: Option<(i32, u64)>,
     future: Pin<Box<dyn Future<Output = ()>>>,
+    /// A broker's own tasks are polled only when woken, so that a lost wake-up shows. Others are polled in every turn.
+    woken: Option<Arc<Woken>>,
+    /// It runs for as long as its process does.
+    is_permanent: bool,
+}
+
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+impl Task {
+    fn of_broker(host: &Host, future: Pin<Box<dyn Future<Output = ()>>>, is_permanent: bool) -> Self {
+        Task {
+            home: Some((host.id, host.life)),
+            future,
+            woken: Some(Arc::new(Woken(AtomicBool::new(true)))),
+            is_permanent,
+        }
+    }
+
+    /// Returns whether the task is still pending.
+    fn poll(&mut self) -> bool {
+        let waker = match &self.woken {
+            Some(woken) if !woken.0.swap(false, Relaxed) => return true,
+            Some(woken) => Waker::from(woken.clone()),
+            None => Waker::noop().clone(),
+        };
+        self.future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending()
+    }
 }
 
 /// All that goes on. They hold their stage, so that does not hold them.
@@ -51,25 +89,52 @@ struct Task {
 pub(super) struct Tasks(Vec<Task>);
 
 impl Tasks {
+    /// Whether all tasks that can end have ended.
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.iter().all(|task| task.is_permanent)
     }
 
     /// Lets every task go on as far as it can.
-    pub(super) fn turn<L>(&mut self, stage: &Stage<L>, hosts: &[Host]) {
+    pub(super) fn turn<L: 'static>(&mut self, stage: &Rc<Stage<L>>, hosts: &[Host]) {
         stage.hosts.replace(hosts.to_vec());
-        let mut context = Context::from_waker(Waker::noop());
+        for host in hosts {
+            let mut brokers = stage.brokers.borrow_mut();
+            let broker = brokers.entry(host.id).or_insert_with(|| {
+                let broker = SimulatedBroker::new(host, stage.share_rules.borrow().clone());
+                self.0
+                    .push(Task::of_broker(host, Box::pin(transaction::run_orders(&broker)), true));
+                self.0
+                    .push(Task::of_broker(host, Box::pin(share::run_orders(&broker)), true));
+                broker
+            });
+            broker.fire_timers();
+        }
         self.0.append(&mut stage.spawned.borrow_mut());
         self.0.retain_mut(|task| {
             let home = task.home.map(|home| hosts.iter().find(|it| (it.id, it.life) == home));
             match home {
                 Some(None) => false,
                 Some(Some(host)) if host.is_paused => true,
-                _ => task.future.as_mut().poll(&mut context).is_pending(),
+                _ => task.poll(),
             }
         });
+        for host in hosts {
+            let brokers = stage.brokers.borrow();
+            let mut mailbox = brokers[&host.id].mailbox();
+            self.0
+                .extend(mailbox.tasks.drain(..).map(|task| Task::of_broker(host, task, false)));
+            for call in mailbox.calls.drain(..) {
+                stage.spawn(Some((host.id, host.life)), stage.clone().complete(host.id, call));
+            }
+        }
         self.0.append(&mut stage.spawned.borrow_mut());
         stage.hosts.take();
+    }
+
+    /// Drops a node's broker and tasks, which would otherwise keep its process alive.
+    pub(super) fn end_process<L>(&mut self, stage: &Stage<L>, id: i32) {
+        self.0.retain(|task| task.home.is_none_or(|(home, _)| home != id));
+        stage.brokers.borrow_mut().remove(&id);
     }
 }
 
@@ -81,6 +146,12 @@ pub(super) struct Stage<L> {
     pub(super) is_closing: Cell<bool>,
     /// Only while tasks are polled: none may keep a process alive.
     pub(super) hosts: RefCell<Vec<Host>>,
+    /// Of the nodes that are up.
+    pub(super) brokers: RefCell<BTreeMap<i32, Arc<SimulatedBroker>>>,
+    /// The settings of all share groups.
+    pub(super) share_rules: RefCell<Rules>,
+    /// Committed batches of dead letters that the ledger has not seen yet.
+    pub(super) dead_letters: RefCell<Vec<Bytes>>,
     /// The ways between nodes on which nothing gets through.
     closed_ways: RefCell<BTreeSet<(i32, i32)>>,
     pub(super) ledger: RefCell<L>,
@@ -105,6 +176,9 @@ impl<L> Stage<L> {
             is_faulty: Cell::new(true),
             is_closing: Cell::new(false),
             hosts: RefCell::default(),
+            brokers: RefCell::default(),
+            share_rules: RefCell::default(),
+            dead_letters: RefCell::default(),
             closed_ways: RefCell::default(),
             ledger: RefCell::new(ledger),
             last_producer_id: Cell::new(10_000),
@@ -121,7 +195,12 @@ impl<L> Stage<L> {
 
     pub(super) fn spawn(&self, home: Option<(i32, u64)>, future: impl Future<Output = ()> + 'static) {
         let future = Box::pin(future);
-        self.spawned.borrow_mut().push(Task { home, future });
+        self.spawned.borrow_mut().push(Task {
+            home,
+            future,
+            woken: None,
+            is_permanent: false,
+        });
     }
 
     pub(super) fn host(&self, id: i32) -> Option<Host> {

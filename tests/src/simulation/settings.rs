@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use broker::controller::decide::ConfigSchema;
 use consensus::Durability;
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use node::config::metadata_partition;
@@ -16,6 +15,7 @@ use storage::log::LogConfig;
 use storage::record_batch::ProduceRules;
 use storage::ring::{BLOCK, MIN_BYTES};
 use uuid::Uuid;
+use weir_config::ConfigSchema;
 
 use super::clients::compacted::{DELETE_RETENTION_MS, is_compacted};
 

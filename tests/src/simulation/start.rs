@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker::coordinator::{CoordinatorSettings, Coordinators};
-use broker::group::GroupConfig;
 use node::{OpenNode, StartError};
 use storage::disk::Disk;
 use uuid::Uuid;
+use weir_coordinator::coordinator::{CoordinatorSettings, Coordinators};
+use weir_coordinator::group::GroupConfig;
 
 use super::faults::StopKind;
 use super::report::{Broken, broken};

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker::coordinator::Coordinators;
 use node::{CleanRound, FlushPass, Node, Partition};
 use storage::disk::SimulatedDisk;
 use storage::journal::GroupId;
+use weir_coordinator::coordinator::Coordinators;
 
 use super::Options;
 use super::clients::compacted::is_compacted;

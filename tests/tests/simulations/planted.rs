@@ -2,9 +2,11 @@
 //! Those of a group's promises have tests of their own, in `consensus/src/replica/tests/cluster`.
 //! `WEIR_SIM_SEED`, `WEIR_CLUSTER_SEED`, `WEIR_TRANSACTIONS_SEED`, `WEIR_GROUPS_SEED` and `WEIR_PLOTS_SEED` show what happens in one.
 
+use std::cell::Cell;
 use std::ops::Range;
 
-use storage::planted::{Bug, Defect, is_planted};
+use storage::planted::{Bug, Defect};
+use weir_coordinator::service::planted::ServiceBug;
 use weir_tests::cluster::{
     FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Plot, SEEDS_WITH_GROUPS, run_from,
 };
@@ -37,18 +39,19 @@ fn in_a_cluster(bug: Bug, seed: u64) {
 }
 
 /// The same, of the runs with transactions.
-fn with_transactions(bug: Bug, seed: u64) {
+fn with_transactions(bug: impl Plantable, seed: u64) {
     let seeds = candidates(seed);
     catch(bug, seeds, "WEIR_TRANSACTIONS", run_from(FIRST_WITH_TRANSACTIONS));
 }
 
 /// The same, of the runs with the members of groups.
-fn with_groups(bug: Bug, seed: u64) {
+fn with_groups(bug: impl Plantable, seed: u64) {
     let seeds = candidates(seed);
+    let has_failed = Cell::new(false);
     catch(bug, seeds, "WEIR_GROUPS", |seed, is_verbose| {
         // That the first seeds pass without a bug is another test's affair.
-        match is_planted(bug) || seed >= SEEDS_WITH_GROUPS {
-            true => run_from(FIRST_WITH_GROUPS)(seed, is_verbose),
+        match !has_failed.get() || seed >= SEEDS_WITH_GROUPS {
+            true => run_from(FIRST_WITH_GROUPS)(seed, is_verbose).inspect_err(|_| has_failed.set(true)),
             false => Ok(simulation::Report::default()),
         }
     });
@@ -61,10 +64,13 @@ fn in_a_plot(bug: impl Plantable, plot: Plot) {
 }
 
 macro_rules! caught {
-    ($seeds_to_catch:ident: $($name:ident: $bug:ident in $seeds:expr,)*) => {
+    ($seeds_to_catch:ident: $($rest:tt)*) => {
+        caught! { $seeds_to_catch, Bug: $($rest)* }
+    };
+    ($seeds_to_catch:ident, $kind:ident: $($name:ident: $bug:ident in $seeds:expr,)*) => {
         $(#[test]
         fn $name() {
-            $seeds_to_catch(Bug::$bug, $seeds);
+            $seeds_to_catch($kind::$bug, $seeds);
         })*
     };
 }
@@ -150,6 +156,20 @@ caught! {
     streams_held_task_given: HeldTaskGiven in 1,
     streams_silence_taken_for_revocation: SilenceTakenForRevocation in 30,
     streams_old_epoch_commits_any_task: OldEpochCommitsAnyTask in 1,
+}
+
+caught! {
+    with_transactions, ServiceBug:
+    marker_acknowledged_before_commit: MarkerAcknowledgedBeforeCommit in 0,
+    remote_marker_error_ignored: RemoteMarkerErrorIgnored in 0,
+    remote_verification_error_ignored: RemoteVerificationErrorIgnored in 0,
+}
+
+caught! {
+    with_groups, ServiceBug:
+    share_state_truncated_on_load: ShareStateTruncatedOnLoad in 0,
+    share_failed_save_ignored: FailedShareSaveIgnored in 0,
+    share_failed_dead_letter_ignored: FailedDeadLetterIgnored in 0,
 }
 
 caught! {

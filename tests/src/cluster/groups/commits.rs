@@ -5,16 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use broker::group::Response;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
+use weir_coordinator::group::Response;
 
 use super::protocol::{Protocol, Unit};
 use super::roll::Moment;
 use super::wire::{Late, coordinators};
-use super::{Broker, READ, Stage};
+use super::{Handler, READ, Stage};
+use crate::cluster::handler::result_of;
 use crate::cluster::offsets;
-use crate::cluster::serving::result_of;
 use crate::simulation::Broken;
 
 const STALE: &str = "a commit with a stale epoch is refused";
@@ -75,9 +75,9 @@ impl Commits {
 /// Sends a commit after a while, once.
 pub(super) async fn commit(stage: Rc<Stage>, commit: Commit, after_ms: u64) {
     stage.sleep(after_ms).await;
-    let serve = async move |broker: &Broker<'_>| broker.commit_for_member(&commit).await;
+    let serve = async move |handler: &Handler<'_>| handler.commit_for_member(&commit).await;
     _ = stage
-        .ask((None, stage.find_leader(&coordinators())), Late::Arrives, serve)
+        .ask(stage.find_leader(&coordinators()), Late::Arrives, serve)
         .await;
 }
 
@@ -100,9 +100,9 @@ pub(super) async fn watch(stage: Rc<Stage>) {
 /// Whether it was answered.
 async fn fetch(stage: &Rc<Stage>, key: Key) -> bool {
     let least = stage.ledger.borrow_mut().commits.of(key).least;
-    let serve = async move |broker: &Broker<'_>| broker.fetch_for_member(key).await;
+    let serve = async move |handler: &Handler<'_>| handler.fetch_for_member(key).await;
     let coordinator = stage.find_leader(&coordinators());
-    let Ok(shown) = stage.ask((None, coordinator), Late::IsLost, serve).await else {
+    let Ok(shown) = stage.ask(coordinator, Late::IsLost, serve).await else {
         return false;
     };
     stage.count("offsets of members asked for");
@@ -110,7 +110,7 @@ async fn fetch(stage: &Rc<Stage>, key: Key) -> bool {
     true
 }
 
-impl Broker<'_> {
+impl Handler<'_> {
     async fn commit_for_member(&self, commit: &Commit) -> Result<(), ResponseError> {
         let Commit {
             protocol, epoch, unit, ..

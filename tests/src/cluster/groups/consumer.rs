@@ -1,18 +1,18 @@
-//! The words of a consumer group (KIP-848), and what `broker::api::consumer_group_heartbeat` does with them.
+//! The words of a consumer group (KIP-848), and what `weir_kafka::api::consumer_group_heartbeat` does with them.
 
 use std::collections::BTreeMap;
 
-use broker::coordinator::{Answer, Coordinator};
-use broker::group::{CheckedHeartbeat, ConsumerConfig, Response, Shard};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::protocol::StrBytes;
+use weir_coordinator::coordinator::{Answer, Coordinator};
+use weir_coordinator::group::{CheckedHeartbeat, ConsumerConfig, Response, Shard};
 
 use super::protocol::{Beat, CLIENT, Protocol, Told, Unit, Wish};
 use super::{READ, REBALANCE_MS, Stage};
 use crate::cluster::admin::PASSING;
-use crate::cluster::serving::result_of;
+use crate::cluster::handler::result_of;
 
 const GROUP: &str = "consumers";
 /// It matches the topics that stay.

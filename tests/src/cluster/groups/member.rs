@@ -213,8 +213,8 @@ impl Member {
         let (stage, protocol) = (&self.stage, self.protocol);
         self.coordinator = self.coordinator.or_else(|| stage.find_leader(&coordinators()));
         let asked = format!("{beat:?} to {:?}", self.coordinator);
-        let serve = async move |broker: &super::Broker<'_>| broker.heartbeat(protocol, &beat).await;
-        let answer = stage.ask((None, self.coordinator), Late::IsLost, serve).await;
+        let serve = async move |handler: &super::Handler<'_>| handler.heartbeat(protocol, &beat).await;
+        let answer = stage.ask(self.coordinator, Late::IsLost, serve).await;
         if self.coordinator.is_some() {
             let told = answer.as_ref().map(|(told, sight)| (told, sight.moment));
             stage.say(format!("{asked} is answered {told:?}"));

@@ -18,10 +18,9 @@ mod wire;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use broker::coordinator::Orders;
-use broker::group::{Bounded, GroupConfig, Shard};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC};
 use uuid::Uuid;
+use weir_coordinator::group::{Bounded, GroupConfig};
 
 use super::admin::FIRST_TOPIC_ID;
 use super::stage::{Host, TURN_MS, Tasks};
@@ -33,7 +32,7 @@ use protocol::Protocol;
 use roll::Roll;
 
 type Stage = super::stage::Stage<Ledger>;
-type Broker<'a> = super::serving::Broker<'a, Ledger>;
+type Handler<'a> = super::handler::Handler<'a, Ledger>;
 
 /// The topics that members read, beside the one that comes and goes. Only the first has records.
 const READ: [&str; 2] = ["a", "quiet"];
@@ -112,8 +111,6 @@ impl Ledger {
 pub(super) struct Assigned {
     stage: Rc<Stage>,
     tasks: Tasks,
-    /// Of each node, in its present life.
-    orders: BTreeMap<i32, Orders<Shard>>,
 }
 
 impl Assigned {
@@ -130,7 +127,6 @@ impl Assigned {
         Assigned {
             stage,
             tasks: Tasks::default(),
-            orders: BTreeMap::new(),
         }
     }
 
@@ -139,6 +135,10 @@ impl Assigned {
         let ledger = self.stage.ledger.borrow();
         let rolls = ledger.rolls.iter().map(|(group, roll)| format!("{group}: {roll}"));
         rolls.chain([ledger.queues.state()]).collect::<Vec<_>>().join("\n")
+    }
+
+    pub(super) fn end_process(&mut self, id: i32) {
+        self.tasks.end_process(&self.stage, id);
     }
 
     fn turn(&mut self, hosts: &[Host]) {
@@ -150,18 +150,9 @@ impl Assigned {
             if !host.is_paused && stage.now.get().is_multiple_of(5 * TURN_MS) {
                 host.coordinators.tick();
             }
-            if let Some(orders) = host.coordinators.groups.take_orders() {
-                self.orders.insert(host.id, orders);
-            }
-            let orders = self.orders.get_mut(&host.id).expect("they are taken in each life");
-            while let Ok((orderer, order)) = orders.try_recv() {
-                let (own, id) = (stage.clone(), host.id);
-                stage.spawn(Some((id, host.life)), async move {
-                    Broker { stage: &own, id }.change_states(orderer, order).await;
-                });
-            }
         }
         self.tasks.turn(stage, hosts);
+        share::note_dead_letters(stage);
     }
 }
 

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker::coordinator::{Answer, Coordinator};
-use broker::group::{Client, Response, Shard};
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
+use weir_coordinator::coordinator::{Answer, Coordinator};
+use weir_coordinator::group::{Client, Response, Shard};
 
 use super::roll::Sight;
-use super::{Broker, Stage};
+use super::{Handler, Stage};
 
 /// What is assigned: a partition, or the task that reads it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,7 +85,7 @@ pub(super) trait Protocol {
     fn members(&self, shard: &Shard) -> BTreeMap<String, i32>;
 }
 
-impl Broker<'_> {
+impl Handler<'_> {
     /// Serves a heartbeat.
     pub(super) async fn heartbeat(&self, protocol: &dyn Protocol, beat: &Beat) -> Result<(Told, Sight), ResponseError> {
         let coordinator = self.coordinator(protocol)?;

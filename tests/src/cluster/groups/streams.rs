@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use broker::coordinator::{Answer, Coordinator};
-use broker::group::{CheckedStreamsHeartbeat, Response, Shard};
 use client::streams::{StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology};
 use kafka_protocol::ResponseError;
+use weir_coordinator::coordinator::{Answer, Coordinator};
+use weir_coordinator::group::{CheckedStreamsHeartbeat, Response, Shard};
 
 use super::protocol::{Beat, CLIENT, Protocol, Told, Unit, Wish};
 use super::{READ, REBALANCE_MS, Stage, topic_id};
-use crate::cluster::serving::result_of;
+use crate::cluster::handler::result_of;
 
 const GROUP: &str = "streams";
 

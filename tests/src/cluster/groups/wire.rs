@@ -6,7 +6,7 @@ use std::rc::Rc;
 use kafka_protocol::ResponseError;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 
-use super::{Broker, Stage};
+use super::{Handler, Stage};
 use crate::cluster::stage::Place;
 
 /// So long a client waits for an answer.
@@ -36,22 +36,22 @@ impl Stage {
         leader.map(|host| (host.id, host.life))
     }
 
-    /// A client, or the node `from`, has `serve` done on a node, and waits for the answer.
+    /// A client has `serve` done on a node, and waits for the answer.
     pub(super) async fn ask<T: 'static>(
         self: &Rc<Self>,
-        (from, to): (Option<i32>, Option<Address>),
+        to: Option<Address>,
         late: Late,
-        serve: impl AsyncFnOnce(&Broker<'_>) -> Result<T, ResponseError> + 'static,
+        serve: impl AsyncFnOnce(&Handler<'_>) -> Result<T, ResponseError> + 'static,
     ) -> Result<T, ResponseError> {
         let (id, life) = to.ok_or(ResponseError::NotLeaderOrFollower)?;
         let answer = Rc::new(RefCell::new(None));
         let (stage, asker) = (self.clone(), Rc::downgrade(&answer));
         self.spawn(Some((id, life)), async move {
-            if !stage.travel(from.map(|from| (from, id))).await || (late == Late::IsLost && asker.strong_count() == 0) {
+            if !stage.travel(None).await || (late == Late::IsLost && asker.strong_count() == 0) {
                 return;
             }
-            let answer = serve(&Broker { stage: &stage, id }).await;
-            if stage.travel(from.map(|from| (id, from))).await
+            let answer = serve(&Handler { stage: &stage, id }).await;
+            if stage.travel(None).await
                 && let Some(asker) = asker.upgrade()
             {
                 asker.replace(Some(answer));

@@ -120,7 +120,7 @@ pub(super) async fn ask_for_offset(stage: &Rc<Stage>, group: Rc<str>, is_stable:
         group: group.clone(),
         is_stable,
     };
-    let Ok(Reply::Offset(shown)) = stage.call(None, &request, 200).await else {
+    let Ok(Reply::Offset(shown)) = stage.call(&request, 200).await else {
         return false;
     };
     stage.count("offsets of transactions asked for");

@@ -1,24 +1,21 @@
 //! Transactions under all faults of the cluster.
 //!
-//! Coordinators, partitions and the cleaner are the broker's own. What joins them there needs sockets, so [`brokers`] does the same over
-//! a simulated [`wire`]. [`producer`]s and [`consumer`]s tell the [`ledger`] what they do and see, and that knows what cannot be.
+//! Coordinators, partitions, the cleaner, partition verification and marker delivery are the broker's own. Clients reach a [`handler`]
+//! over a simulated [`wire`]. [`producer`]s and [`consumer`]s tell the [`ledger`] what they do and see, and that knows what cannot be.
 //! When the faults are over nothing may hang: no transaction is open in any replica, and no offset is pending.
 
-mod brokers;
 mod consumer;
+mod handler;
 mod ledger;
 mod producer;
 mod wire;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use broker::coordinator::Orders;
-use broker::transaction::{Shard, TransactionConfig};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use node::{Isolation, Visible};
+use weir_coordinator::transaction::{Shard, TransactionConfig};
 
-use super::serving::Broker;
 use super::stage::{Host, Place, TURN_MS, Tasks};
 use super::world::{Event, World};
 use crate::simulation::Broken;
@@ -59,8 +56,6 @@ fn data_places() -> [Place; 3] {
 pub(super) struct Transactions {
     stage: Rc<Stage>,
     tasks: Tasks,
-    /// Of each node, in its present life.
-    orders: BTreeMap<i32, Orders<Shard>>,
 }
 
 impl Transactions {
@@ -81,7 +76,6 @@ impl Transactions {
         Transactions {
             stage,
             tasks: Tasks::default(),
-            orders: BTreeMap::new(),
         }
     }
 
@@ -91,22 +85,16 @@ impl Transactions {
         FRESH.iter().chain(&AGED).map(|(id, _)| ledger.commits(id)).collect()
     }
 
+    pub(super) fn end_process(&mut self, id: i32) {
+        self.tasks.end_process(&self.stage, id);
+    }
+
     /// Lets every task go on as far as it can.
     fn turn(&mut self, hosts: &[Host]) {
         let stage = &self.stage;
         for host in hosts.iter().filter(|host| !host.is_paused) {
-            if let Some(orders) = host.coordinators.transactions.take_orders() {
-                self.orders.insert(host.id, orders);
-            }
             if stage.now.get().is_multiple_of(5 * TURN_MS) {
                 host.coordinators.tick();
-            }
-            let orders = self.orders.get_mut(&host.id).expect("they are taken in each life");
-            while let Ok((orderer, order)) = orders.try_recv() {
-                let (own, id) = (stage.clone(), host.id);
-                stage.spawn(Some((id, host.life)), async move {
-                    Broker { stage: &own, id }.carry_out(orderer, order).await;
-                });
             }
         }
         self.tasks.turn(stage, hosts);

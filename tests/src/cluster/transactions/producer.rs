@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use broker::transaction::{Ask, Partitions, Producer};
 use kafka_protocol::ResponseError;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
+use weir_coordinator::transaction::{Ask, Partitions, Producer};
 
 use super::Stage;
 use super::consumer::ask_for_offset;
 use super::ledger::Number;
-use super::wire::{Answer, Recruit, Reply, Request, offsets_place};
+use super::wire::{Answer, Identity, Reply, Request, offsets_place};
 use super::{ID_EXPIRATION_MS, data_places};
 use crate::cluster::stage::Place;
 
@@ -22,7 +22,7 @@ const KEYS: u64 = 6;
 /// One process of an application.
 pub(super) struct Client {
     stage: Rc<Stage>,
-    me: Recruit,
+    me: Identity,
     timeout_ms: u64,
     /// When it was told who it is.
     since: u64,
@@ -51,7 +51,7 @@ impl Client {
     pub(super) fn start(stage: &Rc<Stage>, id: Rc<str>, bumps_epoch: bool, left: Option<u64>, after_ms: u64) {
         let client = Client {
             stage: stage.clone(),
-            me: Recruit {
+            me: Identity {
                 id,
                 producer: Producer::first(-1),
                 bumps_epoch,
@@ -198,7 +198,7 @@ impl Client {
     /// Some give up while their request is on its way.
     async fn send(&self, request: &Request) -> Answer {
         match self.stage.mishap(15) {
-            true => self.stage.call(None, request, self.stage.between(0, 30)).await,
+            true => self.stage.call(request, self.stage.between(0, 30)).await,
             false => self.stage.insist(request).await,
         }
     }
@@ -288,7 +288,7 @@ pub(super) async fn start_aged(stage: Rc<Stage>, ids: [(Rc<str>, bool); 2]) {
         }
         let bytes = builder.build();
         let batch = ProducedBatch::new(BatchHeader::parse(&bytes).expect("a batch"), bytes);
-        if stage.call(None, &Request::Inherit(batch), 3_000).await.is_ok() {
+        if stage.call(&Request::Inherit(batch), 3_000).await.is_ok() {
             for (id, bumps_epoch) in ids {
                 Client::start(&stage, id, bumps_epoch, None, 10);
             }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use broker::coordinator::Answer;
-use broker::group::Response;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot::error::TryRecvError;
+use weir_coordinator::coordinator::Answer;
+use weir_coordinator::group::Response;
 
 use super::super::report::{Broken, broken};
 use super::super::world::World;

@@ -8,8 +8,6 @@ mod heard;
 
 use std::collections::BTreeMap;
 
-use broker::coordinator::Answer;
-use broker::group::{Client, Response};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -23,6 +21,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use node::Clock;
 use tokio::sync::oneshot::error::TryRecvError;
+use weir_coordinator::coordinator::Answer;
+use weir_coordinator::group::{Client, Response};
 
 use super::super::report::{Broken, broken};
 use super::super::world::World;
@@ -189,7 +189,11 @@ impl World {
     fn call_group(
         &mut self,
         group: &str,
-        handle: impl FnOnce(&mut broker::group::Shard, broker::group::Token, broker::group::Now),
+        handle: impl FnOnce(
+            &mut weir_coordinator::group::Shard,
+            weir_coordinator::group::Token,
+            weir_coordinator::group::Now,
+        ),
     ) -> Option<Answer> {
         let running = self.running.as_ref()?;
         let coordinator = running.coordinators.find(group).ok()?;

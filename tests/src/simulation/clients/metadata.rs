@@ -5,10 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::controller::decide::{
-    Context, Decision, allocate_producer_ids, auto_create_topics, create_partitions, create_topics, delete_topics,
-    incremental_alter_configs,
-};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -25,6 +21,10 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use uuid::Uuid;
+use weir_kafka::controller::decide::{
+    Context, Decision, allocate_producer_ids, auto_create_topics, create_partitions, create_topics, delete_topics,
+    incremental_alter_configs,
+};
 
 use super::super::invariants::METADATA;
 use super::super::report::{Broken, broken};

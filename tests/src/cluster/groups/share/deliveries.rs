@@ -4,12 +4,12 @@
 //! settled counts for the leader that has said so and for all later ones.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use broker::share::Rules;
-use broker::share::queue::{Acknowledgement, Acquired, Verdict};
 use node::Isolation;
 use storage::record_batch::Record;
+use weir_coordinator::share::Rules;
+use weir_coordinator::share::queue::{Acknowledgement, Acquired, Verdict};
 
 use super::{DELIVERY_LIMIT, LOCK_MS};
 use crate::simulation::Broken;
@@ -37,6 +37,16 @@ struct Fate {
     has_letter: bool,
 }
 
+/// Who has acquired an offset.
+#[derive(Debug, Clone)]
+pub(super) struct Holder {
+    pub(super) member: Arc<str>,
+    /// The leader's node.
+    pub(super) node: i32,
+    /// The connection of its session. The lock may end at any time after that is closed.
+    pub(super) connection: Weak<()>,
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Deliveries {
@@ -45,7 +55,7 @@ pub(super) struct Deliveries {
     /// By the partition's index, and the offset.
     fates: BTreeMap<(i32, i64), Fate>,
     /// Who was the last to get an offset, and before when its lock cannot end.
-    locks: BTreeMap<(Lead, i64), (Arc<str>, u64)>,
+    locks: BTreeMap<(Lead, i64), (Holder, u64)>,
     /// The transactions whose writers have begun to commit, as their records name them.
     pub(super) committed: BTreeSet<Vec<u8>>,
 }
@@ -60,18 +70,18 @@ impl Deliveries {
     }
 
     /// A leader has locked offsets for a member.
-    pub(super) fn lock(&mut self, lead: Lead, member: &Arc<str>, lot: &Acquired, now: u64) -> Result<(), Broken> {
+    pub(super) fn lock(&mut self, lead: Lead, holder: &Holder, lot: &Acquired, now: u64) -> Result<(), Broken> {
         for offset in lot.offsets.clone() {
             let fate = self.fates.entry((lead.0, offset)).or_default();
             (fate.deliveries, fate.newest_epoch) = (fate.deliveries + 1, fate.newest_epoch.max(lead.1));
-            let before = self.locks.insert((lead, offset), (member.clone(), end_of_lock(now)));
-            let invariant = match before {
-                Some((_, until)) if now < until => ONE_HOLDER,
+            let before = self.locks.insert((lead, offset), (holder.clone(), end_of_lock(now)));
+            let invariant = match &before {
+                Some((last, until)) if now < *until && last.connection.strong_count() > 0 => ONE_HOLDER,
                 _ if fate.settled_in.is_some_and(|epoch| epoch <= lead.1) => NOT_AGAIN,
                 _ if !(1..=fate.deliveries.min(DELIVERY_LIMIT)).contains(&lot.deliveries) => COUNTED,
                 _ => continue,
             };
-            let what = format!("{member} gets {offset} in {lot:?} of {lead:?}, after {before:?}: {fate:?}");
+            let what = format!("{holder:?} gets {offset} in {lot:?} of {lead:?}, after {before:?}: {fate:?}");
             return Err(Broken::new(invariant, what));
         }
         Ok(())
@@ -89,7 +99,7 @@ impl Deliveries {
     pub(super) fn take(&mut self, lead: Lead, member: &str, said: &Acknowledgement, now: u64) {
         for offset in said.offsets.clone() {
             let lock = self.locks.get_mut(&(lead, offset));
-            let Some((_, until)) = lock.filter(|(holder, _)| **holder == *member) else {
+            let Some((_, until)) = lock.filter(|(holder, _)| *holder.member == *member) else {
                 continue;
             };
             *until = if said.verdict == Verdict::Renew {
@@ -117,19 +127,22 @@ impl Deliveries {
     }
 
     /// A member's session with a leader is over, and with it its locks.
-    pub(super) fn release(&mut self, lead: Lead, member: &str) {
-        let locks = self.locks.range_mut((lead, 0)..(lead, i64::MAX)).map(|(_, lock)| lock);
-        locks
-            .filter(|(holder, _)| **holder == *member)
+    pub(super) fn release(&mut self, node: i32, member: &str) {
+        self.locks
+            .values_mut()
+            .filter(|(holder, _)| holder.node == node && *holder.member == *member)
             .for_each(|(_, until)| *until = 0);
     }
 
     /// A dead letter is committed.
-    pub(super) fn post(&mut self, index: i32, letter: &Record) {
-        let header = letter.headers.iter().find(|it| it.key == "__dlq.errors.offset");
-        let offset = header.and_then(|it| std::str::from_utf8(it.value.as_ref()?).ok()?.parse().ok());
-        let offset = offset.expect("a letter names its record");
-        self.fates.entry((index, offset)).or_default().has_letter = true;
+    pub(super) fn post(&mut self, letter: &Record) {
+        let number = |name: &str| -> Option<i64> {
+            let header = letter.headers.iter().find(|it| it.key == name)?;
+            std::str::from_utf8(header.value.as_ref()?).ok()?.parse().ok()
+        };
+        let record = number("__dlq.errors.partition").zip(number("__dlq.errors.offset"));
+        let (index, offset) = record.expect("a letter names its record");
+        self.fates.entry((index as i32, offset)).or_default().has_letter = true;
     }
 
     /// In the end, when the group has gone past these records of a partition.

@@ -1,40 +1,35 @@
 //! A share group (KIP-932), and the records that its members take.
 //!
-//! Queues, sessions and both coordinators are the broker's own. What joins them there needs sockets, so [`leader`], [`served`] and
-//! [`states`] do the same here. A [`writer`] fills each partition, a [`worker`] of each member empties them, and [`deliveries`] knows what
+//! Share-partitions, sessions, dead letters and both coordinators are the broker's own; the [`handler`] passes requests to them.
+//! A [`writer`] fills each partition, a [`worker`] of each member empties them, and [`deliveries`] knows what
 //! cannot be. When the faults are over every record has to be settled.
 
 mod deliveries;
-mod leader;
-mod served;
-mod states;
+mod handler;
 mod worker;
 mod writer;
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use broker::coordinator::{Answer, Coordinator};
-use broker::group::{CheckedShareHeartbeat, Response, Shard};
-use broker::share::{Key, OffsetReset, Rules};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 use kafka_protocol::protocol::StrBytes;
 use node::{Isolation, Partition};
 use storage::record_batch::{BatchHeader, Record, Records, verify_crc};
+use weir_coordinator::coordinator::{Answer, Coordinator};
+use weir_coordinator::group::{CheckedShareHeartbeat, Response, Shard};
+use weir_coordinator::share::{Key, OffsetReset, Rules};
 
 use super::protocol::{Beat, CLIENT, Protocol, Told, Unit, Wish};
-use super::wire::Address;
 use super::{READ, Stage, TOPICS, topic_id};
 use crate::cluster::admin::PASSING;
-use crate::cluster::serving::result_of;
+use crate::cluster::handler::result_of;
 use crate::cluster::stage::Place;
 use crate::cluster::world::World;
 use crate::simulation::Broken;
 use deliveries::Deliveries;
-use leader::Desk;
 
 const GROUP: &str = "sharers";
 /// The topic that is a queue, and how many partitions it has.
@@ -45,10 +40,7 @@ const DELIVERY_LIMIT: i16 = 3;
 /// All that the tasks of a run have in common.
 #[derive(Default)]
 pub(super) struct Queues {
-    rules: Rules,
     deliveries: Deliveries,
-    /// What each process has in its memory.
-    desks: BTreeMap<Address, Rc<RefCell<Desk>>>,
     /// Nothing new is written.
     is_draining: bool,
     /// Writers, and their transactions, that have not ended.
@@ -56,10 +48,8 @@ pub(super) struct Queues {
 }
 
 impl Queues {
-    /// What the last processes have of their queues.
     pub(super) fn state(&self) -> String {
-        let desks: BTreeMap<_, _> = self.desks.iter().map(|((id, _), desk)| (id, desk)).collect();
-        format!("{} write to {desks:?}", self.writing)
+        format!("{} writers are at work", self.writing)
     }
 }
 
@@ -76,13 +66,25 @@ pub(super) fn start(stage: &Rc<Stage>) {
         },
         offset_reset: OffsetReset::Earliest,
         dead_letter_topic: stage.percent(50).then(|| READ[1].to_owned()),
+        copies_dead_letters: true,
         ..Rules::default()
     };
     let queues = &mut stage.ledger.borrow_mut().queues;
-    (queues.deliveries, queues.rules) = (Deliveries::new(&rules), rules);
+    queues.deliveries = Deliveries::new(&rules);
+    stage.share_rules.replace(rules);
     for index in 0..QUEUE.1 {
         queues.writing += 1;
         stage.spawn(None, writer::write(stage.clone(), index));
+    }
+}
+
+/// Tells the ledger of the dead letters that were committed since the last call.
+pub(super) fn note_dead_letters(stage: &Stage) {
+    for batch in stage.dead_letters.take() {
+        for letter in records_in(batch).expect("it was just made") {
+            stage.count("dead letters");
+            stage.ledger.borrow_mut().queues.deliveries.post(&letter);
+        }
     }
 }
 

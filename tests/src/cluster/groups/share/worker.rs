@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker::share::queue::{Acknowledgement, Verdict, Wish};
-use broker::share::sessions::{CLOSE, OPEN};
+use weir_coordinator::share::queue::{Acknowledgement, Verdict, Wish};
+use weir_coordinator::share::sessions::{CLOSE, OPEN};
 
-use super::leader::{Fetched, Request};
+use super::handler::{Fetched, Request};
 use super::{GROUP, LOCK_MS, QUEUE, place, records_in};
 use crate::cluster::groups::wire::{Address, Late};
-use crate::cluster::groups::{Broker, Stage, topic_id};
+use crate::cluster::groups::{Handler, Stage, topic_id};
 
 /// Each record whose offset is a multiple of this is released, however often it comes.
 const INDIGESTIBLE: i64 = 17;
@@ -19,7 +19,7 @@ const INDIGESTIBLE: i64 = 17;
 /// A connection to a node, and the session on it.
 #[derive(Default)]
 struct Line {
-    connection: Rc<()>,
+    connection: Arc<()>,
     epoch: i32,
     /// What is still to be said, by partition.
     due: BTreeMap<i32, Vec<Acknowledgement>>,
@@ -90,15 +90,15 @@ impl Worker {
         };
         let request = Request {
             member: self.member.clone(),
-            connection: Rc::downgrade(&line.connection),
+            connection: Arc::downgrade(&line.connection),
             epoch: if closes { CLOSE } else { line.epoch },
             index,
             verdicts,
             wish: (is_assigned && !renews && !closes).then_some(wish),
         };
         line.epoch += 1;
-        let serve = async move |broker: &Broker<'_>| broker.share(request).await;
-        match stage.ask((None, Some(leader)), Late::Arrives, serve).await {
+        let serve = async move |handler: &Handler<'_>| handler.share(request).await;
+        match stage.ask(Some(leader), Late::Arrives, serve).await {
             Ok(Ok(fetched)) if !closes => self.digest(leader, index, fetched),
             Ok(Err(_)) if !closes => _ = self.leaders.remove(&index),
             _ => self.hang_up(leader),

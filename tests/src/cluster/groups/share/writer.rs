@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use kafka_protocol::ResponseError;
 use storage::compression::Codec;
-use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
+use storage::record_batch::{BatchBuilder, Marker};
 
 use super::place;
 use crate::cluster::groups::wire::Late;
-use crate::cluster::groups::{Broker, Stage};
+use crate::cluster::groups::{Handler, Stage};
 use crate::cluster::stage::Place;
 
 /// Writes until the queue is to be drained.
@@ -20,7 +20,7 @@ pub(super) async fn write(stage: Rc<Stage>, index: i32) {
             stage.ledger.borrow_mut().queues.writing += 1;
             stage.spawn(None, transact(stage.clone(), index));
         } else {
-            _ = produce(&stage, None, place(index), batch(&stage, None)).await;
+            _ = produce(&stage, place(index), batch(&stage, None)).await;
         }
     }
     stage.ledger.borrow_mut().queues.writing -= 1;
@@ -29,7 +29,7 @@ pub(super) async fn write(stage: Rc<Stage>, index: i32) {
 /// Each has a producer of its own. Whether its batch has arrived or not, it gets a marker.
 async fn transact(stage: Rc<Stage>, index: i32) {
     let producer_id = stage.new_producer_id();
-    _ = produce(&stage, None, place(index), batch(&stage, Some(producer_id))).await;
+    _ = produce(&stage, place(index), batch(&stage, Some(producer_id))).await;
     stage.sleep(stage.between(0, 300)).await;
     let marker = Marker {
         producer_id,
@@ -46,13 +46,13 @@ async fn transact(stage: Rc<Stage>, index: i32) {
             .committed
             .insert(name(producer_id));
     }
-    let mark = async move |broker: &Broker<'_>| {
-        let partition = broker.partition(&place(index))?;
-        let appended = broker.host().node.append_marker(&partition, marker, false);
-        broker.committed(&partition, appended).await
+    let mark = async move |handler: &Handler<'_>| {
+        let partition = handler.partition(&place(index))?;
+        let appended = handler.host().node.append_marker(&partition, marker, false);
+        handler.committed(&partition, appended).await
     };
     while stage
-        .ask((None, stage.find_leader(&place(index))), Late::IsLost, mark)
+        .ask(stage.find_leader(&place(index)), Late::IsLost, mark)
         .await
         .is_err()
     {
@@ -61,22 +61,11 @@ async fn transact(stage: Rc<Stage>, index: i32) {
     stage.ledger.borrow_mut().queues.writing -= 1;
 }
 
-/// A client, or the node `from`, sends a batch once.
-pub(super) async fn produce(
-    stage: &Rc<Stage>,
-    from: Option<i32>,
-    to: Place,
-    batch: bytes::Bytes,
-) -> Result<i64, ResponseError> {
-    let mut batch = ProducedBatch::new(BatchHeader::parse(&batch).expect("a batch"), batch);
-    batch.admitted = Admitted::Unchecked;
+/// Sends a batch once.
+async fn produce(stage: &Rc<Stage>, to: Place, batch: bytes::Bytes) -> Result<i64, ResponseError> {
     let leader = stage.find_leader(&to);
-    let append = async move |broker: &Broker<'_>| {
-        let partition = broker.partition(&to)?;
-        let appended = broker.host().node.append(&partition, &batch);
-        broker.committed(&partition, appended).await
-    };
-    stage.ask((from, leader), Late::IsLost, append).await
+    let append = async move |handler: &Handler<'_>| handler.append(&to, batch).await;
+    stage.ask(leader, Late::IsLost, append).await
 }
 
 fn batch(stage: &Stage, producer_id: Option<i64>) -> bytes::Bytes {

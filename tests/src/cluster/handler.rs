@@ -1,36 +1,47 @@
-//! How a broker waits for its own coordinators and partitions, whatever it was asked.
+//! The context of a request on the node that serves it.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker::coordinator::Coordinator;
-use broker::machine::Machine;
+use bytes::Bytes;
 use consensus::{Append, AppendError, Fate};
 use kafka_protocol::ResponseError;
 use node::{Commit, Partition};
-use storage::log::LogError;
-use storage::producer_state::SequenceError;
+use storage::record_batch::{Admitted, BatchHeader, ProducedBatch};
 use tokio::sync::oneshot::{self, error::TryRecvError};
+use weir_coordinator::coordinator::Coordinator;
+use weir_coordinator::error_codes::of_append;
+use weir_coordinator::machine::Machine;
 
+use super::broker::SimulatedBroker;
 use super::stage::{Host, Place, Stage};
 
 /// So long it waits.
 const OWN_MS: u64 = 2_000;
 
 /// A node, in a task that ends with it.
-pub(super) struct Broker<'a, L> {
+pub(super) struct Handler<'a, L> {
     pub(super) stage: &'a Rc<Stage<L>>,
     pub(super) id: i32,
 }
 
-impl<L> Broker<'_, L> {
+impl<L> Handler<'_, L> {
+    /// Appends a batch without verification, and returns its offset once it is committed.
+    pub(super) async fn append(&self, place: &Place, batch: Bytes) -> Result<i64, ResponseError> {
+        let mut batch = ProducedBatch::new(BatchHeader::parse(&batch).expect("a batch"), batch);
+        batch.admitted = Admitted::Unchecked;
+        let partition = self.partition(place)?;
+        let appended = self.host().node.append(&partition, &batch);
+        self.committed(&partition, appended).await
+    }
+
     /// The offset of a batch, once it is committed.
     pub(super) async fn committed(
         &self,
         partition: &Arc<Partition>,
         appended: Result<Append, AppendError>,
     ) -> Result<i64, ResponseError> {
-        let appended = appended.map_err(code_of)?;
+        let appended = appended.map_err(|error| of_append(&error))?;
         let end = appended.end();
         // It hurries the flush.
         drop(Commit::new(partition.clone(), end));
@@ -59,6 +70,10 @@ impl<L> Broker<'_, L> {
         self.host().partition(place).ok_or(ResponseError::NotLeaderOrFollower)
     }
 
+    pub(super) fn broker(&self) -> Arc<SimulatedBroker> {
+        self.stage.brokers.borrow()[&self.id].clone()
+    }
+
     pub(super) fn host(&self) -> Host {
         self.stage.host(self.id).expect("a task ends with its node")
     }
@@ -67,16 +82,4 @@ impl<L> Broker<'_, L> {
 /// An error code as a result.
 pub(super) fn result_of(code: i16) -> Result<(), ResponseError> {
     ResponseError::try_from_code(code).map_or(Ok(()), Err)
-}
-
-/// As far as those who ask here tell errors apart.
-pub(super) fn code_of(error: AppendError) -> ResponseError {
-    match error {
-        AppendError::Log(LogError::Sequence(SequenceError::InvalidProducerEpoch { .. })) => {
-            ResponseError::InvalidProducerEpoch
-        }
-        AppendError::Log(LogError::Sequence(SequenceError::StaleGuard { .. })) => ResponseError::NotEnoughReplicas,
-        AppendError::Log(LogError::Sequence(_)) => ResponseError::InvalidTxnState,
-        _ => ResponseError::NotLeaderOrFollower,
-    }
 }
