@@ -9,7 +9,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::share_state::{read_by_topic, read_structures};
 use crate::share::Refused;
-use crate::share::queue::{Acknowledgement, Acquired, Verdict};
+use crate::share::queue::{AcknowledgeType, Acknowledgement, Acquired};
 use crate::share::sessions::Place;
 use weir_wire::fetch_response::NodeEndpoint;
 use weir_wire::reader::{DecodeError, Reader};
@@ -19,12 +19,12 @@ use weir_wire::{EncodeError, Part, RequestHeader, Response, Writer, schema};
 /// From this version on locks are renewed, and a consumer may ask for an exact number of records.
 const RENEWS_FROM: i16 = 2;
 /// By their numbers.
-const VERDICTS: [Verdict; 5] = [
-    Verdict::Gap,
-    Verdict::Accept,
-    Verdict::Release,
-    Verdict::Reject,
-    Verdict::Renew,
+const ACKNOWLEDGE_TYPES: [AcknowledgeType; 5] = [
+    AcknowledgeType::Gap,
+    AcknowledgeType::Accept,
+    AcknowledgeType::Release,
+    AcknowledgeType::Reject,
+    AcknowledgeType::Renew,
 ];
 
 /// A request of either API. It has nothing of its frame.
@@ -82,7 +82,9 @@ pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, Deco
     }
     request.renews = version >= RENEWS_FROM && reader.bool()?;
     let mut room = MAX_FIELDS;
-    for (topic_id, partitions) in read_by_topic(reader, |reader| read_verdicts(reader, request.renews, &mut room))? {
+    for (topic_id, partitions) in read_by_topic(reader, |reader| {
+        read_acknowledgements(reader, request.renews, &mut room)
+    })? {
         let places = partitions.into_iter().map(|(index, all)| ((topic_id, index), all));
         request.places.extend(places);
     }
@@ -96,7 +98,7 @@ pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, Deco
 }
 
 /// A partition's batches of acknowledgements: each has one type for all its offsets, or one for each. `room` is for so many more.
-fn read_verdicts(
+fn read_acknowledgements(
     reader: &mut Reader<'_>,
     renews: bool,
     room: &mut usize,
@@ -114,9 +116,11 @@ fn read_verdicts(
             problem = Some("A batch of acknowledgements has one type, or one for each offset.");
         }
         for place in 0..count as i64 {
-            match VERDICTS.get(reader.i8()?.cast_unsigned() as usize) {
+            match ACKNOWLEDGE_TYPES.get(reader.i8()?.cast_unsigned() as usize) {
                 None => problem = Some("There is no such type of acknowledgement."),
-                Some(Verdict::Renew) if !renews => problem = Some("Only a request with IsRenewAck renews locks."),
+                Some(AcknowledgeType::Renew) if !renews => {
+                    problem = Some("Only a request with IsRenewAck renews locks.")
+                }
                 Some(_) if problem.is_some() => {}
                 Some(&verdict) => {
                     let offsets = first + place..if count == 1 { last } else { first + place } + 1;
@@ -140,14 +144,14 @@ pub struct ShareResponse {
     /// For how long records are locked.
     pub lock_ms: i32,
     /// Ordered by place.
-    pub places: Vec<(Place, Answered)>,
+    pub places: Vec<(Place, PartitionResponse)>,
     /// Where the leaders are that they name.
     pub endpoints: Vec<NodeEndpoint>,
 }
 
 /// What one partition answers.
 #[derive(Debug, Default)]
-pub struct Answered {
+pub struct PartitionResponse {
     /// Why nothing is fetched.
     pub not_fetched: Option<Refused>,
     /// Why the verdicts do not count, or are not known to.
@@ -211,7 +215,7 @@ impl ShareResponse {
     }
 }
 
-fn put_records(out: &mut Writer, parts: &mut Vec<Part>, answered: &mut Answered) {
+fn put_records(out: &mut Writer, parts: &mut Vec<Part>, answered: &mut PartitionResponse) {
     out.length(answered.records.iter().map(Part::len).sum::<u64>() as usize);
     if !answered.records.is_empty() {
         parts.push(Part::Bytes(out.bytes.split().freeze()));
@@ -238,3 +242,6 @@ fn put_error(out: &mut Writer, refused: Option<&Refused>) {
     let refused = refused.filter(|refused| !is_of_rules(refused.error));
     out.nullable_string(refused.map(|refused| &*refused.message));
 }
+
+// Released names.
+pub use PartitionResponse as Answered;

@@ -5,7 +5,7 @@
 //! response: topics, each: id · partitions, each: index i32 · error i16 · message · what is told
 //! ```
 //!
-//! A request with the tagged field 10000, which is Weir's own, asks [strictly](Ask::Strict). The field is empty, or has a [`Fence`].
+//! A request with the tagged field 10000, which is Weir's own, asks [strictly](StateRequest::Strict). The field is empty, or has a [`Fence`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use kafka_protocol::messages::ApiKey;
 use uuid::Uuid;
 
 use crate::share::state::record::put_spans;
-use crate::share::state::{Ask, EpochEnd, Fence, OrderId, Span, Stored, UNSET};
+use crate::share::state::{EpochEnd, Fence, OrderId, Span, StateRequest, Stored, UNSET};
 use crate::share::{Key, Refused};
 use weir_wire::reader::{DecodeError, Reader};
 use weir_wire::request::MAX_FIELDS;
@@ -28,43 +28,47 @@ const STRICT: u32 = 10_000;
 
 /// Something for each partition of some topics.
 pub type ByTopic<T> = Vec<(Uuid, Vec<(i32, T)>)>;
-/// What a partition is answered.
-pub type Told = Result<Arc<Stored>, Refused>;
+/// One partition's result.
+pub type StateResult = Result<Arc<Stored>, Refused>;
 
 /// The API that asks this, and its newest version.
-pub fn api_of(ask: &Ask) -> (ApiKey, i16) {
+pub fn api_of(ask: &StateRequest) -> (ApiKey, i16) {
     match ask {
-        Ask::Initialize { .. } => (ApiKey::InitializeShareGroupState, 0),
-        Ask::Read { .. } => (ApiKey::ReadShareGroupState, 0),
-        Ask::Write(_) => (ApiKey::WriteShareGroupState, COUNT_FROM),
-        Ask::Delete => (ApiKey::DeleteShareGroupState, 0),
-        Ask::Summary => (ApiKey::ReadShareGroupStateSummary, COUNT_FROM),
-        Ask::Strict(ask) | Ask::Fenced(_, ask) => api_of(ask),
+        StateRequest::Initialize { .. } => (ApiKey::InitializeShareGroupState, 0),
+        StateRequest::Read { .. } => (ApiKey::ReadShareGroupState, 0),
+        StateRequest::Write(_) => (ApiKey::WriteShareGroupState, COUNT_FROM),
+        StateRequest::Delete => (ApiKey::DeleteShareGroupState, 0),
+        StateRequest::Summary => (ApiKey::ReadShareGroupStateSummary, COUNT_FROM),
+        StateRequest::Strict(ask) | StateRequest::Fenced(_, ask) => api_of(ask),
     }
 }
 
 /// The group of a request, and what it asks.
-pub fn decode_request(api: ApiKey, version: i16, body: &Bytes) -> Result<(Arc<str>, ByTopic<Ask>), DecodeError> {
+pub fn decode_request(
+    api: ApiKey,
+    version: i16,
+    body: &Bytes,
+) -> Result<(Arc<str>, ByTopic<StateRequest>), DecodeError> {
     schema::check_request(api as i16, version, body, MAX_FIELDS)?;
     let mut body = body.clone();
     let mut reader = Reader::new(&mut body, true);
     let group = reader.string()?.as_str().into();
     let mut topics = read_by_topic(&mut reader, |reader| {
         Ok(match api {
-            ApiKey::InitializeShareGroupState => Ask::Initialize {
+            ApiKey::InitializeShareGroupState => StateRequest::Initialize {
                 state_epoch: reader.i32()?,
                 start_offset: reader.i64()?,
             },
-            ApiKey::ReadShareGroupState => Ask::Read {
+            ApiKey::ReadShareGroupState => StateRequest::Read {
                 leader_epoch: reader.i32()?,
             },
             ApiKey::WriteShareGroupState => {
                 let mut write = read_summary(reader, version)?;
                 write.spans = read_spans(reader)?;
-                Ask::Write(write)
+                StateRequest::Write(write)
             }
-            ApiKey::DeleteShareGroupState => Ask::Delete,
-            _ => reader.i32().map(|_| Ask::Summary)?,
+            ApiKey::DeleteShareGroupState => StateRequest::Delete,
+            _ => reader.i32().map(|_| StateRequest::Summary)?,
         })
     })?;
     if let Some(field) = reader.tagged_field(STRICT)? {
@@ -76,38 +80,38 @@ pub fn decode_request(api: ApiKey, version: i16, body: &Bytes) -> Result<(Arc<st
             _ => None,
         };
         for (_, ask) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
-            *ask = std::mem::replace(ask, Ask::Summary).strict(fence);
+            *ask = std::mem::replace(ask, StateRequest::Summary).strict(fence);
         }
     }
     Ok((group, topics))
 }
 
 /// Appends a request about one key, in the version of [`api_of`].
-pub fn encode_request(frame: &mut BytesMut, key: &Key, ask: &Ask) {
+pub fn encode_request(frame: &mut BytesMut, key: &Key, ask: &StateRequest) {
     let mut out = Writer::new(std::mem::take(frame), true);
     out.string(&key.group);
     let topics = vec![(key.topic_id, vec![(key.partition, ask.plain())])];
     put_by_topic(&mut out, &topics, |out, ask| match ask {
-        Ask::Initialize {
+        StateRequest::Initialize {
             state_epoch,
             start_offset,
         } => {
             out.i32(*state_epoch);
             out.i64(*start_offset);
         }
-        Ask::Read { leader_epoch } => out.i32(*leader_epoch),
-        Ask::Write(write) => {
+        StateRequest::Read { leader_epoch } => out.i32(*leader_epoch),
+        StateRequest::Write(write) => {
             put_summary(out, write, COUNT_FROM);
             put_spans(out, &write.spans);
         }
-        Ask::Delete => {}
-        Ask::Summary => out.i32(UNSET),
-        Ask::Strict(_) | Ask::Fenced(..) => unreachable!("nothing is asked strictly twice"),
+        StateRequest::Delete => {}
+        StateRequest::Summary => out.i32(UNSET),
+        StateRequest::Strict(_) | StateRequest::Fenced(..) => unreachable!("nothing is asked strictly twice"),
     });
     let field = match ask {
-        Ask::Strict(_) => Some(Bytes::new()),
-        Ask::Fenced(Fence::Order(order), _) => Some(order.encode()),
-        Ask::Fenced(Fence::EpochEnd(end), _) => Some(end.encode()),
+        StateRequest::Strict(_) => Some(Bytes::new()),
+        StateRequest::Fenced(Fence::Order(order), _) => Some(order.encode()),
+        StateRequest::Fenced(Fence::EpochEnd(end), _) => Some(end.encode()),
         _ => None,
     };
     let tag = field.map(|field| (STRICT.cast_signed(), field));
@@ -116,7 +120,7 @@ pub fn encode_request(frame: &mut BytesMut, key: &Key, ask: &Ask) {
 }
 
 /// A response's body.
-pub fn encode_response(api: ApiKey, version: i16, topics: &ByTopic<Told>) -> Bytes {
+pub fn encode_response(api: ApiKey, version: i16, topics: &ByTopic<StateResult>) -> Bytes {
     let mut out = Writer::new(BytesMut::new(), true);
     let mut nothing = Stored::default();
     nothing.summary.start_offset = 0;
@@ -140,7 +144,7 @@ pub fn encode_response(api: ApiKey, version: i16, topics: &ByTopic<Told>) -> Byt
 }
 
 /// What a response's body tells of its first partition. Of the state it has only what its API tells.
-pub fn decode_response(api: ApiKey, version: i16, mut body: Bytes) -> Option<Told> {
+pub fn decode_response(api: ApiKey, version: i16, mut body: Bytes) -> Option<StateResult> {
     let topics = read_by_topic(&mut Reader::new(&mut body, true), |reader| {
         let (error, message) = (ResponseError::try_from_code(reader.i16()?), reader.nullable_string()?);
         let stored = match api {
@@ -223,6 +227,9 @@ fn read_spans(reader: &mut Reader<'_>) -> Result<Vec<Span>, DecodeError> {
     })
 }
 
+// Released names.
+pub use StateResult as Told;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -231,10 +238,10 @@ mod tests {
     fn what_one_broker_asks_the_other_reads() {
         let key = Key::parse("workers:AAAAAAAAAAAAAAAAAAAABw:3").unwrap();
         let all = [
-            Ask::Read { leader_epoch: 4 },
-            Ask::Write(Stored::initialized(2, 9)),
-            Ask::Delete,
-            Ask::Summary,
+            StateRequest::Read { leader_epoch: 4 },
+            StateRequest::Write(Stored::initialized(2, 9)),
+            StateRequest::Delete,
+            StateRequest::Summary,
         ];
         let order = OrderId {
             source: storage::journal::GroupId {
@@ -249,8 +256,8 @@ mod tests {
             end_offset: 9,
         };
         let fenced = [
-            Ask::Delete.strict(Some(Fence::Order(order))),
-            Ask::Read { leader_epoch: 4 }.strict(Some(Fence::EpochEnd(end))),
+            StateRequest::Delete.strict(Some(Fence::Order(order))),
+            StateRequest::Read { leader_epoch: 4 }.strict(Some(Fence::EpochEnd(end))),
         ];
         let unfenced = all.into_iter().flat_map(|ask| [ask.clone(), ask.strict(None)]);
         for ask in unfenced.chain(fenced) {

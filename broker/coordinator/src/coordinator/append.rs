@@ -11,7 +11,7 @@ use storage::log::LogError;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 
 use crate::error_codes::of_append;
-use crate::machine::{Enlisted, MAX_BATCH_BYTES};
+use crate::machine::{MAX_BATCH_BYTES, VerifiedProducer};
 use node::{Commit, Node, Partition};
 
 const LOG_TARGET: &str = "broker::coordinator::append";
@@ -46,7 +46,7 @@ impl Appender<'_> {
     }
 
     /// The same in a producer's transaction. They have no sequence: the producer does not number them.
-    pub(super) fn in_transaction(&self, records: &[(Bytes, Option<Bytes>)], producer: Enlisted) -> Appended {
+    pub(super) fn in_transaction(&self, records: &[(Bytes, Option<Bytes>)], producer: VerifiedProducer) -> Appended {
         let builder = BatchBuilder::new(Codec::None).producer(producer.id, producer.epoch, -1);
         let mut batch = self.build(builder.transactional(), records)?;
         batch.admitted = producer.admitted;

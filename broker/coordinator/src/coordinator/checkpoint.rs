@@ -36,7 +36,7 @@ const PREFIX_LEN: usize = 12;
 
 /// The last checkpoint.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Written {
+pub(super) struct LastCheckpoint {
     /// Its applied offset.
     applied: i64,
     /// Its size.
@@ -48,7 +48,7 @@ pub(super) struct Written {
     is_outdated: bool,
 }
 
-impl Written {
+impl LastCheckpoint {
     #[cfg(feature = "test-support")]
     pub(super) fn applied(&self) -> i64 {
         self.applied
@@ -59,9 +59,9 @@ impl Written {
     fn heed(&mut self, log_bytes: u64, first_uncleaned: i64) {
         if self.applied < first_uncleaned {
             let is_outdated = self.is_outdated || self.applied > 0;
-            *self = Written {
+            *self = LastCheckpoint {
                 is_outdated,
-                ..Written::default()
+                ..LastCheckpoint::default()
             };
         }
         self.log_bytes = self.log_bytes.min(log_bytes);
@@ -79,7 +79,7 @@ impl Written {
 }
 
 /// Takes over the checkpoint of the partition, if there is one and the log still has what it was made of.
-pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: Now) -> Written {
+pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: Now) -> LastCheckpoint {
     let files = reader.files();
     let path = files.dir.join(FILE);
     let content = match read_file(&*files.disk, &path) {
@@ -88,25 +88,25 @@ pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: No
             if error.kind() != std::io::ErrorKind::NotFound {
                 tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "a checkpoint cannot be read: the whole log is replayed");
             }
-            return Written::default();
+            return LastCheckpoint::default();
         }
     };
     let Some((applied, epoch, checkpoint)) = split(&content) else {
         tracing::warn!(target: LOG_TARGET, path = %path.display(), "a checkpoint is cut short: the whole log is replayed");
-        return Written::default();
+        return LastCheckpoint::default();
     };
     let in_log = reader.start_offset()..=reader.high_watermark().offset;
     if !in_log.contains(&applied) || reader.epoch_of(applied - 1) != Some(epoch) {
         tracing::warn!(target: LOG_TARGET, path = %path.display(), applied, "a checkpoint is of another log: the whole log is replayed");
-        return Written::default();
+        return LastCheckpoint::default();
     }
     if applied < reader.first_uncleaned() {
         // A tombstone of what it holds may be gone from the log: only all of the log says what was removed.
         tracing::info!(target: LOG_TARGET, path = %path.display(), applied, "the cleaner has passed a checkpoint: the whole log is replayed");
-        return Written::default();
+        return LastCheckpoint::default();
     }
     match shard.restore(checkpoint) {
-        Ok(restored) if restored == applied => Written {
+        Ok(restored) if restored == applied => LastCheckpoint {
             applied,
             bytes: content.len() as u64,
             log_bytes: reader.size(),
@@ -114,11 +114,11 @@ pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: No
         },
         Ok(_) => {
             shard.unload(now);
-            Written::default()
+            LastCheckpoint::default()
         }
         Err(error) => {
             tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "a checkpoint is damaged: the whole log is replayed");
-            Written::default()
+            LastCheckpoint::default()
         }
     }
 }
@@ -160,7 +160,7 @@ impl<M: Machine> Coordinator<M> {
         match files.put_in_place(&path, &content) {
             Ok(()) => {
                 self.partition.note_new_name();
-                *written = Written {
+                *written = LastCheckpoint {
                     applied,
                     bytes: content.len() as u64,
                     log_bytes,

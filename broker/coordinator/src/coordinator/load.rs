@@ -10,7 +10,7 @@ use bytes::Bytes;
 use storage::log::{LogError, LogReader};
 use storage::record_batch::{BatchError, BatchHeader, Marker, Records, verify_crc};
 
-use super::checkpoint::{self, Written};
+use super::checkpoint::{self, LastCheckpoint};
 use crate::machine::{Machine, Now};
 
 const LOG_TARGET: &str = "broker::coordinator::load";
@@ -72,7 +72,7 @@ pub(super) struct Loading<M> {
     pub(super) shard: M,
     /// The offset from which on to read.
     pub(super) next: i64,
-    pub(super) written: Written,
+    pub(super) written: LastCheckpoint,
     /// Records that make no sense, and are left out.
     pub(super) skipped: u64,
     has_begun: bool,
@@ -83,7 +83,7 @@ impl<M: Machine> Loading<M> {
         Self {
             shard,
             next: 0,
-            written: Written::default(),
+            written: LastCheckpoint::default(),
             skipped: 0,
             has_begun: false,
         }

@@ -20,8 +20,8 @@ pub(super) struct Snapshot {
     sum: GroupMetrics,
     offsets: Vec<Committed>,
     left_out: usize,
-    transactions: transactions::Figures,
-    shares: share_lag::Figures,
+    transactions: transactions::Stats,
+    shares: share_lag::Stats,
 }
 
 #[derive(Debug)]
@@ -76,8 +76,8 @@ impl Coordinators {
         for coordinator in self.groups.all() {
             coordinator.with_shard(|shard| snapshot.add(shard));
         }
-        snapshot.transactions = transactions::Figures::of(&self.transactions);
-        snapshot.shares = share_lag::Figures::of(&self.shares, MAX_SERIES);
+        snapshot.transactions = transactions::Stats::of(&self.transactions);
+        snapshot.shares = share_lag::Stats::of(&self.shares, MAX_SERIES);
         self.snapshot.store(Arc::new(snapshot));
     }
 

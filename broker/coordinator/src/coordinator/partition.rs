@@ -10,10 +10,10 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::append::{Appender, Flush};
-use super::checkpoint::Written;
+use super::checkpoint::LastCheckpoint;
 use super::load::Loading;
 use super::shards::Kind;
-use super::watch::Watch;
+use super::watch::PartitionWatcher;
 use crate::group;
 use crate::machine::{AppendId, Effect, Machine, Now, Token};
 use node::{Node, Partition};
@@ -31,7 +31,7 @@ pub struct Coordinator<M: Machine = group::Shard> {
     pub(super) kind: Arc<Kind<M>>,
     state: Mutex<State<M>>,
     /// What the last checkpoint holds; held while one is written.
-    pub(super) written: Mutex<Written>,
+    pub(super) written: Mutex<LastCheckpoint>,
     /// Loading has ended, and nobody has looked yet for offsets of topics that are gone.
     was_loaded: AtomicBool,
 }
@@ -140,7 +140,7 @@ impl<M: Machine> Coordinator<M> {
 
     /// From now on it is told what becomes of its partition, and first how that stands.
     pub(super) fn follow(self: &Arc<Self>, node: &Node) {
-        let watch = Watch::new(node, Arc::downgrade(self));
+        let watch = PartitionWatcher::new(node, Arc::downgrade(self));
         self.partition.set_follower(Some(Arc::new(watch)));
     }
 

@@ -9,15 +9,15 @@ use weir_metrics::{Kind, TextWriter};
 
 /// The states of one moment in which delivery has begun.
 #[derive(Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct Stats {
     states: Vec<(Key, Summary)>,
     left_out: usize,
 }
 
-impl Figures {
+impl Stats {
     /// With at most so many states one by one.
     pub(super) fn of(shards: &Shards<Shard>, most: usize) -> Self {
-        let mut figures = Figures::default();
+        let mut figures = Stats::default();
         shards.each(|coordinator| {
             coordinator.with_shard(|shard| {
                 for (key, summary) in shard.summaries().filter(|(_, it)| it.start_offset >= 0) {

@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 
 use super::{Answer, Coordinator, Coordinators};
 use crate::share::Key;
-use crate::share::state::{Ask, Reply, Shard};
+use crate::share::state::{Reply, Shard, StateRequest};
 
 impl Coordinator<Shard> {
     /// Hands a request about a key to the shard.
@@ -14,11 +14,11 @@ impl Coordinator<Shard> {
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR. POLICY_VIOLATION for a new key at `weir.max.share.state.bytes`, and at twice as
     /// much for a write with more spans than its key has.
-    pub fn ask_about(&self, key: &Key, ask: Ask) -> Result<Answer<Reply>, ResponseError> {
+    pub fn ask_about(&self, key: &Key, ask: StateRequest) -> Result<Answer<Reply>, ResponseError> {
         let (held, most) = (self.kind.weight.load(Ordering::Relaxed), self.kind.max_weight);
-        let makes_key = matches!(ask.plain(), Ask::Initialize { .. });
+        let makes_key = matches!(ask.plain(), StateRequest::Initialize { .. });
         let grows = match ask.plain() {
-            Ask::Write(write) if held / 2 >= most => Some(write.spans.len()),
+            StateRequest::Write(write) if held / 2 >= most => Some(write.spans.len()),
             _ => None,
         };
         self.call_admitted(

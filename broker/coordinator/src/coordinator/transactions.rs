@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use kafka_protocol::ResponseError;
 
 use super::{Answer, Coordinator, Shards};
-use crate::transaction::{Ask, Reply, Shard, Status};
+use crate::transaction::{Reply, Shard, Status, TransactionRequest};
 use weir_metrics::{Kind, TextWriter};
 
 impl Coordinator<Shard> {
@@ -14,13 +14,13 @@ impl Coordinator<Shard> {
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR. POLICY_VIOLATION for a new id at `weir.max.transaction.memory.bytes`, and for
     /// further partitions at a quarter more: those who have an id go on.
-    pub fn ask(&self, id: &str, ask: Ask) -> Result<Answer<Reply>, ResponseError> {
+    pub fn ask(&self, id: &str, ask: TransactionRequest) -> Result<Answer<Reply>, ResponseError> {
         let (held, most) = (self.kind.weight.load(Ordering::Relaxed), self.kind.max_weight);
-        let makes_id = matches!(ask, Ask::Init { .. });
+        let makes_id = matches!(ask, TransactionRequest::Init { .. });
         let has_room = match ask {
-            Ask::Init { .. } => held < most,
-            Ask::Add { .. } => held < most.saturating_add(most / 4),
-            Ask::Verify { .. } | Ask::End { .. } => true,
+            TransactionRequest::Init { .. } => held < most,
+            TransactionRequest::Add { .. } => held < most.saturating_add(most / 4),
+            TransactionRequest::Verify { .. } | TransactionRequest::End { .. } => true,
         };
         self.call_admitted(
             |shard| has_room || (makes_id && shard.get(id).is_some()),
@@ -31,7 +31,7 @@ impl Coordinator<Shard> {
 
 /// The figures of one moment.
 #[derive(Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct Stats {
     /// By the number of the status.
     ids: [usize; Status::ALL.len()],
     /// Of the oldest transaction that is not complete.
@@ -39,12 +39,12 @@ pub(super) struct Figures {
     bytes: usize,
 }
 
-impl Figures {
+impl Stats {
     pub(super) fn of(shards: &Shards<Shard>) -> Self {
         let now_ms = shards.kind.shared.now().wall_ms;
-        let mut figures = Figures {
+        let mut figures = Stats {
             bytes: shards.kind.weight.load(Ordering::Relaxed),
-            ..Figures::default()
+            ..Stats::default()
         };
         shards.each(|coordinator| {
             coordinator.with_shard(|shard| {

@@ -8,12 +8,12 @@ use crate::machine::Machine;
 use node::{Errand, Follower, Node};
 
 /// See the module.
-pub(super) struct Watch {
+pub(super) struct PartitionWatcher {
     errand: Arc<Errand>,
     has_failed: Arc<AtomicBool>,
 }
 
-impl Watch {
+impl PartitionWatcher {
     pub(super) fn new<M: Machine>(node: &Node, coordinator: Weak<Coordinator<M>>) -> Self {
         let has_failed = Arc::new(AtomicBool::new(false));
         let told = has_failed.clone();
@@ -22,14 +22,14 @@ impl Watch {
             Some(coordinator) => coordinator.advanced(),
             None => {}
         };
-        Watch {
+        PartitionWatcher {
             errand: node.errands().errand(follow),
             has_failed,
         }
     }
 }
 
-impl Follower for Watch {
+impl Follower for PartitionWatcher {
     fn committed(&self, _: i64) {
         self.errand.ask();
     }

@@ -60,7 +60,7 @@ pub enum Effect<R> {
         /// The records of the batch.
         records: Vec<(Bytes, Option<Bytes>)>,
         /// Whose they are.
-        producer: Enlisted,
+        producer: VerifiedProducer,
     },
     /// The same for the marker that ends such a transaction.
     AppendMarker {
@@ -75,9 +75,9 @@ pub enum Effect<R> {
     },
 }
 
-/// A producer whose transaction has the machine's partition.
+/// A producer whose transaction is verified to include the machine's partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Enlisted {
+pub struct VerifiedProducer {
     /// Its id.
     pub id: i64,
     /// Its epoch.
@@ -180,3 +180,6 @@ pub(crate) fn replay_once(
     replay()?;
     Ok(offset.saturating_add(1))
 }
+
+// Released names.
+pub use VerifiedProducer as Enlisted;

@@ -4,10 +4,10 @@
 //! released or rejected. What is settled goes to the coordinator of `__share_group_state` ([`state`]), where the next leader finds it.
 //! Locks are not stored: a new leader delivers again whatever was held. Who is in a group is the affair of [`crate::group`].
 //!
-//! All decisions are pure. [`read`] and [`letters`] look into a log, and wait for nothing but the disk.
+//! All decisions are pure. [`read`] and [`dead_letters`] look into a log, and wait for nothing but the disk.
 
 mod config;
-pub mod letters;
+pub mod dead_letters;
 pub mod queue;
 pub mod read;
 pub mod sessions;
@@ -86,3 +86,6 @@ impl From<ResponseError> for Refused {
         Refused::new(error, message)
     }
 }
+
+// Released names.
+pub use dead_letters as letters;

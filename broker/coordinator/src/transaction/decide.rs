@@ -13,7 +13,7 @@ use super::state::{Partitions, Producer, Status, Transaction};
 
 /// A request about one transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ask {
+pub enum TransactionRequest {
     /// InitProducerId: a new epoch, which fences all before it.
     Init {
         /// `transaction.timeout.ms`.
@@ -48,18 +48,18 @@ pub enum Ask {
     },
 }
 
-/// A request has succeeded.
+/// The response to a successful request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Granted {
+pub struct TransactionResponse {
     /// Who the client is from now on.
     pub producer: Producer,
-    /// Of [`Ask::Verify`]: the partitions that are not part of the transaction.
+    /// Of [`TransactionRequest::Verify`]: the partitions that are not part of the transaction.
     pub unlisted: Partitions,
 }
 
-impl From<Producer> for Granted {
+impl From<Producer> for TransactionResponse {
     fn from(producer: Producer) -> Self {
-        Granted {
+        TransactionResponse {
             producer,
             unlisted: Partitions::new(),
         }
@@ -70,7 +70,7 @@ impl From<Producer> for Granted {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Nothing changes.
-    Answer(Result<Granted, ResponseError>),
+    Answer(Result<TransactionResponse, ResponseError>),
     /// This is stored, and then its [successor](Transaction::successor) granted.
     Write(Transaction),
     /// This is stored and completed; then the request is decided again.
@@ -79,9 +79,9 @@ pub(super) enum Step {
     NeedsId,
 }
 
-/// What a decision has beside the request.
+/// The inputs of a decision besides the request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Given {
+pub(super) struct DecisionInput {
     /// The wall clock.
     pub(super) now_ms: i64,
     /// A producer id that nobody has had.
@@ -93,32 +93,34 @@ fn refuse(error: ResponseError) -> Step {
 }
 
 /// Decides a request about an id, of which `known` is stored.
-pub(super) fn decide(known: Option<&Transaction>, ask: &Ask, given: Given) -> Step {
+pub(super) fn decide(known: Option<&Transaction>, ask: &TransactionRequest, given: DecisionInput) -> Step {
     assert!(known.is_none_or(|known| !known.status.is_prepared()));
     match (known, ask) {
-        (None, Ask::Init { timeout_ms, .. }) => with_new_id(None, *timeout_ms, given),
+        (None, TransactionRequest::Init { timeout_ms, .. }) => with_new_id(None, *timeout_ms, given),
         (None, _) => refuse(ResponseError::InvalidProducerIdMapping),
-        (Some(stored), Ask::Init { timeout_ms, known }) => init(stored, *known, *timeout_ms, given),
+        (Some(stored), TransactionRequest::Init { timeout_ms, known }) => init(stored, *known, *timeout_ms, given),
         (
             Some(stored),
-            Ask::Add {
+            TransactionRequest::Add {
                 producer,
                 partitions,
                 bumps_epoch,
             },
         ) => check(stored, *producer).map_or_else(refuse, |()| add(stored, partitions, *bumps_epoch, given)),
-        (Some(stored), Ask::Verify { producer, partitions }) => Step::Answer(check(stored, *producer).map(|()| {
-            Granted {
-                producer: *producer,
-                unlisted: (partitions.difference(&stored.partitions))
-                    .filter(|_| !is_planted(Bug::UnlistedVouchedFor))
-                    .cloned()
-                    .collect(),
-            }
-        })),
+        (Some(stored), TransactionRequest::Verify { producer, partitions }) => {
+            Step::Answer(check(stored, *producer).map(|()| {
+                TransactionResponse {
+                    producer: *producer,
+                    unlisted: (partitions.difference(&stored.partitions))
+                        .filter(|_| !is_planted(Bug::UnlistedVouchedFor))
+                        .cloned()
+                        .collect(),
+                }
+            }))
+        }
         (
             Some(stored),
-            &Ask::End {
+            &TransactionRequest::End {
                 producer,
                 commits,
                 bumps_epoch,
@@ -131,7 +133,7 @@ pub(super) fn decide(known: Option<&Transaction>, ask: &Ask, given: Given) -> St
 }
 
 /// The coordinator's own end of an open transaction: its producer is fenced.
-pub(super) fn abort(open: &Transaction, given: Given) -> Step {
+pub(super) fn abort(open: &Transaction, given: DecisionInput) -> Step {
     if is_planted(Bug::TimeOutKeepsEpoch) {
         return Step::AbortFirst(prepare(open, false, given));
     }
@@ -149,7 +151,7 @@ fn check(stored: &Transaction, producer: Producer) -> Result<(), ResponseError> 
     }
 }
 
-fn init(stored: &Transaction, known: Option<Producer>, timeout_ms: i32, given: Given) -> Step {
+fn init(stored: &Transaction, known: Option<Producer>, timeout_ms: i32, given: DecisionInput) -> Step {
     let current = stored.producer;
     let is_open = stored.status == Status::Ongoing;
     let empty = |producer| Step::Write(Transaction::empty(producer, known, timeout_ms, given.now_ms));
@@ -164,7 +166,7 @@ fn init(stored: &Transaction, known: Option<Producer>, timeout_ms: i32, given: G
     }
 }
 
-fn with_new_id(previous: Option<Producer>, timeout_ms: i32, given: Given) -> Step {
+fn with_new_id(previous: Option<Producer>, timeout_ms: i32, given: DecisionInput) -> Step {
     given.new_id.map_or(Step::NeedsId, |id| {
         Step::Write(Transaction::empty(
             Producer::first(id),
@@ -175,7 +177,7 @@ fn with_new_id(previous: Option<Producer>, timeout_ms: i32, given: Given) -> Ste
     })
 }
 
-fn add(stored: &Transaction, partitions: &Partitions, bumps_epoch: bool, given: Given) -> Step {
+fn add(stored: &Transaction, partitions: &Partitions, bumps_epoch: bool, given: DecisionInput) -> Step {
     let is_open = stored.status == Status::Ongoing;
     if is_open && partitions.is_subset(&stored.partitions) {
         return Step::Answer(Ok(stored.producer.into()));
@@ -196,7 +198,7 @@ fn add(stored: &Transaction, partitions: &Partitions, bumps_epoch: bool, given: 
 }
 
 /// Before version 2 a repeat is told from the next transaction's end only by whether one is open.
-fn end_in_epoch(stored: &Transaction, commits: bool, given: Given) -> Step {
+fn end_in_epoch(stored: &Transaction, commits: bool, given: DecisionInput) -> Step {
     match (stored.status, commits) {
         (Status::Ongoing, _) => Step::Write(prepare(stored, commits, given)),
         (Status::CompleteCommit, true) | (Status::CompleteAbort, false) => Step::Answer(Ok(stored.producer.into())),
@@ -204,7 +206,7 @@ fn end_in_epoch(stored: &Transaction, commits: bool, given: Given) -> Step {
     }
 }
 
-fn end_with_epoch(stored: &Transaction, producer: Producer, commits: bool, given: Given) -> Step {
+fn end_with_epoch(stored: &Transaction, producer: Producer, commits: bool, given: DecisionInput) -> Step {
     let is_complete = matches!(stored.status, Status::CompleteCommit | Status::CompleteAbort);
     if is_complete
         && (stored.previous == Some(producer) || (stored.bumps_epoch && is_before(producer, stored.producer)))
@@ -228,7 +230,7 @@ fn is_before(one: Producer, other: Producer) -> bool {
     one.id == other.id && one.epoch.checked_add(1) == Some(other.epoch)
 }
 
-fn prepare(stored: &Transaction, commits: bool, given: Given) -> Transaction {
+fn prepare(stored: &Transaction, commits: bool, given: DecisionInput) -> Transaction {
     let is_open = stored.status == Status::Ongoing;
     Transaction {
         status: if commits {
@@ -244,7 +246,7 @@ fn prepare(stored: &Transaction, commits: bool, given: Given) -> Transaction {
 }
 
 /// `None`: the epochs are used up, and there is no new id.
-fn prepare_with_epoch(stored: &Transaction, commits: bool, given: Given) -> Option<Transaction> {
+fn prepare_with_epoch(stored: &Transaction, commits: bool, given: DecisionInput) -> Option<Transaction> {
     let next_id = match stored.producer.is_exhausted() {
         true => Some(given.new_id?),
         false => None,

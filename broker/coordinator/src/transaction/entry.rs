@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use storage::planted::{Bug, is_planted};
 
 use super::TransactionConfig;
-use super::decide::Ask;
+use super::decide::TransactionRequest;
 use super::state::{Partitions, Status, Transaction};
 use crate::machine::{Now, Token};
 
@@ -46,16 +46,16 @@ pub(super) enum Busy {
         token: Option<Token>,
     },
     /// Markers are ordered.
-    Marking,
+    WritingMarkers,
     /// A producer id is.
-    Numbering,
+    AllocatingProducerId,
 }
 
 /// A request that waits for its turn.
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) token: Token,
-    pub(super) ask: Ask,
+    pub(super) ask: TransactionRequest,
     /// On the monotonic clock.
     pub(super) until_ms: u64,
 }

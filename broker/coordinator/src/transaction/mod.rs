@@ -28,7 +28,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use decide::{Ask, Granted};
+pub use decide::{TransactionRequest, TransactionResponse};
 pub use shard::{Order, Reply, Shard};
 pub use state::{Partitions, Producer, Status, Transaction, by_topic};
 
@@ -57,3 +57,6 @@ impl Default for TransactionConfig {
         }
     }
 }
+
+// Released names.
+pub use {TransactionRequest as Ask, TransactionResponse as Granted};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use storage::planted::{Bug, is_planted};
 
-use super::decide::{self, Ask, Given, Granted, Step};
+use super::decide::{self, DecisionInput, Step, TransactionRequest, TransactionResponse};
 use super::entry::{Busy, Entry, Waiting};
 use super::state::{Partitions, Producer, Status, Transaction};
 use super::{TransactionConfig, record};
@@ -23,11 +23,11 @@ const MAX_WAITING: usize = 64;
 const FIRST_PAUSE_MS: u64 = 10;
 const LONGEST_PAUSE_MS: u64 = 320;
 
-/// The answer to an [`Ask`].
+/// The answer to a [`TransactionRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
     /// What it says.
-    pub result: Result<Granted, ResponseError>,
+    pub result: Result<TransactionResponse, ResponseError>,
     /// Whether a record was committed for it. Else the coordinator may be none any more, and is to
     /// [confirm](crate::coordinator::Coordinator::confirm) it.
     pub is_written: bool,
@@ -102,7 +102,7 @@ impl Shard {
     }
 
     /// Handles a request about a transactional id.
-    pub fn ask(&mut self, token: Token, id: &str, ask: Ask, now: Now) {
+    pub fn ask(&mut self, token: Token, id: &str, ask: TransactionRequest, now: Now) {
         if let Err(error) = self.runtime.config.check(id, &ask) {
             return self.runtime.refuse(token, error);
         }
@@ -124,7 +124,10 @@ impl Shard {
     /// What has come of [`Order::Markers`]: these partitions have theirs, committed, or need none. The others are ordered again.
     pub fn markers_written(&mut self, id: &str, written: &Partitions, now: Now) {
         self.change(id, now, |entry, _| {
-            assert!(matches!(entry.busy, Some(Busy::Marking)), "no markers were ordered");
+            assert!(
+                matches!(entry.busy, Some(Busy::WritingMarkers)),
+                "no markers were ordered"
+            );
             entry.busy = None;
             entry
                 .unmarked
@@ -140,7 +143,10 @@ impl Shard {
     /// What has come of [`Order::ProducerId`].
     pub fn producer_id_came(&mut self, id: &str, new_id: Result<i64, ResponseError>, now: Now) {
         self.change(id, now, |entry, runtime| {
-            assert!(matches!(entry.busy, Some(Busy::Numbering)), "no id was ordered");
+            assert!(
+                matches!(entry.busy, Some(Busy::AllocatingProducerId)),
+                "no id was ordered"
+            );
             entry.busy = None;
             match new_id {
                 Ok(new_id) => entry.new_id = Some(new_id),
@@ -219,7 +225,7 @@ impl Runtime {
     /// Does the next thing for an id that has nothing under way. Whether there was one.
     fn go_on(&mut self, id: &Arc<str>, entry: &mut Entry) -> bool {
         let is_due = entry.due_ms <= self.now.monotonic_ms;
-        let given = Given {
+        let given = DecisionInput {
             now_ms: self.now.wall_ms,
             new_id: entry.new_id,
         };
@@ -257,7 +263,7 @@ impl Runtime {
             }
             Step::AbortFirst(next) => self.write(id, entry, Some(next), None),
             Step::NeedsId => {
-                entry.busy = Some(Busy::Numbering);
+                entry.busy = Some(Busy::AllocatingProducerId);
                 self.orders.push_back(Order::ProducerId { id: id.clone() });
             }
         }
@@ -282,7 +288,7 @@ impl Runtime {
             decided_ms: decided.updated_ms,
             partitions: entry.unmarked.clone(),
         });
-        entry.busy = Some(Busy::Marking);
+        entry.busy = Some(Busy::WritingMarkers);
     }
 
     fn write(&mut self, id: &Arc<str>, entry: &mut Entry, next: Option<Transaction>, token: Option<Token>) {
@@ -317,7 +323,7 @@ impl Runtime {
         self.reply(token, Err(error), false);
     }
 
-    fn reply(&mut self, token: Token, result: Result<Granted, ResponseError>, is_written: bool) {
+    fn reply(&mut self, token: Token, result: Result<TransactionResponse, ResponseError>, is_written: bool) {
         let response = Reply { result, is_written };
         self.effects.push_back(Effect::Respond { token, response });
     }
@@ -328,10 +334,10 @@ impl TransactionConfig {
     ///
     /// # Errors
     /// INVALID_REQUEST for the id, INVALID_TRANSACTION_TIMEOUT.
-    pub fn check(&self, id: &str, ask: &Ask) -> Result<(), ResponseError> {
+    pub fn check(&self, id: &str, ask: &TransactionRequest) -> Result<(), ResponseError> {
         match ask {
             _ if id.is_empty() || id.len() > record::MAX_ID_BYTES => Err(ResponseError::InvalidRequest),
-            Ask::Init { timeout_ms, .. } if !(1..=self.max_timeout_ms).contains(timeout_ms) => {
+            TransactionRequest::Init { timeout_ms, .. } if !(1..=self.max_timeout_ms).contains(timeout_ms) => {
                 Err(ResponseError::InvalidTransactionTimeout)
             }
             _ => Ok(()),

@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError::{
     InvalidTransactionTimeout, InvalidTxnState, NotCoordinator, NotEnoughReplicas, ProducerFenced,
 };
 
-use super::{Ask, Partitions, Producer, Status, Transaction, TransactionConfig, record};
+use super::{Partitions, Producer, Status, Transaction, TransactionConfig, TransactionRequest, record};
 use crate::machine::Machine;
 use rig::{ID, Rig, TIMEOUT_MS, add, end, init, partitions};
 
@@ -200,7 +200,7 @@ fn only_listed_partitions_of_an_open_transaction_are_vouched_for() {
     let (mut rig, producer) = with_open_transaction(false);
     let unlisted = |rig: &mut Rig| {
         let partitions = partitions(&[1, 2]);
-        let token = rig.ask(Ask::Verify { producer, partitions });
+        let token = rig.ask(TransactionRequest::Verify { producer, partitions });
         let reply = rig.replies.remove(&token).unwrap();
         assert!(!reply.is_written);
         reply.result.unwrap().unlisted
@@ -217,7 +217,7 @@ fn what_no_record_could_hold_is_refused() {
         assert_eq!(config.check(&id, &init(None)), Err(InvalidRequest));
     }
     for timeout_ms in [0, -1, config.max_timeout_ms + 1] {
-        let ask = Ask::Init {
+        let ask = TransactionRequest::Init {
             timeout_ms,
             known: None,
         };

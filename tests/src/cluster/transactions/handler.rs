@@ -19,7 +19,9 @@ use crate::cluster::stage::Place;
 impl Handler<'_, Ledger> {
     pub(super) async fn serve(&self, request: Request, asker: &Asker) -> Answer {
         match request {
-            Request::Coordinate(id, ask) => call_coordinator(&*self.broker(), &id, ask).await.map(Reply::Granted),
+            Request::Coordinate(id, ask) => call_coordinator(&*self.broker(), &id, ask)
+                .await
+                .map(Reply::TransactionResponse),
             Request::Produce(identity, place, batch) => self.produce(&identity, &place, batch).await,
             Request::CommitOffset(identity, offset) => self.commit_offset(&identity, offset, asker).await,
             Request::FetchOffset { group, is_stable } => self.fetch_offset(&group, is_stable).await,

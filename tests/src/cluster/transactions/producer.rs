@@ -7,7 +7,7 @@ use std::rc::Rc;
 use kafka_protocol::ResponseError;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
-use weir_coordinator::transaction::{Ask, Partitions, Producer};
+use weir_coordinator::transaction::{Partitions, Producer, TransactionRequest};
 
 use super::Stage;
 use super::consumer::ask_for_offset;
@@ -89,7 +89,7 @@ impl Client {
 
     async fn init(&mut self, known: Option<Producer>) -> Result<(), ResponseError> {
         let (timeout_ms, asked) = (self.timeout_ms as i32, self.stage.now.get());
-        let producer = self.coordinate(Ask::Init { timeout_ms, known }).await?;
+        let producer = self.coordinate(TransactionRequest::Init { timeout_ms, known }).await?;
         if known.is_none() {
             self.stage.ledger.borrow_mut().fence(&self.me.id, asked);
         }
@@ -166,7 +166,7 @@ impl Client {
         // here as in Kafka, and the batch would pass for one of that.
         let forgets = || self.stage.mishap(4) && !self.last_added.contains(place);
         if !self.me.bumps_epoch && added.insert(place.clone()) && !forgets() {
-            let add = Ask::Add {
+            let add = TransactionRequest::Add {
                 producer: self.me.producer,
                 partitions: Partitions::from([place.clone()]),
                 bumps_epoch: false,
@@ -233,7 +233,7 @@ impl Client {
 
     async fn end(&mut self, number: Number, commits: bool) -> Result<(), ResponseError> {
         let (producer, bumps_epoch) = (self.me.producer, self.me.bumps_epoch);
-        let end = Ask::End {
+        let end = TransactionRequest::End {
             producer,
             commits,
             bumps_epoch,
@@ -250,7 +250,7 @@ impl Client {
         Ok(())
     }
 
-    async fn coordinate(&self, ask: Ask) -> Result<Producer, ResponseError> {
+    async fn coordinate(&self, ask: TransactionRequest) -> Result<Producer, ResponseError> {
         let asked = format!("{}: {ask:?}", self.me.id);
         let answer = self.stage.insist(&Request::Coordinate(self.me.id.clone(), ask)).await;
         self.stage.say(format!("{asked} is answered {answer:?}"));
@@ -258,7 +258,7 @@ impl Client {
             self.stage.count("producers that were told that they are fenced");
         }
         match answer? {
-            Reply::Granted(granted) => Ok(granted.producer),
+            Reply::TransactionResponse(granted) => Ok(granted.producer),
             other => unreachable!("a coordinator does not answer {other:?}"),
         }
     }

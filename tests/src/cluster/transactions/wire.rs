@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 use kafka_protocol::ResponseError;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use storage::record_batch::ProducedBatch;
-use weir_coordinator::transaction::{Ask, Granted, Producer};
+use weir_coordinator::transaction::{Producer, TransactionRequest, TransactionResponse};
 
 use weir_coordinator::service::transaction::is_retriable;
 
@@ -31,7 +31,7 @@ pub(super) struct Identity {
 /// What the leader of some partition is asked.
 #[derive(Clone)]
 pub(super) enum Request {
-    Coordinate(Rc<str>, Ask),
+    Coordinate(Rc<str>, TransactionRequest),
     Produce(Identity, Place, ProducedBatch),
     CommitOffset(Identity, i64),
     FetchOffset {
@@ -45,7 +45,7 @@ pub(super) enum Request {
 /// What it answers.
 #[derive(Debug)]
 pub(super) enum Reply {
-    Granted(Granted),
+    TransactionResponse(TransactionResponse),
     Offset(i64),
     Done,
 }
@@ -68,7 +68,7 @@ impl Request {
     /// next transaction (KAFKA-17754).
     fn may_linger(&self) -> bool {
         match self {
-            Request::Coordinate(_, Ask::End { bumps_epoch, .. }) => *bumps_epoch,
+            Request::Coordinate(_, TransactionRequest::End { bumps_epoch, .. }) => *bumps_epoch,
             Request::CommitOffset(identity, _) => identity.bumps_epoch,
             Request::Inherit(_) => false,
             _ => true,
@@ -103,7 +103,7 @@ impl Stage {
         let to = to.ok_or(ResponseError::NotLeaderOrFollower)?;
         let answer = Rc::new(RefCell::new(None));
         self.send(to, request.clone(), Rc::downgrade(&answer), 0);
-        let is_end = matches!(request, Request::Coordinate(_, Ask::End { .. }));
+        let is_end = matches!(request, Request::Coordinate(_, TransactionRequest::End { .. }));
         if self.mishap(if is_end { 30 } else { 6 }) {
             self.send(to, request.clone(), Rc::downgrade(&answer), self.between(0, 150));
         }

@@ -1,13 +1,13 @@
 use super::*;
 
-const WRITTEN: Written = Written {
+const WRITTEN: LastCheckpoint = LastCheckpoint {
     applied: 50_000,
     bytes: 1 << 20,
     log_bytes: 500 << 20,
     is_outdated: false,
 };
 
-fn is_due(written: Written, applied: i64, log_bytes: u64, first_uncleaned: i64) -> bool {
+fn is_due(written: LastCheckpoint, applied: i64, log_bytes: u64, first_uncleaned: i64) -> bool {
     let mut written = written;
     written.heed(log_bytes, first_uncleaned);
     written.is_due(applied, log_bytes)
@@ -22,11 +22,11 @@ fn a_checkpoint_that_the_cleaner_has_passed_is_replaced() {
     );
     assert!(is_due(WRITTEN, 50_100, 10 << 20, 50_001));
     assert!(
-        !is_due(Written::default(), 60, 31 << 20, 50),
+        !is_due(LastCheckpoint::default(), 60, 31 << 20, 50),
         "there is too little for one"
     );
-    assert!(is_due(Written::default(), 20_000, 31 << 20, 50), "by records");
-    assert!(is_due(Written::default(), 60, 32 << 20, 50), "by bytes");
+    assert!(is_due(LastCheckpoint::default(), 20_000, 31 << 20, 50), "by records");
+    assert!(is_due(LastCheckpoint::default(), 60, 32 << 20, 50), "by bytes");
 }
 
 #[test]

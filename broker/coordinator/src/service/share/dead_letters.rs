@@ -16,8 +16,8 @@ use super::SharePartition;
 use crate::service::peer_request::call_leader;
 use crate::service::planted::ServiceBug;
 use crate::service::{Broker, PeerRequest};
-use crate::share::letters::{self, Form};
-use crate::share::queue::Dead;
+use crate::share::dead_letters::{self, DeadLetterOptions};
+use crate::share::queue::DeadRecords;
 use crate::share::{DEAD_LETTER_TOPIC, Refused};
 
 const LOG_TARGET: &str = "broker::api::share::dead_letters";
@@ -34,7 +34,7 @@ pub(super) async fn write_all<B: Broker>(share_partition: Arc<SharePartition<B>>
     while let Some(dead) = Some(share_partition.next_dead()).filter(|dead| !dead.is_empty())
         && let Some(broker) = share_partition.broker()
     {
-        let dead: Arc<[Dead]> = dead.into();
+        let dead: Arc<[DeadRecords]> = dead.into();
         match write_some(&broker, &share_partition, &dead).await {
             Ok(end) => _ = share_partition.change(|queue| queue.buried(&dead, end)),
             Err(_) if ServiceBug::FailedDeadLetterIgnored.is_planted() => {
@@ -57,7 +57,7 @@ pub(super) async fn write_all<B: Broker>(share_partition: Arc<SharePartition<B>>
 async fn write_some<B: Broker>(
     broker: &Arc<B>,
     share_partition: &Arc<SharePartition<B>>,
-    dead: &Arc<[Dead]>,
+    dead: &Arc<[DeadRecords]>,
 ) -> Result<i64, Refused> {
     let rules = broker.share_rules(&share_partition.key.group);
     let Some(topic) = rules.dead_letter_topic else {
@@ -68,14 +68,14 @@ async fn write_some<B: Broker>(
     for (max_bytes, may_copy) in SIZES {
         let (of, dead) = (share_partition.clone(), dead.clone());
         let written = broker.run_blocking(move || {
-            let form = Form {
+            let form = DeadLetterOptions {
                 group: &of.key.group,
                 copies: may_copy && rules.copies_dead_letters,
                 max_bytes,
                 max_decompressed_bytes,
                 now_ms,
             };
-            letters::write(&of.partition, &dead, form).map_err(|error| error.to_string())
+            dead_letters::write(&of.partition, &dead, form).map_err(|error| error.to_string())
         });
         let written = written.await.flatten();
         let letters = written.map_err(|why| Refused::new(ResponseError::KafkaStorageError, why))?;

@@ -9,10 +9,10 @@ use tokio::sync::Notify;
 use weir_wire::Part;
 
 use super::SharePartition;
-use crate::codec::share_fetch::Answered;
+use crate::codec::share_fetch::PartitionResponse;
 use crate::error_codes::{of_log, unless_deleted};
 use crate::service::Broker;
-use crate::share::queue::Wish;
+use crate::share::queue::AcquireRequest;
 use crate::share::read::{self, ReadError};
 use crate::share::{Refused, Rules};
 
@@ -30,7 +30,7 @@ pub struct ShareFetch<B> {
     /// The share-partitions to fetch from.
     pub partitions: Vec<Arc<SharePartition<B>>>,
     /// The consumer, and how many records it wants.
-    pub wish: Wish,
+    pub request: AcquireRequest,
     /// The group's settings.
     pub rules: Rules,
     /// The fetch waits until this many bytes are available.
@@ -41,13 +41,13 @@ pub struct ShareFetch<B> {
 
 /// What is left for the partitions that come next.
 struct Budget {
-    wish: Wish,
+    request: AcquireRequest,
     bytes: u64,
 }
 
 impl<B: Broker> ShareFetch<B> {
     /// Returns a result for each share-partition as soon as one has records or fails, the deadline passes, or `cancelled` completes.
-    pub async fn run(self, deadline: Instant, cancelled: impl Future<Output = ()>) -> Vec<Answered> {
+    pub async fn run(self, deadline: Instant, cancelled: impl Future<Output = ()>) -> Vec<PartitionResponse> {
         let (loaded_by, mut cancelled) = (self.broker.now() + LOAD_TIMEOUT, std::pin::pin!(cancelled));
         let fetch = Arc::new(self);
         let mut is_last = false;
@@ -78,7 +78,7 @@ impl<B: Broker> ShareFetch<B> {
     }
 
     /// Looks, on a thread that may wait for the disk where that may be needed.
-    async fn poll_maybe_blocking(self: &Arc<Self>, is_last: bool) -> Option<Vec<Answered>> {
+    async fn poll_maybe_blocking(self: &Arc<Self>, is_last: bool) -> Option<Vec<PartitionResponse>> {
         let may_wait = |share: &Arc<SharePartition<B>>| {
             let from = self.next_offset(share);
             from.is_some_and(|from| read::may_wait(&share.partition, from, self.rules.isolation))
@@ -99,7 +99,7 @@ impl<B: Broker> ShareFetch<B> {
     }
 
     /// Acquires what there is. `None`: nothing, or too little, and it is not the last look.
-    fn poll(&self, is_last: bool) -> Option<Vec<Answered>> {
+    fn poll(&self, is_last: bool) -> Option<Vec<PartitionResponse>> {
         if self.min_bytes > 1 && !is_last {
             let there = self.partitions.iter().filter_map(|share| {
                 let from = self.next_offset(share)?;
@@ -112,16 +112,17 @@ impl<B: Broker> ShareFetch<B> {
         }
         let takes_nothing = self.min_bytes == 0 && self.is_loaded();
         let mut budget = Budget {
-            wish: self.wish.clone(),
+            request: self.request.clone(),
             bytes: self.max_bytes,
         };
         let answers = self.partitions.iter().map(|share| {
-            self.acquire(share, &mut budget).unwrap_or_else(|refused| Answered {
-                not_fetched: Some(refused),
-                ..Answered::default()
-            })
+            self.acquire(share, &mut budget)
+                .unwrap_or_else(|refused| PartitionResponse {
+                    not_fetched: Some(refused),
+                    ..PartitionResponse::default()
+                })
         });
-        let answers: Vec<Answered> = answers.collect();
+        let answers: Vec<PartitionResponse> = answers.collect();
         let has_news = answers
             .iter()
             .any(|it| !it.acquired.is_empty() || it.not_fetched.is_some());
@@ -133,16 +134,16 @@ impl<B: Broker> ShareFetch<B> {
         self.partitions.iter().all(is_loaded)
     }
 
-    fn acquire(&self, share: &Arc<SharePartition<B>>, budget: &mut Budget) -> Result<Answered, Refused> {
+    fn acquire(&self, share: &Arc<SharePartition<B>>, budget: &mut Budget) -> Result<PartitionResponse, Refused> {
         let (partition, rules) = (&share.partition, &self.rules);
         for _ in 0..MAX_TRIES {
             let wanted = share
-                .look(|queue| queue.wanted(budget.wish.max_records, rules))?
+                .look(|queue| queue.wanted(budget.request.max_records, rules))?
                 .flatten();
             let Some(wanted) = wanted.filter(|_| budget.bytes > 0) else {
                 break;
             };
-            let has_others = budget.wish.max_records < self.wish.max_records;
+            let has_others = budget.request.max_records < self.request.max_records;
             if has_others && share.look(|queue| queue.is_next_suspect(rules))? == Some(true) {
                 break;
             }
@@ -159,28 +160,28 @@ impl<B: Broker> ShareFetch<B> {
                 Err(error) => return Err(self.unreadable(share, &error)),
             };
             let now_ms = self.broker.node().clock().monotonic_ms();
-            let acquired = share.change(|queue| queue.acquire(&budget.wish, from, &found.batches, rules, now_ms))?;
+            let acquired = share.change(|queue| queue.acquire(&budget.request, from, &found.batches, rules, now_ms))?;
             let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) else {
                 continue;
             };
             let slices = found.slices(&acquired);
-            budget.wish.max_records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
+            budget.request.max_records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
             budget.bytes = budget.bytes.saturating_sub(slices.iter().map(|slice| slice.len).sum());
             if acquired.iter().any(|it| it.deliveries > rules.suspect_from()) {
-                budget.wish.max_records = 0;
+                budget.request.max_records = 0;
             }
             let records = slices.into_iter().map(|slice| Part::File {
                 file: slice.file,
                 position: slice.position,
                 len: slice.len,
             });
-            return Ok(Answered {
+            return Ok(PartitionResponse {
                 records: records.collect(),
                 acquired,
-                ..Answered::default()
+                ..PartitionResponse::default()
             });
         }
-        Ok(Answered::default())
+        Ok(PartitionResponse::default())
     }
 
     fn unreadable(&self, share: &SharePartition<B>, error: &ReadError) -> Refused {

@@ -20,8 +20,8 @@ use crate::error_codes::of_log;
 use crate::service::Broker;
 use crate::service::planted::ServiceBug;
 use crate::service::sync::until_synced;
-use crate::share::queue::{Dead, Version};
-use crate::share::state::{Ask, Stored, is_final};
+use crate::share::queue::{DeadRecords, Version};
+use crate::share::state::{StateRequest, Stored, is_final};
 use crate::share::{Key, OffsetReset, Queue, Refused, Rules};
 
 const LOG_TARGET: &str = "broker::api::share::served";
@@ -134,7 +134,7 @@ impl<B: Broker> SharePartition<B> {
     }
 
     /// What the task for letters is to do next; nothing ends it.
-    pub(super) fn next_dead(&self) -> Vec<Dead> {
+    pub(super) fn next_dead(&self) -> Vec<DeadRecords> {
         let mut inner = self.inner.lock();
         let dead = inner
             .queue
@@ -210,7 +210,7 @@ impl<B: Broker> SharePartition<B> {
             if let Err(error) = self.until_records_are_synced(&write).await {
                 return self.close(error.into());
             }
-            let result = persister::call(&broker, &self.key, Ask::Write(write).strict(None)).await;
+            let result = persister::call(&broker, &self.key, StateRequest::Write(write).strict(None)).await;
             if let Err(refused) = &result {
                 self.log_failed_save(&broker, refused);
             }

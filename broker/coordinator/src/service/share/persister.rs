@@ -11,12 +11,12 @@ use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 use node::{Partition, TopicKey};
 use uuid::Uuid;
 
-use crate::codec::share_state::{self, Told};
+use crate::codec::share_state::{self, StateResult};
 use crate::group::MAX_NAME_BYTES;
 use crate::service::peer_request::{call_leader, call_remote_leader, leader_of};
 use crate::service::planted::ServiceBug;
 use crate::service::{Broker, PeerRequest, timeout};
-use crate::share::state::{Ask, EpochEnd, Fence, OrderId, UNSET};
+use crate::share::state::{EpochEnd, Fence, OrderId, StateRequest, UNSET};
 use crate::share::{Key, Refused, Summary};
 
 /// How long a request is retried while its coordinator is unavailable.
@@ -39,7 +39,7 @@ pub async fn initialize(
     state_epoch: i32,
     start_offset: i64,
 ) -> Result<(), Refused> {
-    let ask = Ask::Initialize {
+    let ask = StateRequest::Initialize {
         state_epoch,
         start_offset,
     };
@@ -49,7 +49,7 @@ pub async fn initialize(
         let topic = TopicKey::Id(key.topic_id);
         let leader = broker.node().locator().find(topic, key.partition).leader();
         let leader_epoch = leader.map_or(recovered_in, |leader| leader.epoch.max(recovered_in));
-        match call_with_retries(broker, key, Ask::Read { leader_epoch }.strict(None)).await {
+        match call_with_retries(broker, key, StateRequest::Read { leader_epoch }.strict(None)).await {
             Err(refused) if refused.error != ResponseError::FencedLeaderEpoch => return Err(refused),
             _ => {}
         }
@@ -59,21 +59,31 @@ pub async fn initialize(
 
 /// Has it forgotten where a group stands in a partition.
 pub async fn delete(broker: &Arc<impl Broker>, key: &Key, order: Option<OrderId>) -> Result<(), Refused> {
-    let ask = Ask::Delete.strict(order.map(Fence::Order));
+    let ask = StateRequest::Delete.strict(order.map(Fence::Order));
     call_with_retries(broker, key, ask).await.map(drop)
 }
 
 /// Where a group stands in a partition.
 pub async fn summary(broker: &Arc<impl Broker>, key: &Key) -> Result<Summary, Refused> {
-    Ok(call_with_retries(broker, key, Ask::Summary.strict(None)).await?.summary)
+    Ok(call_with_retries(broker, key, StateRequest::Summary.strict(None))
+        .await?
+        .summary)
 }
 
 /// Takes a state over for the partition's leader, without what it says of records that the log has lost. Asks once.
-pub(super) async fn take_over(broker: &Arc<impl Broker>, key: &Key, partition: &Partition, leader_epoch: i32) -> Told {
-    let last_read_in = call(broker, key, Ask::Summary.strict(None)).await?.summary.leader_epoch;
+pub(super) async fn take_over(
+    broker: &Arc<impl Broker>,
+    key: &Key,
+    partition: &Partition,
+    leader_epoch: i32,
+) -> StateResult {
+    let last_read_in = call(broker, key, StateRequest::Summary.strict(None))
+        .await?
+        .summary
+        .leader_epoch;
     let end = epoch_end(partition, last_read_in, recovery_epoch(broker, key));
     let fence = end.filter(|_| last_read_in < leader_epoch).map(Fence::EpochEnd);
-    call(broker, key, Ask::Read { leader_epoch }.strict(fence)).await
+    call(broker, key, StateRequest::Read { leader_epoch }.strict(fence)).await
 }
 
 /// The end of the records that a state can speak of, if a leader last read it in this epoch. One that an administrator has reset since
@@ -136,7 +146,7 @@ pub(super) fn is_retriable(refused: &Refused) -> bool {
 }
 
 /// Asks until there is an answer, or for some seconds. The coordinator's broker may have yet to learn of a new topic.
-async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, ask: Ask) -> Told {
+async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, ask: StateRequest) -> StateResult {
     let (until, mut backoff) = (broker.now() + RETRY_TIMEOUT, INITIAL_BACKOFF);
     loop {
         let result = call(broker, key, ask.clone()).await;
@@ -158,7 +168,7 @@ async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, ask: Ask) -> To
 }
 
 /// Asks once.
-pub async fn call(broker: &Arc<impl Broker>, key: &Key, ask: Ask) -> Told {
+pub async fn call(broker: &Arc<impl Broker>, key: &Key, ask: StateRequest) -> StateResult {
     let unavailable = || Refused::from(ResponseError::CoordinatorNotAvailable);
     let name = key.to_string();
     if broker.coordinators().shares.partition_of(&name).is_none() {
@@ -188,7 +198,11 @@ pub async fn call(broker: &Arc<impl Broker>, key: &Key, ask: Ask) -> Told {
 }
 
 /// Submits a request to the share coordinator on this node immediately, and returns a future of the response.
-pub fn call_local_coordinator<B: Broker>(broker: &B, key: &Key, ask: Ask) -> impl Future<Output = Told> + use<B> {
+pub fn call_local_coordinator<B: Broker>(
+    broker: &B,
+    key: &Key,
+    ask: StateRequest,
+) -> impl Future<Output = StateResult> + use<B> {
     let asked = (|| {
         let coordinator = broker.coordinators().shares.find(&key.to_string())?;
         if key.partition < 0 || key.group.len() > MAX_NAME_BYTES {
@@ -201,9 +215,9 @@ pub fn call_local_coordinator<B: Broker>(broker: &B, key: &Key, ask: Ask) -> imp
             .is_some();
         let is_stored = coordinator.read(|shard| shard.get(key).is_some())?;
         let needs_partition = match ask.plain() {
-            Ask::Read { .. } | Ask::Write(_) => is_stored,
+            StateRequest::Read { .. } | StateRequest::Write(_) => is_stored,
             // What a deleted topic has left behind can go.
-            Ask::Delete => !is_stored,
+            StateRequest::Delete => !is_stored,
             _ => true,
         };
         if needs_partition && !exists {

@@ -13,7 +13,7 @@ use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, is_internal_topic};
 
 use super::{call_coordinator, code_of};
 use crate::service::Broker;
-use crate::transaction::{Ask, Partitions, Producer};
+use crate::transaction::{Partitions, Producer, TransactionRequest};
 
 /// The first version in which clients know PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
@@ -44,8 +44,8 @@ pub fn add_partitions<B: Broker>(
     };
     let asked = is_sound.then(|| {
         let ask = match transaction.verify_only {
-            true => Ask::Verify { producer, partitions },
-            false => Ask::Add {
+            true => TransactionRequest::Verify { producer, partitions },
+            false => TransactionRequest::Add {
                 producer,
                 partitions,
                 bumps_epoch: version >= BROKERS_VERSION,

@@ -19,7 +19,7 @@ pub use marker_writer::write_txn_markers;
 pub use verification::{TransactionProtocol, TransactionalProducer, Verification};
 
 use super::{Broker, timeout};
-use crate::transaction::{Ask, Granted};
+use crate::transaction::{TransactionRequest, TransactionResponse};
 
 /// How long a coordinator may take to confirm that it is still the leader.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,8 +28,8 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn call_coordinator<B: Broker>(
     broker: &B,
     id: &str,
-    ask: Ask,
-) -> impl Future<Output = Result<Granted, ResponseError>> + use<B> {
+    ask: TransactionRequest,
+) -> impl Future<Output = Result<TransactionResponse, ResponseError>> + use<B> {
     let coordinators = broker.coordinators();
     let checked = coordinators.settings.transactions.check(id, &ask);
     let found = checked.and_then(|()| coordinators.transactions.find(id));

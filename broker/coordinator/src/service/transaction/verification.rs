@@ -18,11 +18,11 @@ use super::{call_coordinator, is_retriable};
 use crate::coordinator::Answer;
 use crate::error_codes::of_append;
 use crate::group::append_error;
-use crate::machine::Enlisted;
+use crate::machine::VerifiedProducer;
 use crate::service::peer_request::{call_remote_leader, leader_of};
 use crate::service::planted::ServiceBug;
 use crate::service::{Broker, PeerRequest};
-use crate::transaction::{Ask, Partitions, Producer, by_topic};
+use crate::transaction::{Partitions, Producer, TransactionRequest, by_topic};
 
 /// The version of AddPartitionsToTxn that is sent to other nodes.
 const REQUEST_VERSION: i16 = 5;
@@ -101,7 +101,7 @@ impl TransactionalProducer {
         let coordinator = broker.coordinators().find(&commit.group_id)?;
         coordinator.read(|_| ())?;
         let mut results = self.verify(broker, std::slice::from_ref(coordinator.partition())).await;
-        let producer = Enlisted {
+        let producer = VerifiedProducer {
             id: self.producer.id,
             epoch: self.producer.epoch,
             admitted: results.pop().expect("one for each partition").map_err(append_error)?,
@@ -152,12 +152,12 @@ impl TransactionalProducer {
                 .ok_or(unavailable);
         }
         let ask = match self.protocol {
-            TransactionProtocol::V2 => Ask::Add {
+            TransactionProtocol::V2 => TransactionRequest::Add {
                 producer,
                 partitions,
                 bumps_epoch: true,
             },
-            _ => Ask::Verify { producer, partitions },
+            _ => TransactionRequest::Verify { producer, partitions },
         };
         let unlisted = call_coordinator(broker, id, ask).await?.unlisted.into_iter();
         Ok(unlisted.map(|it| (it, ResponseError::TransactionAbortable)).collect())

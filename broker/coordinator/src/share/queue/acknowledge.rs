@@ -8,9 +8,9 @@ use storage::planted::{Bug, is_planted};
 use super::{Cause, Queue, Run, State};
 use crate::share::{Refused, Rules};
 
-/// What a consumer says of a record.
+/// How a consumer acknowledges a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AcknowledgeType {
     /// There is none at this offset.
     Gap,
     /// It is done with.
@@ -23,13 +23,13 @@ pub enum Verdict {
     Renew,
 }
 
-/// A verdict on some offsets.
+/// An acknowledgement of a range of offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acknowledgement {
     /// Which.
     pub offsets: Range<i64>,
     /// What.
-    pub verdict: Verdict,
+    pub verdict: AcknowledgeType,
 }
 
 impl Queue {
@@ -46,7 +46,7 @@ impl Queue {
     ) -> Result<(), Refused> {
         let mut next = self.clone();
         for one in all.iter().filter(|one| one.offsets.end > self.start) {
-            next.take_verdict(member, one, rules, now_ms)?;
+            next.apply_acknowledgement(member, one, rules, now_ms)?;
         }
         next.tidy();
         *self = next;
@@ -68,7 +68,13 @@ impl Queue {
         self.next_expiry_ms <= now_ms && self.release_where(rules, |_, until_ms| until_ms <= now_ms)
     }
 
-    fn take_verdict(&mut self, by: &str, one: &Acknowledgement, rules: &Rules, now_ms: u64) -> Result<(), Refused> {
+    fn apply_acknowledgement(
+        &mut self,
+        by: &str,
+        one: &Acknowledgement,
+        rules: &Rules,
+        now_ms: u64,
+    ) -> Result<(), Refused> {
         let not_held = |why: String| Err(Refused::new(ResponseError::InvalidRecordState, why));
         if one.offsets.end > self.end() {
             let error = match self.runs.is_empty() {
@@ -85,15 +91,15 @@ impl Queue {
                 (State::Held { member, .. }, _) if &**member != by && !is_planted(Bug::VerdictOfOtherCounts) => {
                     return not_held(format!("Offset {offset} is locked for another member."));
                 }
-                (State::Held { .. }, Verdict::Renew) if !rules.may_renew => {
+                (State::Held { .. }, AcknowledgeType::Renew) if !rules.may_renew => {
                     return not_held("The group renews no locks: share.renew.acknowledge.enable is false.".into());
                 }
-                (State::Held { .. }, Verdict::Renew) if is_planted(Bug::RenewalInVain) => {}
-                (State::Held { until_ms, .. }, Verdict::Renew) => *until_ms = renewed_ms,
-                (State::Held { .. }, Verdict::Accept) => run.state = State::Accepted,
-                (State::Held { .. }, Verdict::Gap) => run.state = State::Archived,
-                (State::Held { .. }, Verdict::Release) => run.release(rules),
-                (State::Held { .. }, Verdict::Reject) => run.give_up(Cause::Rejected, rules),
+                (State::Held { .. }, AcknowledgeType::Renew) if is_planted(Bug::RenewalInVain) => {}
+                (State::Held { until_ms, .. }, AcknowledgeType::Renew) => *until_ms = renewed_ms,
+                (State::Held { .. }, AcknowledgeType::Accept) => run.state = State::Accepted,
+                (State::Held { .. }, AcknowledgeType::Gap) => run.state = State::Archived,
+                (State::Held { .. }, AcknowledgeType::Release) => run.release(rules),
+                (State::Held { .. }, AcknowledgeType::Reject) => run.give_up(Cause::Rejected, rules),
                 _ => {
                     return not_held(format!(
                         "Offset {offset} is not locked: its time is over, or it is settled."
@@ -102,7 +108,7 @@ impl Queue {
             }
         }
         match one.verdict {
-            Verdict::Renew => self.next_expiry_ms = self.next_expiry_ms.min(renewed_ms),
+            AcknowledgeType::Renew => self.next_expiry_ms = self.next_expiry_ms.min(renewed_ms),
             _ => self.version.0 += 1,
         }
         Ok(())

@@ -21,9 +21,9 @@ pub struct Batch {
     pub is_aborted: bool,
 }
 
-/// What a consumer asks for.
+/// A consumer's request for records.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wish {
+pub struct AcquireRequest {
     /// Who it is.
     pub member: Arc<str>,
     /// So many offsets, and the rest of the last batch.
@@ -68,7 +68,14 @@ impl Queue {
     }
 
     /// Locks records for a consumer. `batches` are all that the log has from the offset `from` to the last of them, in order.
-    pub fn acquire(&mut self, wish: &Wish, from: i64, batches: &[Batch], rules: &Rules, now_ms: u64) -> Vec<Acquired> {
+    pub fn acquire(
+        &mut self,
+        request: &AcquireRequest,
+        from: i64,
+        batches: &[Batch],
+        rules: &Rules,
+        now_ms: u64,
+    ) -> Vec<Acquired> {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
             return Vec::new();
         };
@@ -84,7 +91,7 @@ impl Queue {
         }
         self.extend_to(last.offsets.end);
         let seen = from.max(first.offsets.start)..last.offsets.end.min(self.start.saturating_add(MAX_IN_FLIGHT));
-        let lots = self.choose(wish, seen, room, batches, rules);
+        let lots = self.choose(request, seen, room, batches, rules);
         let until_ms = now_ms.saturating_add(rules.lock_ms.unsigned_abs().into());
         let mut acquired = Vec::with_capacity(lots.len());
         for offsets in lots {
@@ -95,7 +102,7 @@ impl Queue {
             if run.is_fresh() {
                 run.lot = offsets.clone();
             }
-            let member = wish.member.clone();
+            let member = request.member.clone();
             run.state = State::Held { member, until_ms };
             run.deliveries = run.deliveries.saturating_add(1);
             let deliveries = run.deliveries;
@@ -134,9 +141,16 @@ impl Queue {
     }
 
     /// The lots that are delivered, of the offsets that were `seen` in the log. What was never delivered begins below `room`.
-    fn choose(&self, wish: &Wish, seen: Range<i64>, room: i64, batches: &[Batch], rules: &Rules) -> Vec<Range<i64>> {
+    fn choose(
+        &self,
+        request: &AcquireRequest,
+        seen: Range<i64>,
+        room: i64,
+        batches: &[Batch],
+        rules: &Rules,
+    ) -> Vec<Range<i64>> {
         let suspect_from = rules.suspect_from();
-        let (mut lots, mut left) = (Vec::new(), wish.max_records);
+        let (mut lots, mut left) = (Vec::new(), request.max_records);
         for run in self
             .runs
             .iter()
@@ -149,7 +163,7 @@ impl Queue {
             } else if left <= 0 || (is_suspect && !lots.is_empty()) || (run.is_fresh() && first >= room) {
                 break;
             }
-            let mut count = if wish.is_exact { left } else { i64::MAX };
+            let mut count = if request.is_exact { left } else { i64::MAX };
             if run.is_fresh() {
                 let least = first + left.min(room - first).min(end - first);
                 let batch = batches.iter().find(|batch| batch.offsets.contains(&(least - 1)));
@@ -162,8 +176,8 @@ impl Queue {
             }
             let taken = first..first + count.min(end - first);
             left = if is_suspect { 0 } else { left - (taken.end - first) };
-            match run.is_fresh() && !wish.is_exact {
-                true => cut(taken, wish.lot_size, batches, &mut lots),
+            match run.is_fresh() && !request.is_exact {
+                true => cut(taken, request.lot_size, batches, &mut lots),
                 false => lots.push(taken),
             }
         }

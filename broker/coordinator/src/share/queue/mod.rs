@@ -25,8 +25,8 @@ use std::sync::Arc;
 
 use storage::planted::{Bug, is_planted};
 
-pub use acknowledge::{Acknowledgement, Verdict};
-pub use acquire::{Acquired, Batch, Wish};
+pub use acknowledge::{AcknowledgeType, Acknowledgement};
+pub use acquire::{AcquireRequest, Acquired, Batch};
 
 use super::Rules;
 use super::state::{Span, Stored, Summary};
@@ -46,7 +46,7 @@ pub enum Cause {
 
 /// Records that wait for their dead letters.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Dead {
+pub struct DeadRecords {
     /// Which.
     pub offsets: Range<i64>,
     /// How often they were delivered.
@@ -239,9 +239,9 @@ impl Queue {
     }
 
     /// The records that wait for their dead letters, in order.
-    pub fn dying(&self) -> Vec<Dead> {
+    pub fn dying(&self) -> Vec<DeadRecords> {
         let dead = self.runs.iter().filter_map(|run| match run.state {
-            State::Dying(cause) => Some(Dead {
+            State::Dying(cause) => Some(DeadRecords {
                 offsets: run.offsets.clone(),
                 deliveries: run.deliveries,
                 cause,
@@ -252,7 +252,7 @@ impl Queue {
     }
 
     /// Those of `dead` that lie below `end` have their letters.
-    pub fn buried(&mut self, dead: &[Dead], end: i64) {
+    pub fn buried(&mut self, dead: &[DeadRecords], end: i64) {
         for dead in dead {
             for run in self.part(dead.offsets.start..dead.offsets.end.min(end)) {
                 assert!(matches!(run.state, State::Dying(_)), "only one writes letters");
@@ -310,3 +310,6 @@ impl Queue {
         self.runs.pop_if(|run| run.is_fresh());
     }
 }
+
+// Released names.
+pub use {AcknowledgeType as Verdict, AcquireRequest as Wish, DeadRecords as Dead};

@@ -18,8 +18,8 @@ fn tens() -> Vec<Batch> {
     (0..100).map(batch).collect()
 }
 
-fn wish(member: &str, max_records: i64, is_exact: bool) -> Wish {
-    Wish {
+fn wish(member: &str, max_records: i64, is_exact: bool) -> AcquireRequest {
+    AcquireRequest {
         member: member.into(),
         max_records,
         is_exact,
@@ -28,7 +28,7 @@ fn wish(member: &str, max_records: i64, is_exact: bool) -> Wish {
 }
 
 /// As the broker does it. First offset, end and deliveries of each lot.
-fn fetch(queue: &mut Queue, log: &[Batch], wish: &Wish, rules: &Rules, now_ms: u64) -> Vec<(i64, i64, i16)> {
+fn fetch(queue: &mut Queue, log: &[Batch], wish: &AcquireRequest, rules: &Rules, now_ms: u64) -> Vec<(i64, i64, i16)> {
     let Some(wanted) = queue.wanted(wish.max_records, rules) else {
         return Vec::new();
     };
@@ -40,7 +40,12 @@ fn fetch(queue: &mut Queue, log: &[Batch], wish: &Wish, rules: &Rules, now_ms: u
         .collect()
 }
 
-fn say(queue: &mut Queue, member: &str, all: &[(Range<i64>, Verdict)], rules: &Rules) -> Result<(), ResponseError> {
+fn say(
+    queue: &mut Queue,
+    member: &str,
+    all: &[(Range<i64>, AcknowledgeType)],
+    rules: &Rules,
+) -> Result<(), ResponseError> {
     let all = all
         .iter()
         .cloned()
@@ -55,7 +60,7 @@ fn whole_batches_go_out_unless_the_number_is_to_be_exact() {
     let mut queue = queue(&rules);
     assert_eq!(fetch(&mut queue, &log, &wish("a", 12, false), &rules, 0), [(0, 20, 1)]);
     assert_eq!(fetch(&mut queue, &log, &wish("b", 3, true), &rules, 0), [(20, 23, 1)]);
-    let small_lots = Wish {
+    let small_lots = AcquireRequest {
         lot_size: 15,
         ..wish("c", 40, false)
     };
@@ -77,14 +82,14 @@ fn the_first_unsettled_record_bounds_new_deliveries_but_not_repeated_ones() {
         say(
             &mut queue,
             "a",
-            &[(1..99, Verdict::Accept), (99..100, Verdict::Release)],
+            &[(1..99, AcknowledgeType::Accept), (99..100, AcknowledgeType::Release)],
             &rules
         ),
         Ok(())
     );
     assert_eq!(fetch(&mut queue, &log, &all, &rules, 0), [(99, 100, 2)]);
     assert_eq!(queue.wanted(1, &rules), None);
-    assert_eq!(say(&mut queue, "a", &[(0..1, Verdict::Reject)], &rules), Ok(()));
+    assert_eq!(say(&mut queue, "a", &[(0..1, AcknowledgeType::Reject)], &rules), Ok(()));
     assert_eq!(fetch(&mut queue, &log, &all, &rules, 0), [(100, 200, 1)]);
 }
 
@@ -104,7 +109,7 @@ fn verdicts_count_together_or_not_at_all() {
             say(
                 &mut queue,
                 "a",
-                &[(0..5, Verdict::Accept), (offsets, Verdict::Accept)],
+                &[(0..5, AcknowledgeType::Accept), (offsets, AcknowledgeType::Accept)],
                 &rules
             ),
             Err(error)
@@ -131,7 +136,7 @@ fn a_renewed_lock_outlasts_the_others() {
     let (rules, log) = (Rules::default(), &tens()[..1]);
     let mut queue = queue(&rules);
     fetch(&mut queue, log, &wish("a", 10, false), &rules, 0);
-    assert_eq!(say(&mut queue, "a", &[(0..2, Verdict::Renew)], &rules), Ok(()));
+    assert_eq!(say(&mut queue, "a", &[(0..2, AcknowledgeType::Renew)], &rules), Ok(()));
     assert!(!queue.expire(&rules, 29_999) && queue.expire(&rules, 30_000));
     assert_eq!(
         fetch(&mut queue, log, &wish("b", 10, false), &rules, 30_000),
@@ -156,7 +161,7 @@ fn only_a_save_that_began_after_a_touch_lets_deliveries_go_on() {
     let rules = Rules::default();
     let mut queue = queue(&rules);
     fetch(&mut queue, &tens(), &wish("one", 1, true), &rules, 0);
-    say(&mut queue, "one", &[(0..1, Verdict::Accept)], &rules).unwrap();
+    say(&mut queue, "one", &[(0..1, AcknowledgeType::Accept)], &rules).unwrap();
     let (earlier, _) = queue.unsaved().unwrap();
     queue.touch();
     queue.saved(earlier);
@@ -184,7 +189,7 @@ fn a_batch_of_a_million_records_is_delivered_in_parts() {
 enum Step {
     Fetch(u8, i64, bool),
     /// Of the member's locks: how many are left out first, how many are meant.
-    Say(u8, usize, usize, Verdict),
+    Say(u8, usize, usize, AcknowledgeType),
     Leave(u8),
     Wait(u64),
     Save,
@@ -193,7 +198,12 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let verdicts = vec![Verdict::Accept, Verdict::Release, Verdict::Reject, Verdict::Renew];
+    let verdicts = vec![
+        AcknowledgeType::Accept,
+        AcknowledgeType::Release,
+        AcknowledgeType::Reject,
+        AcknowledgeType::Renew,
+    ];
     let say = (0..3u8, 0..8usize, 1..12usize, prop::sample::select(verdicts));
     prop_oneof![
         6 => (0..3u8, 1..25i64, any::<bool>()).prop_map(|(member, most, is_exact)| Step::Fetch(member, most, is_exact)),
@@ -260,11 +270,12 @@ impl World {
                 for offset in meant {
                     self.locks.remove(&offset);
                     match verdict {
-                        Verdict::Renew => _ = self.locks.insert(offset, (member, until_ms)),
-                        Verdict::Release => {}
+                        AcknowledgeType::Renew => _ = self.locks.insert(offset, (member, until_ms)),
+                        AcknowledgeType::Release => {}
                         _ => _ = self.settled.insert(offset, false),
                     }
-                    self.accepted.extend((verdict == Verdict::Accept).then_some(offset));
+                    self.accepted
+                        .extend((verdict == AcknowledgeType::Accept).then_some(offset));
                 }
             }
             Step::Leave(member) => {
@@ -323,7 +334,7 @@ proptest! {
         steps.into_iter().for_each(|step| world.take(step));
         world.take(Step::Wait(30_000));
         for _ in 0..end {
-            let round = [Step::Fetch(0, 20, false), Step::Say(0, 0, 99, Verdict::Accept), Step::Bury, Step::Save];
+            let round = [Step::Fetch(0, 20, false), Step::Say(0, 0, 99, AcknowledgeType::Accept), Step::Bury, Step::Save];
             round.into_iter().for_each(|step| world.take(step));
         }
         prop_assert_eq!((world.stored.summary.start_offset, world.stored.spans.len()), (end, 0));

@@ -21,7 +21,7 @@ mod tests;
 use kafka_protocol::ResponseError;
 
 pub use fence::{EpochEnd, Fence, OrderId};
-pub use shard::{Ask, Reply, Shard};
+pub use shard::{Reply, Shard, StateRequest};
 pub use stored::{Span, Stored, Summary, UNSET};
 
 /// Whether a write was refused because the state is not its writer's any more.
@@ -32,3 +32,6 @@ pub fn is_final(error: ResponseError) -> bool {
         FencedLeaderEpoch | FencedStateEpoch | InvalidRequest | UnknownTopicOrPartition
     )
 }
+
+// Released names.
+pub use StateRequest as Ask;

@@ -20,9 +20,9 @@ const MAX_WAITING: usize = 16;
 /// About what a key takes beside its group's name and its spans.
 const ENTRY_BYTES: usize = 250;
 
-/// What is asked about a key.
+/// A request to the share coordinator about one share-partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ask {
+pub enum StateRequest {
     /// The group's coordinator has it begin anew.
     Initialize {
         /// Not below the last one.
@@ -43,31 +43,31 @@ pub enum Ask {
     Summary,
     /// One of those from a broker of Weir, which is held to more than Kafka asks: a write counts only in the very epochs that were
     /// read last, and a first initialization that comes twice does not wipe out what was delivered in between.
-    Strict(Box<Ask>),
-    /// As [`Ask::Strict`], with a further condition. A coordinator of an older release ignores that.
-    Fenced(Fence, Box<Ask>),
+    Strict(Box<StateRequest>),
+    /// As [`StateRequest::Strict`], with a further condition. A coordinator of an older release ignores that.
+    Fenced(Fence, Box<StateRequest>),
 }
 
-impl Ask {
+impl StateRequest {
     /// What is asked, strictly or not.
-    pub fn plain(&self) -> &Ask {
+    pub fn plain(&self) -> &StateRequest {
         match self {
-            Ask::Strict(ask) | Ask::Fenced(_, ask) => ask,
+            StateRequest::Strict(ask) | StateRequest::Fenced(_, ask) => ask,
             ask => ask,
         }
     }
 
     /// The same as a broker of Weir asks it.
     #[must_use]
-    pub fn strict(self, fence: Option<Fence>) -> Ask {
+    pub fn strict(self, fence: Option<Fence>) -> StateRequest {
         match fence {
-            Some(fence) => Ask::Fenced(fence, Box::new(self)),
-            None => Ask::Strict(Box::new(self)),
+            Some(fence) => StateRequest::Fenced(fence, Box::new(self)),
+            None => StateRequest::Strict(Box::new(self)),
         }
     }
 }
 
-/// The answer to an [`Ask`].
+/// The answer to a [`StateRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
     /// The state afterwards.
@@ -83,7 +83,7 @@ pub struct Shard {
     /// What is committed.
     pub(super) states: BTreeMap<Key, Snapshot>,
     /// The keys that have an append under way, and what was asked since. Nobody waits for what the coordinator does by itself.
-    pub(super) busy: BTreeMap<Key, VecDeque<(Option<Token>, Ask)>>,
+    pub(super) busy: BTreeMap<Key, VecDeque<(Option<Token>, StateRequest)>>,
     pub(super) appends: BTreeMap<AppendId, Appending>,
     last_append: u64,
     pub(super) effects: VecDeque<Effect<Reply>>,
@@ -102,7 +102,7 @@ pub(super) struct Appending {
 
 impl Shard {
     /// Handles a request.
-    pub fn ask(&mut self, token: Token, key: &Key, ask: Ask, now: Now) {
+    pub fn ask(&mut self, token: Token, key: &Key, ask: StateRequest, now: Now) {
         match self.busy.get(key) {
             Some(waiting) if waiting.len() >= MAX_WAITING => {
                 self.reply(Some(token), Err(ResponseError::CoordinatorLoadInProgress.into()), false);
@@ -115,7 +115,7 @@ impl Shard {
     pub fn forget_topics(&mut self, is_deleted: impl Fn(Uuid) -> bool, now: Now) {
         let gone = |key: &&Key| is_deleted(key.topic_id) && !self.busy.contains_key(key);
         for key in self.states.keys().filter(gone).cloned().collect::<Vec<_>>() {
-            self.take(None, &key, Ask::Delete, now);
+            self.take(None, &key, StateRequest::Delete, now);
         }
     }
 
@@ -129,15 +129,15 @@ impl Shard {
         self.states.get(key).map(|snapshot| &snapshot.stored)
     }
 
-    fn take(&mut self, token: Option<Token>, key: &Key, ask: Ask, now: Now) {
+    fn take(&mut self, token: Option<Token>, key: &Key, ask: StateRequest, now: Now) {
         if let Some(waiting) = self.busy.get_mut(key) {
             return waiting.push_back((token, ask));
         }
         let stored = self.get(key).cloned();
         let initialized_by = self.states.get(key).and_then(|last| last.order);
         let order = match (&ask, ask.plain()) {
-            (Ask::Fenced(Fence::Order(order), _), Ask::Initialize { .. }) => Some(*order),
-            (_, Ask::Initialize { .. }) => None,
+            (StateRequest::Fenced(Fence::Order(order), _), StateRequest::Initialize { .. }) => Some(*order),
+            (_, StateRequest::Initialize { .. }) => None,
             _ => initialized_by,
         };
         let next = match decide_fenced(stored.as_deref(), initialized_by, &ask) {
@@ -198,23 +198,31 @@ enum Step {
     Delete,
 }
 
-fn decide_fenced(stored: Option<&Stored>, initialized_by: Option<OrderId>, ask: &Ask) -> Result<Step, Refused> {
+fn decide_fenced(
+    stored: Option<&Stored>,
+    initialized_by: Option<OrderId>,
+    ask: &StateRequest,
+) -> Result<Step, Refused> {
     match (ask, stored) {
-        (Ask::Fenced(Fence::Order(order), _), _) if initialized_by.is_some_and(|last| order.precedes(last)) => {
+        (StateRequest::Fenced(Fence::Order(order), _), _)
+            if initialized_by.is_some_and(|last| order.precedes(last)) =>
+        {
             Err(Refused::new(
                 ResponseError::FencedStateEpoch,
                 "A later request of the group's coordinator has initialized this state.",
             ))
         }
         // With any other epoch another leader has read the state meanwhile, and has truncated it.
-        (Ask::Fenced(Fence::EpochEnd(end), _), Some(stored)) if end.leader_epoch == stored.summary.leader_epoch => {
+        (StateRequest::Fenced(Fence::EpochEnd(end), _), Some(stored))
+            if end.leader_epoch == stored.summary.leader_epoch =>
+        {
             decide(Some(&stored.truncated(end.end_offset)), ask)
         }
         _ => decide(stored, ask),
     }
 }
 
-fn decide(stored: Option<&Stored>, ask: &Ask) -> Result<Step, Refused> {
+fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> {
     let check = |claimed: i32, known: i32, error: ResponseError| match claimed != UNSET && claimed < known {
         true => Err(Refused::new(
             error,
@@ -223,27 +231,29 @@ fn decide(stored: Option<&Stored>, ask: &Ask) -> Result<Step, Refused> {
         false => Ok(()),
     };
     match (ask, stored) {
-        (Ask::Strict(ask) | Ask::Fenced(_, ask), stored) => match (&**ask, stored.map(|stored| stored.summary)) {
-            // The epochs of a group that was deleted begin anew.
-            (Ask::Write(Stored { summary, .. }), Some(known))
-                if (summary.state_epoch, summary.leader_epoch) != (known.state_epoch, known.leader_epoch) =>
-            {
-                let why = "The partition has another leader, or the group has begun anew in it.";
-                Err(Refused::new(ResponseError::FencedStateEpoch, why))
+        (StateRequest::Strict(ask) | StateRequest::Fenced(_, ask), stored) => {
+            match (&**ask, stored.map(|stored| stored.summary)) {
+                // The epochs of a group that was deleted begin anew.
+                (StateRequest::Write(Stored { summary, .. }), Some(known))
+                    if (summary.state_epoch, summary.leader_epoch) != (known.state_epoch, known.leader_epoch) =>
+                {
+                    let why = "The partition has another leader, or the group has begun anew in it.";
+                    Err(Refused::new(ResponseError::FencedStateEpoch, why))
+                }
+                (
+                    &StateRequest::Initialize {
+                        state_epoch,
+                        start_offset: ..0,
+                    },
+                    Some(known),
+                ) if state_epoch == known.state_epoch && known.leader_epoch != UNSET => Ok(Step::Answer),
+                _ => decide(stored, ask),
             }
-            (
-                &Ask::Initialize {
-                    state_epoch,
-                    start_offset: ..0,
-                },
-                Some(known),
-            ) if state_epoch == known.state_epoch && known.leader_epoch != UNSET => Ok(Step::Answer),
-            _ => decide(stored, ask),
-        },
-        (Ask::Summary, _) | (Ask::Delete, None) => Ok(Step::Answer),
-        (Ask::Delete, Some(_)) => Ok(Step::Delete),
+        }
+        (StateRequest::Summary, _) | (StateRequest::Delete, None) => Ok(Step::Answer),
+        (StateRequest::Delete, Some(_)) => Ok(Step::Delete),
         (
-            &Ask::Initialize {
+            &StateRequest::Initialize {
                 state_epoch,
                 start_offset,
             },
@@ -253,11 +263,11 @@ fn decide(stored: Option<&Stored>, ask: &Ask) -> Result<Step, Refused> {
             check(state_epoch, known, ResponseError::FencedStateEpoch)?;
             Ok(Step::Write(Stored::initialized(state_epoch, start_offset)))
         }
-        (Ask::Read { .. } | Ask::Write(_), None) => Err(Refused::new(
+        (StateRequest::Read { .. } | StateRequest::Write(_), None) => Err(Refused::new(
             ResponseError::InvalidRequest,
             "The group has no state for this partition: a member has to subscribe to its topic first.",
         )),
-        (&Ask::Read { leader_epoch }, Some(stored)) => {
+        (&StateRequest::Read { leader_epoch }, Some(stored)) => {
             let mut next = stored.clone();
             next.summary.leader_epoch = leader_epoch;
             match leader_epoch.cmp(&stored.summary.leader_epoch) {
@@ -266,7 +276,7 @@ fn decide(stored: Option<&Stored>, ask: &Ask) -> Result<Step, Refused> {
                 std::cmp::Ordering::Greater => Ok(Step::Write(next)),
             }
         }
-        (Ask::Write(write), Some(stored)) => {
+        (StateRequest::Write(write), Some(stored)) => {
             let (claimed, known) = (write.summary, stored.summary);
             check(
                 claimed.leader_epoch,

@@ -25,17 +25,17 @@ fn span(first: i64, last: i64, state: i8, deliveries: i16) -> Span {
     }
 }
 
-fn initialize(state_epoch: i32) -> Ask {
-    Ask::Initialize {
+fn initialize(state_epoch: i32) -> StateRequest {
+    StateRequest::Initialize {
         state_epoch,
         start_offset: 0,
     }
 }
 
-fn write(state_epoch: i32, leader_epoch: i32, start_offset: i64, spans: Vec<Span>) -> Ask {
+fn write(state_epoch: i32, leader_epoch: i32, start_offset: i64, spans: Vec<Span>) -> StateRequest {
     let mut stored = Stored::initialized(state_epoch, start_offset);
     (stored.summary.leader_epoch, stored.spans) = (leader_epoch, spans);
-    Ask::Write(stored)
+    StateRequest::Write(stored)
 }
 
 /// A shard and its log.
@@ -47,7 +47,7 @@ struct Rig {
 
 impl Rig {
     /// Asks all at once, then commits. The start offset that each is told, or its error.
-    fn ask(&mut self, all: impl IntoIterator<Item = Ask>) -> Vec<Result<i64, ResponseError>> {
+    fn ask(&mut self, all: impl IntoIterator<Item = StateRequest>) -> Vec<Result<i64, ResponseError>> {
         for (ask, token) in all.into_iter().zip(0..) {
             self.shard.ask(Token(token), &key(), ask, Now::default());
         }
@@ -86,7 +86,7 @@ fn a_key_is_read_as_it_is_printed() {
 
 #[test]
 fn a_later_leader_and_a_later_initialization_fence() {
-    let read = |leader_epoch| Ask::Read { leader_epoch };
+    let read = |leader_epoch| StateRequest::Read { leader_epoch };
     let (asked, expected): (Vec<_>, Vec<_>) = [
         (read(1), Err(ResponseError::InvalidRequest)),
         (initialize(1), Ok(0)),
@@ -99,7 +99,7 @@ fn a_later_leader_and_a_later_initialization_fence() {
         (initialize(2), Ok(0)),
         (write(1, 2, 9, vec![]), Err(ResponseError::FencedStateEpoch)),
         (initialize(1), Err(ResponseError::FencedStateEpoch)),
-        (Ask::Delete, Ok(-1)),
+        (StateRequest::Delete, Ok(-1)),
     ]
     .into_iter()
     .unzip();
@@ -110,16 +110,16 @@ fn a_later_leader_and_a_later_initialization_fence() {
 
 #[test]
 fn what_is_left_of_a_deleted_group_does_not_touch_its_successor() {
-    let strict = |ask| Ask::Strict(Box::new(ask));
+    let strict = |ask| StateRequest::Strict(Box::new(ask));
     let fenced = Err(ResponseError::FencedStateEpoch);
     let (asked, expected): (Vec<_>, Vec<_>) = [
         (initialize(2), Ok(0)),
         (write(2, 1, 500, vec![]), fenced),
-        (Ask::Read { leader_epoch: 1 }, Ok(0)),
+        (StateRequest::Read { leader_epoch: 1 }, Ok(0)),
         (write(7, 1, 500, vec![]), fenced),
         (write(2, 1, 5, vec![]), Ok(5)),
         (
-            Ask::Initialize {
+            StateRequest::Initialize {
                 state_epoch: 2,
                 start_offset: -1,
             },
@@ -132,7 +132,7 @@ fn what_is_left_of_a_deleted_group_does_not_touch_its_successor() {
     assert_eq!(Rig::default().ask(asked.into_iter().map(strict)), expected);
 }
 
-fn ordered(ask: Ask, leader_epoch: i32, sequence: i64) -> Ask {
+fn ordered(ask: StateRequest, leader_epoch: i32, sequence: i64) -> StateRequest {
     let source = storage::journal::GroupId {
         topic_id: Uuid::from_u128(1),
         partition: 0,
@@ -150,19 +150,22 @@ fn a_late_order_does_not_touch_a_newer_state() {
     // The group is deleted, and its successor's epochs begin anew.
     rig.ask([
         ordered(initialize(50), 3, 8),
-        ordered(Ask::Delete, 3, 9),
+        ordered(StateRequest::Delete, 3, 9),
         ordered(initialize(2), 4, 1),
-        Ask::Read { leader_epoch: 1 },
+        StateRequest::Read { leader_epoch: 1 },
         write(2, 1, 5, vec![]),
     ]);
     rig.shard = rig.replayed();
     let late = [
-        ordered(Ask::Delete, 3, 9),
+        ordered(StateRequest::Delete, 3, 9),
         ordered(initialize(50), 3, 8),
-        ordered(Ask::Delete, 4, 0),
+        ordered(StateRequest::Delete, 4, 0),
     ];
     assert_eq!(rig.ask(late), [Err(ResponseError::FencedStateEpoch); 3]);
-    assert_eq!(rig.ask([Ask::Summary, ordered(Ask::Delete, 4, 2)]), [Ok(5), Ok(-1)]);
+    assert_eq!(
+        rig.ask([StateRequest::Summary, ordered(StateRequest::Delete, 4, 2)]),
+        [Ok(5), Ok(-1)]
+    );
 }
 
 #[test]
@@ -172,11 +175,15 @@ fn a_new_leader_truncates_the_state_to_the_end_of_its_last_readers_epoch() {
             leader_epoch: previous,
             end_offset,
         };
-        Ask::Read { leader_epoch }.strict(Some(Fence::EpochEnd(end)))
+        StateRequest::Read { leader_epoch }.strict(Some(Fence::EpochEnd(end)))
     };
     let spans = vec![span(6, 9, Span::ACCEPTED, 1), span(12, 13, Span::ACCEPTED, 1)];
     let mut rig = Rig::default();
-    rig.ask([initialize(1), Ask::Read { leader_epoch: 1 }, write(1, 1, 5, spans)]);
+    rig.ask([
+        initialize(1),
+        StateRequest::Read { leader_epoch: 1 },
+        write(1, 1, 5, spans),
+    ]);
     assert_eq!(rig.ask([take_over(2, 1, 8)]), [Ok(5)]);
     let stored = rig.replayed().get(&key()).cloned().unwrap();
     assert_eq!(stored.spans, [span(6, 7, Span::ACCEPTED, 1)]);

@@ -7,13 +7,13 @@ use proptest::prelude::*;
 
 use super::rig::{BEGIN_MS, Rig, TIMEOUT_MS, add, end, init};
 use crate::machine::Token;
-use crate::transaction::{Ask, Producer, Transaction};
+use crate::transaction::{Producer, Transaction, TransactionRequest};
 
 /// What clients were told.
 #[derive(Default)]
 struct Told {
     producers: Vec<Producer>,
-    asked: BTreeMap<Token, Ask>,
+    asked: BTreeMap<Token, TransactionRequest>,
     /// By producer id and epoch: the partitions that were added, and how the transaction has ended.
     added: BTreeSet<((i64, i16), i32)>,
     ended: BTreeMap<(i64, i16), bool>,
@@ -26,14 +26,14 @@ impl Told {
             let Ok(granted) = reply.result else { continue };
             self.producers.push(granted.producer);
             match ask {
-                Ask::Add {
+                TransactionRequest::Add {
                     producer, partitions, ..
                 } => {
                     let key = (producer.id, producer.epoch);
                     assert!(!self.ended.contains_key(&key), "{producer:?} goes on after its end");
                     self.added.extend(partitions.iter().map(|(_, index)| (key, *index)));
                 }
-                Ask::End { producer, commits, .. } => {
+                TransactionRequest::End { producer, commits, .. } => {
                     let before = self.ended.insert((producer.id, producer.epoch), commits);
                     assert_ne!(before, Some(!commits), "{producer:?} has ended both ways");
                 }

@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 
 use crate::machine::{AppendId, Effect, Machine, Now, Token};
 use crate::transaction::{
-    Ask, Order, Partitions, Producer, Reply, Shard, Status, Transaction, TransactionConfig, record,
+    Order, Partitions, Producer, Reply, Shard, Status, Transaction, TransactionConfig, TransactionRequest, record,
 };
 
 pub(super) const ID: &str = "orders";
@@ -58,7 +58,7 @@ impl Rig {
         rig
     }
 
-    pub(super) fn ask(&mut self, ask: Ask) -> Token {
+    pub(super) fn ask(&mut self, ask: TransactionRequest) -> Token {
         self.last_token += 1;
         self.shard.ask(Token(self.last_token), ID, ask, self.now);
         self.poll();
@@ -66,7 +66,7 @@ impl Rig {
     }
 
     /// Asks, and lets everything succeed.
-    pub(super) fn call(&mut self, ask: Ask) -> Result<Producer, ResponseError> {
+    pub(super) fn call(&mut self, ask: TransactionRequest) -> Result<Producer, ResponseError> {
         let token = self.ask(ask);
         self.settle();
         self.reply(token).expect("it is answered")
@@ -175,21 +175,21 @@ pub(super) fn partitions(indexes: &[i32]) -> Partitions {
     indexes.iter().map(|index| ("t".into(), *index)).collect()
 }
 
-pub(super) fn init(known: Option<Producer>) -> Ask {
+pub(super) fn init(known: Option<Producer>) -> TransactionRequest {
     let timeout_ms = TIMEOUT_MS as i32;
-    Ask::Init { timeout_ms, known }
+    TransactionRequest::Init { timeout_ms, known }
 }
 
-pub(super) fn add(producer: Producer, indexes: &[i32], bumps_epoch: bool) -> Ask {
-    Ask::Add {
+pub(super) fn add(producer: Producer, indexes: &[i32], bumps_epoch: bool) -> TransactionRequest {
+    TransactionRequest::Add {
         producer,
         partitions: partitions(indexes),
         bumps_epoch,
     }
 }
 
-pub(super) fn end(producer: Producer, commits: bool, bumps_epoch: bool) -> Ask {
-    Ask::End {
+pub(super) fn end(producer: Producer, commits: bool, bumps_epoch: bool) -> TransactionRequest {
+    TransactionRequest::End {
         producer,
         commits,
         bumps_epoch,

@@ -1,9 +1,7 @@
 //! The handlers of the APIs that deliver records to share groups. Share-partitions are in [`weir_coordinator::service::share`].
-//!
-//! `consume` serves ShareFetch and ShareAcknowledge, and `coordinate` the APIs of the share coordinator.
 
-pub(super) mod consume;
-pub(super) mod coordinate;
+pub(super) mod share_fetch;
+pub(super) mod share_group_state;
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use storage::disk::simulated::{CrashOptions, Keep};
 use storage::record_batch::{ProducedBatch, Record, Records, skipping};
 use weir_coordinator::service::share::{manager, persister};
 use weir_coordinator::share::Key;
-use weir_coordinator::share::state::{Ask, Stored};
+use weir_coordinator::share::state::{StateRequest, Stored};
 use weir_network::connection::{ConnectionInfo, Outcome};
 
 use crate::api::test_node::{TestNode, batch, decode, request, text};
@@ -309,7 +309,7 @@ async fn a_state_that_is_ahead_of_its_log_skips_no_new_record() {
     let mut ahead = Stored::initialized(1, 5);
     let summary = persister::summary(&scene.node.context, &scene.key).await.unwrap();
     ahead.summary.leader_epoch = summary.leader_epoch;
-    let write = Ask::Write(ahead).strict(None);
+    let write = StateRequest::Write(ahead).strict(None);
     persister::call(&scene.node.context, &scene.key, write).await.unwrap();
     let scene = scene.after_power_cut();
     for _ in 0..4 {

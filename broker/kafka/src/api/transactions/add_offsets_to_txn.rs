@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
 use weir_coordinator::service::transaction::{call_coordinator, code_of};
-use weir_coordinator::transaction::{Ask, Partitions, Producer};
+use weir_coordinator::transaction::{Partitions, Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
@@ -33,7 +33,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     // The topic is made when the producer looks for the group's coordinator, which it does next.
     let to_be = || offsets_partition(&body.group_id, context.config.load().offsets.topic_num_partitions);
     let index = context.coordinators.groups.partition_of(&body.group_id);
-    let add = Ask::Add {
+    let add = TransactionRequest::Add {
         producer: Producer {
             id: body.producer_id.0,
             epoch: body.producer_epoch,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use weir_coordinator::service::transaction::{call_coordinator, code_of};
-use weir_coordinator::transaction::{Ask, Producer};
+use weir_coordinator::transaction::{Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
@@ -27,7 +27,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         return encode(&header, &EndTxnResponse::default().with_error_code(error.code()), true);
     }
     let bumps_epoch = header.api_version >= BUMPING_VERSION;
-    let end = Ask::End {
+    let end = TransactionRequest::End {
         producer: Producer {
             id: body.producer_id.0,
             epoch: body.producer_epoch,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use node::Isolation;
 use storage::record_batch::Record;
 use weir_coordinator::share::Rules;
-use weir_coordinator::share::queue::{Acknowledgement, Acquired, Verdict};
+use weir_coordinator::share::queue::{AcknowledgeType, Acknowledgement, Acquired};
 
 use super::{DELIVERY_LIMIT, LOCK_MS};
 use crate::simulation::Broken;
@@ -102,20 +102,20 @@ impl Deliveries {
             let Some((_, until)) = lock.filter(|(holder, _)| *holder.member == *member) else {
                 continue;
             };
-            *until = if said.verdict == Verdict::Renew {
+            *until = if said.verdict == AcknowledgeType::Renew {
                 end_of_lock(now)
             } else {
                 0
             };
             let fate = self.fates.entry((lead.0, offset)).or_default();
-            fate.is_accepted |= said.verdict == Verdict::Accept;
-            fate.is_rejected |= said.verdict == Verdict::Reject;
+            fate.is_accepted |= said.verdict == AcknowledgeType::Accept;
+            fate.is_rejected |= said.verdict == AcknowledgeType::Reject;
         }
     }
 
     /// It answers that without an error.
     pub(super) fn answer(&mut self, lead: Lead, said: &Acknowledgement) -> Result<(), Broken> {
-        let settles = matches!(said.verdict, Verdict::Accept | Verdict::Reject);
+        let settles = matches!(said.verdict, AcknowledgeType::Accept | AcknowledgeType::Reject);
         for offset in said.offsets.clone().filter(|_| settles) {
             let fate = self.fates.entry((lead.0, offset)).or_default();
             fate.settled_in = Some(fate.settled_in.map_or(lead.1, |epoch| epoch.min(lead.1)));

@@ -11,7 +11,7 @@ use storage::log::Slice;
 use weir_coordinator::service::Broker;
 use weir_coordinator::service::share::ShareFetch;
 use weir_coordinator::service::share::manager::{self, PendingSave};
-use weir_coordinator::share::queue::{Acknowledgement, Acquired, Wish};
+use weir_coordinator::share::queue::{Acknowledgement, AcquireRequest, Acquired};
 use weir_coordinator::share::sessions::{CLOSE, Member, OPEN};
 use weir_wire::Part;
 
@@ -31,7 +31,7 @@ pub(super) struct Request {
     pub(super) epoch: i32,
     pub(super) index: i32,
     pub(super) verdicts: Vec<Acknowledgement>,
-    pub(super) wish: Option<Wish>,
+    pub(super) wish: Option<AcquireRequest>,
 }
 
 /// What it gets.
@@ -123,14 +123,20 @@ impl Handler<'_> {
         }
     }
 
-    async fn fetch(&self, member: &Member, index: i32, is_new: bool, wish: Wish) -> Result<Fetched, ResponseError> {
+    async fn fetch(
+        &self,
+        member: &Member,
+        index: i32,
+        is_new: bool,
+        wish: AcquireRequest,
+    ) -> Result<Fetched, ResponseError> {
         let (stage, broker) = (self.stage, self.broker());
         let partition = manager::find_or_load(&broker, &key(index), is_new)?;
         let lead = (index, partition.leader_epoch);
         let fetch = ShareFetch {
             broker: broker.clone(),
             partitions: vec![partition],
-            wish,
+            request: wish,
             rules: broker.share_rules(GROUP),
             min_bytes: stage.between(0, 2),
             max_bytes: stage.between(1, 2_000),

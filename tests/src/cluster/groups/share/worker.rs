@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use weir_coordinator::share::queue::{Acknowledgement, Verdict, Wish};
+use weir_coordinator::share::queue::{AcknowledgeType, Acknowledgement, AcquireRequest};
 use weir_coordinator::share::sessions::{CLOSE, OPEN};
 
 use super::handler::{Fetched, Request};
@@ -77,12 +77,12 @@ impl Worker {
         let renews = !verdicts.is_empty() && stage.percent(15);
         if renews {
             line.due.insert(index, verdicts.clone());
-            verdicts.iter_mut().for_each(|it| it.verdict = Verdict::Renew);
+            verdicts.iter_mut().for_each(|it| it.verdict = AcknowledgeType::Renew);
         }
         let work_ms = if renews && stage.mishap(40) { LOCK_MS * 3 / 4 } else { 0 };
         stage.sleep(work_ms).await;
         let closes = line.epoch != OPEN && stage.mishap(2);
-        let wish = Wish {
+        let wish = AcquireRequest {
             member: self.member.clone(),
             max_records: stage.between(1, 12) as i64,
             is_exact: stage.percent(40),
@@ -119,10 +119,10 @@ impl Worker {
                 stage.check(|ledger| ledger.queues.deliveries.hand_out(record));
             }
             let verdict = match record {
-                None => Verdict::Gap,
-                Some(_) if offset % INDIGESTIBLE == 0 || stage.percent(12) => Verdict::Release,
-                Some(_) if stage.percent(6) => Verdict::Reject,
-                Some(_) => Verdict::Accept,
+                None => AcknowledgeType::Gap,
+                Some(_) if offset % INDIGESTIBLE == 0 || stage.percent(12) => AcknowledgeType::Release,
+                Some(_) if stage.percent(6) => AcknowledgeType::Reject,
+                Some(_) => AcknowledgeType::Accept,
             };
             match due.last_mut() {
                 Some(last) if (last.offsets.end, last.verdict) == (offset, verdict) => last.offsets.end += 1,

@@ -1,11 +1,11 @@
 //! ShareFetch and ShareAcknowledge, versions 1 and 2. UNSUPPORTED_VERSION while `share.version` is 0.
 //!
-//! Verdicts count at once, in the order of the requests, and are answered when the coordinator has committed them. Records are
-//! acquired after that, so that their locks do not run meanwhile.
+//! Acknowledgements take effect immediately, in request order, and are confirmed after the coordinator has committed them. Records are
+//! acquired after that, so that their locks do not run down meanwhile.
 //!
-//! Deviations: a verdict that could not be saved in time is answered with an error and may count all the same, where Kafka takes it
-//! back. An answer has only the batches of which something is acquired. For a consumer above its quota nothing is acquired, where Kafka
-//! acquires records and leaves them out.
+//! Deviations: an acknowledgement that is not saved in time gets an error but may still take effect, whereas Kafka rolls it back. A
+//! response has only batches with acquired records. Nothing is acquired for a consumer that exceeds its quota, whereas Kafka acquires
+//! records and omits them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -17,11 +17,11 @@ use kafka_protocol::protocol::StrBytes;
 use node::TopicKey;
 use node::metadata::features::SHARE_VERSION;
 use tokio::time::{Instant, timeout_at};
-use weir_coordinator::codec::share_fetch::{self, Answered, Limits, ShareRequest, ShareResponse};
+use weir_coordinator::codec::share_fetch::{self, Limits, PartitionResponse, ShareRequest, ShareResponse};
 use weir_coordinator::group::MAX_NAME_BYTES;
 use weir_coordinator::service::Broker;
 use weir_coordinator::service::share::{ShareFetch, manager};
-use weir_coordinator::share::queue::{Acknowledgement, Wish};
+use weir_coordinator::share::queue::{Acknowledgement, AcquireRequest};
 use weir_coordinator::share::sessions::{CLOSE, Member, OPEN, Place};
 use weir_coordinator::share::{Key, Refused, Rules};
 use weir_metrics::Limit;
@@ -38,7 +38,7 @@ use crate::api::{Context, leader_hints};
 const MAX_MEMBER_ID: usize = 36;
 /// The `acquire_mode` of a consumer that takes no more than `max_records`.
 const RECORD_LIMIT: i8 = 1;
-/// So long verdicts may take to be saved.
+/// So long acknowledgements may take to be saved.
 const SAVED_WITHIN: Duration = Duration::from_secs(5);
 /// The longest that a fetch waits, whatever it asks.
 const MAX_WAIT: Duration = Duration::from_secs(600);
@@ -160,7 +160,7 @@ fn enter(
         && body
             .places
             .iter()
-            .any(|(_, verdicts)| !verdicts.as_ref().is_ok_and(Vec::is_empty))
+            .any(|(_, acknowledgements)| !acknowledgements.as_ref().is_ok_and(Vec::is_empty))
     {
         return Err(invalid("The request that opens a session cannot acknowledge."));
     }
@@ -208,13 +208,13 @@ struct Exchange {
     api: &'static ApiSpec,
     member: Member,
     rules: Rules,
-    answers: BTreeMap<Place, Answered>,
+    answers: BTreeMap<Place, PartitionResponse>,
 }
 
 type Save = manager::PendingSave<Context>;
 
 impl Exchange {
-    /// Asked at every request, for verdicts and for records.
+    /// Asked at every request, for acknowledgements and for records.
     fn check(&self, (topic_id, _): Place) -> Result<(), ResponseError> {
         self.context
             .gate_on(&self.connection, self.api)
@@ -229,15 +229,15 @@ impl Exchange {
         }
     }
 
-    /// A ShareFetch also names partitions only to fetch from them. A request without any verdict is told of errors alone.
+    /// A ShareFetch also names partitions only to fetch from them. A request without any acknowledgement is told of errors alone.
     fn acknowledge(&mut self, places: Vec<(Place, Result<Vec<Acknowledgement>, Refused>)>, fetches: bool) -> Vec<Save> {
         let says_nothing = places.iter().all(|(_, all)| all.as_ref().is_ok_and(Vec::is_empty));
         let mut saves = Vec::new();
-        for (place, verdicts) in places {
-            if fetches && verdicts.as_ref().is_ok_and(Vec::is_empty) {
+        for (place, acknowledgements) in places {
+            if fetches && acknowledgements.as_ref().is_ok_and(Vec::is_empty) {
                 continue;
             }
-            let taken = verdicts.and_then(|verdicts| {
+            let taken = acknowledgements.and_then(|acknowledgements| {
                 if self.answers.contains_key(&place) {
                     return Err(Refused::new(
                         ResponseError::InvalidRequest,
@@ -250,7 +250,7 @@ impl Exchange {
                     &*self.context,
                     &key,
                     member_id,
-                    &verdicts,
+                    &acknowledgements,
                     &self.rules,
                 )?);
                 Ok(())
@@ -294,7 +294,7 @@ impl Exchange {
         ShareFetch {
             broker: self.context.clone(),
             partitions: found,
-            wish: Wish {
+            request: AcquireRequest {
                 member: self.member.id.clone(),
                 max_records: limits.max_records.into(),
                 is_exact: limits.acquire_mode == RECORD_LIMIT,
@@ -307,7 +307,7 @@ impl Exchange {
     }
 
     /// Takes what a partition has fetched into the answer, if it is news.
-    fn tell(&mut self, place: Place, mut fetched: Answered) {
+    fn tell(&mut self, place: Place, mut fetched: PartitionResponse) {
         let has_failed = fetched.not_fetched.is_some();
         let is_due = manager::with_sessions(&self.context, &self.member, |sessions| {
             sessions.tells(&self.member, place, has_failed)

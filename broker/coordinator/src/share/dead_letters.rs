@@ -1,16 +1,16 @@
-//! Dead letters (KIP-1191): a record for each one that a group has given up, with headers that say where from and why.
+//! Builds dead letters (KIP-1191): one record for each that a share group has given up on, with headers for its origin and the cause.
 
 use bytes::Bytes;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchError, Record, Records, verify_crc};
 
-use super::queue::{Cause, Dead};
+use super::queue::{Cause, DeadRecords};
 use super::read::ReadError;
 use node::Partition;
 
-/// How letters are made.
+/// How dead letters are built.
 #[derive(Debug, Clone, Copy)]
-pub struct Form<'a> {
+pub struct DeadLetterOptions<'a> {
     /// The group that has given up.
     pub group: &'a str,
     /// Whether they have the key and the value of their records.
@@ -23,9 +23,9 @@ pub struct Form<'a> {
     pub now_ms: i64,
 }
 
-/// The next letters.
+/// One batch of dead letters.
 #[derive(Debug)]
-pub struct Letters {
+pub struct DeadLetterBatch {
     /// `None` where the offsets had no records, or only markers.
     pub batch: Option<Bytes>,
     /// The dead below this offset need no more.
@@ -36,7 +36,11 @@ pub struct Letters {
 ///
 /// # Errors
 /// The log cannot be read.
-pub fn write(partition: &Partition, dead: &[Dead], form: Form<'_>) -> Result<Letters, ReadError> {
+pub fn write(
+    partition: &Partition,
+    dead: &[DeadRecords],
+    options: DeadLetterOptions<'_>,
+) -> Result<DeadLetterBatch, ReadError> {
     let mut batch = BatchBuilder::new(Codec::None);
     let (mut records, mut read_to) = (Vec::new().into_iter().peekable(), i64::MIN);
     let mut end = i64::MIN;
@@ -44,12 +48,12 @@ pub fn write(partition: &Partition, dead: &[Dead], form: Form<'_>) -> Result<Let
         .iter()
         .flat_map(|dead| dead.offsets.clone().map(move |offset| (offset, dead)));
     for (offset, dead) in offsets.take(MAX_OFFSETS) {
-        if batch.size() > form.max_bytes {
+        if batch.size() > options.max_bytes {
             break;
         }
         let is_deleted = offset < partition.start_offset();
         if offset >= read_to && !is_deleted {
-            let (read, next) = read_batch(partition, offset, form)?;
+            let (read, next) = read_batch(partition, offset, options)?;
             (records, read_to) = (read.into_iter().peekable(), next);
         }
         while records.next_if(|record: &Record| record.offset < offset).is_some() {}
@@ -59,28 +63,32 @@ pub fn write(partition: &Partition, dead: &[Dead], form: Form<'_>) -> Result<Let
                 &mut batch,
                 partition,
                 (offset, dead),
-                record.filter(|_| form.copies),
-                form,
+                record.filter(|_| options.copies),
+                options,
             );
         }
         end = offset + 1;
     }
     let batch = batch.try_build().ok();
-    Ok(Letters { batch, end })
+    Ok(DeadLetterBatch { batch, end })
 }
 
 /// So many offsets are looked at for one batch.
 const MAX_OFFSETS: usize = 20_000;
 
 /// The records for consumers of the first batch that ends behind an offset, and its end.
-fn read_batch(partition: &Partition, offset: i64, form: Form<'_>) -> Result<(Vec<Record>, i64), ReadError> {
+fn read_batch(
+    partition: &Partition,
+    offset: i64,
+    options: DeadLetterOptions<'_>,
+) -> Result<(Vec<Record>, i64), ReadError> {
     let reader = partition.reader();
     let Some(slice) = reader.read(offset, reader.high_watermark(), 0)? else {
         return Ok((Vec::new(), i64::MAX));
     };
     let bytes = Bytes::from(slice.read()?);
     let parse = || -> Result<_, BatchError> {
-        let records = Records::new(&bytes, form.max_decompressed_bytes)?;
+        let records = Records::new(&bytes, options.max_decompressed_bytes)?;
         let header = *records.header();
         verify_crc(&bytes, &header)?;
         let records = records.filter(|_| !header.attributes.is_control());
@@ -92,9 +100,9 @@ fn read_batch(partition: &Partition, offset: i64, form: Form<'_>) -> Result<(Vec
 fn push(
     batch: &mut BatchBuilder,
     from: &Partition,
-    (offset, dead): (i64, &Dead),
+    (offset, dead): (i64, &DeadRecords),
     copy: Option<Record>,
-    form: Form<'_>,
+    options: DeadLetterOptions<'_>,
 ) {
     let [partition, offset, count] =
         [from.id.partition.into(), offset, dead.deliveries.into()].map(|it: i64| it.to_string());
@@ -107,11 +115,14 @@ fn push(
         ("__dlq.errors.topic", &*from.topic),
         ("__dlq.errors.partition", &partition),
         ("__dlq.errors.offset", &offset),
-        ("__dlq.errors.group", form.group),
+        ("__dlq.errors.group", options.group),
         ("__dlq.errors.delivery.count", &count),
         ("__dlq.errors.message", why),
     ];
     let (key, value) = copy.map(|record| (record.key, record.value)).unwrap_or_default();
     let headers = headers.map(|(name, text)| (name, Some(text.as_bytes())));
-    batch.push(form.now_ms, key.as_deref(), value.as_deref(), &headers);
+    batch.push(options.now_ms, key.as_deref(), value.as_deref(), &headers);
 }
+
+// Released names.
+pub use {DeadLetterBatch as Letters, DeadLetterOptions as Form};

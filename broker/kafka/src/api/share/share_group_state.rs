@@ -1,8 +1,8 @@
-//! Initialize-, Read-, Write- and DeleteShareGroupState, and ReadShareGroupStateSummary: what brokers ask a share coordinator.
+//! Initialize-, Read-, Write- and DeleteShareGroupState, and ReadShareGroupStateSummary: the APIs of the share coordinator.
 //!
-//! A request without a group, or with a topic without partitions, is answered with nothing, as in Kafka.
+//! A request without a group, or with a topic without partitions, gets an empty response, as in Kafka.
 //!
-//! Deviation: a write never moves the start offset back, nor makes available what is settled.
+//! Deviation: a write never moves the start offset back, or makes completed records available again.
 
 use std::sync::Arc;
 
