@@ -11,7 +11,7 @@ use crate::transaction::record;
 /// Describes a record of `__transaction_state`.
 pub fn transaction(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, RecordError> {
     let Some(id) = record::read_key(key.map_or(&[], |key| key))? else {
-        return Ok("a record of a kind that is not decoded".to_owned());
+        return Ok("record of an unknown type".to_owned());
     };
     let Some(stored) = value.map(|value| record::read_value(value)).transpose()?.flatten() else {
         return Ok(format!("transactional id {id}: expired"));
@@ -32,7 +32,7 @@ pub fn transaction(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String,
 /// Describes a record of `__share_group_state`.
 pub fn share(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, RecordError> {
     let Some((kind, key)) = state::record::read_key(key.map_or(&[], |key| key))? else {
-        return Ok("a record of a kind that is not decoded".to_owned());
+        return Ok("record of an unknown type".to_owned());
     };
     let Some(value) = value else {
         return Ok(format!("share partition {key}: deleted"));
@@ -57,14 +57,14 @@ pub fn share(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, Recor
 /// Describes a record of `__consumer_offsets`.
 pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
     let Some(key) = key else {
-        return "a record without a key".to_owned();
+        return "record without a key".to_owned();
     };
     let said = |problem: &dyn std::fmt::Display| format!("(not readable: {problem})");
     match (read_key(key), value) {
         (Err(problem), _) => said(&problem),
         (Ok(None), _) => {
             let kind = key.get(..2).map_or(-1, |kind| i16::from_be_bytes([kind[0], kind[1]]));
-            format!("a record of kind {kind}, which is not decoded")
+            format!("record of unknown type {kind}")
         }
         (
             Ok(Some(Key::Offset {

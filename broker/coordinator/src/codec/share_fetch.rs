@@ -111,16 +111,14 @@ fn read_acknowledgements(
             .checked_sub(count)
             .ok_or(DecodeError::TooManyFields { limit: MAX_FIELDS })?;
         if first > last || first < std::mem::replace(&mut previous, last) || last == i64::MAX {
-            problem = Some("Batches of acknowledgements have to be in the order of their offsets.");
+            problem = Some("Acknowledgement batches must be in ascending offset order.");
         } else if count == 0 || (count > 1 && last.checked_sub(first) != Some(count as i64 - 1)) {
-            problem = Some("A batch of acknowledgements has one type, or one for each offset.");
+            problem = Some("An acknowledgement batch must have one type, or one per offset.");
         }
         for place in 0..count as i64 {
             match ACKNOWLEDGE_TYPES.get(reader.i8()?.cast_unsigned() as usize) {
-                None => problem = Some("There is no such type of acknowledgement."),
-                Some(AcknowledgeType::Renew) if !renews => {
-                    problem = Some("Only a request with IsRenewAck renews locks.")
-                }
+                None => problem = Some("Unknown acknowledge type."),
+                Some(AcknowledgeType::Renew) if !renews => problem = Some("Renewing a lock requires IsRenewAck."),
                 Some(_) if problem.is_some() => {}
                 Some(&verdict) => {
                     let offsets = first + place..if count == 1 { last } else { first + place } + 1;

@@ -72,20 +72,20 @@ impl Appender<'_> {
             batch.push(now_ms, Some(key), value.as_deref(), &[]);
         }
         let too_large = |code: ResponseError, setting: &str, most: usize| {
-            self.say_refused(&format_args!("they take more than the {most} bytes of {setting}"));
+            self.say_refused(&format_args!("the batch exceeds {most} bytes ({setting})"));
             Err(code)
         };
         let Ok(bytes) = batch.try_build() else {
-            return too_large(ResponseError::RecordListTooLarge, "a batch", i32::MAX as usize);
+            return too_large(
+                ResponseError::RecordListTooLarge,
+                "the limit of the format",
+                i32::MAX as usize,
+            );
         };
         let rules = &self.partition.settings().rules;
         let max_bytes = rules.max_message_bytes.max(MAX_BATCH_BYTES);
         if bytes.len() > max_bytes {
-            return too_large(
-                ResponseError::MessageTooLarge,
-                "a batch (max.message.bytes raises that)",
-                max_bytes,
-            );
+            return too_large(ResponseError::MessageTooLarge, "max.message.bytes", max_bytes);
         }
         if bytes.len() > rules.segment_bytes {
             return too_large(ResponseError::RecordListTooLarge, "segment.bytes", rules.segment_bytes);
@@ -121,7 +121,7 @@ impl Appender<'_> {
 
     fn say_refused(&self, error: &dyn Display) {
         if let Some(repeated) = self.node.may_say("a coordinator's records", error) {
-            tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, repeated, "a coordinator's records are not appended");
+            tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, repeated, "cannot append coordinator records");
         }
     }
 }

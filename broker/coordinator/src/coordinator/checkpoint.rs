@@ -86,23 +86,23 @@ pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: No
         Ok(content) => content,
         Err(error) => {
             if error.kind() != std::io::ErrorKind::NotFound {
-                tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "a checkpoint cannot be read: the whole log is replayed");
+                tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot read the coordinator checkpoint; replaying the whole log");
             }
             return LastCheckpoint::default();
         }
     };
     let Some((applied, epoch, checkpoint)) = split(&content) else {
-        tracing::warn!(target: LOG_TARGET, path = %path.display(), "a checkpoint is cut short: the whole log is replayed");
+        tracing::warn!(target: LOG_TARGET, path = %path.display(), "the coordinator checkpoint is truncated; replaying the whole log");
         return LastCheckpoint::default();
     };
     let in_log = reader.start_offset()..=reader.high_watermark().offset;
     if !in_log.contains(&applied) || reader.epoch_of(applied - 1) != Some(epoch) {
-        tracing::warn!(target: LOG_TARGET, path = %path.display(), applied, "a checkpoint is of another log: the whole log is replayed");
+        tracing::warn!(target: LOG_TARGET, path = %path.display(), applied, "the coordinator checkpoint does not match the log; replaying the whole log");
         return LastCheckpoint::default();
     }
     if applied < reader.first_uncleaned() {
         // A tombstone of what it holds may be gone from the log: only all of the log says what was removed.
-        tracing::info!(target: LOG_TARGET, path = %path.display(), applied, "the cleaner has passed a checkpoint: the whole log is replayed");
+        tracing::info!(target: LOG_TARGET, path = %path.display(), applied, "the log was compacted past the coordinator checkpoint; replaying the whole log");
         return LastCheckpoint::default();
     }
     match shard.restore(checkpoint) {
@@ -117,7 +117,7 @@ pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: No
             LastCheckpoint::default()
         }
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "a checkpoint is damaged: the whole log is replayed");
+            tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "the coordinator checkpoint is corrupt; replaying the whole log");
             LastCheckpoint::default()
         }
     }
@@ -168,7 +168,7 @@ impl<M: Machine> Coordinator<M> {
                 };
             }
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "a checkpoint cannot be written: the next start reads more");
+                tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot write the coordinator checkpoint; the next start will replay more of the log");
             }
         }
     }

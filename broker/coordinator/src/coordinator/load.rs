@@ -29,7 +29,7 @@ pub(super) enum LoadError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// A read failed.
-    #[error("the log cannot be read at offset {offset}: {source}")]
+    #[error("cannot read the log at offset {offset}: {source}")]
     Read {
         /// Where.
         offset: i64,
@@ -37,7 +37,7 @@ pub(super) enum LoadError {
         source: std::io::Error,
     },
     /// A batch is damaged.
-    #[error("the batch at offset {offset} cannot be read: {source}")]
+    #[error("cannot read the batch at offset {offset}: {source}")]
     Batch {
         /// Its first offset, or the one that was looked for.
         offset: i64,
@@ -45,7 +45,7 @@ pub(super) enum LoadError {
         source: BatchError,
     },
     /// A batch is of other offsets than are to follow; only where the cleaner was there are gaps.
-    #[error("the batch at offset {offset} says that it holds {base}..{end}")]
+    #[error("expected a batch at offset {offset}, found offsets {base}..{end}")]
     Misplaced {
         /// The offset that was to follow.
         offset: i64,
@@ -138,7 +138,7 @@ impl<M: Machine> Loading<M> {
                 Ok(record) => record,
                 Err(error) => {
                     // Where the next one begins is not known.
-                    self.skip(offset, "the rest of the batch", &error);
+                    self.skip(offset, "the rest of a batch", &error);
                     break;
                 }
             };
@@ -147,7 +147,7 @@ impl<M: Machine> Loading<M> {
                 .shard
                 .load_record(&key, record.value.as_deref(), record.offset, producer_id);
             if let Err(error) = load {
-                self.skip(record.offset, "the record", &error);
+                self.skip(record.offset, "a record", &error);
             }
         }
         Ok(())
@@ -156,7 +156,7 @@ impl<M: Machine> Loading<M> {
     fn skip(&mut self, offset: i64, what: &str, error: &dyn std::fmt::Display) {
         self.skipped += 1;
         if self.skipped <= MAX_TOLD {
-            tracing::error!(target: LOG_TARGET, offset, %error, "{what} at this offset of {} makes no sense and is left out", M::TOPIC);
+            tracing::error!(target: LOG_TARGET, offset, %error, "skipped {what} in {} that cannot be decoded", M::TOPIC);
         }
     }
 }

@@ -106,7 +106,7 @@ impl Coordinators {
         out.family(
             "weir_group_lag",
             Kind::Gauge,
-            "Records of a partition behind the offset that a group has committed.",
+            "Records between a group's committed offset and the high watermark.",
         );
         for committed in &snapshot.offsets {
             let Some(held) = node.topics().partition(&committed.topic, committed.partition) else {
@@ -140,11 +140,7 @@ impl Collector for Coordinators {
         ] {
             out.sample(&[("state", state)], count);
         }
-        out.family(
-            "weir_groups_by_type",
-            Kind::Gauge,
-            "Groups by the protocol that they speak.",
-        );
+        out.family("weir_groups_by_type", Kind::Gauge, "Groups by protocol.");
         out.sample(
             &[("type", "classic")],
             sum.groups.all() - sum.consumer_groups - sum.share_groups.all() - sum.streams_groups,
@@ -163,7 +159,7 @@ impl Collector for Coordinators {
         out.family(
             "weir_group_coordinators",
             Kind::Gauge,
-            "Coordinators of groups, one for each partition of __consumer_offsets, by state.",
+            "Group coordinators, one per partition of __consumer_offsets, by state.",
         );
         for (state, count) in [
             ("serving", self.groups.all().len().saturating_sub(not_serving.len())),
@@ -176,18 +172,18 @@ impl Collector for Coordinators {
             ("weir_group_members", "Members of all groups.", sum.members),
             (
                 "weir_group_member_bytes",
-                "Bytes that the members of all groups hold.",
+                "Memory used by the members of all groups, in bytes.",
                 self.settings.groups.member_memory.used(),
             ),
             ("weir_group_offsets", "Committed offsets of all groups.", sum.offsets),
             (
                 "weir_group_pending_appends",
-                "Records of groups that are not committed yet, in batches.",
+                "Batches of group records that are not committed yet.",
                 sum.pending_appends,
             ),
             (
                 "weir_group_series_left_out",
-                "Committed offsets that are not shown one by one.",
+                "Committed offsets without their own series, because of the series limit.",
                 snapshot.left_out,
             ),
         ];
@@ -202,12 +198,12 @@ impl Collector for Coordinators {
             ),
             (
                 "weir_group_epochs_total",
-                "Epochs begun in groups that the broker assigns for: members or topics have changed.",
+                "Epoch bumps of consumer and streams groups, after member or topic changes.",
                 sum.consumer_epochs_total + sum.streams_epochs_total,
             ),
             (
                 "weir_share_group_epochs_total",
-                "Epochs begun in share groups: members, topics or states have changed.",
+                "Epoch bumps of share groups, after member, topic or state changes.",
                 sum.share_epochs_total,
             ),
             (
@@ -237,7 +233,7 @@ impl Collector for Coordinators {
         out.single(
             "weir_group_skipped_records_total",
             Kind::Counter,
-            "Records of groups that made no sense when they were loaded, and were left out.",
+            "Group records skipped during loading because they could not be decoded.",
             self.groups.kind.skipped_records.load(Ordering::Relaxed),
         );
         self.collect_offsets(&snapshot, out);

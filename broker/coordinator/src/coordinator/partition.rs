@@ -164,7 +164,7 @@ impl<M: Machine> Coordinator<M> {
             _ => return,
         };
         if let Some(reason) = self.partition.out_of_service() {
-            tracing::error!(target: LOG_TARGET, partition = %self.partition, reason, "the {} of this partition are out of service", M::KEEPS);
+            tracing::error!(target: LOG_TARGET, partition = %self.partition, reason, "the partition is offline, so its {} are unavailable", M::KEEPS);
             return self.close(&reason);
         }
         loop {
@@ -173,7 +173,7 @@ impl<M: Machine> Coordinator<M> {
                 Ok(()) => {}
                 Err(error) if error.is_passing() => {
                     if let Some(repeated) = self.may_say("loading a coordinator", &error) {
-                        tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, repeated, "the {} of this partition are loaded later", M::KEEPS);
+                        tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, repeated, "cannot load the {} of this partition; will retry", M::KEEPS);
                     }
                     if let Phase::Loading(waiting) = &mut self.state.lock().phase {
                         *waiting = Some(loading);
@@ -181,7 +181,7 @@ impl<M: Machine> Coordinator<M> {
                     return;
                 }
                 Err(error) => {
-                    tracing::error!(target: LOG_TARGET, partition = %self.partition, %error, "the {} of this partition cannot be loaded", M::KEEPS);
+                    tracing::error!(target: LOG_TARGET, partition = %self.partition, %error, "cannot load the {} of this partition", M::KEEPS);
                     if self.partition.has_company() {
                         // If it is damaged another replica is to lead.
                         self.partition.reader().doubt(loading.next, &error.to_string());
@@ -191,7 +191,7 @@ impl<M: Machine> Coordinator<M> {
             }
             let skipped = std::mem::take(&mut loading.skipped);
             if skipped > 0 {
-                tracing::error!(target: LOG_TARGET, partition = %self.partition, records = skipped, "records of {} make no sense and were left out", M::KEEPS);
+                tracing::error!(target: LOG_TARGET, partition = %self.partition, records = skipped, "skipped records of {} that cannot be decoded", M::KEEPS);
                 self.kind.skipped_records.fetch_add(skipped, Ordering::Relaxed);
             }
             // Before the state is locked: whoever writes a checkpoint takes the two in this order.
@@ -337,7 +337,7 @@ impl<M: Machine> Coordinator<M> {
             return self.unload(&mut self.state.lock(), Phase::Elsewhere);
         }
         let reason = self.partition.out_of_service();
-        self.close(reason.as_deref().unwrap_or("its partition is gone"));
+        self.close(reason.as_deref().unwrap_or("its partition was removed"));
     }
 
     /// The partition has committed more, or has another leader.

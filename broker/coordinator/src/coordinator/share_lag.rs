@@ -48,11 +48,11 @@ impl Stats {
                 }
             }
         };
-        let help = "Offset below which a share group is done with all records of a partition.";
+        let help = "A share-partition's start offset: delivery of all earlier records is complete.";
         family("weir_share_group_start_offset", help, &|_, _, summary| {
             Some(summary.start_offset)
         });
-        let help = "Records of a partition that a share group is not done with.";
+        let help = "Records of a share-partition whose delivery is not complete.";
         family("weir_share_group_lag", help, &|topic, partition, summary| {
             let end = topics.partition(topic, partition)?.reader().high_watermark().offset;
             let done = summary
@@ -60,7 +60,7 @@ impl Stats {
                 .saturating_add(summary.delivery_complete_count.max(0).into());
             Some(end.saturating_sub(done).max(0))
         });
-        let help = "Partitions of share groups that are not shown one by one.";
+        let help = "Share-partitions without their own series, because of the series limit.";
         out.single("weir_share_group_series_left_out", Kind::Gauge, help, self.left_out);
     }
 }

@@ -60,7 +60,7 @@ impl Stats {
     }
 
     pub(super) fn write(&self, out: &mut TextWriter) {
-        let help = "Transactional ids that are coordinated here, by the state of their last transaction.";
+        let help = "Transactional ids that this broker coordinates, by the state of their last transaction.";
         out.family("weir_transactional_ids", Kind::Gauge, help);
         for (status, count) in Status::ALL.into_iter().zip(self.ids) {
             out.sample(&[("state", status.name())], count);
@@ -68,7 +68,7 @@ impl Stats {
         let help = "Age of the oldest transaction that is open or lacks a marker.";
         out.family("weir_transaction_oldest_seconds", Kind::Gauge, help);
         out.sample(&[], self.oldest_ms as f64 / 1000.0);
-        let help = "Bytes that transactional ids and their transactions hold.";
+        let help = "Memory used by transactional ids and their transactions, in bytes.";
         out.family("weir_transaction_memory_bytes", Kind::Gauge, help);
         out.sample(&[], self.bytes);
     }

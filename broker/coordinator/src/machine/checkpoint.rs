@@ -32,10 +32,10 @@ pub enum CheckpointError {
         expected: u32,
     },
     /// Too short, or not a checkpoint.
-    #[error("not a coordinator's checkpoint")]
+    #[error("not a coordinator checkpoint")]
     NotACheckpoint,
     /// Written by another version of this program.
-    #[error("checkpoint version {0} is not known")]
+    #[error("unknown checkpoint version {0}")]
     Version(i16),
     /// A record in it cannot be read.
     #[error(transparent)]

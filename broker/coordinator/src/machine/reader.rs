@@ -16,7 +16,7 @@ pub enum RecordError {
         left: usize,
     },
     /// A length or count that cannot be.
-    #[error("{field}: impossible length {length}")]
+    #[error("{field}: invalid length {length}")]
     Length {
         /// The field that was read.
         field: &'static str,

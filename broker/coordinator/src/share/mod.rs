@@ -74,13 +74,13 @@ impl Refused {
 impl From<ResponseError> for Refused {
     fn from(error: ResponseError) -> Self {
         let message = match error {
-            ResponseError::ShareSessionNotFound => "The member has no session here: a fetch of epoch 0 opens one.",
-            ResponseError::InvalidShareSessionEpoch => "That is not the session's next epoch.",
-            ResponseError::ShareSessionLimitReached => "This broker has no room for the session or its partitions.",
-            ResponseError::UnknownTopicId => "No topic has this id.",
-            ResponseError::UnknownTopicOrPartition => "There is no such partition.",
-            ResponseError::NotLeaderOrFollower => "This broker does not lead the partition.",
-            ResponseError::FencedLeaderEpoch => "The partition has a later leader.",
+            ResponseError::ShareSessionNotFound => "Share session not found. Fetch with epoch 0 to open one.",
+            ResponseError::InvalidShareSessionEpoch => "The share session epoch is not the expected one.",
+            ResponseError::ShareSessionLimitReached => "The limit on share sessions or their partitions is reached.",
+            ResponseError::UnknownTopicId => "Unknown topic id.",
+            ResponseError::UnknownTopicOrPartition => "The partition does not exist.",
+            ResponseError::NotLeaderOrFollower => "This broker is not the partition's leader.",
+            ResponseError::FencedLeaderEpoch => "The partition has a newer leader.",
             _ => return Refused::new(error, error.to_string()),
         };
         Refused::new(error, message)

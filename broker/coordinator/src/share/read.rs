@@ -23,10 +23,10 @@ pub enum ReadError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// A read failed.
-    #[error("the log cannot be read: {0}")]
+    #[error("cannot read the log: {0}")]
     Io(#[from] std::io::Error),
     /// What stands there is no batch, or not the one that was to come.
-    #[error("the batch at offset {0} is damaged")]
+    #[error("the batch at offset {0} is corrupt")]
     Damaged(i64),
 }
 
@@ -145,9 +145,7 @@ impl Search {
             let header = BatchHeader::parse(&block[(position - block_at) as usize..]).ok();
             let Some(header) = header.filter(|it| self.follows(partition, it) && position + it.size() as u64 <= end)
             else {
-                partition
-                    .reader()
-                    .doubt(self.wanted.start, "a batch's header makes no sense");
+                partition.reader().doubt(self.wanted.start, "invalid batch header");
                 return Err(ReadError::Damaged(self.wanted.start));
             };
             last_size = header.size();

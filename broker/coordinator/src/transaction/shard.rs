@@ -238,7 +238,7 @@ impl Runtime {
             }
             (Some(stored), _) if stored.status == Status::Ongoing && is_due => {
                 if std::mem::replace(&mut entry.tries, 1) == 0 {
-                    tracing::info!(target: LOG_TARGET, transactional_id = &**id, "a transaction has timed out");
+                    tracing::info!(target: LOG_TARGET, transactional_id = &**id, "transaction timed out");
                 }
                 let step = decide::abort(stored, given);
                 self.take_step(id, entry, step);

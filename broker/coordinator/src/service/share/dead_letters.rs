@@ -43,7 +43,7 @@ pub(super) async fn write_all<B: Broker>(share_partition: Arc<SharePartition<B>>
             Err(Refused { error, message }) => {
                 if let Some(repeated) = broker.node().may_say("dead letters", &error) {
                     let (group, partition) = (&*share_partition.key.group, &share_partition.partition);
-                    tracing::warn!(target: LOG_TARGET, group, %partition, %error, why = message, repeated, "dead letters wait, and with them the queue");
+                    tracing::warn!(target: LOG_TARGET, group, %partition, %error, why = message, repeated, "cannot write dead letters; the share-partition's start offset will not advance until a retry succeeds");
                 }
                 let backoff = broker.sleep(RETRY_BACKOFF);
                 drop(broker);
@@ -100,7 +100,7 @@ pub async fn produce(broker: &Arc<impl Broker>, topic: &str, source: i32, batch:
     let index = count
         .and_then(|count| source.checked_rem(count.try_into().ok()?))
         .ok_or_else(|| {
-            let why = format!("there is no topic {topic}: create it, or change {DEAD_LETTER_TOPIC}");
+            let why = format!("topic {topic} does not exist; create it, or change {DEAD_LETTER_TOPIC}");
             Refused::new(ResponseError::UnknownTopicOrPartition, why)
         })?;
     let data = PartitionProduceData::default()
@@ -119,7 +119,7 @@ pub async fn produce(broker: &Arc<impl Broker>, topic: &str, source: i32, batch:
     let result = response.and_then(|mut response| response.responses.pop()?.partition_responses.pop());
     let result = result.ok_or(ResponseError::LeaderNotAvailable)?;
     let why = format!(
-        "{topic} takes none. {}",
+        "topic {topic} rejected the batch. {}",
         result.error_message.unwrap_or_default().as_str()
     );
     ResponseError::try_from_code(result.error_code).map_or(Ok(()), |error| Err(Refused::new(error, why)))

@@ -191,7 +191,7 @@ impl<B: Broker> ShareFetch<B> {
             _ => ResponseError::KafkaStorageError,
         };
         if let Some(repeated) = node.may_say("a share fetch", error) {
-            tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "a share fetch failed");
+            tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "cannot read records for a share fetch");
         }
         unless_deleted(code, node, partition.id.topic_id).into()
     }

@@ -253,7 +253,7 @@ impl<B: Broker> SharePartition<B> {
             tracing::warn!(
                 target: LOG_TARGET,
                 ?group, %partition, %error, repeated,
-                "a share group gets no records until its state is saved: see weir.max.share.state.bytes, and the disk"
+                "cannot save the share-partition state, so delivery is paused; check weir.max.share.state.bytes and the disk"
             );
         }
     }

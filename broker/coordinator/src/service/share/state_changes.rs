@@ -94,7 +94,7 @@ async fn change_all(
         && let Some(repeated) = broker.node().may_say("changing share states", &refusal.error)
     {
         let (group, partitions) = (&*order.group, failures.len());
-        tracing::warn!(target: LOG_TARGET, group, partitions, error = %refusal.error, repeated, "states of a share group could not be changed");
+        tracing::warn!(target: LOG_TARGET, group, partitions, error = %refusal.error, repeated, "cannot initialize or delete share-partition states");
     }
     failures
 }

@@ -89,10 +89,10 @@ impl Queue {
             let offset = run.offsets.start;
             match (&mut run.state, one.verdict) {
                 (State::Held { member, .. }, _) if &**member != by && !is_planted(Bug::VerdictOfOtherCounts) => {
-                    return not_held(format!("Offset {offset} is locked for another member."));
+                    return not_held(format!("Offset {offset} is acquired by another member."));
                 }
                 (State::Held { .. }, AcknowledgeType::Renew) if !rules.may_renew => {
-                    return not_held("The group renews no locks: share.renew.acknowledge.enable is false.".into());
+                    return not_held("Lock renewal is disabled: share.renew.acknowledge.enable is false.".into());
                 }
                 (State::Held { .. }, AcknowledgeType::Renew) if is_planted(Bug::RenewalInVain) => {}
                 (State::Held { until_ms, .. }, AcknowledgeType::Renew) => *until_ms = renewed_ms,
@@ -102,7 +102,7 @@ impl Queue {
                 (State::Held { .. }, AcknowledgeType::Reject) => run.give_up(Cause::Rejected, rules),
                 _ => {
                     return not_held(format!(
-                        "Offset {offset} is not locked: its time is over, or it is settled."
+                        "Offset {offset} is not acquired: its lock expired, or it was already acknowledged."
                     ));
                 }
             }

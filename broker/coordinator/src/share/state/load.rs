@@ -34,7 +34,7 @@ impl Shard {
 
 impl Machine for Shard {
     const TOPIC: &'static str = SHARE_GROUP_STATE_TOPIC;
-    const KEEPS: &'static str = "states of share groups";
+    const KEEPS: &'static str = "share group states";
 
     type Response = Reply;
     type Order = Infallible;

@@ -209,7 +209,7 @@ fn decide_fenced(
         {
             Err(Refused::new(
                 ResponseError::FencedStateEpoch,
-                "A later request of the group's coordinator has initialized this state.",
+                "A newer request of the group coordinator has initialized this state.",
             ))
         }
         // With any other epoch another leader has read the state meanwhile, and has truncated it.
@@ -226,7 +226,7 @@ fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> 
     let check = |claimed: i32, known: i32, error: ResponseError| match claimed != UNSET && claimed < known {
         true => Err(Refused::new(
             error,
-            format!("The epoch is {known} by now, not {claimed}."),
+            format!("Epoch {claimed} is older than the current epoch {known}."),
         )),
         false => Ok(()),
     };
@@ -237,7 +237,7 @@ fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> 
                 (StateRequest::Write(Stored { summary, .. }), Some(known))
                     if (summary.state_epoch, summary.leader_epoch) != (known.state_epoch, known.leader_epoch) =>
                 {
-                    let why = "The partition has another leader, or the group has begun anew in it.";
+                    let why = "The partition has a new leader, or the group's state was reset.";
                     Err(Refused::new(ResponseError::FencedStateEpoch, why))
                 }
                 (
@@ -265,7 +265,7 @@ fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> 
         }
         (StateRequest::Read { .. } | StateRequest::Write(_), None) => Err(Refused::new(
             ResponseError::InvalidRequest,
-            "The group has no state for this partition: a member has to subscribe to its topic first.",
+            "The group has no state for this partition: a member must subscribe to the topic first.",
         )),
         (&StateRequest::Read { leader_epoch }, Some(stored)) => {
             let mut next = stored.clone();
@@ -287,7 +287,7 @@ fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> 
             let next = (write.spans.len() <= MAX_SPANS).then(|| stored.overlaid(write));
             let next = next.filter(|next| next.spans.len() <= MAX_SPANS);
             next.map(Step::Write).ok_or_else(|| {
-                let message = format!("A state has at most {MAX_SPANS} batches.");
+                let message = format!("A state can have at most {MAX_SPANS} batches.");
                 Refused::new(ResponseError::InvalidRequest, message)
             })
         }

@@ -1,4 +1,4 @@
-//! What lets the batches of a transaction in: the word of its coordinator, for each partition in which it is not open yet.
+//! Admits transactional batches: the coordinator verifies each partition in which the transaction is not open yet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Transactional {
                     continue;
                 };
                 if *first.get_or_insert(producer) != producer {
-                    let message = "The transactional batches of a request have to be of one producer id and epoch.";
+                    let message = "All transactional batches of a request must have the same producer id and epoch.";
                     return Err((ResponseError::InvalidProducerIdMapping, Some(message.to_owned())));
                 }
                 let here = locator.find(key, produced.index).here();
@@ -110,7 +110,7 @@ impl Verdicts {
             // All producers send again after this one.
             Some(Err(ResponseError::CoordinatorNotAvailable)) => Err(refusal(
                 ResponseError::NotEnoughReplicas,
-                Some("The transaction's coordinator cannot be asked at the moment."),
+                Some("Cannot verify the partition: the transaction coordinator is unavailable."),
             )),
             Some(Err(error @ (ResponseError::InvalidTxnState | ResponseError::TransactionAbortable))) => Err(refusal(
                 *error,

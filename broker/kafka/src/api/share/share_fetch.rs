@@ -117,7 +117,7 @@ fn enter(
 ) -> Result<(Member, Vec<Place>), Refused> {
     let invalid = |why: &str| Refused::new(ResponseError::InvalidRequest, why);
     if context.node.image().feature_level(SHARE_VERSION) < 1 {
-        let why = "Share groups are off: the feature share.version is 0.";
+        let why = "Share groups are disabled: the feature share.version is 0.";
         return Err(Refused::new(ResponseError::UnsupportedVersion, why));
     }
     if let Some(group) = &body.group {
@@ -128,14 +128,11 @@ fn enter(
         .clone()
         .filter(|id| (1..=MAX_MEMBER_ID).contains(&id.chars().count()));
     let member = Member {
-        group: body
-            .group
-            .clone()
-            .ok_or_else(|| invalid("The request names no group."))?,
-        id: id.ok_or_else(|| invalid("A member's id has 1 to 36 characters."))?,
+        group: body.group.clone().ok_or_else(|| invalid("The group id is missing."))?,
+        id: id.ok_or_else(|| invalid("The member id must have 1 to 36 characters."))?,
     };
     if member.group.len() > MAX_NAME_BYTES {
-        return Err(invalid("A group's name has at most 32,767 bytes."));
+        return Err(invalid("The group id is longer than 32,767 bytes."));
     }
     let limits = body.limits;
     if body.renews
@@ -147,12 +144,12 @@ fn enter(
         ] != [0; 4]
     {
         return Err(invalid(
-            "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords have to be 0.",
+            "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0.",
         ));
     }
     if !(0..=RECORD_LIMIT).contains(&limits.acquire_mode) {
         return Err(invalid(
-            "ShareAcquireMode is 0 for whole batches, or 1 for a limit of records.",
+            "ShareAcquireMode must be 0 (batch-optimized) or 1 (record limit).",
         ));
     }
     let opens = fetches && body.epoch == OPEN;
@@ -162,7 +159,7 @@ fn enter(
             .iter()
             .any(|(_, acknowledgements)| !acknowledgements.as_ref().is_ok_and(Vec::is_empty))
     {
-        return Err(invalid("The request that opens a session cannot acknowledge."));
+        return Err(invalid("A request that opens a session cannot acknowledge records."));
     }
     if opens {
         manager::release_if_disconnected(&**context, &member);
@@ -241,7 +238,7 @@ impl Exchange {
                 if self.answers.contains_key(&place) {
                     return Err(Refused::new(
                         ResponseError::InvalidRequest,
-                        "A request acknowledges in a partition once.",
+                        "The request acknowledges the same partition twice.",
                     ));
                 }
                 self.check(place)?;
