@@ -59,9 +59,8 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
     let Some(key) = key else {
         return "record without a key".to_owned();
     };
-    let said = |problem: &dyn std::fmt::Display| format!("(not readable: {problem})");
     match (read_key(key), value) {
-        (Err(problem), _) => said(&problem),
+        (Err(problem), _) => format!("(not readable: {problem})"),
         (Ok(None), _) => {
             let kind = key.get(..2).map_or(-1, |kind| i16::from_be_bytes([kind[0], kind[1]]));
             format!("record of unknown type {kind}")
@@ -74,14 +73,12 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
             })),
             value,
         ) => {
-            let what = match value.map(|value| read_offset_value(value, offset)) {
-                None => "deleted".to_owned(),
-                Some(Ok(it)) => format!(
+            let what = describe(value.map(|value| read_offset_value(value, offset)), |it| {
+                format!(
                     "{}, leader epoch {}, metadata {:?}, committed {}",
                     it.offset, it.leader_epoch, it.metadata, it.commit_timestamp_ms
-                ),
-                Some(Err(problem)) => said(&problem),
-            };
+                )
+            });
             format!("offset of group {group:?} for {topic}-{partition}: {what}")
         }
         (
@@ -91,11 +88,7 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
             })),
             value,
         ) => {
-            let what = match value.map(|value| ShareValue::decode(&part, value)) {
-                None => "deleted".to_owned(),
-                Some(Ok(it)) => it.to_string(),
-                Some(Err(problem)) => said(&problem),
-            };
+            let what = describe(value.map(|value| ShareValue::decode(&part, value)), |it| it.to_string());
             format!("share group {group:?}{part}: {what}")
         }
         (
@@ -105,20 +98,12 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
             })),
             value,
         ) => {
-            let what = match value.map(|value| part.read(value)) {
-                None => "deleted".to_owned(),
-                Some(Ok(it)) => it.to_string(),
-                Some(Err(problem)) => said(&problem),
-            };
+            let what = describe(value.map(|value| part.read(value)), |it| it.to_string());
             format!("streams group {group:?}, {part}: {what}")
         }
         (Ok(Some(Key::Part { group, part })), value) => {
-            let what = match value.map(|value| ConsumerValue::decode(&part, value)) {
-                None => "deleted".to_owned(),
-                Some(Ok(Some(it))) => it.to_string(),
-                Some(Ok(None)) => "not decoded".to_owned(),
-                Some(Err(problem)) => said(&problem),
-            };
+            let decoded = value.map(|value| ConsumerValue::decode(&part, value));
+            let what = describe(decoded, |it| it.map_or("not decoded".to_owned(), |it| it.to_string()));
             let of = match part {
                 Part::Epoch | Part::Classic | Part::Share(_) | Part::Streams(_) => String::new(),
                 Part::TargetEpoch => ", targets".to_owned(),
@@ -131,18 +116,23 @@ pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String 
             format!("consumer group {group:?}{of}: {what}")
         }
         (Ok(Some(Key::Metadata { group })), value) => {
-            let what = match value.map(|value| GroupMetadata::decode(value)) {
-                None => "deleted".to_owned(),
-                Some(Ok(it)) => {
-                    let members: Vec<&str> = it.members.iter().map(|member| member.member_id.as_str()).collect();
-                    format!(
-                        "generation {}, protocol {:?} {:?}, leader {:?}, members {members:?}",
-                        it.generation, it.protocol_type, it.protocol, it.leader
-                    )
-                }
-                Some(Err(problem)) => said(&problem),
-            };
+            let what = describe(value.map(|value| GroupMetadata::decode(value)), |it| {
+                let members: Vec<&str> = it.members.iter().map(|member| member.member_id.as_str()).collect();
+                format!(
+                    "generation {}, protocol {:?} {:?}, leader {:?}, members {members:?}",
+                    it.generation, it.protocol_type, it.protocol, it.leader
+                )
+            });
             format!("group {group:?}: {what}")
         }
+    }
+}
+
+/// Describes a decoded value; a tombstone has none.
+fn describe<T>(value: Option<Result<T, impl std::fmt::Display>>, show: impl FnOnce(T) -> String) -> String {
+    match value {
+        None => "deleted".to_owned(),
+        Some(Ok(value)) => show(value),
+        Some(Err(problem)) => format!("(not readable: {problem})"),
     }
 }

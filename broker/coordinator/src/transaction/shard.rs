@@ -124,10 +124,7 @@ impl Shard {
     /// What has come of [`Order::Markers`]: these partitions have theirs, committed, or need none. The others are ordered again.
     pub fn markers_written(&mut self, id: &str, written: &Partitions, now: Now) {
         self.change(id, now, |entry, _| {
-            assert!(
-                matches!(entry.busy, Some(Busy::WritingMarkers)),
-                "no markers were ordered"
-            );
+            assert!(matches!(entry.busy, Some(Busy::WritingMarkers)), "not ordered");
             entry.busy = None;
             entry
                 .unmarked
@@ -143,10 +140,7 @@ impl Shard {
     /// What has come of [`Order::ProducerId`].
     pub fn producer_id_came(&mut self, id: &str, new_id: Result<i64, ResponseError>, now: Now) {
         self.change(id, now, |entry, runtime| {
-            assert!(
-                matches!(entry.busy, Some(Busy::AllocatingProducerId)),
-                "no id was ordered"
-            );
+            assert!(matches!(entry.busy, Some(Busy::AllocatingProducerId)), "not ordered");
             entry.busy = None;
             match new_id {
                 Ok(new_id) => entry.new_id = Some(new_id),

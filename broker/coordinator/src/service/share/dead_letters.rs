@@ -28,21 +28,22 @@ const PRODUCE_VERSION: i16 = 9;
 const PRODUCE_TIMEOUT_MS: i32 = 5_000;
 /// What is tried in turn while the topic finds a batch too large: its bytes, and whether records may be copied.
 const SIZES: [(usize, bool); 3] = [(256 << 10, true), (0, true), (0, false)];
+const TOO_LARGE: [ResponseError; 2] = [ResponseError::MessageTooLarge, ResponseError::RecordListTooLarge];
 
-/// Writes letters until the queue has no more dead.
-pub(super) async fn write_all<B: Broker>(share_partition: Arc<SharePartition<B>>) {
-    while let Some(dead) = Some(share_partition.next_dead()).filter(|dead| !dead.is_empty())
-        && let Some(broker) = share_partition.broker()
+/// Writes dead letters until no record waits for one.
+pub(super) async fn write_all<B: Broker>(share: Arc<SharePartition<B>>) {
+    while let Some(dead) = Some(share.next_dead()).filter(|dead| !dead.is_empty())
+        && let Some(broker) = share.broker()
     {
         let dead: Arc<[DeadRecords]> = dead.into();
-        match write_some(&broker, &share_partition, &dead).await {
-            Ok(end) => _ = share_partition.change(|queue| queue.buried(&dead, end)),
+        match write_some(&broker, &share, &dead).await {
+            Ok(end) => _ = share.change(|queue| queue.buried(&dead, end)),
             Err(_) if ServiceBug::FailedDeadLetterIgnored.is_planted() => {
-                _ = share_partition.change(|queue| queue.buried(&dead, i64::MAX))
+                _ = share.change(|queue| queue.buried(&dead, i64::MAX))
             }
             Err(Refused { error, message }) => {
                 if let Some(repeated) = broker.node().may_say("dead letters", &error) {
-                    let (group, partition) = (&*share_partition.key.group, &share_partition.partition);
+                    let (group, partition) = (&*share.key.group, &share.partition);
                     tracing::warn!(target: LOG_TARGET, group, %partition, %error, why = message, repeated, "cannot write dead letters; the share-partition's start offset will not advance until a retry succeeds");
                 }
                 let backoff = broker.sleep(RETRY_BACKOFF);
@@ -56,38 +57,34 @@ pub(super) async fn write_all<B: Broker>(share_partition: Arc<SharePartition<B>>
 /// Writes one batch. The dead below the offset that it returns need no more.
 async fn write_some<B: Broker>(
     broker: &Arc<B>,
-    share_partition: &Arc<SharePartition<B>>,
+    share: &Arc<SharePartition<B>>,
     dead: &Arc<[DeadRecords]>,
 ) -> Result<i64, Refused> {
-    let rules = broker.share_rules(&share_partition.key.group);
+    let rules = broker.share_rules(&share.key.group);
     let Some(topic) = rules.dead_letter_topic else {
         return Ok(i64::MAX);
     };
     let max_decompressed_bytes = broker.max_decompressed_batch_bytes();
     let now_ms = broker.node().clock().wall_ms();
     for (max_bytes, may_copy) in SIZES {
-        let (of, dead) = (share_partition.clone(), dead.clone());
+        let (of, dead) = (share.clone(), dead.clone());
         let written = broker.run_blocking(move || {
-            let form = DeadLetterOptions {
+            let options = DeadLetterOptions {
                 group: &of.key.group,
                 copies: may_copy && rules.copies_dead_letters,
                 max_bytes,
                 max_decompressed_bytes,
                 now_ms,
             };
-            dead_letters::write(&of.partition, &dead, form).map_err(|error| error.to_string())
+            dead_letters::write(&of.partition, &dead, options).map_err(|error| error.to_string())
         });
         let written = written.await.flatten();
         let letters = written.map_err(|why| Refused::new(ResponseError::KafkaStorageError, why))?;
         let Some(batch) = letters.batch else {
             return Ok(letters.end);
         };
-        match produce(broker, &topic, share_partition.key.partition, batch).await {
-            Err(it)
-                if matches!(
-                    it.error,
-                    ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge
-                ) => {}
+        match produce(broker, &topic, share.key.partition, batch).await {
+            Err(it) if TOO_LARGE.contains(&it.error) => {}
             result => return result.map(|()| letters.end),
         }
     }

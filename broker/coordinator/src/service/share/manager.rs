@@ -106,12 +106,7 @@ pub fn acknowledge<B: Broker>(
     if acknowledgements.is_empty() {
         return Ok(None);
     }
-    let not_acquired = || {
-        Refused::new(
-            ResponseError::InvalidRecordState,
-            "No records of this partition are acquired.",
-        )
-    };
+    let not_acquired = || Refused::new(ResponseError::InvalidRecordState, "No records are acquired.");
     let (share, now_ms) = (share.ok_or_else(not_acquired)?, broker.node().clock().monotonic_ms());
     let version = share.change(|queue| {
         let applied = queue.acknowledge(member_id, acknowledgements, rules, now_ms);

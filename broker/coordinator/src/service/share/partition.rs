@@ -64,7 +64,7 @@ impl<B: Broker> SharePartition<B> {
         share_partition
     }
 
-    /// What it is share_partition in, for as long as it is.
+    /// The broker, unless this share-partition is closed.
     pub(super) fn broker(&self) -> Option<Arc<B>> {
         self.broker.upgrade().filter(|_| self.inner.lock().queue.is_ok())
     }
@@ -136,13 +136,8 @@ impl<B: Broker> SharePartition<B> {
     /// What the task for letters is to do next; nothing ends it.
     pub(super) fn next_dead(&self) -> Vec<DeadRecords> {
         let mut inner = self.inner.lock();
-        let dead = inner
-            .queue
-            .iter()
-            .flatten()
-            .next()
-            .map(Queue::dying)
-            .unwrap_or_default();
+        let queue = inner.queue.iter().flatten().next();
+        let dead = queue.map(Queue::dying).unwrap_or_default();
         inner.writes_dead_letters = !dead.is_empty();
         dead
     }
@@ -221,7 +216,7 @@ impl<B: Broker> SharePartition<B> {
                 Ok(_) => _ = self.change(|queue| queue.saved(version)),
                 Err(refused) if is_final(refused.error) => self.close(for_consumer(refused)),
                 Err(_) if ServiceBug::FailedShareSaveIgnored.is_planted() => {
-                    _ = self.change(|queue| queue.saved(version))
+                    _ = self.change(|queue| queue.saved(version));
                 }
                 Err(_) => {
                     _ = self.change(Queue::not_saved);
@@ -244,10 +239,8 @@ impl<B: Broker> SharePartition<B> {
 
     /// Says what stalls the queue, unless that passes or ends it.
     fn log_failed_save(&self, broker: &B, refused: &Refused) {
-        let (error, is_news) = (
-            refused.error,
-            !persister::is_retriable(refused) && !is_final(refused.error),
-        );
+        let error = refused.error;
+        let is_news = !persister::is_retriable(refused) && !is_final(error);
         if is_news && let Some(repeated) = broker.node().may_say("saving a share group's state", &error) {
             let (group, partition) = (&*self.key.group, &self.partition);
             tracing::warn!(

@@ -8,7 +8,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest, ListOffsetsRequest, ListOffsetsResponse};
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
-use node::{Partition, TopicKey};
+use node::{Node, Partition, TopicKey};
 use uuid::Uuid;
 
 use crate::codec::share_state::{self, StateResult};
@@ -31,7 +31,7 @@ const FIND_COORDINATOR: (i16, i8) = (6, 2);
 /// The version of ListOffsets that is asked, and its timestamp for the end.
 const LIST_OFFSETS: (i16, i64) = (6, -1);
 
-/// Has a group begin anew in a partition; at −1, where `share.auto.offset.reset` says.
+/// Resets a group's state for a partition. A start offset of −1 leaves the choice to `share.auto.offset.reset`.
 pub async fn initialize(
     broker: &Arc<impl Broker>,
     key: &Key,
@@ -57,17 +57,16 @@ pub async fn initialize(
     Ok(())
 }
 
-/// Has it forgotten where a group stands in a partition.
+/// Deletes a group's state for a partition.
 pub async fn delete(broker: &Arc<impl Broker>, key: &Key, order: Option<OrderId>) -> Result<(), Refused> {
     let ask = StateRequest::Delete.strict(order.map(Fence::Order));
     call_with_retries(broker, key, ask).await.map(drop)
 }
 
-/// Where a group stands in a partition.
+/// Reads the summary of a group's state for a partition.
 pub async fn summary(broker: &Arc<impl Broker>, key: &Key) -> Result<Summary, Refused> {
-    Ok(call_with_retries(broker, key, StateRequest::Summary.strict(None))
-        .await?
-        .summary)
+    let stored = call_with_retries(broker, key, StateRequest::Summary.strict(None)).await?;
+    Ok(stored.summary)
 }
 
 /// Takes a state over for the partition's leader, without what it says of records that the log has lost. Asks once.
@@ -77,10 +76,8 @@ pub(super) async fn take_over(
     partition: &Partition,
     leader_epoch: i32,
 ) -> StateResult {
-    let last_read_in = call(broker, key, StateRequest::Summary.strict(None))
-        .await?
-        .summary
-        .leader_epoch;
+    let stored = call(broker, key, StateRequest::Summary.strict(None)).await?;
+    let last_read_in = stored.summary.leader_epoch;
     let end = epoch_end(partition, last_read_in, recovery_epoch(broker, key));
     let fence = end.filter(|_| last_read_in < leader_epoch).map(Fence::EpochEnd);
     call(broker, key, StateRequest::Read { leader_epoch }.strict(fence)).await
@@ -112,11 +109,7 @@ fn recovery_epoch(broker: &Arc<impl Broker>, key: &Key) -> Option<i32> {
 
 /// A partition's high watermark, as its leader has it.
 pub async fn end_offset(broker: &Arc<impl Broker>, topic_id: Uuid, partition: i32) -> Result<i64, Refused> {
-    let name = broker
-        .node()
-        .image()
-        .topic_by_id(topic_id)
-        .map(|topic| topic.name.clone());
+    let name = broker.node().image().topic_by_id(topic_id).map(|it| it.name.clone());
     let name = name.ok_or(ResponseError::UnknownTopicId)?;
     let (version, latest) = LIST_OFFSETS;
     let asked = ListOffsetsPartition::default()
@@ -136,7 +129,14 @@ pub async fn end_offset(broker: &Arc<impl Broker>, topic_id: Uuid, partition: i3
     ResponseError::try_from_code(result.error_code).map_or(Ok(result.offset), |error| Err(error.into()))
 }
 
-/// Whether a refusal says only that the coordinator is to be asked again.
+/// Whether this node's metadata has the partition.
+fn exists(node: &Node, key: &Key) -> bool {
+    let image = node.image();
+    let topic = image.topic_by_id(key.topic_id);
+    topic.is_some_and(|topic| topic.partition(key.partition).is_some())
+}
+
+/// Whether an error only calls for a retry.
 pub(super) fn is_retriable(refused: &Refused) -> bool {
     use ResponseError::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
     matches!(
@@ -145,18 +145,13 @@ pub(super) fn is_retriable(refused: &Refused) -> bool {
     )
 }
 
-/// Asks until there is an answer, or for some seconds. The coordinator's broker may have yet to learn of a new topic.
+/// Retries for up to [`RETRY_TIMEOUT`]. The coordinator's broker may have yet to learn of a new topic.
 async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, ask: StateRequest) -> StateResult {
     let (until, mut backoff) = (broker.now() + RETRY_TIMEOUT, INITIAL_BACKOFF);
     loop {
         let result = call(broker, key, ask.clone()).await;
-        let is_new = |refused: &Refused| {
-            let image = broker.node().image();
-            let known = image
-                .topic_by_id(key.topic_id)
-                .and_then(|topic| topic.partition(key.partition));
-            refused.error == ResponseError::UnknownTopicOrPartition && known.is_some()
-        };
+        let is_new =
+            |refused: &Refused| refused.error == ResponseError::UnknownTopicOrPartition && exists(broker.node(), key);
         match result {
             Err(refused) if (is_retriable(&refused) || is_new(&refused)) && broker.now() < until => {}
             Err(refused) if is_retriable(&refused) => return Err(ResponseError::CoordinatorNotAvailable.into()),
@@ -167,11 +162,11 @@ async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, ask: StateReque
     }
 }
 
-/// Asks once.
+/// Sends a request to the share coordinator of a key, without retries.
 pub async fn call(broker: &Arc<impl Broker>, key: &Key, ask: StateRequest) -> StateResult {
     let unavailable = || Refused::from(ResponseError::CoordinatorNotAvailable);
-    let name = key.to_string();
-    if broker.coordinators().shares.partition_of(&name).is_none() {
+    let (name, shares) = (key.to_string(), &broker.coordinators().shares);
+    if shares.partition_of(&name).is_none() {
         // FindCoordinator creates the topic.
         let (version, key_type) = FIND_COORDINATOR;
         let find = FindCoordinatorRequest::default()
@@ -181,11 +176,7 @@ pub async fn call(broker: &Arc<impl Broker>, key: &Key, ask: StateRequest) -> St
             .call_self(&PeerRequest::of(ApiKey::FindCoordinator, version, &find))
             .await;
     }
-    let index = broker
-        .coordinators()
-        .shares
-        .partition_of(&name)
-        .ok_or_else(unavailable)?;
+    let index = shares.partition_of(&name).ok_or_else(unavailable)?;
     let leader = leader_of(&**broker, SHARE_GROUP_STATE_TOPIC, index).ok_or_else(unavailable)?;
     if leader == broker.node().meta().node_id {
         return call_local_coordinator(&**broker, key, ask).await;
@@ -208,11 +199,6 @@ pub fn call_local_coordinator<B: Broker>(
         if key.partition < 0 || key.group.len() > MAX_NAME_BYTES {
             return Err(ResponseError::InvalidRequest);
         }
-        let image = broker.node().image();
-        let exists = image
-            .topic_by_id(key.topic_id)
-            .and_then(|topic| topic.partition(key.partition))
-            .is_some();
         let is_stored = coordinator.read(|shard| shard.get(key).is_some())?;
         let needs_partition = match ask.plain() {
             StateRequest::Read { .. } | StateRequest::Write(_) => is_stored,
@@ -220,7 +206,7 @@ pub fn call_local_coordinator<B: Broker>(
             StateRequest::Delete => !is_stored,
             _ => true,
         };
-        if needs_partition && !exists {
+        if needs_partition && !exists(broker.node(), key) {
             return Err(ResponseError::UnknownTopicOrPartition);
         }
         Ok((coordinator.ask_about(key, ask)?, coordinator))
