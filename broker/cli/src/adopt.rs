@@ -1,8 +1,6 @@
 //! `weir adopt`.
 
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use adopt::{Found, Plan, Target, Written};
 use clap::{Args, ValueHint};
@@ -11,7 +9,6 @@ use node::metadata::image::{ConfigResource, Image, Overrides};
 use parking_lot::Mutex;
 use rustix::fs::Mode;
 use serde::Serialize;
-use storage::disk::RealDisk;
 
 use super::error::ToolError;
 use super::log::{KeyArgs, give_to_owner};
@@ -19,38 +16,35 @@ use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 use super::progress::Progress;
 use super::{ServeArgs, host_name};
 use weir_config::BrokerSchema;
-use weir_config::encryption;
 
-/// Files that are open at once.
-const MAX_DESCRIPTORS: usize = 128;
-const WITHOUT_CONFIG: &str = "Kafka's server.properties is not in its directories. Start Weir with it, or topics without a retention \
-                              of their own lose what is older than 7 days, and no access rule is in force";
+const WITHOUT_CONFIG: &str = "Kafka's server.properties is not part of its log directories. Start Weir with that file; otherwise \
+    topics without their own retention lose records older than 7 days, and ACLs are not enforced";
 
 /// Arguments of `weir adopt`.
 #[derive(Debug, Args)]
 pub struct AdoptArgs {
-    /// All of a stopped Kafka's log.dirs, and its metadata.log.dir if it has one
+    /// All log.dirs of a stopped Kafka broker, and its metadata.log.dir if set
     #[arg(value_name = "DIR", value_delimiter = ',', value_hint = ValueHint::DirPath, required_unless_present = "from")]
     dirs: Vec<PathBuf>,
-    /// The same of further nodes of its cluster, copied or mounted here
+    /// The same directories of other nodes in the cluster, copied or mounted on this host
     #[arg(long, value_name = "DIR", value_delimiter = ',', num_args = 1.., value_hint = ValueHint::DirPath)]
     from: Vec<PathBuf>,
-    /// The data directory to make: a new or an empty one
+    /// Data directory to create; must be new or empty
     #[arg(long, value_name = "DIR", required_unless_present = "check")]
     data_dir: Option<PathBuf>,
-    /// The server.properties that Weir will be started with, to have it looked at too
+    /// Also check the server.properties that Weir will be started with
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Only say what would come along, and what not
+    /// Only report what would and would not be adopted
     #[arg(long)]
     check: bool,
-    /// Copy all segments, and share none with Kafka's directory
+    /// Copy all segments instead of sharing them with Kafka's directory
     #[arg(long)]
     copy: bool,
-    /// Go on though records may be missing
+    /// Continue even if records may be missing
     #[arg(long)]
     accept_loss: bool,
-    /// The id of the node that will start on it [default: that of --config, or Kafka's lowest]
+    /// Id of the node that will use the directory [default: from --config, or Kafka's lowest]
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     node_id: Option<i32>,
     #[command(flatten)]
@@ -59,9 +53,9 @@ pub struct AdoptArgs {
     output: OutputArgs,
 }
 
-/// What was found, and what was made of it.
+/// What was found, and what was written.
 #[derive(Debug, Serialize)]
-struct Adopted {
+struct AdoptReport {
     #[serde(flatten)]
     found: Found,
     written: Option<Written>,
@@ -75,10 +69,10 @@ pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
     let found = plan.found.clone();
     let is_refused = !found.losses.is_empty() && !args.accept_loss;
     let Some(data_dir) = args.data_dir.as_deref().filter(|_| !args.check && !is_refused) else {
-        args.output.show(&Adopted { found, written: None })?;
+        args.output.show(&AdoptReport { found, written: None })?;
         return match is_refused {
             true => Err(ToolError::Failed(
-                "records may be missing, so nothing is adopted\n  name the directories that have them, or add --accept-loss".to_owned(),
+                "records may be missing, so nothing was adopted\n  pass the directories that contain them, or add --accept-loss".to_owned(),
             )),
             false => Ok(()),
         };
@@ -88,7 +82,7 @@ pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
         eprintln!("weir: {}", line.replace(char::is_control, " "));
     }
     let written = Some(args.write(plan, data_dir)?);
-    args.output.show(&Adopted { found, written })
+    args.output.show(&AdoptReport { found, written })
 }
 
 impl AdoptArgs {
@@ -124,10 +118,7 @@ impl AdoptArgs {
     fn write(&self, plan: Plan, data_dir: &Path) -> Result<Written, ToolError> {
         // As a broker makes its files.
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
-        let key = self.key.source();
-        let disk = |dir: &Path| {
-            encryption::for_node(Arc::new(RealDisk::new(MAX_DESCRIPTORS)), dir, key.as_ref()).map_err(io::Error::other)
-        };
+        let disk = |dir: &Path| self.key.new_disk(dir);
         let (shown, done) = (Progress::records(None, true), Mutex::new((0, 0)));
         let progress = |records: u64, bytes: u64| {
             let mut done = done.lock();
@@ -144,18 +135,18 @@ impl AdoptArgs {
         let written = written?;
         give_to_owner(data_dir).map_err(|error| {
             let dir = data_dir.display();
-            ToolError::Failed(format!("{dir} is made, and its files are still root's: {error}"))
+            ToolError::Failed(format!("created {dir}, but its files are still owned by root: {error}"))
         })?;
         Ok(written)
     }
 }
 
-impl Report for Adopted {
+impl Report for AdoptReport {
     fn draw(&self, page: &mut Page) {
         let it = &self.found;
         let size = match self.written {
             Some(written) => format!(
-                "{}, {} of it copied",
+                "{} ({} copied)",
                 human_bytes(it.bytes),
                 human_bytes(written.copied_bytes)
             ),
@@ -168,22 +159,16 @@ impl Report for Adopted {
             ("partitions", Cell::plain(it.partitions)),
             ("size", Cell::plain(size)),
             ("users", Cell::plain(it.users)),
-            ("access rules", Cell::plain(it.rules)),
+            ("ACLs", Cell::plain(it.rules)),
         ]);
         if self.written.is_some() {
             return page.line(Cell::good(format!(
-                "adopted: start `weir serve` on it, with node.id={}",
+                "adopted: run `weir serve` on the new directory with node.id={}",
                 it.node_id
             )));
         }
-        if !it.notes.is_empty() {
-            page.heading("Notes");
-        }
-        it.notes.iter().for_each(|note| page.line(Cell::plain(note)));
-        if !it.losses.is_empty() {
-            page.heading("Records may be missing");
-        }
-        it.losses.iter().for_each(|loss| page.line(Cell::bad(loss)));
+        page.section("Notes", &it.notes, Cell::plain);
+        page.section("Records may be missing", &it.losses, Cell::bad);
     }
 }
 

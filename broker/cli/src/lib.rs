@@ -10,7 +10,6 @@
 
 mod acl;
 mod adopt;
-mod assignment;
 mod backup;
 #[cfg(target_os = "linux")]
 mod bench;
@@ -25,19 +24,19 @@ mod debug;
 #[cfg(target_os = "linux")]
 mod demo;
 mod doctor;
-mod door;
+mod environment;
 mod error;
 mod escapes;
 mod generate;
+mod global_options;
 mod group;
-#[doc(hidden)]
-pub mod hang_up;
+mod http_client;
 mod iceberg;
 mod kafka_options;
 mod kv;
-mod leading;
 mod link;
 mod log;
+mod name_value;
 mod outcomes;
 mod output;
 mod partitions;
@@ -48,13 +47,14 @@ mod quota;
 mod record_json;
 mod serve;
 mod shell;
+#[doc(hidden)]
+pub mod sighup;
 mod signals;
 mod sql;
 mod time;
 mod topic;
 mod transaction;
 mod user;
-mod variables;
 
 #[cfg(test)]
 mod tests;
@@ -65,14 +65,17 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::CompleteEnv;
 
+use global_options::GlobalArgs;
 use kafka_options::with_habits;
-use leading::LeadingArgs;
 
 // What the console shows, too.
 pub use weir_health::{
     Facts, Finding, GroupOffset, GroupProgress as Reached, NodeStatus, Severity, Status, cluster_findings as judge,
     facts_of, group_by_cause as told_together, lag_of, table_findings,
 };
+
+#[doc(hidden)]
+pub use sighup as hang_up;
 
 pub use self::adopt::AdoptArgs;
 pub use self::backup::{BackupArgs, RestoreArgs};
@@ -104,113 +107,90 @@ pub use transaction::TransactionArgs;
 pub use user::UserArgs;
 
 /// Said at the end of every help.
-const EXIT_STATUS: &str = "Exit status: 0 where it was done, 1 where it failed, 2 where the command line is wrong.";
+const EXIT_STATUS: &str = "Exit status: 0 on success, 1 on failure, 2 on a usage error.";
 
-/// A Kafka-wire-compatible streaming broker, and tools for it and for Apache Kafka.
+/// A Kafka-compatible broker in which a topic can also be a table, with client commands for Weir and Apache Kafka.
 #[derive(Debug, Parser)]
 #[command(name = "weir", version, args_conflicts_with_subcommands = true, after_help = EXIT_STATUS)]
+#[command(mut_subcommands = |command| command.after_help(EXIT_STATUS))]
 pub struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
     serve: ServeArgs,
     #[command(flatten)]
-    leading: LeadingArgs,
+    leading: GlobalArgs,
 }
 
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run the broker (what `weir` alone does)
+    /// Run the broker (the default command)
     Serve(Box<ServeArgs>),
-    /// Make, list, describe, change and delete topics
-    #[command(after_help = EXIT_STATUS)]
+    /// Create, list, describe, alter and delete topics
     Topic(TopicArgs),
     /// List, describe, reset and delete consumer groups
-    #[command(after_help = EXIT_STATUS)]
     Group(GroupArgs),
-    /// List and describe transactions, find those that hang, and abort them
-    #[command(after_help = EXIT_STATUS)]
+    /// List, describe and abort transactions, and find hanging ones
     Transaction(TransactionArgs),
-    /// Send records from standard input
-    #[command(after_help = EXIT_STATUS)]
+    /// Produce records from standard input
     Produce(ProduceArgs),
-    /// Write records to standard output
-    #[command(after_help = EXIT_STATUS)]
+    /// Consume records to standard output
     Consume(ConsumeArgs),
-    /// Read, write and search the rows of tables
-    #[command(after_help = EXIT_STATUS)]
+    /// Read, write, query, import and export the rows of tables
     Kv(KvArgs),
-    /// Ask tables and topics a question in SQL
-    #[command(after_help = EXIT_STATUS)]
+    /// Run a SQL query on tables and topics
     Sql(SqlArgs),
-    /// Work with tables line by line, with history and completion; also in SQL
-    #[command(after_help = EXIT_STATUS)]
+    /// Start an interactive shell for tables and SQL
     Shell(ShellArgs),
-    /// Keep a topic's records as an Apache Iceberg table, in a folder or in S3
-    #[command(after_help = EXIT_STATUS)]
+    /// Export a topic to an Apache Iceberg table in a directory or S3
     Iceberg(IcebergArgs),
-    /// List, print and change settings of topics, brokers and groups
-    #[command(after_help = EXIT_STATUS)]
+    /// List, get and change the settings of topics, brokers and groups
     Config(ConfigArgs),
-    /// Allow and deny users operations; list, remove and explain these rules
-    #[command(after_help = EXIT_STATUS)]
+    /// Add, list, remove and check ACLs
     Acl(AclArgs),
-    /// Set, list and remove quotas of users, client ids and addresses
-    #[command(after_help = EXIT_STATUS)]
+    /// Set, list and remove quotas for users, client ids and IP addresses
     Quota(QuotaArgs),
-    /// Describe the cluster: brokers, health, features
-    #[command(after_help = EXIT_STATUS)]
+    /// Describe the cluster, check its health, and manage its nodes
     Cluster(ClusterCommandArgs),
     /// Add, list and delete users, and change their passwords
-    #[command(after_help = EXIT_STATUS)]
     User(UserArgs),
-    /// Back up a running cluster to a folder or an object store; list, verify and prune backups
+    /// Back up a running cluster to a directory or object store; list, verify and prune backups
     ///
-    /// Only what the newest backup there lacks is copied. The files are not encrypted, and users are not in them.
-    #[command(after_help = EXIT_STATUS)]
+    /// Backups are incremental. They are not encrypted and do not include users.
     Backup(BackupArgs),
-    /// Make a new data directory of a backup, as it was taken or as of a moment
+    /// Restore a backup into a new data directory, optionally to a point in time
     ///
-    /// With --key-file or --key-command the directory is encrypted.
-    #[command(after_help = EXIT_STATUS)]
+    /// With --key-file or --key-command, the directory is encrypted.
     Restore(RestoreArgs),
-    /// Make a new data directory of a stopped Apache Kafka's, with every offset as it is
+    /// Create a data directory from those of a stopped Apache Kafka, preserving all offsets
     ///
-    /// Kafka's directories are only read. With --key-file or --key-command the new one is encrypted.
-    #[command(after_help = EXIT_STATUS)]
+    /// Kafka's directories are only read. With --key-file or --key-command, the new directory is encrypted.
     Adopt(AdoptArgs),
-    /// Follow topics of another cluster, Kafka's or Weir's, with the same offsets; and switch to them
-    #[command(after_help = EXIT_STATUS)]
+    /// Mirror topics from another Kafka or Weir cluster with identical offsets, and cut over to them
     Link(LinkArgs),
-    /// Say what to change of a cluster and of this machine, worst first
+    /// Check the cluster and this host for problems, most severe first
     ///
-    /// Run it on a broker's machine, as the broker's user, to have disk, limits, memory and clock looked at too. The exit status is 1
-    /// where there is a problem; warnings and advice leave it at 0.
-    #[command(after_help = EXIT_STATUS)]
+    /// Run it on a broker's host, as the broker's user, to also check disk, limits, memory and clock. The exit status is 1 if there is
+    /// a problem; warnings and advice leave it at 0.
     Doctor(DoctorArgs),
-    /// Pack what a maintainer needs to find a fault
-    #[command(after_help = EXIT_STATUS)]
+    /// Collect diagnostics for a bug report
     Debug(DebugArgs),
-    /// Run several brokers on this machine as one cluster, to try it out
+    /// Run a local cluster of several brokers to try Weir
     #[cfg(target_os = "linux")]
-    #[command(after_help = EXIT_STATUS)]
     Demo(DemoArgs),
-    /// Measure how fast a cluster writes and reads, with a topic that is deleted after
+    /// Measure a cluster's throughput and latency, using a temporary topic
     #[cfg(target_os = "linux")]
-    #[command(after_help = EXIT_STATUS)]
     Bench(BenchArgs),
-    /// Give clusters names, and choose one
-    #[command(after_help = EXIT_STATUS)]
+    /// Manage named connection profiles
     Profile(ProfileArgs),
-    /// Look at the logs of a broker that is not running, Weir's or Apache Kafka's
-    #[command(after_help = EXIT_STATUS)]
+    /// Dump, verify, repair, encrypt and decrypt the log files of a stopped broker; also reads Apache Kafka's
     Log(LogArgs),
-    /// Print the tables' service for gRPC, as a .proto file
+    /// Print the .proto file of the gRPC table service
     Proto,
-    /// Print a script that completes this command line in a shell
+    /// Print a shell completion script
     Completions(CompletionsArgs),
-    /// Print the manual page, or write all of them into a directory
+    /// Print the man page, or write all man pages to a directory
     Man(ManArgs),
 }
 
@@ -226,14 +206,14 @@ impl Cli {
     /// Reads a command line, the program's name first.
     pub fn read(words: Vec<OsString>) -> Result<Self, clap::Error> {
         let command = Cli::command();
-        let words = leading::behind_the_command(words, &command);
-        let mut command = variables::that_count(command, &words, |name| std::env::var_os(name));
+        let words = global_options::behind_the_command(words, &command);
+        let mut command = environment::that_count(command, &words, |name| std::env::var_os(name));
         let matches = command.try_get_matches_from_mut(words).map_err(with_habits)?;
         let cli = Cli::from_arg_matches(&matches).map_err(|problem| problem.format(&mut command))?;
         match cli.leading.without_command() {
             Some(option) if cli.command.is_none() => Err(command.error(
                 ErrorKind::MissingSubcommand,
-                format!("{option} is for the tools: name one, as in `weir topic list {option} …`"),
+                format!("{option} requires a client command, as in `weir topic list {option} …`"),
             )),
             _ => Ok(cli),
         }

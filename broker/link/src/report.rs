@@ -20,7 +20,7 @@ pub struct Report {
     /// Whether its copier has ended for the promotion.
     pub(crate) is_promoted: bool,
     /// Of the partitions that it leads, by topic.
-    pub(crate) topics: BTreeMap<String, Copying>,
+    pub(crate) topics: BTreeMap<String, MirrorProgress>,
     /// Of the controller.
     pub(crate) survey: Option<Survey>,
 }
@@ -28,7 +28,7 @@ pub struct Report {
 /// The partitions of a topic that one node leads. Those that allow something go by their numbers: two nodes may both think that they lead one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Copying {
+pub(crate) struct MirrorProgress {
     /// Those that are known to be the source's, and have no open transaction. After a promotion: that may take writes.
     pub(crate) settled: BTreeSet<i32>,
     /// Those that are known to be the source's.
@@ -41,7 +41,7 @@ pub(crate) struct Copying {
     pub(crate) lag: i64,
 }
 
-/// What the steward has found in one round.
+/// What the reconciler has found in one round.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Survey {
@@ -49,7 +49,7 @@ pub(crate) struct Survey {
     pub(crate) age_ms: u64,
     /// Why it was not finished.
     pub(crate) failure: Option<String>,
-    pub(crate) topics: BTreeMap<String, Surveyed>,
+    pub(crate) topics: BTreeMap<String, TopicSurvey>,
     /// For how long the source's topics have had no new record.
     pub(crate) quiet_ms: u64,
     pub(crate) groups: usize,
@@ -60,10 +60,10 @@ pub(crate) struct Survey {
     pub(crate) differences: Vec<String>,
 }
 
-/// One topic of that.
+/// One topic of a [`Survey`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Surveyed {
+pub(crate) struct TopicSurvey {
     pub(crate) partitions: usize,
     /// `None` where an end is not known.
     pub(crate) lag: Option<i64>,
@@ -93,7 +93,7 @@ impl Report {
         (self.topics.iter()).map(|(name, topic)| (name.as_str(), topic.lag, topic.failing))
     }
 
-    /// At the controller: what keeps topics from being copied, or the steward from looking.
+    /// At the controller: what keeps topics from being copied, or the reconciler from looking.
     pub fn problems(&self) -> Option<usize> {
         let survey = self.survey.as_ref()?;
         let of_topics = survey.topics.values().filter(|topic| topic.problem.is_some());
@@ -133,7 +133,7 @@ pub async fn names(cluster: &Cluster) -> Result<Vec<String>, ClientError> {
             subject: "the links".to_owned(),
             code: ErrorCode(code),
             message: (code == ErrorCode::UNSUPPORTED_VERSION.0)
-                .then(|| "this cluster has none: name the Weir that is to have the copies".to_owned()),
+                .then(|| "this cluster does not support links: connect to the destination Weir cluster".to_owned()),
         }),
     }
 }

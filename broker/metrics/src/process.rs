@@ -12,11 +12,8 @@ const TICKS_PER_SECOND: f64 = 100.0;
 // Outside Linux these files are absent: then their families are absent too.
 pub(super) fn collect(out: &mut TextWriter) {
     let version = env!("CARGO_PKG_VERSION");
-    out.family(
-        "weir_build_info",
-        Kind::Gauge,
-        "1, with the version of Weir as a label.",
-    );
+    let help = "Always 1; the label holds the Weir version.";
+    out.family("weir_build_info", Kind::Gauge, help);
     out.sample(&[("version", version)], 1);
     if let Ok(status) = fs::read_to_string("/proc/self/status") {
         collect_memory(out, &status);
@@ -30,7 +27,7 @@ pub(super) fn collect(out: &mut TextWriter) {
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
         // Without the one that reads the directory.
         let open = open.count().saturating_sub(1) as u64;
-        out.single("process_open_fds", Kind::Gauge, "Open file descriptors.", open);
+        out.gauge("process_open_fds", "Open file descriptors.", open);
     }
     if let Ok(limits) = fs::read_to_string("/proc/self/limits") {
         let max = |name: &str| soft_limit(&limits, name);
@@ -38,16 +35,16 @@ pub(super) fn collect(out: &mut TextWriter) {
             (
                 "Max open files",
                 "process_max_fds",
-                "Most file descriptors that may be open.",
+                "Maximum number of open file descriptors.",
             ),
             (
                 "Max address space",
                 "process_virtual_memory_max_bytes",
-                "Most virtual memory that may be taken.",
+                "Maximum virtual memory in bytes.",
             ),
         ];
         for (limit, name, help) in families {
-            out.single(name, Kind::Gauge, help, max(limit));
+            out.gauge(name, help, max(limit));
         }
     }
 }
@@ -58,27 +55,23 @@ fn collect_memory(out: &mut TextWriter, status: &str) {
         (
             "VmRSS:",
             "weir_memory_resident_bytes",
-            "Resident memory, page cache of maps included.",
+            "Resident memory, including the page cache of mapped files.",
         ),
         ("VmRSS:", "process_resident_memory_bytes", "Resident memory."),
         ("VmSize:", "process_virtual_memory_bytes", "Virtual memory."),
     ];
     for (field, name, help) in families {
         if let Some(bytes) = field_bytes(status, field) {
-            out.single(name, Kind::Gauge, help, bytes);
+            out.gauge(name, help, bytes);
         }
     }
 }
 
 fn collect_stat(out: &mut TextWriter, stat: &Stat) {
     let cpu = stat.cpu_ticks as f64 / TICKS_PER_SECOND;
-    out.single(
-        "process_cpu_seconds_total",
-        Kind::Counter,
-        "CPU time, in user and system mode.",
-        cpu,
-    );
-    out.single("process_threads", Kind::Gauge, "Threads.", stat.threads);
+    let help = "Total user and system CPU time.";
+    out.counter("process_cpu_seconds_total", help, cpu);
+    out.gauge("process_threads", "Threads in the process.", stat.threads);
     // Once, so that it does not move when the clock is set.
     static STARTED: OnceLock<Option<f64>> = OnceLock::new();
     let started = STARTED.get_or_init(|| {
@@ -86,8 +79,8 @@ fn collect_stat(out: &mut TextWriter, stat: &Stat) {
         Some(boot as f64 + stat.start_ticks as f64 / TICKS_PER_SECOND)
     });
     if let Some(started) = started {
-        let help = "When the process started, in seconds since 1970.";
-        out.single("process_start_time_seconds", Kind::Gauge, help, *started);
+        let help = "Process start time in seconds since the Unix epoch.";
+        out.gauge("process_start_time_seconds", help, *started);
     }
 }
 

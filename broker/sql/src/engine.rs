@@ -16,10 +16,10 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
 
-use crate::encode::Form;
-use crate::job::{Head, Job, Piece, Rows};
+use crate::encode::RowFormat;
+use crate::job::{Job, JobOutput, ResultHeader, Rows};
 use crate::postgres::Sessions;
-use crate::read::Shapes;
+use crate::read::SchemaCache;
 use crate::settings::Settings;
 use crate::statement::{Query, Statement};
 use crate::{Error, Fault, Result, Source};
@@ -50,7 +50,7 @@ pub struct Engine {
 /// What all queries share.
 pub(crate) struct Shared {
     pub(crate) environment: Arc<RuntimeEnv>,
-    pub(crate) shapes: Arc<Shapes>,
+    pub(crate) shapes: Arc<SchemaCache>,
     places: Semaphore,
 }
 
@@ -67,19 +67,18 @@ impl Engine {
     /// Answers one query as `{"columns":[{"name","type"},…],"rows":[[…],…]}`.
     pub async fn json(&self, source: Arc<dyn Source>, text: &str) -> Result<Vec<u8>> {
         let Ok([Statement::Query(query)]) = <[_; 1]>::try_from(Statement::read(text)?) else {
-            return Err(
-                Fault::Invalid.because("send one query: sessions, with SET and BEGIN, are PostgreSQL's protocol's")
-            );
+            return Err(Fault::Invalid
+                .because("send exactly one query; SET, BEGIN and sessions require the PostgreSQL protocol"));
         };
         source.admit().await?;
-        let mut running = self.start(source, Settings::default(), query, Some(Form::Json))?;
+        let mut running = self.start(source, Settings::default(), query, Some(RowFormat::Json))?;
         let head = running.head().await?;
         let (mut all, mut bytes) = (Vec::new(), 0);
         while let Some(rows) = running.rows().await? {
             bytes += rows.bytes.len();
             if bytes > MAX_JSON_BYTES {
                 return Err(Fault::TooLarge.because(format!(
-                    "an answer over HTTP has {MAX_JSON_BYTES} bytes at most: add a LIMIT, or use PostgreSQL's protocol"
+                    "the result exceeds the HTTP limit of {MAX_JSON_BYTES} bytes; add a LIMIT or use the PostgreSQL protocol"
                 )));
             }
             all.push(rows);
@@ -104,7 +103,7 @@ impl Engine {
         source: Arc<dyn Source>,
         settings: Settings,
         query: Query,
-        form: Option<Form>,
+        form: Option<RowFormat>,
     ) -> Result<Running> {
         let mut started = self.started.lock();
         let (runtime, shared) = match &mut *started {
@@ -115,10 +114,7 @@ impl Engine {
             Some(asked) => (asked, "statement_timeout"),
             None => (self.limits.time, "weir.sql.timeout.ms"),
         };
-        let late = Fault::Late.because(format!(
-            "the query has taken more than {} ms ({limit})",
-            time.as_millis()
-        ));
+        let late = Fault::Late.because(format!("the query timed out after {} ms ({limit})", time.as_millis()));
         let end = Instant::now() + time;
         // An answer of one piece fits, so that its place is free whenever it is read.
         let (sender, pieces) = mpsc::channel(3);
@@ -134,7 +130,7 @@ impl Engine {
         let work = async move {
             let _place = job.shared.places.acquire().await;
             let ended = job.run(&sender).await;
-            let _ = sender.send(Piece::End(ended)).await;
+            let _ = sender.send(JobOutput::End(ended)).await;
         };
         let task = runtime.spawn(async move { timeout_at(end, work).await }).abort_handle();
         Ok(Running {
@@ -161,7 +157,7 @@ impl Engine {
             .enable_all()
             .build();
         let runtime =
-            runtime.map_err(|error| Fault::Unavailable.because(format!("no threads for queries: {error}")))?;
+            runtime.map_err(|error| Fault::Unavailable.because(format!("cannot start the query threads: {error}")))?;
         let shared = Shared {
             environment,
             shapes: Arc::default(),
@@ -181,7 +177,7 @@ impl Drop for Engine {
 
 /// A query that runs as long as this is kept.
 pub(crate) struct Running {
-    pieces: mpsc::Receiver<Piece>,
+    pieces: mpsc::Receiver<JobOutput>,
     task: AbortHandle,
     end: Instant,
     late: Error,
@@ -190,24 +186,24 @@ pub(crate) struct Running {
 
 impl Running {
     /// What its columns are. It is asked first.
-    pub(crate) async fn head(&mut self) -> Result<Head> {
+    pub(crate) async fn head(&mut self) -> Result<ResultHeader> {
         match self.next().await? {
-            Piece::Head(head) => Ok(head),
-            Piece::End(Err(error)) => Err(error),
-            Piece::End(Ok(())) | Piece::Rows(_) => Err(failed()),
+            JobOutput::ResultHeader(head) => Ok(head),
+            JobOutput::End(Err(error)) => Err(error),
+            JobOutput::End(Ok(())) | JobOutput::Rows(_) => Err(failed()),
         }
     }
 
     /// The next rows, until there are none.
     pub(crate) async fn rows(&mut self) -> Result<Option<Rows>> {
         match self.next().await? {
-            Piece::Rows(rows) => Ok(Some(rows)),
-            Piece::End(ended) => ended.map(|()| None),
-            Piece::Head(_) => Err(failed()),
+            JobOutput::Rows(rows) => Ok(Some(rows)),
+            JobOutput::End(ended) => ended.map(|()| None),
+            JobOutput::ResultHeader(_) => Err(failed()),
         }
     }
 
-    async fn next(&mut self) -> Result<Piece> {
+    async fn next(&mut self) -> Result<JobOutput> {
         match timeout_at(self.end, self.pieces.recv()).await {
             Ok(Some(piece)) => Ok(piece),
             Ok(None) if Instant::now() < self.end => Err(failed()),
@@ -223,5 +219,5 @@ impl Drop for Running {
 }
 
 fn failed() -> Error {
-    Fault::Internal.because("the engine has failed at this query: the broker's log says where")
+    Fault::Internal.because("internal error in the query engine; see the broker log")
 }

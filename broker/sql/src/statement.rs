@@ -49,12 +49,12 @@ pub(crate) enum Statement {
 #[derive(Debug, Clone)]
 pub(crate) struct Query {
     pub(crate) tokens: Arc<[TokenWithSpan]>,
-    pub(crate) wants: Wants,
+    pub(crate) wants: QueryMode,
 }
 
-/// What is wanted of a query.
+/// What a statement returns for its query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wants {
+pub(crate) enum QueryMode {
     Rows,
     Columns,
     Plan,
@@ -66,7 +66,7 @@ impl Statement {
     /// All that stand in a text.
     pub(crate) fn read(text: &str) -> Result<Vec<Self>> {
         if text.len() > MAX_QUERY_BYTES {
-            return Err(Fault::TooLarge.because(format!("a query has {MAX_QUERY_BYTES} bytes at most")));
+            return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_QUERY_BYTES} bytes")));
         }
         let tokens = tokens(text)?;
         let each = tokens.split(|it| it.token == Token::SemiColon);
@@ -77,26 +77,24 @@ impl Statement {
         let words: Vec<_> = tokens.iter().take(16).map(|it| word(&it.token)).collect();
         let words: Vec<_> = words.iter().map(String::as_str).collect();
         let query = |tokens: &[TokenWithSpan], wants| Query::new(tokens, wants).map(Statement::Query);
-        let instead = |text: &str| query(&self::tokens(text)?, Wants::Rows);
+        let instead = |text: &str| query(&self::tokens(text)?, QueryMode::Rows);
         let show = |name: &str| {
             let name = name.replace(['\'', '"'], "");
             instead(&format!("select current_setting('{name}') as \"{name}\""))
         };
         Ok(match words[..] {
-            ["select" | "with" | "values" | "(", ..] => query(tokens, Wants::Rows)?,
-            ["table", ..] => query(&all_of(&tokens[1..])?, Wants::Rows)?,
-            ["describe", ..] => query(&all_of(&tokens[1..])?, Wants::Columns)?,
-            ["explain", "analyze", ..] => query(&tokens[2..], Wants::Analysis)?,
-            ["explain", ..] => query(&tokens[1..], Wants::Plan)?,
+            ["select" | "with" | "values" | "(", ..] => query(tokens, QueryMode::Rows)?,
+            ["table", ..] => query(&all_of(&tokens[1..])?, QueryMode::Rows)?,
+            ["describe", ..] => query(&all_of(&tokens[1..])?, QueryMode::Columns)?,
+            ["explain", "analyze", ..] => query(&tokens[2..], QueryMode::Analysis)?,
+            ["explain", ..] => query(&tokens[1..], QueryMode::Plan)?,
             ["show", "tables"] => instead("select table_name as name from information_schema.tables order by 1")?,
             ["show", "all"] => instead("select name, setting from pg_settings order by 1")?,
             ["show", "transaction", "isolation", "level"] => show("transaction_isolation")?,
             ["show", "time", "zone"] => show("TimeZone")?,
             ["show", name] => show(name)?,
             ["begin" | "start" | "set", ..] if words.contains(&"isolation") && !is_committed(&words) => {
-                return Err(
-                    Fault::Unsupported.because("each query reads for itself: the isolation level is read committed")
-                );
+                return Err(Fault::Unsupported.because("only the READ COMMITTED isolation level is supported"));
             }
             ["begin", ..] | ["start", "transaction", ..] => Statement::Begin,
             ["commit" | "end", ..] => Statement::Commit,
@@ -115,18 +113,18 @@ impl Statement {
             ["deallocate", .., name] => Statement::Deallocate(Some(name.to_owned())),
             _ if WRITING.split(' ').any(|it| it == words[0]) => {
                 let said = words[0].to_uppercase();
-                return Err(Fault::ReadOnly.because(format!("SQL only reads here: there is no {said}")));
+                return Err(Fault::ReadOnly.because(format!("cannot execute {said}: SQL is read-only")));
             }
             _ => {
                 let (first, known) = (&tokens[0].token, "SELECT, WITH, VALUES, EXPLAIN, DESCRIBE, SHOW or SET");
-                return Err(Fault::Syntax.because(format!("syntax error at or behind '{first}': there is {known}")));
+                return Err(Fault::Syntax.because(format!("syntax error at or after '{first}': expected {known}")));
             }
         })
     }
 }
 
 impl Query {
-    fn new(tokens: &[TokenWithSpan], wants: Wants) -> Result<Self> {
+    fn new(tokens: &[TokenWithSpan], wants: QueryMode) -> Result<Self> {
         let is_operator = |it: &&TokenWithSpan| match &it.token {
             Token::Word(word) => word.keyword != Keyword::NoKeyword,
             Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => false,
@@ -135,7 +133,7 @@ impl Query {
         };
         if tokens.len() > MAX_TOKENS || tokens.iter().filter(is_operator).count() > MAX_OPERATORS {
             return Err(Fault::TooLarge.because(format!(
-                "a query has {MAX_TOKENS} tokens at most, and {MAX_OPERATORS} keywords and operators: write IN (…) for many ORs"
+                "the query exceeds {MAX_TOKENS} tokens or {MAX_OPERATORS} keywords and operators; replace many ORs with IN (…)"
             )));
         }
         let tokens = plain(tokens).into();
@@ -160,9 +158,7 @@ impl Query {
                 None => tokens.push(it.clone()),
             }
             if bytes > MAX_BOUND_BYTES {
-                return Err(
-                    Fault::TooLarge.because(format!("a query's parameters take {MAX_BOUND_BYTES} bytes at most"))
-                );
+                return Err(Fault::TooLarge.because(format!("the query's parameters exceed {MAX_BOUND_BYTES} bytes")));
             }
         }
         Ok(Query {

@@ -12,7 +12,7 @@ use storage::record_batch::{BatchHeader, HEADER_LEN};
 use super::idle::offer_coalescing;
 use super::membership::in_own_form;
 use super::peer::{PeerMessage, is_batch, names};
-use super::reading::to_be_sent;
+use super::read_index::to_be_sent;
 use super::{Core, Replica, State};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
@@ -153,8 +153,10 @@ impl Outbound {
                 let is_there =
                     (self.reader.first_uncleaned()..self.reader.end_offset()).contains(&descriptor.base_offset);
                 if is_there && self.reader.epoch_of(descriptor.base_offset) == Some(entry.term as i32) {
-                    self.reader
-                        .doubt(descriptor.base_offset, "a batch for another replica is not what it was");
+                    self.reader.doubt(
+                        descriptor.base_offset,
+                        "a batch to send to another replica has changed on disk",
+                    );
                 }
                 return None;
             }

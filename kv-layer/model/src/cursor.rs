@@ -1,4 +1,4 @@
-//! A place in what a search gives, from which another one goes on.
+//! Pagination cursors.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,8 +12,8 @@ use crate::{Error, Found, Order, Result};
 /// What stands for the order of a search for words. No order by fields is written so.
 const BEST_FIRST: &str = "best first";
 
-/// The place behind a row. It stays the same place whatever is written meanwhile, even if the row is deleted. As text it has
-/// letters, digits, `-` and `_`, and says nothing to people.
+/// The position after a row, from which a query resumes. It stays valid across writes, even if that row is deleted.
+/// Its string form is opaque and URL-safe: letters, digits, `-` and `_`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cursor {
     /// What the rows are sorted by, as text.
@@ -24,7 +24,7 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// The place behind the row of this key, which has these values where the order looks.
+    /// Creates the cursor after the row with this key and these values in the sort fields.
     pub fn behind(order: &[Order], values: Vec<Found<'static>>, key: &[u8]) -> Self {
         Cursor {
             order: Order::text(order),
@@ -52,28 +52,25 @@ impl Cursor {
         &self.key
     }
 
-    /// The row's values and its key, for a search with the same order.
+    /// Returns the row's sort values and key. Fails if the cursor belongs to a query with another order.
     pub fn place(&self, order: &[Order]) -> Result<(&[Found<'static>], &[u8])> {
         let wanted = Order::text(order);
         if self.order != wanted || self.values.len() != order.len() {
-            return Err(Error::invalid(format!(
-                "the cursor is of a search in the order '{}', not '{wanted}': go on with the search that gave it",
+            bail!(
+                "the cursor belongs to a query ordered by '{}', not '{wanted}': use it with the query that returned it",
                 self.order
-            )));
+            );
         }
         Ok((&self.values, &self.key))
     }
 }
 
-/// The order and the values as a JSON list, a line's end, the key.
+/// Base64 of the order and the values as a JSON array, a newline, and the key.
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let values = self.values.iter().map(|value| match value {
-            Found::Null => serde_json::Value::Null,
-            Found::Bool(bool) => (*bool).into(),
-            Found::Number(number) => number.to_json(),
-            Found::Text(text) => text.as_ref().into(),
             Found::List(_) | Found::Other => serde_json::Value::Array(Vec::new()),
+            single => single.to_json(),
         });
         let list: Vec<_> = std::iter::once(self.order.as_str().into()).chain(values).collect();
         let text = serde_json::Value::Array(list).to_string();
@@ -89,7 +86,7 @@ impl FromStr for Cursor {
         let parse = || {
             let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
             let end = bytes.iter().position(|byte| *byte == b'\n')?;
-            let Found::List(list) = read(std::str::from_utf8(&bytes[..end]).ok()?).ok()? else {
+            let Found::List(list) = read(std::str::from_utf8(&bytes[..end]).ok()?) else {
                 return None;
             };
             let mut list = list.into_iter();
@@ -100,7 +97,7 @@ impl FromStr for Cursor {
                 key: bytes[end + 1..].to_vec(),
             })
         };
-        parse().ok_or_else(|| Error::invalid(format!("'{text}' is no cursor: take the one that a search gave")))
+        parse().ok_or_else(|| Error::invalid(format!("invalid cursor '{text}': use a cursor that a query returned")))
     }
 }
 
@@ -130,7 +127,7 @@ mod tests {
             let Err(Error::Invalid { reason, .. }) = text.parse::<Cursor>() else {
                 panic!("'{text}' is no cursor");
             };
-            assert!(reason.contains("is no cursor"), "{reason}");
+            assert!(reason.contains("invalid cursor"), "{reason}");
         }
         let order = Order::parse("a").unwrap();
         let cursor = Cursor::behind(&order, vec![Found::Null], b"k");

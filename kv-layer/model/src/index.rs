@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
-use crate::condition::Scanner;
+use crate::condition::Lexer;
 use crate::{Condition, Error, FieldPath, Found, Picker, Result, Test, Value, encode};
 
 /// A row with more entries than this, for it has long lists, is to be looked at in every search.
@@ -26,7 +26,7 @@ pub struct Index {
 }
 
 /// Where rows are looked up.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Lookup {
     /// The parts of the index, in order and apart from each other. Every row that meets the condition has an entry in one
     /// of them.
@@ -85,11 +85,11 @@ impl Index {
 
     /// Reads a list such as `email:unique city+age address.zip`, the setting `kv.indexes`.
     pub fn list(text: &str) -> Result<Vec<Self>> {
-        let mut scanner = Scanner::new(text, "list of indexes")?;
+        let mut lexer = Lexer::new(text, "list of indexes")?;
         let mut list = Vec::new();
-        while !scanner.at_end() {
-            list.push(Self::read(&mut scanner)?);
-            scanner.symbol(",");
+        while !lexer.at_end() {
+            list.push(Self::read(&mut lexer)?);
+            lexer.symbol(",");
         }
         Ok(list)
     }
@@ -100,21 +100,21 @@ impl Index {
         list.join(" ")
     }
 
-    fn read(scanner: &mut Scanner<'_>) -> Result<Self> {
-        let mut fields = vec![scanner.field()?];
-        while scanner.symbol("+") {
-            fields.push(scanner.field()?);
+    fn read(lexer: &mut Lexer<'_>) -> Result<Self> {
+        let mut fields = vec![lexer.field()?];
+        while lexer.symbol("+") {
+            fields.push(lexer.field()?);
         }
-        let is_unique = scanner.symbol(":");
-        if is_unique && scanner.keyword("text") {
+        let is_unique = lexer.symbol(":");
+        if is_unique && lexer.keyword("text") {
             let several =
-                |_| Error::invalid("a text index has one field: give each its own, as in title:text body:text");
+                |_| Error::invalid("a text index covers one field: define one per field, as in title:text body:text");
             return <[_; 1]>::try_from(fields)
                 .map(|[field]| Index::of_words(field))
                 .map_err(several);
         }
-        if is_unique && !scanner.keyword("unique") {
-            return Err(scanner.expected("'unique' or 'text'"));
+        if is_unique && !lexer.keyword("unique") {
+            return Err(lexer.expected("'unique' or 'text'"));
         }
         Ok(Index {
             is_unique,
@@ -188,12 +188,7 @@ impl Index {
     /// The same where they lie in the order of this field; `None` where they do not, whatever the index helps. Without ranges all rows
     /// do.
     pub fn lookup_in_order(&self, condition: &Condition, field: &FieldPath) -> Option<Lookup> {
-        let lookup = self.lookup(condition).unwrap_or(Lookup {
-            ranges: Vec::new(),
-            fields: 0,
-            known: 0,
-            begin: Vec::new(),
-        });
+        let lookup = self.lookup(condition).unwrap_or_default();
         let is_in_order = !self.is_text && self.fields.get(lookup.known) == Some(field) && lookup.ranges.len() <= 1;
         (is_in_order && (lookup.fields == 0 || !lookup.ranges.is_empty())).then_some(lookup)
     }
@@ -264,9 +259,9 @@ impl FromStr for Index {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let mut scanner = Scanner::new(text, "index")?;
-        let index = Self::read(&mut scanner)?;
-        scanner.end("'+' and another field, ':unique', ':text' or the end")?;
+        let mut lexer = Lexer::new(text, "index")?;
+        let index = Self::read(&mut lexer)?;
+        lexer.end("'+' and another field, ':unique', ':text' or the end")?;
         Ok(index)
     }
 }

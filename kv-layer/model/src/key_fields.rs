@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde_json::{Map, Value as Json};
 
-use crate::condition::Scanner;
+use crate::condition::Lexer;
 use crate::{
     Condition, Error, FieldPath, Found, KeyFormat, KvRow, Number, Order, Picker, Result, Shape, Test, Value, Values,
 };
@@ -37,9 +37,8 @@ impl KeyFields {
 
     /// The key that a row has to have to meet a condition, if that names one.
     pub fn key(&self, condition: &Condition) -> Option<Vec<u8>> {
-        let texts: Vec<_> = self.paths.iter().map(|field| text(asked(condition, field)?)).collect();
-        let texts: Vec<_> = texts.into_iter().collect::<Option<_>>()?;
-        self.joined(&texts)
+        let texts = self.paths.iter().map(|field| text(asked(condition, field)?));
+        self.joined(&texts.collect::<Option<Vec<_>>>()?)
     }
 
     /// What the keys begin with of all rows that meet a condition: the first fields of the key, where it names these alone.
@@ -141,19 +140,17 @@ impl FromStr for KeyFields {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let mut scanner = Scanner::new(text, "list of the key's fields")?;
+        let mut lexer = Lexer::new(text, "list of key fields")?;
         let mut fields = KeyFields::default();
         loop {
-            let field = scanner.field()?;
+            let field = lexer.field()?;
             if field.names().len() > 1 {
-                return Err(Error::invalid(format!(
-                    "{field} lies in another field, and so in no key"
-                )));
+                bail!("{field} is a nested field, and cannot be part of the key");
             }
             fields.paths.push(field);
-            fields.are_text.push(!scanner.keyword("json"));
-            if !scanner.symbol(",") {
-                scanner.end("'json', ',' or the end")?;
+            fields.are_text.push(!lexer.keyword("json"));
+            if !lexer.symbol(",") {
+                lexer.end("'json', ',' or the end")?;
                 return Ok(fields);
             }
         }
@@ -189,10 +186,7 @@ impl Shape for AsStored {
         if self.fields.paths.is_empty() {
             return Ok(Some(Cow::Borrowed(value)));
         }
-        let unfit = |error: Error| Error::Decode {
-            key: String::from_utf8_lossy(key).into_owned(),
-            reason: error.to_string(),
-        };
+        let unfit = |error: Error| error.in_row(key);
         let found = self.picker.pick(value).map_err(unfit)?;
         if self.fields.agree(key, &found) {
             return Ok(Some(Cow::Borrowed(value)));

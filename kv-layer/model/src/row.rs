@@ -1,4 +1,4 @@
-//! Rows with what is known of them, and what is asked of those that are written.
+//! Rows and their metadata, write preconditions, and commits.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
-use crate::{Error, Result, Revision, Searched};
+use crate::{Error, PredicateRead, Result, Revision};
 
 /// What the values of a table are: `kv.value`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -34,36 +34,38 @@ impl FromStr for Values {
         match text {
             "json" => Ok(Values::Json),
             "bytes" => Ok(Values::Bytes),
-            _ => Err(Error::invalid(format!("values are json or bytes, not '{text}'"))),
+            _ => Err(Error::invalid(format!(
+                "the value format must be json or bytes, not '{text}'"
+            ))),
         }
     }
 }
 
-/// A row.
+/// A row of a key-value table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KvRow {
-    /// Its key.
+    /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The value.
     pub value: Bytes,
-    /// Which state of the row it is.
+    /// The revision of this version, for compare-and-set.
     pub revision: Revision,
-    /// When it ends, if it does.
+    /// When the row expires, if it has a TTL.
     pub expires: Option<SystemTime>,
 }
 
-/// A row with all that is known of it.
+/// A row, with the time of its last write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Its key.
+    /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The value.
     pub value: Bytes,
-    /// Which state of the row it is.
+    /// The revision of this version, for compare-and-set.
     pub revision: Revision,
-    /// When it was written.
+    /// When this version was written.
     pub written: SystemTime,
-    /// When it ends, if it does.
+    /// When the row expires, if it has a TTL.
     pub expires: Option<SystemTime>,
 }
 
@@ -147,7 +149,7 @@ pub struct Commit {
     /// Rows that were read and are not written: each has to be at this revision still, or still missing.
     pub reads: Vec<(Bytes, Option<Revision>)>,
     /// Searches that would still find what they have found.
-    pub searches: Vec<Searched>,
+    pub searches: Vec<PredicateRead>,
     /// Rows that are written, each once.
     pub writes: Vec<RowWrite>,
 }
@@ -155,9 +157,9 @@ pub struct Commit {
 /// A row that is written, or deleted where it has no value.
 #[derive(Debug, Clone)]
 pub struct RowWrite {
-    /// Its key.
+    /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The value.
     pub value: Option<Bytes>,
     /// What has to hold of it.
     pub only_if: Precondition,
@@ -167,11 +169,12 @@ pub struct RowWrite {
 
 /// What a counter becomes when a number is added. One that does not exist is 0; its value is a number as text.
 pub fn sum(key: &[u8], value: Option<&[u8]>, by: i64) -> Result<i64> {
-    let invalid = |reason: &str| Error::invalid(format!("'{}' {reason}", String::from_utf8_lossy(key)));
+    let invalid =
+        |reason: &str| Error::invalid(format!("cannot increment '{}': {reason}", String::from_utf8_lossy(key)));
     let number = value.map_or(Ok("0"), str::from_utf8).ok();
     let number = number.and_then(|text| text.parse::<i64>().ok());
-    let number = number.ok_or_else(|| invalid("is no whole number of 64 bits: it cannot be counted"))?;
+    let number = number.ok_or_else(|| invalid("its value is not a 64-bit integer"))?;
     number
         .checked_add(by)
-        .ok_or_else(|| invalid("would leave the range of 64 bits"))
+        .ok_or_else(|| invalid("the result would overflow a 64-bit integer"))
 }

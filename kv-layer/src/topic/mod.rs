@@ -1,16 +1,17 @@
 //! The rows of a topic, in whichever partition they lie: what embedded programs and the doors of a broker ask for.
 
-mod apart;
-mod by_schema;
-mod commit;
-mod each;
-mod given;
-mod once;
-mod place;
-mod reading;
+mod bulk_write;
+mod command_batch;
+mod declared_indexes;
+mod distributed;
+mod idempotency;
+mod read_mode;
 mod rows;
+mod schema;
 mod stats;
-mod turn;
+mod transaction;
+mod watch;
+mod watch_cursor;
 mod write;
 
 use std::collections::BTreeMap;
@@ -23,22 +24,22 @@ use model::{
 };
 use parking_lot::Mutex;
 
-use crate::apply::end_of;
-use crate::breathe::{breathe, breathe_at_times};
-use crate::define::Made;
-use crate::ends::EXPIRES;
-use crate::tables::{Local, Needed, partitions_of};
-use crate::{Once, Table, Tables, UniqueState, Watch};
+use crate::catalog::{Definition, LocalPartitions, Needed, TableSpec, Tables, partitions_of};
+use crate::runtime::{yield_now, yield_sometimes};
+use crate::store::{UniqueState, WriteId, expiry_of};
+use crate::table::Table;
 
-pub use apart::Moment;
-pub use commit::{check_together, commit_all};
-pub use given::GivenTo;
+pub use command_batch::{BatchMark, BatchPause, CommandBatch, LedPartitions, Settling};
+pub use declared_indexes::DeclaredIndexes;
+pub use distributed::Snapshot;
+pub(crate) use rows::OfPartition;
 pub use rows::Rows;
 pub use stats::Stats;
-pub use turn::{LedNow, Mark as TurnMark, Pause as TurnPause, Settling, Turn};
+pub use transaction::{check_together, commit_all};
+pub use watch::Watch;
 
 /// The tables of all partitions of a topic.
-type Partitions = Arc<[Arc<Table>]>;
+pub(crate) type Partitions = Arc<[Arc<Table>]>;
 
 /// A topic that is a table. Cheap to make and to clone; the topic itself is made at the first write.
 #[derive(Clone, Debug)]
@@ -46,25 +47,25 @@ pub struct Topic {
     tables: Arc<Tables>,
     name: Arc<str>,
     /// What it is where it is made here. It gets the indexes if it lacks them.
-    wanted: Arc<Made>,
-    given: Arc<GivenTo>,
+    wanted: Arc<TableSpec>,
+    given: Arc<DeclaredIndexes>,
     /// Whoever writes here has rows of JSON alone.
     only_json: bool,
     /// See [`Topic::as_of_now`].
     is_fresh: bool,
     /// See [`Topic::apart`].
-    is_apart: bool,
+    is_distributed: bool,
     /// See [`Topic::reading`].
     reading: model::Reading,
     /// See [`Topic::for_keys`].
     scope: Option<Arc<[Bytes]>>,
     /// The partitions that [`Topic::as_of_now`] has covered, if it had a scope.
     fresh_partitions: Option<Arc<[i32]>>,
-    found: Arc<Mutex<Option<Arc<Local>>>>,
+    found: Arc<Mutex<Option<Arc<LocalPartitions>>>>,
     /// The tables in which turns have seen uncommitted rows since the last [`Topic::settle_all`].
-    unsettled: Arc<Mutex<Vec<Arc<Local>>>>,
+    unsettled: Arc<Mutex<Vec<Arc<LocalPartitions>>>>,
     /// See [`Topic::with_ids`]; and how many of them are behind it.
-    ids: (Arc<[Once]>, usize),
+    ids: (Arc<[WriteId]>, usize),
 }
 
 impl Topic {
@@ -73,14 +74,14 @@ impl Topic {
         Topic {
             tables,
             name: name.into(),
-            wanted: Arc::new(Made {
+            wanted: Arc::new(TableSpec {
                 indexes,
-                ..Made::of(values)
+                ..TableSpec::of(values)
             }),
             given: Arc::default(),
             only_json: false,
             is_fresh: false,
-            is_apart: false,
+            is_distributed: false,
             reading: model::Reading::Newest,
             scope: None,
             fresh_partitions: None,
@@ -97,7 +98,7 @@ impl Topic {
     }
 
     /// The same for who shares with others whether the topic has had its indexes.
-    pub fn with_given(mut self, given: Arc<GivenTo>) -> Self {
+    pub fn with_given(mut self, given: Arc<DeclaredIndexes>) -> Self {
         self.given = given;
         self
     }
@@ -122,7 +123,7 @@ impl Topic {
 
     /// Whether the topic exists.
     pub async fn exists(&self) -> Result<bool> {
-        if self.is_apart {
+        if self.is_distributed {
             return Ok(self.placed().await?.is_some());
         }
         Ok(self.local(self.needed()).await?.is_some())
@@ -135,7 +136,7 @@ impl Topic {
 
     /// What its values are.
     pub fn values(&self) -> Values {
-        if self.is_apart
+        if self.is_distributed
             && let Ok(Some((_, layout))) = self.tables.layout_of(&self.name)
         {
             return layout.values;
@@ -149,7 +150,7 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.past_get(as_of, key)).await;
         }
-        breathe_at_times().await;
+        yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
@@ -161,8 +162,8 @@ impl Topic {
 
     /// The row of a key as it will be when all is committed that is under way: for who changes it at that revision.
     pub async fn newest(&self, key: &[u8]) -> Result<Option<KvRow>> {
-        if self.is_apart {
-            return Box::pin(self.get_apart(key)).await;
+        if self.is_distributed {
+            return Box::pin(self.get_distributed(key)).await;
         }
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
@@ -171,7 +172,7 @@ impl Topic {
         let (partition, table) = tables.of_key(&key)?;
         // What another leader has answered before is in it.
         self.fresh(table, &key).await?;
-        table.in_office().await?;
+        table.await_leadership().await?;
         Ok(table.newest(&key)?.map(|row| table.shown(row).of(partition)))
     }
 
@@ -180,7 +181,7 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Ok(Box::pin(self.past_get(as_of, key)).await?.is_some());
         }
-        breathe_at_times().await;
+        yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(false);
         };
@@ -192,7 +193,7 @@ impl Topic {
 
     /// The rows of several keys, in their order.
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<KvRow>>> {
-        breathe().await;
+        yield_now().await;
         let keys: Vec<K> = keys.into_iter().collect();
         if let Some(as_of) = self.past() {
             let keys = keys.iter().map(|key| key.as_ref().to_vec()).collect();
@@ -239,7 +240,7 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.past_entry(as_of, key)).await;
         }
-        breathe_at_times().await;
+        yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
@@ -254,14 +255,7 @@ impl Topic {
                 offset: record.offset,
             },
             written: time(record.timestamp),
-            expires: record
-                .headers
-                .iter()
-                .rfind(|header| header.key == EXPIRES)
-                .and_then(|header| {
-                    let ends_ms = end_of(header.value.as_deref())?;
-                    Some(time(ends_ms))
-                }),
+            expires: expiry_of(&record).map(time),
         }))
     }
 
@@ -271,8 +265,7 @@ impl Topic {
             return Box::pin(self.past_len(as_of)).await;
         }
         let tables = self.tables_released().await?;
-        let each = tables.iter().flat_map(|tables| tables.iter());
-        each.map(|table| Ok(table.len()? as u64)).sum()
+        tables.iter().map(|table| Ok(table.len()? as u64)).sum()
     }
 
     /// Whether there are no rows.
@@ -285,14 +278,11 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.past_walk(as_of, b"", None)).await;
         }
-        let mut partitions: Vec<(i32, Box<_>)> = Vec::new();
-        for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
+        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
+        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
             partitions.push((number, Box::new(table.all_shown(table.scan()?))));
         }
-        Ok(Rows::new(
-            partitions.into_iter().map(|(number, rows)| (number, rows as _)),
-            false,
-        ))
+        Ok(Rows::new(partitions, false))
     }
 
     /// The rows whose keys begin with `prefix`, in the order of their keys, from the one behind `behind` on.
@@ -300,12 +290,12 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.past_walk(as_of, prefix, behind)).await;
         }
-        let (mut partitions, mut keys): (Vec<(i32, Box<_>)>, _) = (Vec::new(), KeyFormat::default());
-        for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
+        let (mut partitions, mut keys): (Vec<(i32, OfPartition)>, _) = (Vec::new(), KeyFormat::default());
+        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
             keys.clone_from(&table.layout.keys);
             partitions.push((number, Box::new(table.all_shown(table.walk(prefix, behind).await?))));
         }
-        Ok(Rows::new(partitions.into_iter().map(|(number, rows)| (number, rows as _)), true).sorted_as(keys))
+        Ok(Rows::new(partitions, true).sorted_as(keys))
     }
 
     /// Watches the rows whose keys begin with `prefix`. A topic that does not exist is made.
@@ -325,41 +315,19 @@ impl Topic {
         Watch::new(&tables, from, prefix).map(Some)
     }
 
-    /// The row of a key, if there is one.
-    pub(crate) async fn lone(&self, key: &[u8]) -> Result<Rows> {
-        if let Some(as_of) = self.past() {
-            return Box::pin(self.past_lone(as_of, key)).await;
-        }
-        let Some(tables) = self.local(Needed::Key(key)).await? else {
-            return Ok(Rows::new(std::iter::empty(), false));
-        };
-        let key = tables.stored(key)?;
-        let (partition, table) = tables.of_key(&key)?;
-        self.readable(table, &key).await?;
-        let row = table.get(&key)?.map(|row| Ok(table.shown(row)));
-        Ok(Rows::new(
-            std::iter::once((partition, Box::new(row.into_iter()) as _)),
-            false,
-        ))
-    }
-
     /// The rows that an index names.
     pub(crate) async fn search(&self, index: &Index, lookup: &Lookup) -> Result<Rows> {
-        let mut partitions: Vec<(i32, Box<_>)> = Vec::new();
-        for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
+        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
+        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
             partitions.push((number, Box::new(table.all_shown(table.search(index, lookup).await?))));
         }
-        Ok(Rows::new(
-            partitions.into_iter().map(|(number, rows)| (number, rows as _)),
-            false,
-        ))
+        Ok(Rows::new(partitions, false))
     }
 
     /// For each partition the place of the first record that may come from now on.
     pub(crate) async fn ends(&self) -> Result<Vec<Revision>> {
-        let tables = self.tables().await?;
-        let tables = tables.iter().flat_map(|tables| tables.iter());
-        let ends = tables.zip(0..).map(|(table, partition)| Revision {
+        let tables = self.tables().await?.unwrap_or_default();
+        let ends = tables.iter().zip(0..).map(|(table, partition)| Revision {
             partition,
             offset: table.stable().offset,
         });
@@ -374,13 +342,16 @@ impl Topic {
 
     /// Gives the topic other settings, whether it is a table or not.
     pub async fn alter(&self, settings: &[(&str, &str)]) -> Result<()> {
-        self.tables.alter(&self.name, settings).await
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        let change = Definition::Alter(settings.iter().map(owned).collect());
+        self.tables.change(&self.name, &change).await.map(drop)
     }
 
     /// Takes an index away; whether it had it.
     pub async fn drop_index(&self, index: &Index) -> Result<bool> {
         self.local(Needed::Keys(&[])).await?;
-        self.tables.drop_index(&self.name, index).await
+        let change = Definition::DropIndex(index.clone());
+        self.tables.change(&self.name, &change).await
     }
 
     /// Its indexes. The past has none.
@@ -401,12 +372,11 @@ impl Topic {
     pub fn unique_states(&self) -> Vec<(Arc<str>, UniqueState)> {
         if self.indexes().iter().any(Index::is_unique) {
             // What has kept one from its force may be gone.
-            self.tables.tend_unique();
+            self.tables.maintain_unique();
         }
-        let tables = self.known();
-        let tables = tables.iter().flat_map(|tables| tables.iter());
+        let tables = self.known().unwrap_or_default();
         // The first partition speaks for all.
-        tables.take(1).flat_map(|table| table.unique_states()).collect()
+        tables.first().map(|table| table.unique_states()).unwrap_or_default()
     }
 
     /// The index that serves a condition best, and where in it the rows lie.
@@ -425,7 +395,7 @@ impl Topic {
     }
 
     /// The partitions on this node, after the needed ones have opened or failed; `None` if the topic does not exist.
-    async fn local(&self, needed: Needed<'_>) -> Result<Option<Arc<Local>>> {
+    async fn local(&self, needed: Needed<'_>) -> Result<Option<Arc<LocalPartitions>>> {
         if let Some(found) = self.cached(needed) {
             return Ok(Some(found));
         }
@@ -445,10 +415,10 @@ impl Topic {
     }
 
     /// The same as [`Topic::tables`] for who reads many rows: no commit is about to write any that it had begun with before.
-    pub(crate) async fn tables_released(&self) -> Result<Option<Partitions>> {
+    pub(crate) async fn tables_released(&self) -> Result<Partitions> {
         self.check_present()?;
-        let tables = self.tables().await?;
-        self.all_readable(tables.as_deref().unwrap_or_default()).await?;
+        let tables = self.tables().await?.unwrap_or_default();
+        self.all_readable(&tables).await?;
         Ok(tables)
     }
 
@@ -505,7 +475,7 @@ impl Topic {
     pub(crate) async fn all_fresh(&self, tables: &[Arc<Table>]) -> Result<()> {
         let shared = tables
             .iter()
-            .filter(|table| !self.is_fresh && (table.has_company() || table.post.is_some()));
+            .filter(|table| !self.is_fresh && (table.has_company() || table.participant.is_some()));
         try_join_all(shared.map(|table| table.current(None))).await.map(drop)
     }
 
@@ -519,17 +489,17 @@ impl Topic {
     }
 
     /// As [`Topic::local`], but creates the topic if it does not exist.
-    async fn local_to_write(&self, needed: Needed<'_>) -> Result<Arc<Local>> {
+    async fn local_to_write(&self, needed: Needed<'_>) -> Result<Arc<LocalPartitions>> {
         if let Some(found) = self.cached(needed) {
             return Ok(found);
         }
-        let made = Made {
+        let made = TableSpec {
             is_given: self.is_given(),
-            ..Made::clone(&self.wanted)
+            ..TableSpec::clone(&self.wanted)
         };
         self.given.note(self.tables.define(&self.name, &made).await?);
         let tables = Box::pin(self.tables.find_local(&self.name, needed)).await?;
-        let gone = || Error::Unavailable(format!("{} was deleted just now", self.name));
+        let gone = || Error::Unavailable(format!("table {} was just deleted", self.name));
         let tables = tables.ok_or_else(gone)?;
         Ok(self.remember(tables))
     }
@@ -539,19 +509,14 @@ impl Topic {
         self.cached(Needed::All)?.all().ok()
     }
 
-    fn cached(&self, needed: Needed<'_>) -> Option<Arc<Local>> {
+    fn cached(&self, needed: Needed<'_>) -> Option<Arc<LocalPartitions>> {
         let found = self.found.lock().clone();
         found.filter(|local| local.serves(needed))
     }
 
-    fn remember(&self, local: Local) -> Arc<Local> {
+    fn remember(&self, local: LocalPartitions) -> Arc<LocalPartitions> {
         let local = Arc::new(local);
         *self.found.lock() = Some(local.clone());
         local
     }
-}
-
-/// A key as messages show it.
-pub(crate) fn text(key: &[u8]) -> String {
-    String::from_utf8_lossy(key).into_owned()
 }

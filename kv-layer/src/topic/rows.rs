@@ -2,27 +2,12 @@
 
 use std::iter::Peekable;
 
-use model::{KeyFormat, KvRow, Result, Revision, encode};
+use model::{KeyFormat, KvRow, Result, encode};
 
-use crate::Row;
-
-impl Row {
-    /// The row as it is known outside of its partition, which has this number.
-    pub(crate) fn of(self, partition: i32) -> KvRow {
-        KvRow {
-            key: self.key,
-            value: self.value,
-            revision: Revision {
-                partition,
-                offset: self.offset,
-            },
-            expires: self.ends_ms.map(model::time),
-        }
-    }
-}
+use crate::store::Row;
 
 /// The rows of one partition.
-type OfPartition = Box<dyn Iterator<Item = Result<Row>> + Send>;
+pub(crate) type OfPartition = Box<dyn Iterator<Item = Result<Row>> + Send>;
 
 /// Rows of a topic, read while others write.
 pub struct Rows {
@@ -33,8 +18,9 @@ pub struct Rows {
 }
 
 impl Rows {
-    pub(crate) fn new(partitions: impl Iterator<Item = (i32, OfPartition)>, in_order: bool) -> Self {
+    pub(crate) fn new(partitions: impl IntoIterator<Item = (i32, OfPartition)>, in_order: bool) -> Self {
         // The last one is read first, and goes when it is done.
+        let partitions = partitions.into_iter();
         let mut partitions: Vec<_> = partitions.map(|(number, rows)| (number, rows.peekable())).collect();
         partitions.reverse();
         Rows {
@@ -42,6 +28,23 @@ impl Rows {
             in_order,
             keys: KeyFormat::default(),
         }
+    }
+
+    /// One row, or none.
+    pub(crate) fn of(row: Option<KvRow>) -> Self {
+        let partitions = row.map(|found| {
+            let row = Row {
+                key: found.key,
+                value: found.value,
+                offset: found.revision.offset,
+                ends_ms: found.expires.and_then(|expires| model::End::At(expires).ms(0)),
+            };
+            (
+                found.revision.partition,
+                Box::new(std::iter::once(Ok(row))) as OfPartition,
+            )
+        });
+        Rows::new(partitions, false)
     }
 
     /// The same for keys whose order is that of their types.

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use super::error::{Damage, LogError};
-use super::files::{LOG, display_name};
+use super::error::{Corruption, LogError};
+use super::files::LOG;
 use super::reader::{LogPosition, LogReader};
 use super::recovery::{Fault, read_batch};
 use super::segment::Segment;
@@ -19,29 +19,29 @@ pub(crate) struct BatchReader {
     segment: Arc<Segment>,
     /// The base offset of the segment after it.
     end_offset: i64,
-    place: Place,
+    place: BatchCursor,
     position: u64,
     chunk: Vec<u8>,
     chunk_start: u64,
     chunk_len: usize,
 }
 
-/// What comes next.
+/// The next item of a scan.
 #[derive(Debug)]
-pub(crate) enum Met<'a> {
+pub(crate) enum NextBatch<'a> {
     /// A good batch.
     Batch { header: BatchHeader, bytes: &'a [u8] },
     /// The segment's end, where it should be.
     End,
     /// What is no good batch, and where the good ones end.
-    Damaged(Damage, LogPosition),
+    Damaged(Corruption, LogPosition),
 }
 
 impl BatchReader {
     /// All batches of a segment that ends where the one at `end_offset` begins; `chunk` bytes are read at once.
     pub(crate) fn whole(segment: Arc<Segment>, end_offset: i64, chunk: usize) -> Self {
         BatchReader {
-            place: Place::at_start(&segment),
+            place: BatchCursor::at_start(&segment),
             segment,
             end_offset,
             position: 0,
@@ -88,10 +88,10 @@ impl BatchReader {
     /// The next batch. What is bad is read again, past the page cache: it is the disk that is judged, not one read of it.
     /// Who began in the middle is given the batches from the segment's beginning on then: where the good ones end shows only
     /// from there.
-    pub(crate) fn next(&mut self, reader: &LogReader) -> Result<Met<'_>, LogError> {
+    pub(crate) fn next(&mut self, reader: &LogReader) -> Result<NextBatch<'_>, LogError> {
         if self.position >= self.segment.size() {
             return match self.place.end(&self.segment, self.end_offset) {
-                None => Ok(Met::End),
+                None => Ok(NextBatch::End),
                 Some(_) if self.begins_anew() => self.next(reader),
                 Some(reason) => Ok(self.damaged(reader, reason)),
             };
@@ -112,7 +112,7 @@ impl BatchReader {
             };
         }
         self.position = position + header.size() as u64;
-        Ok(Met::Batch {
+        Ok(NextBatch::Batch {
             header,
             bytes: &self.chunk[from..from + header.size()],
         })
@@ -133,7 +133,9 @@ impl BatchReader {
         let mut wanted = HEADER_LEN;
         loop {
             if left < wanted as u64 {
-                return Ok(Err(format!("a batch of {wanted} bytes begins where {left} are left")));
+                return Ok(Err(format!(
+                    "a batch of {wanted} bytes starts with only {left} bytes left"
+                )));
             }
             let is_there = self.position >= self.chunk_start
                 && self.position + wanted as u64 <= self.chunk_start + self.chunk_len as u64;
@@ -160,7 +162,7 @@ impl BatchReader {
         }
     }
 
-    fn judge(&mut self, reader: &LogReader, reason: String) -> Result<Met<'_>, LogError> {
+    fn judge(&mut self, reader: &LogReader, reason: String) -> Result<NextBatch<'_>, LogError> {
         let path = || reader.files().path(self.segment.base_offset(), LOG);
         let again = read_batch(&self.segment, self.position, true);
         let again = again.map_err(|error| LogError::io("read", path(), error))?;
@@ -169,32 +171,27 @@ impl BatchReader {
             Err(Fault::Torn(_) | Fault::Misplaced(_)) => false,
         };
         if is_good {
-            let error = std::io::Error::other(format!("it reads differently each time: {reason}"));
+            let error = std::io::Error::other(format!("repeated reads return different data: {reason}"));
             return Err(LogError::io("read", path(), error));
         }
         Ok(self.damaged(reader, reason))
     }
 
-    fn damaged(&self, reader: &LogReader, reason: String) -> Met<'static> {
+    fn damaged(&self, reader: &LogReader, reason: String) -> NextBatch<'static> {
         let path = reader.files().path(self.segment.base_offset(), LOG);
         let end = LogPosition {
             offset: self.place.offset,
             segment_base: self.segment.base_offset(),
             position: self.position,
         };
-        let damage = Damage {
-            file: display_name(&path),
-            position: end.position,
-            offset: end.offset,
-            reason,
-        };
-        Met::Damaged(damage, end)
+        let damage = Corruption::new(&path, end.position, end.offset, reason);
+        NextBatch::Damaged(damage, end)
     }
 }
 
-/// Which batch may come next on a walk through a segment that does not change any more.
+/// Which batch may come next in a scan of a sealed segment.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Place {
+pub(super) struct BatchCursor {
     /// The offset behind the last batch.
     pub(super) offset: i64,
     /// CRC32C of the stamps so far.
@@ -205,10 +202,10 @@ pub(super) struct Place {
     is_part: bool,
 }
 
-impl Place {
+impl BatchCursor {
     /// At the beginning of a segment.
     pub(super) fn at_start(segment: &Segment) -> Self {
-        Place {
+        BatchCursor {
             offset: segment.base_offset(),
             stamps: 0,
             is_known: true,
@@ -218,7 +215,7 @@ impl Place {
 
     /// In the middle of a segment, where `offset` comes next.
     pub(super) fn at(offset: i64) -> Self {
-        Place {
+        BatchCursor {
             offset,
             stamps: 0,
             is_known: true,
@@ -236,23 +233,23 @@ impl Place {
     ) -> Result<(), String> {
         let found = header.base_offset;
         if header.last_offset_delta < 0 {
-            return Err("it ends before it begins".to_string());
+            return Err("its last offset is below its base offset".to_string());
         }
         if segment.cleaned().is_some() {
             if found < self.offset || header.next_offset() > end_offset {
                 let (from, to) = (self.offset, end_offset);
                 return Err(format!(
-                    "the offsets {found} to {} stand where some from {from} to {} belong",
+                    "found offsets {found} to {}, expected offsets between {from} and {}",
                     header.last_offset(),
                     to - 1
                 ));
             }
         } else if found != self.offset && self.is_known {
-            return Err(format!("offset {found} stands where {} belongs", self.offset));
+            return Err(format!("found offset {found}, expected {}", self.offset));
         }
         // Outside of the CRC, and known from elsewhere.
         match reader.epoch_of(found).filter(|&known| known != header.leader_epoch) {
-            Some(known) => Err(format!("epoch {} stands where {known} belongs", header.leader_epoch)),
+            Some(known) => Err(format!("found epoch {}, expected {known}", header.leader_epoch)),
             None => Ok(()),
         }
     }
@@ -288,13 +285,12 @@ impl Place {
     pub(super) fn end(&self, segment: &Segment, end_offset: i64) -> Option<String> {
         match segment.cleaned() {
             Some(cleaned) if !self.is_part && self.stamps != cleaned.stamps => {
-                Some("offsets or epochs in it are not those that the cleaner wrote".to_string())
+                Some("its offsets or epochs differ from those that the cleaner wrote".to_string())
             }
             Some(_) => None,
-            None if self.offset != end_offset => Some(format!(
-                "it ends before offset {}, and offset {end_offset} was to follow",
-                self.offset
-            )),
+            None if self.offset != end_offset => {
+                Some(format!("it ends at offset {}, expected {end_offset}", self.offset))
+            }
             None => None,
         }
     }

@@ -1,9 +1,10 @@
 //! What can go wrong with a log, with the place and the values that a person needs to act on it.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use crate::disk::{NoRoom, is_lost};
+use super::files::display_name;
+use crate::disk::{NoSpace, is_lost};
 use crate::producer_state::SequenceError;
 
 /// A failed operation on a log.
@@ -20,22 +21,22 @@ pub enum LogError {
         source: io::Error,
     },
     /// No room for the write; nothing was appended, and the next append may succeed.
-    #[error("{room} for {path}: {}, writes then go on by themselves", .room.step())]
+    #[error("{room} for {path}: {}; writes then resume automatically", .room.step())]
     Full {
         /// The segment's file.
         path: PathBuf,
         /// Which room it is.
-        room: NoRoom,
+        room: NoSpace,
     },
     /// A write failed and could not be cut back, or a sync failed: what the disk holds is in doubt until a restart
     /// verifies it.
-    #[error("{dir}: a write or sync failed before, the log takes no writes until the broker is restarted")]
+    #[error("{dir}: an earlier write or sync failed; the log accepts no writes until the broker is restarted")]
     Poisoned {
         /// The partition's directory.
         dir: PathBuf,
     },
     /// The offset is not in the log.
-    #[error("offset {offset} is out of range, the log has {start} to {end}")]
+    #[error("offset {offset} is out of range: the log spans {start} to {end}")]
     OutOfRange {
         /// The offset asked for.
         offset: i64,
@@ -46,9 +47,9 @@ pub enum LogError {
     },
     /// Bytes below the synced mark do not read as they were written.
     #[error("{0}")]
-    Damaged(Damage),
+    Damaged(Corruption),
     /// The log could not be opened, and nothing of it is known to be wrong. It is tried again.
-    #[error("{dir} cannot be opened for now, which is tried again: {reason}")]
+    #[error("{dir} is temporarily unavailable and will be reopened: {reason}")]
     Unavailable {
         /// The partition's directory.
         dir: PathBuf,
@@ -63,7 +64,7 @@ pub enum LogError {
 /// Where and how a log is damaged. Offsets below `offset` can still be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{file} is damaged at byte {position} (offset {offset}): {reason}")]
-pub struct Damage {
+pub struct Corruption {
     /// The segment's file.
     pub file: String,
     /// The byte in it.
@@ -72,6 +73,17 @@ pub struct Damage {
     pub offset: i64,
     /// What was expected and found.
     pub reason: String,
+}
+
+impl Corruption {
+    pub(super) fn new(file: &Path, position: u64, offset: i64, reason: String) -> Self {
+        Corruption {
+            file: display_name(file),
+            position,
+            offset,
+            reason,
+        }
+    }
 }
 
 impl LogError {
@@ -89,13 +101,18 @@ impl LogError {
     /// brings back what was to be durable.
     pub(crate) fn io(operation: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
         let path = path.into();
-        match NoRoom::of(&source).filter(|_| !operation.starts_with("sync")) {
+        match NoSpace::of(&source).filter(|_| !operation.starts_with("sync")) {
             Some(room) => LogError::Full { path, room },
-            None => LogError::Io {
-                operation,
-                path,
-                source,
-            },
+            None => LogError::plain_io(operation, path, source),
+        }
+    }
+
+    /// [`LogError::Io`], even if the cause is a full disk.
+    pub fn plain_io(operation: &'static str, path: PathBuf, source: io::Error) -> Self {
+        LogError::Io {
+            operation,
+            path,
+            source,
         }
     }
 }

@@ -4,29 +4,29 @@ use std::net::IpAddr;
 
 use clap::Args;
 use client::Cluster;
-use client::admin::{Resource, ResourceKind};
+use client::admin::Resource;
 use security::Principal;
 use security::acl::{Authorizer, CLUSTER, Caller, Operation, Pattern, Policy, ResourceType, Verdict};
 use serde::Serialize;
 
-use super::Shown;
-use super::words::{self, Resources};
+use super::AclEntry;
+use super::parse::{self, ResourcePattern};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
-    /// A user's name; who does not log in is ANONYMOUS
-    #[arg(value_parser = words::user)]
+    /// User name; unauthenticated clients are ANONYMOUS
+    #[arg(value_parser = parse::user)]
     user: Principal,
-    /// Such as read
-    #[arg(value_parser = words::operation)]
+    /// Operation, such as read
+    #[arg(value_parser = parse::operation)]
     operation: Operation,
-    /// Such as topic:orders, or cluster
-    #[arg(value_parser = words::resources)]
-    resource: Resources,
-    /// The address that the user connects from
+    /// Resource, such as topic:orders or cluster
+    #[arg(value_parser = parse::resources)]
+    resource: ResourcePattern,
+    /// IP address that the user connects from
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     host: IpAddr,
     #[command(flatten)]
@@ -36,32 +36,32 @@ pub(super) struct CheckArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Checked {
+struct CheckResult {
     allowed: bool,
     reason: String,
-    rule: Option<Shown>,
+    rule: Option<AclEntry>,
 }
 
-impl Report for Checked {
+impl Report for CheckResult {
     fn draw(&self, page: &mut Page) {
         page.line(match self.allowed {
             true => Cell::good(format!("allowed: {}", self.reason)),
-            false => Cell::bad(format!("refused: {}", self.reason)),
+            false => Cell::bad(format!("denied: {}", self.reason)),
         });
     }
 }
 
 pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
-    let Resources { kind, name, pattern } = &args.resource;
+    let ResourcePattern { kind, name, pattern } = &args.resource;
     if *pattern == Pattern::Prefixed || args.operation == Operation::All {
         return Err(ToolError::Usage(
-            "name one operation and one resource, as in: read topic:orders".to_owned(),
+            "specify one operation and one resource, such as: read topic:orders".to_owned(),
         ));
     }
     let cluster = args.cluster.connect().await?;
     let rules = cluster.rules().await?;
     let mut authorizer = Authorizer::new(policy(&cluster).await.unwrap_or_else(|| {
-        eprintln!("weir: the broker does not show super.users and allow.everyone.if.no.acl.found: only the rules are looked at");
+        eprintln!("weir: the broker does not report super.users and allow.everyone.if.no.acl.found, so only the ACLs are checked");
         Policy::default()
     }));
     rules.into_iter().for_each(|rule| authorizer.insert(rule));
@@ -83,27 +83,18 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
     } else {
         None
     };
-    args.output.show(&Checked {
+    args.output.show(&CheckResult {
         allowed: verdict.allows(),
         reason: verdict.to_string(),
         rule,
     })?;
-    verdict.allows().then_some(()).ok_or(ToolError::Reported)
+    ToolError::reported_if(!verdict.allows())
 }
 
 /// `None`: this user may not see a broker's settings, or it hides these, as Kafka's does.
 async fn policy(cluster: &Cluster) -> Option<Policy> {
-    let name = cluster.nodes().await.first()?.id.to_string();
-    let settings = cluster
-        .configs(
-            &Resource {
-                kind: ResourceKind::Broker,
-                name,
-            },
-            false,
-        )
-        .await
-        .ok()?;
+    let id = cluster.nodes().await.first()?.id;
+    let settings = cluster.configs(&Resource::broker(id), false).await.ok()?;
     let value = |name: &str| match settings.iter().find(|it| it.name == name) {
         Some(setting) if setting.sensitive => None,
         setting => Some(setting.and_then(|it| it.value.as_deref()).unwrap_or_default().trim()),

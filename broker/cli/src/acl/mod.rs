@@ -2,8 +2,8 @@
 
 mod add;
 mod check;
-mod choose;
-mod words;
+mod list_remove;
+mod parse;
 
 use clap::{Args, Subcommand};
 use security::acl::{Pattern, Permission, Rule};
@@ -22,17 +22,17 @@ pub struct AclArgs {
 
 #[derive(Debug, Subcommand)]
 enum AclCommand {
-    /// Allow a user operations on resources
+    /// Allow a user to perform operations on resources
     Allow(add::AddArgs),
-    /// Deny a user operations on resources, whatever other rules allow
+    /// Deny a user operations on resources; overrides ACLs that allow them
     Deny(add::AddArgs),
-    /// List the rules, or some of them
-    List(choose::ListArgs),
-    /// Remove the rules that `list` shows with the same options
-    Remove(choose::RemoveArgs),
-    /// Say whether a user may do something, and which rule decides
+    /// List ACLs
+    List(list_remove::ListArgs),
+    /// Remove the ACLs that `list` shows with the same options
+    Remove(list_remove::RemoveArgs),
+    /// Check whether a user may perform an operation, and show the deciding ACL
     ///
-    /// The exit status is 1 where it is refused.
+    /// The exit status is 1 if the operation is denied.
     Check(check::CheckArgs),
 }
 
@@ -42,15 +42,15 @@ pub(super) fn run(args: &AclArgs) -> Result<(), ToolError> {
         match &args.command {
             AclCommand::Allow(args) => add::run(args, Permission::Allow).await,
             AclCommand::Deny(args) => add::run(args, Permission::Deny).await,
-            AclCommand::List(args) => choose::list(args).await,
-            AclCommand::Remove(args) => choose::remove(args).await,
+            AclCommand::List(args) => list_remove::list(args).await,
+            AclCommand::Remove(args) => list_remove::remove(args).await,
             AclCommand::Check(args) => check::run(args).await,
         }
     })
 }
 
 #[derive(Debug, Serialize)]
-struct Shown {
+struct AclEntry {
     permission: &'static str,
     principal: String,
     operation: &'static str,
@@ -60,9 +60,9 @@ struct Shown {
     host: String,
 }
 
-impl From<&Rule> for Shown {
+impl From<&Rule> for AclEntry {
     fn from(rule: &Rule) -> Self {
-        Shown {
+        AclEntry {
             permission: rule.permission.name(),
             principal: rule.principal.clone(),
             operation: rule.operation.name(),
@@ -76,17 +76,17 @@ impl From<&Rule> for Shown {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllShown(Vec<Shown>);
+struct AclList(Vec<AclEntry>);
 
-impl AllShown {
+impl AclList {
     fn of(rules: &[Rule]) -> Self {
-        AllShown(rules.iter().map(Shown::from).collect())
+        AclList(rules.iter().map(AclEntry::from).collect())
     }
 }
 
-impl Report for AllShown {
+impl Report for AclList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Shown| {
+        let row = |it: &AclEntry| {
             let paint = if it.permission == Permission::Deny.name() {
                 Cell::bad
             } else {

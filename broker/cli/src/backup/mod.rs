@@ -15,7 +15,7 @@ use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
 use super::output::OutputArgs;
 use super::progress::Progress;
-use report::{Listed, Made};
+use report::{BackupList, BackupReport};
 pub use restore::RestoreArgs;
 pub(super) use restore::run as restore;
 
@@ -25,13 +25,13 @@ pub(super) use restore::run as restore;
 pub struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
-    /// A folder, or s3://BUCKET/PATH with keys in the variables AWS_…
-    #[arg(value_name = "PLACE", required = true)]
+    /// Backup location: a directory, or s3://BUCKET/PATH with credentials in the AWS_* environment variables
+    #[arg(value_name = "LOCATION", required = true)]
     place: Option<String>,
-    /// Afterwards remove all but the newest N backups
+    /// After the backup, remove all but the newest N backups
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
-    /// Copy everything, and build on no file of an earlier backup
+    /// Take a full backup that reuses no file of an earlier one
     #[arg(long)]
     full: bool,
     #[command(flatten)]
@@ -42,36 +42,36 @@ pub struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// List the backups of a place, the oldest first
+    /// List the backups in a location, oldest first
     #[command(after_help = super::EXIT_STATUS)]
-    List(PlaceArgs),
-    /// Read the newest backup through, and name each file that is missing or damaged
+    List(LocationArgs),
+    /// Read the newest backup and report missing or corrupt files
     #[command(after_help = super::EXIT_STATUS)]
     Verify {
         #[command(flatten)]
-        at: PlaceArgs,
-        /// This one instead
+        at: LocationArgs,
+        /// Verify this backup instead
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
-        /// All of them
+        /// Verify all backups
         #[arg(long, conflicts_with = "backup")]
         all: bool,
     },
-    /// Remove old backups, and the files that only they need
+    /// Remove old backups and the files that only they use
     #[command(after_help = super::EXIT_STATUS)]
     Prune {
         #[command(flatten)]
-        at: PlaceArgs,
-        /// So many of the newest stay
+        at: LocationArgs,
+        /// Number of backups to keep
         #[arg(long, value_name = "N")]
         keep: NonZeroUsize,
     },
 }
 
 #[derive(Debug, Args)]
-struct PlaceArgs {
-    /// A folder, or s3://BUCKET/PATH with keys in the variables AWS_…
-    #[arg(value_name = "PLACE")]
+struct LocationArgs {
+    /// Backup location: a directory, or s3://BUCKET/PATH with credentials in the AWS_* environment variables
+    #[arg(value_name = "LOCATION")]
     place: String,
     #[command(flatten)]
     output: OutputArgs,
@@ -97,17 +97,17 @@ async fn take(args: &BackupArgs) -> Result<(), ToolError> {
         None => Ok(None),
     };
     let (pruned, failure) = pruned.map_or_else(|error| (None, Some(error)), |pruned| (pruned, None));
-    args.output.show(&Made { taken, pruned })?;
+    args.output.show(&BackupReport { taken, pruned })?;
     match failure {
         Some(error) => Err(ToolError::Failed(format!(
-            "the backup is taken, and old ones stay: {error}"
+            "the backup succeeded, but old backups were not removed: {error}"
         ))),
         None => Ok(()),
     }
 }
 
 /// One that cannot be read hides none of the others.
-async fn list(at: &PlaceArgs) -> Result<(), ToolError> {
+async fn list(at: &LocationArgs) -> Result<(), ToolError> {
     let store = open(&at.place)?;
     let (mut listed, mut unread) = (Vec::new(), Vec::new());
     for id in store.ids().await? {
@@ -118,23 +118,20 @@ async fn list(at: &PlaceArgs) -> Result<(), ToolError> {
             Err(error) => unread.push(error.to_string()),
         }
     }
-    at.output.show(&Listed(listed))?;
+    at.output.show(&BackupList(listed))?;
     match unread.is_empty() {
         true => Ok(()),
         false => Err(ToolError::Failed(unread.join("\n"))),
     }
 }
 
-async fn verify(at: &PlaceArgs, id: Option<&str>, all: bool) -> Result<(), ToolError> {
+async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), ToolError> {
     let store = open(&at.place)?;
     let chosen = store.choose(id).await?;
     let ids = if all { store.ids().await? } else { vec![chosen] };
     let verified = with_progress(async |progress| backup::verify(&store, ids, progress).await).await?;
     at.output.show(&verified)?;
-    match verified.problems.is_empty() {
-        true => Ok(()),
-        false => Err(ToolError::Reported),
-    }
+    ToolError::reported_if(!verified.problems.is_empty())
 }
 
 /// From here on all that this process makes is its user's alone: a backup has every record, and is not encrypted.
@@ -160,8 +157,8 @@ impl From<Error> for ToolError {
         match error {
             Error::Cluster(problem) => problem.into(),
             Error::Missing(_) | Error::Damaged { .. } => ToolError::Failed(format!(
-                "{error}\n  `weir backup verify --all` names all such files; an earlier backup (--backup), or other topics (--topic), \
-                 may be whole"
+                "{error}\n  `weir backup verify --all` lists all such files; an earlier backup (--backup) or other topics (--topic) \
+                 may be intact"
             )),
             error => ToolError::Failed(error.to_string()),
         }

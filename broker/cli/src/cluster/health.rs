@@ -6,10 +6,10 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::{links, ready};
+use super::{peer_links, ready};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, counted};
 use crate::signals::stopped;
 use crate::time::show_time;
 use client::Cluster;
@@ -18,14 +18,14 @@ use weir_health::{Facts, Finding, Severity, cluster_findings, facts_of, group_by
 
 #[derive(Debug, Args)]
 pub(super) struct HealthArgs {
-    /// Look again every so many seconds, until Ctrl-C, and print what has changed
+    /// Repeat the check at this interval until Ctrl-C, and print the result when it changes
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "10",
         value_parser = clap::value_parser!(u64).range(1..=86400))]
     watch: Option<u64>,
-    /// Only ask the admin port of a Weir broker whether it serves, as the health check of a container does
+    /// Only check readiness at a Weir broker's admin port, for container health checks
     #[arg(long, conflicts_with = "watch")]
     ready: bool,
-    /// The admin port for --ready
+    /// Admin address for --ready
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9644", requires = "ready")]
     admin: HostPort,
     #[command(flatten)]
@@ -46,7 +46,7 @@ struct Health {
 
 impl Report for Health {
     fn draw(&self, page: &mut Page) {
-        let named = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
+        let named = |count: usize, what: &str| counted(count as u64, what);
         let count = |severity, what| {
             let count = self.findings.iter().filter(|it| it.severity == severity).count();
             (count > 0).then(|| named(count, what))
@@ -81,11 +81,7 @@ impl Report for Health {
 
 impl Health {
     fn verdict(&self) -> Result<(), ToolError> {
-        match self.healthy {
-            true => Ok(()),
-            // The output says why.
-            false => Err(ToolError::Reported),
-        }
+        ToolError::reported_if(!self.healthy)
     }
 }
 
@@ -140,27 +136,11 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     })
 }
 
-/// A finding as people are told it, for `weir doctor`.
-#[derive(Debug)]
-pub(crate) struct Told {
-    pub(crate) is_problem: bool,
-    pub(crate) kind: String,
-    pub(crate) subject: String,
-    pub(crate) detail: String,
-    pub(crate) step: String,
-}
-
-/// What is found, the worst first.
-pub(crate) async fn told(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<Told>, ToolError> {
+/// The findings with their subjects, most severe first, for `weir doctor`.
+pub(crate) async fn findings(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<(String, Finding)>, ToolError> {
     let findings = look(cluster, place).await?.findings;
-    let told = group_by_cause(&findings).into_iter().map(|(subject, finding)| Told {
-        is_problem: finding.severity == Severity::Problem,
-        kind: finding.kind.clone(),
-        subject,
-        detail: finding.detail.clone(),
-        step: finding.step.clone(),
-    });
-    Ok(told.collect())
+    let grouped = group_by_cause(&findings).into_iter();
+    Ok(grouped.map(|(subject, finding)| (subject, finding.clone())).collect())
 }
 
 async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolError> {
@@ -184,7 +164,7 @@ async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolErro
         .iter()
         .filter(|node| facts.disks.dirs.iter().any(|dir| dir.broker == node.id));
     // Where HTTP is switched off, the rest is still judged.
-    let all = links::ask_each(place, answering.filter(|_| facts.disks.are_of_nodes)).await?;
-    let status = links::best_informed(all);
+    let all = peer_links::ask_each(place, answering.filter(|_| facts.disks.are_of_nodes)).await?;
+    let status = peer_links::best_informed(all);
     Ok(Facts { status, ..facts })
 }

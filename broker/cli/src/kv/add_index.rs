@@ -9,9 +9,9 @@ use super::TableArgs;
 use super::scan::warn;
 use super::stats::unique_state;
 use crate::cluster_args::{ClusterArgs, existing_topic};
-use crate::door::{self, Asked, Door, escaped};
 use crate::error::ToolError;
-use client::admin::{ConfigChange, Resource, ResourceKind};
+use crate::http_client::{self, HttpClient, HttpRequest, escaped};
+use client::admin::{ConfigChange, Resource};
 
 /// The setting that lists a table's indexes.
 const INDEXES: &str = "kv.indexes";
@@ -22,7 +22,7 @@ const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct AddIndexArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Its fields, as in city+age or address.zip; email:unique refuses a second row with the same; body:text finds rows by words
+    /// Fields to index, such as city+age or address.zip; email:unique rejects duplicate values; body:text enables full-text search
     index: Index,
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -31,20 +31,17 @@ pub(super) struct AddIndexArgs {
 pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     existing_topic(&cluster, &args.table.table).await?;
-    let resource = Resource {
-        kind: ResourceKind::Topic,
-        name: args.table.table.clone(),
-    };
+    let resource = Resource::topic(&args.table.table);
     let entries = cluster.configs(&resource, false).await?;
     let known = entries.iter().find(|entry| entry.name == INDEXES);
-    let known =
-        known.ok_or_else(|| ToolError::Failed("this cluster has no tables: they are Weir's alone".to_owned()))?;
+    let known = known
+        .ok_or_else(|| ToolError::Failed("this cluster does not support tables: they are a Weir feature".to_owned()))?;
     let is_table = entries
         .iter()
         .any(|entry| entry.name == "kv.enable" && entry.value.as_deref() == Some("true"));
     if !is_table {
         return Err(ToolError::Failed(format!(
-            "{0} is no table\n  it becomes one with `weir topic alter {0} --set cleanup.policy=compact --set kv.enable=true`\n  \
+            "topic {0} is not a table\n  convert it with `weir topic alter {0} --set cleanup.policy=compact --set kv.enable=true`\n  \
              warning: compaction then deletes all but the latest record of each key",
             args.table.table
         )));
@@ -58,12 +55,12 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
         let change = ConfigChange::Set(INDEXES.to_owned(), Index::text(&indexes));
         cluster.alter_configs(&resource, &[change], false).await?;
     }
-    eprintln!("{} has the indexes {}", args.table.table, Index::text(&indexes));
+    eprintln!("indexes of {}: {}", args.table.table, Index::text(&indexes));
     if args.index.is_unique() {
         let name = args.index.clone().plain().to_string();
         let state = unique_state(&args.table.table, &name, &args.cluster).await?;
         if state.starts_with("failed") {
-            return Err(ToolError::Failed(format!("the index {} has {state}", args.index)));
+            return Err(ToolError::Failed(format!("index {} {state}", args.index)));
         }
         eprintln!("{}: {state}", args.index);
     }
@@ -77,9 +74,6 @@ async fn warn_if_useless(args: &AddIndexArgs) -> Result<(), ToolError> {
         true => format!("where={}", escaped(&format!("{} matches 'a'", fields[0]))),
         false => format!("order={}", escaped(&fields.join(","))),
     };
-    let asked = Asked {
-        path: format!("{}?explain&{search}", door::table(&args.table.table)),
-        ..Asked::default()
-    };
-    warn(&Door::new(&args.cluster)?.ask(asked).await?.body)
+    let asked = HttpRequest::get(format!("{}?explain&{search}", http_client::table(&args.table.table)));
+    warn(&HttpClient::new(&args.cluster)?.ask(asked).await?.body)
 }

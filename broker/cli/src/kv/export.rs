@@ -11,14 +11,14 @@ use client::admin::OffsetSpec;
 use files::{Format, Origin, Spool, has_schemas};
 use model::SkipReason;
 
-use super::carry::log::{self, Log};
-use super::carry::target::Target;
-use super::carry::{self, FormatName, STANDARD, by_schema, counted, now_ms};
 use super::stats::Stats;
+use super::transfer::log::{self, Log};
+use super::transfer::target::Target;
+use super::transfer::{self, FormatName, STANDARD, by_schema, counted, now_ms};
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
-use crate::door::Door;
 use crate::error::{ToolError, did_you_mean};
+use crate::http_client::HttpClient;
 use crate::output::human_bytes;
 use crate::signals;
 
@@ -26,13 +26,14 @@ use crate::signals;
 pub(super) struct ExportArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// A file, s3://BUCKET/PATH, or - for standard output; one that is there is replaced. Or a database: postgres://…, mysql://…, sqlite:FILE
+    /// Destination: a file, s3://BUCKET/PATH, or - for standard output; an existing file is replaced. Or a database: postgres://…,
+    /// mysql://…, sqlite:FILE
     #[arg(value_hint = ValueHint::FilePath)]
     file: String,
-    /// Its format [default: by the end of its name; jsonl for standard output]
+    /// File format [default: by file extension; jsonl for standard output]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
-    /// Succeed even if records are left out because they are not valid rows
+    /// Succeed even if records are skipped because they are not valid rows
     #[arg(long)]
     allow_skipped: bool,
     #[command(flatten)]
@@ -41,14 +42,14 @@ pub(super) struct ExportArgs {
     cluster: ClusterArgs,
 }
 
-/// A table as it was at one moment.
-pub(super) struct Taken {
+/// A table's rows at one point in time.
+pub(super) struct TableCopy {
     pub(super) spool: Spool,
     pub(super) origin: Origin,
 }
 
 /// What was written.
-pub(super) struct Exported {
+pub(super) struct ExportReport {
     origin: Origin,
     rows: u64,
     /// Keys whose latest record is no row.
@@ -65,7 +66,9 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
             .await;
     }
     let format = args.format()?;
-    let place = (args.file != STANDARD).then(|| carry::place(&args.file)).transpose()?;
+    let place = (args.file != STANDARD)
+        .then(|| transfer::place(&args.file))
+        .transpose()?;
     let log = table(&args.cluster.connect().await?, &args.table.table).await?;
     let target = match &place {
         Some(place) => Target::open(place).await?,
@@ -73,7 +76,7 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
     };
     let is_stream = target.is_stream();
     let export = async {
-        Taken::of_rows(&log, &args.cluster, &target.folder())
+        TableCopy::of_rows(&log, &args.cluster, &target.folder())
             .await?
             .write(&log, format, target)
             .await
@@ -81,12 +84,12 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
     let exported = tokio::select! {
         biased;
         // Who waits for a stream's reader hears no signal: there it ends the process, as ever.
-        () = signals::stopped(), if !is_stream => return Err(ToolError::Failed(format!("stopped: {} was not written", args.file))),
+        () = signals::stopped(), if !is_stream => return Err(ToolError::Failed(format!("interrupted: {} was not written", args.file))),
         exported = export => exported?,
     };
     match has_schemas(&log.settings) {
         true => eprintln!(
-            "exported {} of {} ({}), by their schemas",
+            "exported {} of {} ({}), decoded with their schemas",
             counted(exported.rows, "row"),
             log.topic.name,
             human_bytes(exported.bytes)
@@ -107,12 +110,12 @@ impl ExportArgs {
         let is_standard = self.file == STANDARD;
         match self.format.map(Format::from).or_else(|| Format::of_name(&self.file)) {
             Some(Format::Parquet) if is_standard && std::io::stdout().is_terminal() => Err(ToolError::Usage(
-                "Parquet is nothing for a terminal: name a file, or send it on with a pipe".to_owned(),
+                "cannot write Parquet to a terminal: pass a file name, or use a pipe".to_owned(),
             )),
             Some(format) => Ok(format),
             None if is_standard => Ok(Format::JsonLines),
             None => Err(ToolError::Usage(format!(
-                "the name {} says no format: end it with .parquet, .csv or .jsonl, or add --format; a database of SQLite is sqlite:FILE",
+                "cannot infer the format of {}: use the extension .parquet, .csv or .jsonl, or add --format; for SQLite, use sqlite:FILE",
                 self.file
             ))),
         }
@@ -127,11 +130,11 @@ pub(super) async fn table(cluster: &Arc<Cluster>, name: &str) -> Result<Log, Too
     let topics = cluster.topics().await.unwrap_or_default();
     let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
     Err(ToolError::Failed(format!(
-        "there is no table {name}{near}\n  list the topics with `weir topic list`"
+        "table {name} does not exist{near}\n  list the topics with `weir topic list`"
     )))
 }
 
-impl Taken {
+impl TableCopy {
     /// Reads a table as it is now. Its rows are kept in this folder.
     pub(super) async fn of(log: &Log, folder: &Path) -> Result<Self, ToolError> {
         let begun_ms = now_ms();
@@ -149,13 +152,13 @@ impl Taken {
             offsets: reached.offsets,
             settings: log.settings.clone(),
         };
-        Ok(Taken { spool, origin })
+        Ok(TableCopy { spool, origin })
     }
 
     /// The same with values that have schemas as JSON. Those are read one after the other, and are of a table of JSON then.
     pub(super) async fn of_rows(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
         if !has_schemas(&log.settings) {
-            return Taken::of(log, folder).await;
+            return TableCopy::of(log, folder).await;
         }
         let mut origin = Origin {
             table: log.topic.name.clone(),
@@ -168,12 +171,12 @@ impl Taken {
             .settings
             .retain(|name, _| !["kv.value", "weir.schema.validation"].contains(&name.as_str()));
         let mut spool = Spool::new(folder, origin.taken_ms)?;
-        by_schema::read(&Door::new(cluster)?, &origin.table, &mut spool).await?;
+        by_schema::read(&HttpClient::new(cluster)?, &origin.table, &mut spool).await?;
         log.note_skipped(Stats::ask(&origin.table, cluster).await?.skipped());
-        Ok(Taken { spool, origin })
+        Ok(TableCopy { spool, origin })
     }
 
-    pub(super) async fn write(self, log: &Log, format: Format, target: Target) -> Result<Exported, ToolError> {
+    pub(super) async fn write(self, log: &Log, format: Format, target: Target) -> Result<ExportReport, ToolError> {
         let (spool, origin) = (self.spool, self.origin.clone());
         let filled = target.fill(move |out| {
             let mut rows = spool.finish()?;
@@ -181,7 +184,7 @@ impl Taken {
         });
         let ((keys, rows), bytes) = filled.await?;
         log.note_skipped([(SkipReason::InvalidValue, keys - rows)]);
-        Ok(Exported {
+        Ok(ExportReport {
             origin: self.origin,
             rows,
             invalid: keys - rows,
@@ -190,21 +193,21 @@ impl Taken {
     }
 }
 
-impl fmt::Display for Exported {
+impl fmt::Display for ExportReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (rows, size, offsets) = (
             counted(self.rows, "row"),
             human_bytes(self.bytes),
             log::shown(&self.origin.offsets),
         );
-        write!(
-            f,
-            "{rows} of {} ({size}), as it was before the offsets {offsets}",
-            self.origin.table
-        )?;
+        write!(f, "{rows} of {} ({size}), up to offsets {offsets}", self.origin.table)?;
         match self.invalid {
             0 => Ok(()),
-            count => write!(f, "; left out: {} with no JSON object", counted(count, "key")),
+            count => write!(
+                f,
+                "; skipped {} whose value is not a JSON object",
+                counted(count, "key")
+            ),
         }
     }
 }

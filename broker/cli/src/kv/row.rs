@@ -8,10 +8,10 @@ use files::pieces::RecordLimit;
 use jiff::{Span, Zoned};
 use model::Revision;
 
-use super::TableArgs;
+use super::{TableArgs, missing_table};
 use crate::cluster_args::ClusterArgs;
-use crate::door::{self, Asked, Door};
 use crate::error::ToolError;
+use crate::http_client::{self, HttpClient, HttpRequest};
 
 /// Up to this size, the buffer for standard input grows as needed.
 const SMALL_VALUE_BYTES: u64 = 4 << 20;
@@ -20,11 +20,11 @@ const SMALL_VALUE_BYTES: u64 = 4 << 20;
 pub(super) struct GetArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Key of the row
+    /// Row key
     #[arg(allow_negative_numbers = true)]
     key: String,
     #[command(flatten)]
-    reading: super::reading::ReadingArgs,
+    reading: super::read_options::ReadOptionArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -33,21 +33,21 @@ pub(super) struct GetArgs {
 pub(super) struct PutArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Key of the row
+    /// Row key
     #[arg(allow_negative_numbers = true)]
     key: String,
-    /// Its value, a JSON object; without one it is read from standard input
+    /// Row value, a JSON object [default: read from standard input]
     value: Option<String>,
-    /// Only if there is no such row
+    /// Write only if the row does not exist
     #[arg(long)]
     if_absent: bool,
-    /// Only if the row is still at this revision
+    /// Only if the row is still at this revision (compare-and-set)
     #[arg(long, value_name = "REVISION", conflicts_with = "if_absent")]
     if_revision: Option<Revision>,
-    /// Let the row end after this time: seconds, or 30m, 12h, 30d
+    /// Expire the row after this time: seconds, or 30m, 12h, 30d
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     ttl: Option<u64>,
-    /// A table that is made by this has values of any bytes, in place of JSON
+    /// If this creates the table, store arbitrary bytes instead of JSON
     #[arg(long)]
     bytes: bool,
     #[command(flatten)]
@@ -58,10 +58,10 @@ pub(super) struct PutArgs {
 pub(super) struct DelArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Key of the row
+    /// Row key
     #[arg(allow_negative_numbers = true)]
     key: String,
-    /// Only if the row is still at this revision
+    /// Only if the row is still at this revision (compare-and-set)
     #[arg(long, value_name = "REVISION")]
     if_revision: Option<Revision>,
     #[command(flatten)]
@@ -69,15 +69,14 @@ pub(super) struct DelArgs {
 }
 
 pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
-    let mut path = door::row(&args.table.table, &args.key)?;
+    let mut path = http_client::row(&args.table.table, &args.key)?;
     path.extend(args.reading.word().map(|word| format!("?{word}")));
-    let asked = Asked {
-        path,
-        ..Asked::default()
-    };
-    let answer = Door::new(&args.cluster)?.ask(asked).await?;
+    let asked = HttpRequest::get(path);
+    let answer = HttpClient::new(&args.cluster)?.ask(asked).await;
+    let answer = missing_table::check(answer, &args.cluster, &args.table.table, &args.key).await?;
     let mut stdout = std::io::stdout().lock();
-    let end: &[u8] = if door::is_json(&answer.headers) { b"\n" } else { b"" };
+    let is_json = http_client::is_json(&answer.headers);
+    let end: &[u8] = if is_json { b"\n" } else { b"" };
     stdout
         .write_all(&answer.body)
         .and_then(|()| stdout.write_all(end))
@@ -86,7 +85,7 @@ pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
 }
 
 pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
-    let mut path = door::row(&args.table.table, &args.key)?;
+    let mut path = http_client::row(&args.table.table, &args.key)?;
     path.extend(args.ttl.map(|ttl| format!("?ttl={ttl}")));
     let value = match &args.value {
         Some(value) => value.clone().into_bytes(),
@@ -102,13 +101,13 @@ pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
         "application/json"
     };
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
-    let asked = Asked {
+    let asked = HttpRequest {
         method: Method::PUT,
         path,
         headers,
         body: value.into(),
     };
-    let answer = Door::new(&args.cluster)?.ask(asked).await?;
+    let answer = HttpClient::new(&args.cluster)?.ask(asked).await?;
     let revision = answer.headers.get(header::ETAG).and_then(|tag| tag.to_str().ok());
     if let Some(revision) = revision {
         // The result is the row: this is for people.
@@ -118,18 +117,19 @@ pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
 }
 
 pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
-    let asked = Asked {
+    let asked = HttpRequest {
         method: Method::DELETE,
-        path: door::row(&args.table.table, &args.key)?,
+        path: http_client::row(&args.table.table, &args.key)?,
         headers: if_match(args.if_revision),
-        ..Asked::default()
+        ..HttpRequest::default()
     };
-    Door::new(&args.cluster)?.ask(asked).await.map(drop)
+    let deleted = HttpClient::new(&args.cluster)?.ask(asked).await.map(drop);
+    missing_table::check(deleted, &args.cluster, &args.table.table, &args.key).await
 }
 
 /// A length of time, in seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let expected = || "it must be a number of seconds, or a time such as 30m, 12h or 30d".to_owned();
+    let expected = || "expected a number of seconds, or a duration such as 30m, 12h or 30d".to_owned();
     if let Ok(seconds) = text.parse() {
         return Ok(seconds);
     }

@@ -1,6 +1,6 @@
 //! `weir link …`.
 
-mod define;
+mod create_alter;
 mod promote;
 mod report;
 
@@ -15,9 +15,9 @@ use link::definition::COPIED_RULE;
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::{ToolError, did_you_mean};
 use super::output::OutputArgs;
-use define::{AlterArgs, CreateArgs};
+use create_alter::{AlterArgs, CreateArgs};
 use promote::PromoteArgs;
-use report::{Described, Listed, Standing};
+use report::{LinkConfig, LinkList, StatusReport};
 
 /// Between two questions to the brokers.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -35,24 +35,24 @@ pub struct LinkArgs {
 
 #[derive(Debug, Subcommand)]
 enum LinkCommand {
-    /// Begin to follow topics of another cluster, with their offsets, settings, groups and access rules
+    /// Start mirroring topics from another cluster, with their offsets, settings, groups and ACLs
     ///
-    /// The copies serve consumers, and take no writes before the link is promoted.
+    /// Mirror topics serve consumers, but are read-only until the link is promoted.
     Create(CreateArgs),
-    /// Change what a link follows, how fast, or how it gets in
+    /// Change a link's topics, groups, rate limit or credentials
     Alter(AlterArgs),
-    /// List the links
-    List(Common),
-    /// Say how far each topic is behind, what differs, and whether it is safe to switch
-    Status(Named),
-    /// Wait until all is here and the source is not used any more, then end the link: its topics take writes
+    /// List links
+    List(ClientArgs),
+    /// Show each topic's lag, the differences from the source, and whether it is safe to switch
+    Status(NamedLinkArgs),
+    /// Wait until the mirror has caught up and the source is idle, then end the link and make its topics writable
     Promote(PromoteArgs),
-    /// Remove a link that is promoted, or has no topics, with its password
-    Delete(Named),
+    /// Delete a link that is promoted or has no topics, including its credentials
+    Delete(NamedLinkArgs),
 }
 
 #[derive(Debug, Args)]
-struct Common {
+struct ClientArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
@@ -60,19 +60,19 @@ struct Common {
 }
 
 #[derive(Debug, Args)]
-struct Named {
-    /// The link's name
+struct NamedLinkArgs {
+    /// Link name
     name: String,
     #[command(flatten)]
-    common: Common,
+    common: ClientArgs,
 }
 
 /// Runs `weir link …`.
 pub(super) fn run(args: &LinkArgs) -> Result<(), ToolError> {
     block_on(async {
         match &args.command {
-            LinkCommand::Create(args) => define::create(args).await,
-            LinkCommand::Alter(args) => define::alter(args).await,
+            LinkCommand::Create(args) => create_alter::create(args).await,
+            LinkCommand::Alter(args) => create_alter::alter(args).await,
             LinkCommand::List(common) => list(common).await,
             LinkCommand::Status(named) => {
                 let cluster = named.connect().await?;
@@ -83,14 +83,14 @@ pub(super) fn run(args: &LinkArgs) -> Result<(), ToolError> {
             LinkCommand::Promote(args) => promote::run(args).await,
             LinkCommand::Delete(named) => {
                 delete(&*named.connect().await?, &named.name).await?;
-                named.common.output.tell(&format!("deleted the link {}", named.name));
+                named.common.output.tell(&format!("deleted link {}", named.name));
                 Ok(())
             }
         }
     })
 }
 
-impl Named {
+impl NamedLinkArgs {
     /// The cluster, if it has the link.
     async fn connect(&self) -> Result<std::sync::Arc<Cluster>, ToolError> {
         let cluster = self.common.cluster.connect().await?;
@@ -98,28 +98,28 @@ impl Named {
         if !names.contains(&self.name) {
             let (name, near) = (&self.name, did_you_mean(&self.name, names.iter().map(String::as_str)));
             return Err(ToolError::Failed(format!(
-                "there is no link {name}{near}\n  list the links with `weir link list`"
+                "link {name} does not exist{near}\n  list the links with `weir link list`"
             )));
         }
         Ok(cluster)
     }
 
     async fn show(&self, cluster: &Cluster, status: Status) -> Result<(), ToolError> {
-        let link = Described::of(cluster, &self.name).await?;
-        self.common.output.show(&Standing::new(link, status))
+        let link = LinkConfig::of(cluster, &self.name).await?;
+        self.common.output.show(&StatusReport::new(link, status))
     }
 }
 
-async fn list(common: &Common) -> Result<(), ToolError> {
+async fn list(common: &ClientArgs) -> Result<(), ToolError> {
     let cluster = common.cluster.connect().await?;
     let mut links = Vec::new();
     for name in link::names(&cluster).await? {
-        links.push(Described::of(&cluster, &name).await?);
+        links.push(LinkConfig::of(&cluster, &name).await?);
     }
     if links.is_empty() {
         common.output.tell("no links");
     }
-    common.output.show(&Listed(links))
+    common.output.show(&LinkList(links))
 }
 
 /// Whether the controller has begun its look after a moment.
@@ -137,8 +137,9 @@ async fn fresh(cluster: &Cluster, name: &str, within: Duration) -> Result<Status
             return Ok(status);
         }
         if asked >= within {
-            (status.obstacles)
-                .push("the controller's look at both clusters takes long: this is an earlier one".to_owned());
+            (status.obstacles).push(
+                "the controller is slow to compare the clusters, so this status is from an earlier check".to_owned(),
+            );
             return Ok(status);
         }
         tokio::time::sleep(PAUSE).await;
@@ -165,9 +166,9 @@ async fn delete(cluster: &Cluster, name: &str) -> Result<(), ToolError> {
     // The notes go first, and only those that one request has no room for: whether it may go at all is said at the last.
     all.sort_by_key(|setting| !setting.starts_with(COPIED_RULE));
     let all: Vec<_> = all.into_iter().map(ConfigChange::Unset).collect();
-    if all.len() > NOTES_AT_ONCE && !Described::of(cluster, name).await?.promoted {
+    if all.len() > NOTES_AT_ONCE && !LinkConfig::of(cluster, name).await?.promoted {
         return Err(ToolError::Failed(format!(
-            "promote it first, with `weir link promote {name}`"
+            "promote the link first with `weir link promote {name}`"
         )));
     }
     for some in all.rchunks(NOTES_AT_ONCE).rev() {

@@ -12,10 +12,10 @@ use crate::partitions::tell_silent;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Only topics whose name contains this
+    /// Only topics whose name contains this text
     #[arg(value_name = "TEXT")]
     filter: Option<String>,
-    /// The cluster's own topics, too
+    /// Include internal topics
     #[arg(long, short)]
     all: bool,
     #[command(flatten)]
@@ -25,7 +25,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct TopicEntry {
     name: String,
     partitions: usize,
     replication_factor: usize,
@@ -40,11 +40,11 @@ struct Listed {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct TopicList(Vec<TopicEntry>);
 
-impl Report for AllListed {
+impl Report for TopicList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Listed| {
+        let row = |it: &TopicEntry| {
             vec![
                 if it.internal {
                     Cell::dim(&it.name)
@@ -56,7 +56,7 @@ impl Report for AllListed {
                 Cell::some(it.bytes.map(human_bytes)),
                 match (it.out_of_service, it.impaired) {
                     (0, 0) => Cell::good("ok"),
-                    (0, count) => Cell::bad(format!("{count} impaired")),
+                    (0, count) => Cell::bad(format!("{count} degraded")),
                     (count, _) => Cell::bad(format!("{count} out of service")),
                 },
             ]
@@ -83,7 +83,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let listed = topics
         .into_iter()
         .filter(|topic| (args.all || !topic.is_internal) && is_wanted(&topic.name))
-        .map(|topic| Listed {
+        .map(|topic| TopicEntry {
             bytes: by_topic
                 .as_ref()
                 .map(|sizes| sizes.get(&topic.name).copied().unwrap_or(0)),
@@ -100,17 +100,16 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             internal: topic.is_internal,
             name: topic.name,
         });
-    let all = AllListed(listed.collect());
+    let all = TopicList(listed.collect());
     if all.0.is_empty() {
         args.output.tell(&match &args.filter {
             Some(text) => format!("no topic has {text:?} in its name"),
-            None => "no topics; make one with `weir topic create NAME`".to_owned(),
+            None => "no topics; create one with `weir topic create NAME`".to_owned(),
         });
     }
     args.output.show(&all)?;
     if all.0.iter().any(|topic| topic.impaired > 0) {
-        args.output
-            .tell("something needs help: `weir cluster health` says what");
+        args.output.tell("the cluster has problems: run `weir cluster health`");
     }
     Ok(())
 }

@@ -17,24 +17,21 @@ use node::metadata::image::Image;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::acls::{create_acls, delete_acls, describe_acls};
 use crate::controller::decide::{ApiError, Decision};
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeAclsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeAclsRequest = or_close!(request.decode());
     if let Err(error) = check_authorizer(context) {
         let response = DescribeAclsResponse::default()
             .with_error_code(error.code())
             .with_error_message(error.text());
         return answer(&request, &response, true);
     }
-    if let Err(close) = check_numbers(
+    or_close!(check_numbers(
         context,
         [[
             body.resource_type_filter,
@@ -42,9 +39,7 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
             body.operation,
             body.permission_type,
         ]],
-    ) {
-        return close;
-    }
+    ));
     let image = Arc::clone(&context.node.image());
     Outcome::large(move || {
         let response = describe_acls(&image, &body);
@@ -53,10 +48,7 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: CreateAclsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: CreateAclsRequest = or_close!(request.decode());
     let numbers = body.creations.iter().map(|it| {
         [
             it.resource_type,
@@ -65,9 +57,7 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
             it.permission_type,
         ]
     });
-    if let Err(close) = check_numbers(context, numbers) {
-        return close;
-    }
+    or_close!(check_numbers(context, numbers));
     let (count, max_rules) = (body.creations.len(), context.config.load().access.max_rules);
     let decide = move |image: &Image| create_acls(image, &body, max_rules, &mut Uuid::new_v4);
     let limits = context.limits.clone();
@@ -89,10 +79,7 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 pub(super) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DeleteAclsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DeleteAclsRequest = or_close!(request.decode());
     let numbers = body.filters.iter().map(|it| {
         [
             it.resource_type_filter,
@@ -101,9 +88,7 @@ pub(super) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
             it.permission_type,
         ]
     });
-    if let Err(close) = check_numbers(context, numbers) {
-        return close;
-    }
+    or_close!(check_numbers(context, numbers));
     let count = body.filters.len();
     let decide = move |image: &Image| delete_acls(image, &body);
     change(context, request, count, decide, move |request, mut results, error| {
@@ -131,9 +116,7 @@ fn change<R: Send + 'static>(
     decide: impl FnOnce(&Image) -> Decision<Vec<R>> + Send + 'static,
     respond: impl FnOnce(&Request, Vec<R>, Option<ApiError>) -> Outcome + Send + 'static,
 ) -> Outcome {
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     if let Err(error) = check_authorizer(context) {
         return respond(&request, Vec::new(), Some(error));
     }
@@ -143,7 +126,7 @@ fn change<R: Send + 'static>(
         let proposed =
             tokio::task::spawn_blocking(move || (propose(&deciding, &request, |it| decide(it.image)), request));
         let Ok((change, request)) = proposed.await else {
-            return Outcome::Close("a change of the access rules broke off".into());
+            return Outcome::Close("the ACL update was aborted".into());
         };
         let (results, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
         respond(&request, results, result.err())
@@ -153,13 +136,15 @@ fn change<R: Send + 'static>(
 /// Zero is what a client sends for a word that it does not know itself: to Kafka such a request is malformed.
 fn check_numbers(context: &Context, numbers: impl IntoIterator<Item = [i8; 4]>) -> Result<(), Outcome> {
     match context.access.is_on() && numbers.into_iter().flatten().any(|number| number == 0) {
-        true => Err(Outcome::Close("a rule or a filter has a part that is UNKNOWN".into())),
+        true => Err(Outcome::Close(
+            "an ACL binding or filter contains an UNKNOWN element".into(),
+        )),
         false => Ok(()),
     }
 }
 
 fn check_authorizer(context: &Context) -> Result<(), ApiError> {
-    let message = "No Authorizer is configured: there are no ACLs.";
+    let message = "No Authorizer is configured on the broker.";
     context
         .access
         .is_on()

@@ -26,8 +26,8 @@ use uuid::Uuid;
 use weir_config::users::TokenConfig;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{Change, DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{Change, DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::{Context, answer};
 use crate::controller::decide::{NewToken, TokenChange, change_token, create_token};
 
@@ -35,13 +35,8 @@ use crate::controller::decide::{NewToken, TokenChange, change_token, create_toke
 const NEVER: i64 = -1;
 
 pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: CreateDelegationTokenRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.renewers.len()) {
-        return close;
-    }
+    let body: CreateDelegationTokenRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.renewers.len()));
     let requester = request.connection.identity().principal.clone();
     let other = body.owner_principal_name.as_deref().filter(|name| !name.is_empty());
     let other = other.map(|name| principal(body.owner_principal_type.as_deref().unwrap_or_default(), name));
@@ -74,7 +69,7 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
 fn may_create(context: &Context, request: &Request, wanted: &NewToken) -> Result<(), ResponseError> {
     may_ask(request)?;
     if wanted.owner != wanted.requester {
-        context.gate(request).user(&wanted.owner.to_string())?;
+        context.authorizer(request).user(&wanted.owner.to_string())?;
     }
     match wanted
         .renewers
@@ -117,10 +112,7 @@ fn created(
 }
 
 pub(super) fn renew(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: RenewDelegationTokenRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: RenewDelegationTokenRequest = or_close!(request.decode());
     change(
         context,
         request,
@@ -135,10 +127,7 @@ pub(super) fn renew(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 pub(super) fn expire(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ExpireDelegationTokenRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ExpireDelegationTokenRequest = or_close!(request.decode());
     change(
         context,
         request,
@@ -199,13 +188,8 @@ async fn find(context: &Context, config: TokenConfig, hmac: Bytes) -> Result<Str
 }
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeDelegationTokenRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.owners.as_ref().map_or(0, Vec::len)) {
-        return close;
-    }
+    let body: DescribeDelegationTokenRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.owners.as_ref().map_or(0, Vec::len)));
     let response = DescribeDelegationTokenResponse::default();
     let config = match may_ask(&request).and_then(|()| settings(context)) {
         Ok(config) => config,
@@ -219,9 +203,9 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
                 .map(|it| principal(&it.principal_type, &it.principal_name));
             names.map(|it| it.to_string()).collect()
         });
-        let (asker, gate) = (
+        let (asker, authorizer) = (
             request.connection.identity().principal.to_string(),
-            context.gate(&request).quiet(),
+            context.authorizer(&request).quiet(),
         );
         let is_shown = |token: &&DelegationTokenRecord| {
             let parties = || [&token.owner, &token.requester].into_iter().chain(&token.renewers);
@@ -229,8 +213,8 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
                 .as_ref()
                 .is_none_or(|named| parties().any(|it| named.contains(it)))
                 && (parties().any(|it| *it == asker)
-                    || gate.delegation_token(&token.token_id).is_ok()
-                    || gate.user(&token.owner).is_ok())
+                    || authorizer.delegation_token(&token.token_id).is_ok()
+                    || authorizer.user(&token.owner).is_ok())
         };
         let (tokens, version) = (
             context.node.image().delegation_tokens().clone(),

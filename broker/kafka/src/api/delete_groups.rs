@@ -12,18 +12,13 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::answer_budget::check_names;
-use super::group_answer::{detached, encode, received};
+use super::group_response::{detached, encode, received};
+use super::response_budget::check_names;
 use super::share_groups::change_offsets;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DeleteGroupsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.groups_names.len()) {
-        return close;
-    }
+    let body: DeleteGroupsRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.groups_names.len()));
     // Kafka answers each group once (`GroupCoordinatorService.deleteGroups` gathers them in a set).
     let groups: BTreeSet<GroupId> = body.groups_names.into_iter().collect();
     let mut results = Vec::with_capacity(groups.len());
@@ -31,7 +26,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut share_groups = Vec::new();
     for group_id in groups {
         match context
-            .gate(&request)
+            .authorizer(&request)
             .group(&group_id)
             .and_then(|()| context.coordinators.find(&group_id))
         {

@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep};
 use weir_coordinator::error_codes as errors;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::timeout_of;
+use super::metadata_change::timeout_of;
+use super::response_budget::check_names;
 use super::{Context, answer};
 
 /// Asks for all records (`DeleteRecordsRequest.HIGH_WATERMARK`).
@@ -32,18 +32,13 @@ const FLUSH_WAIT: Duration = Duration::from_millis(2);
 type Results = Vec<Option<Result<i64, ResponseError>>>;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DeleteRecordsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DeleteRecordsRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     let asked = asked(&body);
     let mut found = Vec::with_capacity(asked.len());
     for of_topic in asked.chunk_by(|one, next| one.0 == next.0) {
-        let allowed = context.gate(&request).topic(&of_topic[0].0);
+        let allowed = context.authorizer(&request).topic(&of_topic[0].0);
         found.extend(
             of_topic
                 .iter()
@@ -77,7 +72,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 .collect();
             let node = context.node.clone();
             let Ok(deleted) = tokio::task::spawn_blocking(move || node.delete_records(&targets)).await else {
-                return Outcome::Close("a deletion of records broke off".into());
+                return Outcome::Close("the DeleteRecords request was aborted".into());
             };
             let is_over = Instant::now() >= deadline;
             for (place, deleted) in open.into_iter().zip(deleted) {

@@ -27,8 +27,8 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::{BodyWriter, EncodeError, Response};
 
 use super::Context;
-use super::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names};
 use super::guard::words;
+use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names};
 use crate::controller::decide::ApiError;
 use crate::controller::describe::BROKER_LOGGER;
 use crate::loggers::Level;
@@ -43,15 +43,10 @@ const FIRST_FLEXIBLE: i16 = 4;
 const LOGGER_SOURCE: i8 = 6;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeConfigsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeConfigsRequest = or_close!(request.decode());
     let keys = |resource: &DescribeConfigsResource| resource.configuration_keys.as_ref().map_or(0, Vec::len);
     let count = body.resources.iter().map(|resource| 1 + keys(resource)).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     if body.resources.len() <= AT_ONCE {
         return respond(context, &request, &body);
     }
@@ -65,7 +60,7 @@ fn respond(context: &Context, request: &Request, body: &DescribeConfigsRequest) 
 
 fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -> Result<Response, EncodeError> {
     let (config, image) = (context.config.load(), context.node.image());
-    let mut budget = AnswerBudget::new(&context.limits);
+    let mut budget = ResponseBudget::new(&context.limits);
     let mut out = BodyWriter::new(&request.header, request.header.api_version >= FIRST_FLEXIBLE);
     let no_throttle = 0;
     out.fields().i32(no_throttle);
@@ -73,9 +68,9 @@ fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -
     let mut failed = false;
     for resource in &body.resources {
         let entries = if budget.is_spent() {
-            Err(refused(NO_ROOM, NO_ROOM_TEXT.to_owned()))
+            Err(refused(TOO_LARGE, TOO_LARGE_MESSAGE.to_owned()))
         } else if let Err(error) = context
-            .gate(request)
+            .authorizer(request)
             .configured(resource.resource_type, &resource.resource_name)
         {
             Err(refused(error, words(error).to_string()))
@@ -108,10 +103,7 @@ fn describe(
         return Ok(context.loggers.levels().into_iter().map(logger).collect());
     }
     let Some(kind) = ResourceType::from_code(resource.resource_type) else {
-        return Err(invalid(format!(
-            "Unknown resource type {}: it has no configuration.",
-            resource.resource_type
-        )));
+        return Err(invalid(format!("Unknown resource type {}.", resource.resource_type)));
     };
     let overrides = image.overrides(kind, name);
     let entries = match kind {
@@ -134,9 +126,7 @@ fn describe(
             describe_broker(config)
         }
         ResourceType::Group | ResourceType::ClientMetrics if name.is_empty() => {
-            return Err(invalid(
-                "The name of a group or subscription must not be empty.".to_owned(),
-            ));
+            return Err(invalid("The group or subscription name must not be empty.".to_owned()));
         }
         ResourceType::Group => describe_group(config, overrides),
         ResourceType::ClientMetrics => describe_client_metrics(overrides),

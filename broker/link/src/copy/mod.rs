@@ -1,12 +1,12 @@
 //! The copier: on each node, for the linked partitions that it leads. All of it runs on one thread.
 //!
-//! It finds the source's leader of each, and has a [`lane`] for each such broker. What is fetched is what the source has committed, with
+//! It finds the source's leader of each, and has a [`fetcher`] for each such broker. What is fetched is what the source has committed, with
 //! all of its transactions, whatever became of them.
 
 pub(crate) mod cursor;
-mod followed;
-mod lane;
+mod fetcher;
 mod local;
+mod partition;
 pub(crate) mod session;
 mod settle;
 
@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::admin::{ConfigChange, OffsetSpec};
+use client::admin::{ConfigChange, OffsetSpec, Resource};
 use client::{Cluster, ErrorCode};
 use kafka_protocol::messages::MetadataResponse;
 use node::metadata::image::{Overrides, ResourceType};
@@ -24,10 +24,10 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::links::Link;
-use crate::marks;
 use crate::report::Report;
-use followed::{Followed, Route};
-use local::Led;
+use crate::topic_settings;
+use local::LocalPartition;
+use partition::{MirroredPartition, Route};
 
 /// Between two looks at what is to be copied.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -42,7 +42,7 @@ pub(crate) type Key = (Arc<str>, i32);
 /// What the tasks of a copier share. Nothing of it is borrowed while one waits.
 pub(crate) struct Copier {
     link: Arc<Link>,
-    followed: RefCell<BTreeMap<Key, Followed>>,
+    followed: RefCell<BTreeMap<Key, MirroredPartition>>,
     /// From when on the rate allows the next fetch.
     free_at: Cell<Instant>,
     /// How many cursors there were.
@@ -75,7 +75,8 @@ async fn keep_lanes(copier: &Rc<Copier>) {
     let (mut source, mut routed) = (None, Instant::now());
     let mut lanes: BTreeMap<i32, JoinHandle<()>> = BTreeMap::new();
     loop {
-        let is_due = |it: &Followed| needs_route(it) || (it.route().is_some() && routed.elapsed() >= ROUTES_INTERVAL);
+        let is_due =
+            |it: &MirroredPartition| needs_route(it) || (it.route().is_some() && routed.elapsed() >= ROUTES_INTERVAL);
         if copier.followed.borrow().values().any(is_due) {
             if let Err(problem) = copier.route(&mut source).await {
                 let mut followed = copier.followed.borrow_mut();
@@ -88,8 +89,8 @@ async fn keep_lanes(copier: &Rc<Copier>) {
         }
         if let Some(source) = &source {
             lanes.retain(|_, lane| !lane.is_finished());
-            for Route { broker, .. } in copier.followed.borrow().values().filter_map(Followed::route) {
-                let begin = || tokio::task::spawn_local(lane::run(copier.clone(), source.clone(), broker));
+            for Route { broker, .. } in copier.followed.borrow().values().filter_map(MirroredPartition::route) {
+                let begin = || tokio::task::spawn_local(fetcher::run(copier.clone(), source.clone(), broker));
                 lanes.entry(broker).or_insert_with(begin);
             }
             copier.find_starts(source).await;
@@ -98,19 +99,20 @@ async fn keep_lanes(copier: &Rc<Copier>) {
     }
 }
 
-fn needs_route(followed: &Followed) -> bool {
+fn needs_route(followed: &MirroredPartition) -> bool {
     followed.route().is_none() && !followed.has_diverged && followed.resume <= Instant::now()
 }
 
 /// The partitions that this node leads of the link's topics, of those that are `wanted`.
-fn led_here(link: &Link, wanted: impl Fn(&str, &Overrides) -> bool) -> BTreeMap<Key, Led> {
+fn led_here(link: &Link, wanted: impl Fn(&str, &Overrides) -> bool) -> BTreeMap<Key, LocalPartition> {
     let (image, here) = (link.node.image(), link.node.topics().load());
-    let topics = marks::topics_of(&image, &link.definition.name).filter(|(name, settings)| wanted(name, settings));
+    let topics =
+        topic_settings::topics_of(&image, &link.definition.name).filter(|(name, settings)| wanted(name, settings));
     let partitions = topics
         .filter_map(|(name, _)| here.by_id(image.topic(name)?.id))
         .flat_map(|topic| topic.partitions.values());
     let led = partitions.filter_map(|partition| {
-        let led = Led {
+        let led = LocalPartition {
             epoch: partition.established_epoch()?,
             partition: partition.clone(),
         };
@@ -133,14 +135,14 @@ impl Copier {
     fn take_stock(&self) {
         // Whoever may configure a topic can mark it: that gives him nothing of the source but what the link is about.
         let is_wanted = |name: &str, settings: &Overrides| {
-            self.link.definition.has_topic(name) && !settings.contains_key(marks::STOPPED)
+            self.link.definition.has_topic(name) && !settings.contains_key(topic_settings::STOPPED)
         };
         let mut followed = self.followed.borrow_mut();
         let mut before = std::mem::take(&mut *followed);
         let mut report = Report::default();
         for (key, led) in led_here(&self.link, is_wanted) {
             let known = before.remove(&key).filter(|it| it.led.is(&led));
-            let one = known.unwrap_or_else(|| Followed::new(led));
+            let one = known.unwrap_or_else(|| MirroredPartition::new(led));
             let (topic, reader) = (
                 report.topics.entry(key.0.to_string()).or_default(),
                 one.led.partition.reader(),
@@ -180,11 +182,12 @@ impl Copier {
             {
                 Some(Ok(Some(route))) if followed.route() == Some(*route) => {}
                 Some(Ok(Some(route))) => {
-                    let is_unproven = marks::is_unproven(self.link.node.image().overrides(ResourceType::Topic, &key.0));
+                    let is_unproven =
+                        topic_settings::is_unproven(self.link.node.image().overrides(ResourceType::Topic, &key.0));
                     followed.begin(*route, self.cursors.replace(self.cursors.get() + 1), is_unproven);
                 }
                 Some(Err(problem)) => followed.fail(problem.clone()),
-                _ => followed.fail("it has no leader at the source".to_owned()),
+                _ => followed.fail("no leader at the source".to_owned()),
             }
         }
         Ok(())
@@ -196,11 +199,11 @@ impl Copier {
         let topics = answer.topics.iter().filter_map(|topic| {
             let name = topic.name.as_ref()?.as_str();
             let checked = match topic.error_code {
-                0 => marks::check_origin(
+                0 => topic_settings::check_origin(
                     image.overrides(ResourceType::Topic, name),
-                    &marks::origin(cluster_id, topic.topic_id),
+                    &topic_settings::origin(cluster_id, topic.topic_id),
                 ),
-                code => Err(format!("the source answers {}", ErrorCode(code))),
+                code => Err(format!("the source responded with {}", ErrorCode(code))),
             };
             let led = topic.partitions.iter().filter(|it| it.leader_id.0 >= 0).map(|it| {
                 let (broker, leader_epoch) = (it.leader_id.0, it.leader_epoch);
@@ -213,7 +216,7 @@ impl Copier {
 
     /// Asks where the partitions begin whose offsets the source has refused.
     async fn find_starts(&self, source: &Cluster) {
-        let lacking = |(key, it): (&Key, &Followed)| {
+        let lacking = |(key, it): (&Key, &MirroredPartition)| {
             it.lacks_start
                 .then(|| ((key.0.to_string(), key.1), OffsetSpec::Earliest))
         };
@@ -231,14 +234,14 @@ impl Copier {
             match starts.as_ref().map(|starts| starts.get(at)) {
                 Ok(Some(Ok(Some(start)))) => followed.found_start(*start),
                 Ok(Some(Err(problem))) | Err(problem) => followed.fail(problem.to_string()),
-                Ok(_) => followed.fail("the source does not say where it begins".to_owned()),
+                Ok(_) => followed.fail("the source did not return its log start offset".to_owned()),
             }
         }
     }
 
     /// Deletes here what the source has deleted. What cannot be yet is for the next time.
     async fn follow_starts(&self) {
-        let target = |it: &Followed| {
+        let target = |it: &MirroredPartition| {
             let reader = it.led.partition.reader();
             let start = it.source.start.min(reader.committed());
             (it.is_compared() && start > reader.start_offset()).then(|| (it.led.partition.clone(), start))
@@ -252,7 +255,7 @@ impl Copier {
 
     /// Notes on a topic that it has diverged: the source's cleaner or retention may take away what shows it.
     async fn stop_diverged(&self) {
-        let stop = |((topic, index), it): (&Key, &Followed)| {
+        let stop = |((topic, index), it): (&Key, &MirroredPartition)| {
             let problem = it.problem.as_ref().filter(|_| it.has_diverged)?;
             Some((topic.to_string(), format!("partition {index}: {problem}")))
         };
@@ -262,12 +265,12 @@ impl Copier {
                 link = self.link.definition.name,
                 topic = name,
                 reason,
-                "a topic is not followed any more"
+                "stopped mirroring a topic"
             );
-            let stop = [ConfigChange::Set(marks::STOPPED.to_owned(), reason)];
+            let stop = [ConfigChange::Set(topic_settings::STOPPED.to_owned(), reason)];
             if let Ok(here) = self.link.home.client().await {
                 // Else it is still there the next time.
-                let _ = here.alter_configs(&marks::topic_named(&name), &stop, false).await;
+                let _ = here.alter_configs(&Resource::topic(&name), &stop, false).await;
             }
         }
     }

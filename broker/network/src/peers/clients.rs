@@ -14,10 +14,10 @@ use security::client::Stream;
 use tables::{Controller, Definition, Tables};
 
 use super::Cluster;
-use super::between_tables::{BetweenTables, GREETING};
 use super::call::TableChange;
-use super::hello::Purpose;
+use super::handshake::Purpose;
 use super::keys::Session;
+use super::table_rpc::{GREETING, TableRpc};
 use super::wire::Wire;
 
 /// A node connects when it has something to ask.
@@ -27,11 +27,11 @@ const SPEAKS_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct Served {
     pub(super) tables: OnceLock<Arc<Tables>>,
-    pub(super) between: OnceLock<Arc<BetweenTables>>,
-    door: OnceLock<Door>,
+    pub(super) between: OnceLock<Arc<TableRpc>>,
+    door: OnceLock<PeerHandler>,
 }
 
-type Door = Box<dyn Fn(TcpStream, Option<Session>) + Send + Sync>;
+type PeerHandler = Box<dyn Fn(TcpStream, Option<Session>) + Send + Sync>;
 
 impl fmt::Debug for Served {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -52,7 +52,7 @@ impl Cluster {
 
     pub(super) fn take_client(&self, mut wire: Wire) -> io::Result<()> {
         let door = self.served.door.get();
-        let door = door.ok_or_else(|| io::Error::other("it is too early for clients"))?;
+        let door = door.ok_or_else(|| io::Error::other("the node is not ready for clients yet"))?;
         wire.socket().set_read_timeout(Some(SPEAKS_WITHIN))?;
         let first = wire.peek()?;
         let (stream, session) = self.keys.hand_over(wire);
@@ -78,7 +78,7 @@ impl Cluster {
     fn dial_for_clients(&self, node_id: i32) -> io::Result<Wire> {
         let (stream, there) = self.dial(node_id, Purpose::Client)?;
         if there.node_id != node_id || there.cluster_id != self.cluster_id() {
-            return Err(io::Error::other(format!("node {} answers in its place", there.node_id)));
+            return Err(io::Error::other(format!("node {} responded instead", there.node_id)));
         }
         #[cfg(target_os = "linux")]
         miss_silent(stream.socket())?;

@@ -101,7 +101,7 @@ impl Wire {
 
     /// Sends what needs no wait. How many of the bytes it took, and whether those have all left.
     pub(super) fn try_send(&mut self, bytes: &[u8]) -> io::Result<(usize, bool)> {
-        let mut socket = Hasty(self.socket.reader.get_ref());
+        let mut socket = NonBlocking(self.socket.reader.get_ref());
         let Some(tls) = &mut self.tls else {
             return Ok((socket.write(bytes)?, true));
         };
@@ -112,7 +112,7 @@ impl Wire {
 
     /// For a task to go on with. What has arrived and is not read is in the session.
     pub(super) fn into_parts(self) -> (TcpStream, Option<Connection>) {
-        assert_eq!(self.socket.reader.capacity(), 0, "what was read ahead would be lost");
+        assert_eq!(self.socket.reader.capacity(), 0, "buffered input would be lost");
         (self.socket.reader.into_inner(), self.tls.map(|tls| *tls))
     }
 }
@@ -162,7 +162,7 @@ impl Socket {
             let why = tls::explain(&io::Error::other(error));
             return Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                format!("TLS has failed: {why}"),
+                format!("TLS failed: {why}"),
             ));
         }
         Ok(read)
@@ -200,10 +200,10 @@ fn left_until(until: Instant) -> io::Result<Duration> {
         .ok_or(io::ErrorKind::TimedOut.into())
 }
 
-/// A socket that takes what it can without a wait.
-struct Hasty<'a>(&'a TcpStream);
+/// Writes what the socket accepts without blocking.
+struct NonBlocking<'a>(&'a TcpStream);
 
-impl Write for Hasty<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(rustix::net::send(self.0, bytes, SendFlags::DONTWAIT)?)
     }

@@ -1,11 +1,12 @@
 //! All commands, one in a line.
 
-use super::{Command, Does, Flow, OnRows, Whole};
+use super::SessionCommand::{Subscribe, Unsubscribe};
+use super::{Command, Handler, KeyspaceCommand, OnRows, SessionCommand};
 use crate::collection::Kind;
-use crate::hub::Source;
-use crate::ranges::{BYTES, RANK, SCORE};
 use crate::sets::{COMMON, DIFFERENCE, UNION};
-use crate::{elements, hashes, keys, lists, lua, ranges, sets, sorted, streams, strings, talk};
+use crate::sorted_set_ranges::{BYTES, RANK, SCORE, count, range, remove};
+use crate::subscriptions::Source;
+use crate::{elements, hashes, keys, lists, lua, server_commands, sets, sorted_sets, streams, strings};
 
 /// What several types have, for one of them.
 macro_rules! of {
@@ -43,15 +44,12 @@ const fn rows(
     does: OnRows,
 ) -> Command {
     Command {
-        name,
-        words,
-        flags,
         keys,
-        does: Does::Rows(does),
+        ..other(name, words, flags, Handler::Rows(does))
     }
 }
 
-const fn other(name: &'static str, words: i32, flags: &'static [&'static str], does: Does) -> Command {
+const fn other(name: &'static str, words: i32, flags: &'static [&'static str], does: Handler) -> Command {
     Command {
         name,
         words,
@@ -153,30 +151,30 @@ pub static COMMANDS: &[Command] = &[
     rows("sunionstore", -3, WRITE, ALL_KEYS, sets::store::<UNION>),
     rows("sinterstore", -3, WRITE, ALL_KEYS, sets::store::<COMMON>),
     rows("sdiffstore", -3, WRITE, ALL_KEYS, sets::store::<DIFFERENCE>),
-    rows("zadd", -4, WRITE_FAST, ONE_KEY, sorted::zadd),
-    rows("zincrby", 4, WRITE_FAST, ONE_KEY, sorted::zincrby),
+    rows("zadd", -4, WRITE_FAST, ONE_KEY, sorted_sets::zadd),
+    rows("zincrby", 4, WRITE_FAST, ONE_KEY, sorted_sets::zincrby),
     rows("zrem", -3, END, ONE_KEY, of!(remove, Sorted)),
     rows("zcard", 2, READ, ONE_KEY, of!(len, Sorted)),
     rows("zscan", -3, READ_SLOW, ONE_KEY, of!(scan, Sorted)),
-    rows("zscore", 3, READ, ONE_KEY, sorted::zscore),
-    rows("zmscore", -3, READ, ONE_KEY, sorted::zmscore),
-    rows("zrank", 3, READ, ONE_KEY, sorted::zrank::<false>),
-    rows("zrevrank", 3, READ, ONE_KEY, sorted::zrank::<true>),
-    rows("zpopmin", -2, END, ONE_KEY, sorted::pop::<true>),
-    rows("zpopmax", -2, END, ONE_KEY, sorted::pop::<false>),
-    rows("bzpopmin", -3, BLOCKS, BUT_LAST, sorted::pop_any::<true>),
-    rows("bzpopmax", -3, BLOCKS, BUT_LAST, sorted::pop_any::<false>),
-    rows("zrange", -4, READ_SLOW, ONE_KEY, ranges::range::<RANK, false>),
-    rows("zrevrange", -4, READ_SLOW, ONE_KEY, ranges::range::<RANK, true>),
-    rows("zrangebyscore", -4, READ_SLOW, ONE_KEY, ranges::range::<SCORE, false>),
-    rows("zrevrangebyscore", -4, READ_SLOW, ONE_KEY, ranges::range::<SCORE, true>),
-    rows("zrangebylex", -4, READ_SLOW, ONE_KEY, ranges::range::<BYTES, false>),
-    rows("zrevrangebylex", -4, READ_SLOW, ONE_KEY, ranges::range::<BYTES, true>),
-    rows("zcount", 4, READ, ONE_KEY, ranges::count::<SCORE>),
-    rows("zlexcount", 4, READ, ONE_KEY, ranges::count::<BYTES>),
-    rows("zremrangebyrank", 4, DELETE, ONE_KEY, ranges::remove::<RANK>),
-    rows("zremrangebyscore", 4, DELETE, ONE_KEY, ranges::remove::<SCORE>),
-    rows("zremrangebylex", 4, DELETE, ONE_KEY, ranges::remove::<BYTES>),
+    rows("zscore", 3, READ, ONE_KEY, sorted_sets::zscore),
+    rows("zmscore", -3, READ, ONE_KEY, sorted_sets::zmscore),
+    rows("zrank", 3, READ, ONE_KEY, sorted_sets::zrank::<false>),
+    rows("zrevrank", 3, READ, ONE_KEY, sorted_sets::zrank::<true>),
+    rows("zpopmin", -2, END, ONE_KEY, sorted_sets::pop::<true>),
+    rows("zpopmax", -2, END, ONE_KEY, sorted_sets::pop::<false>),
+    rows("bzpopmin", -3, BLOCKS, BUT_LAST, sorted_sets::pop_any::<true>),
+    rows("bzpopmax", -3, BLOCKS, BUT_LAST, sorted_sets::pop_any::<false>),
+    rows("zrange", -4, READ_SLOW, ONE_KEY, range::<RANK, false>),
+    rows("zrevrange", -4, READ_SLOW, ONE_KEY, range::<RANK, true>),
+    rows("zrangebyscore", -4, READ_SLOW, ONE_KEY, range::<SCORE, false>),
+    rows("zrevrangebyscore", -4, READ_SLOW, ONE_KEY, range::<SCORE, true>),
+    rows("zrangebylex", -4, READ_SLOW, ONE_KEY, range::<BYTES, false>),
+    rows("zrevrangebylex", -4, READ_SLOW, ONE_KEY, range::<BYTES, true>),
+    rows("zcount", 4, READ, ONE_KEY, count::<SCORE>),
+    rows("zlexcount", 4, READ, ONE_KEY, count::<BYTES>),
+    rows("zremrangebyrank", 4, DELETE, ONE_KEY, remove::<RANK>),
+    rows("zremrangebyscore", 4, DELETE, ONE_KEY, remove::<SCORE>),
+    rows("zremrangebylex", 4, DELETE, ONE_KEY, remove::<BYTES>),
     rows("xadd", -5, WRITE_FAST, ONE_KEY, streams::xadd),
     rows("xtrim", -4, DELETE, ONE_KEY, streams::xtrim),
     rows("xdel", -3, END, ONE_KEY, streams::xdel),
@@ -188,29 +186,29 @@ pub static COMMANDS: &[Command] = &[
     rows("evalsha", -3, SCRIPT, NO_KEY, lua::eval::<true, true>),
     rows("eval_ro", -3, READ_SCRIPT, NO_KEY, lua::eval::<false, false>),
     rows("evalsha_ro", -3, READ_SCRIPT, NO_KEY, lua::eval::<true, false>),
-    other("script", -2, FLOW, Does::Talk(lua::script)),
-    other("subscribe", -2, FLOW, Does::Flow(Flow::Subscribe(Source::Channel))),
-    other("psubscribe", -2, FLOW, Does::Flow(Flow::Subscribe(Source::Pattern))),
-    other("unsubscribe", -1, FLOW, Does::Flow(Flow::Unsubscribe(Source::Channel))),
-    other("punsubscribe", -1, FLOW, Does::Flow(Flow::Unsubscribe(Source::Pattern))),
-    other("scan", -2, READ_SLOW, Does::Whole(Whole::Scan)),
-    other("keys", 2, READ_SLOW, Does::Whole(Whole::Keys)),
-    other("dbsize", 1, READ, Does::Whole(Whole::Size)),
-    other("ping", -1, &["fast"], Does::Talk(talk::ping)),
-    other("echo", 2, &["fast"], Does::Talk(talk::echo)),
-    other("time", 1, TALK, Does::Talk(talk::time)),
-    other("auth", -2, FLOW, Does::Talk(talk::auth)),
-    other("client", -2, FLOW, Does::Talk(talk::client)),
-    other("command", -1, TALK, Does::Talk(talk::command)),
-    other("config", -2, FLOW, Does::Talk(talk::config)),
-    other("info", -1, &["loading", "stale"], Does::Talk(talk::info)),
-    other("select", 2, TALK, Does::Flow(Flow::Select)),
-    other("hello", -1, FLOW, Does::Flow(Flow::Hello)),
-    other("multi", 1, FLOW, Does::Flow(Flow::Multi)),
-    other("exec", 1, FLOW, Does::Flow(Flow::Exec)),
-    other("discard", 1, FLOW, Does::Flow(Flow::Discard)),
-    other("watch", -2, FLOW, Does::Flow(Flow::Watch)),
-    other("unwatch", 1, FLOW, Does::Flow(Flow::Unwatch)),
-    other("reset", 1, FLOW, Does::Flow(Flow::Reset)),
-    other("quit", -1, FLOW, Does::Flow(Flow::Quit)),
+    other("script", -2, FLOW, Handler::Talk(lua::script)),
+    other("subscribe", -2, FLOW, Handler::Flow(Subscribe(Source::Channel))),
+    other("psubscribe", -2, FLOW, Handler::Flow(Subscribe(Source::Pattern))),
+    other("unsubscribe", -1, FLOW, Handler::Flow(Unsubscribe(Source::Channel))),
+    other("punsubscribe", -1, FLOW, Handler::Flow(Unsubscribe(Source::Pattern))),
+    other("scan", -2, READ_SLOW, Handler::Whole(KeyspaceCommand::Scan)),
+    other("keys", 2, READ_SLOW, Handler::Whole(KeyspaceCommand::Keys)),
+    other("dbsize", 1, READ, Handler::Whole(KeyspaceCommand::Size)),
+    other("ping", -1, &["fast"], Handler::Talk(server_commands::ping)),
+    other("echo", 2, &["fast"], Handler::Talk(server_commands::echo)),
+    other("time", 1, TALK, Handler::Talk(server_commands::time)),
+    other("auth", -2, FLOW, Handler::Talk(server_commands::auth)),
+    other("client", -2, FLOW, Handler::Talk(server_commands::client)),
+    other("command", -1, TALK, Handler::Talk(server_commands::command)),
+    other("config", -2, FLOW, Handler::Talk(server_commands::config)),
+    other("info", -1, &["loading", "stale"], Handler::Talk(server_commands::info)),
+    other("select", 2, TALK, Handler::Flow(SessionCommand::Select)),
+    other("hello", -1, FLOW, Handler::Flow(SessionCommand::Hello)),
+    other("multi", 1, FLOW, Handler::Flow(SessionCommand::Multi)),
+    other("exec", 1, FLOW, Handler::Flow(SessionCommand::Exec)),
+    other("discard", 1, FLOW, Handler::Flow(SessionCommand::Discard)),
+    other("watch", -2, FLOW, Handler::Flow(SessionCommand::Watch)),
+    other("unwatch", 1, FLOW, Handler::Flow(SessionCommand::Unwatch)),
+    other("reset", 1, FLOW, Handler::Flow(SessionCommand::Reset)),
+    other("quit", -1, FLOW, Handler::Flow(SessionCommand::Quit)),
 ];

@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::{Avro, Field, Id, Limit, Meaning, Name, Type, form, qualified, split};
-use crate::misfit::clipped;
+use super::{Avro, Field, Id, Limit, LogicalType, Name, Type, normalize, qualified, split};
 use crate::schema::Forms;
+use crate::validation_error::clipped;
 use crate::{Invalid, Source};
 
 /// Bytes of a name or a namespace.
@@ -33,7 +33,7 @@ impl Avro {
             read.map_err(|problem| Invalid(format!("the reference '{}': {problem}", clipped(name))))?;
         }
         let (root, json) = parser.text(text).map_err(Invalid)?;
-        let text = form::of(&json);
+        let text = normalize::of(&json);
         let forms = Forms {
             plain: text.clone(),
             normal: text.clone(),
@@ -46,37 +46,42 @@ impl Avro {
 
 impl Parser {
     fn text(&mut self, text: &str) -> Result<(Id, Value), String> {
-        let json = serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
+        let json = serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
         self.first = self.types.len();
         Ok((self.of(&json, "")?, json))
     }
 
     fn of(&mut self, json: &Value, namespace: &str) -> Result<Id, String> {
         match json {
-            Value::String(name) => self.called(name, namespace, Meaning::None),
+            Value::String(name) => self.called(name, namespace, LogicalType::None),
             Value::Array(branches) => self.union(branches, namespace),
             Value::Object(object) => {
                 let id = self.object(object, namespace)?;
                 self.limits.extend(limit(object).map(|limit| (id, limit)));
                 Ok(id)
             }
-            _ => Err(format!("a type is a name, a list or an object, not {json}")),
+            _ => Err(format!("a type must be a name, an array or an object, not {json}")),
         }
     }
 
-    fn called(&mut self, name: &str, namespace: &str, meaning: Meaning) -> Result<Id, String> {
+    fn called(&mut self, name: &str, namespace: &str, logical: LogicalType) -> Result<Id, String> {
         Ok(self.add(match name {
             "null" => Type::Null,
             "boolean" => Type::Boolean,
-            "int" => Type::Int(meaning),
-            "long" => Type::Long(meaning),
+            "int" => Type::Int(logical),
+            "long" => Type::Long(logical),
             "float" => Type::Float,
             "double" => Type::Double,
-            "bytes" => Type::Bytes(meaning),
+            "bytes" => Type::Bytes(logical),
             "string" => Type::String,
             _ => {
                 let known = self.named.get(&qualified(name, namespace)).or(self.named.get(name));
-                let unknown = || format!("the type '{}' is not defined before, nor in a reference", clipped(name));
+                let unknown = || {
+                    format!(
+                        "type '{}' is not defined earlier in the schema, or in a reference",
+                        clipped(name)
+                    )
+                };
                 return known.copied().ok_or_else(unknown);
             }
         }))
@@ -86,9 +91,9 @@ impl Parser {
         let ids = branches.iter().map(|branch| self.of(branch, namespace));
         let ids = ids.collect::<Result<Vec<_>, _>>()?;
         if branches.iter().any(Value::is_array) {
-            return Err("a union has a union in it".to_owned());
+            return Err("a union cannot directly contain a union".to_owned());
         }
-        once("a union has", ids.iter().map(|id| self.types[*id].word()))?;
+        once("a union contains", ids.iter().map(|id| self.types[*id].word()))?;
         Ok(self.add(Type::Union(ids)))
     }
 
@@ -99,10 +104,12 @@ impl Parser {
             "record" | "error" => return self.record(object, name(object, namespace)?),
             "enum" => enumeration(object, name(object, namespace)?)?,
             "fixed" => {
-                let size = member(object, "size")?.as_u64().ok_or("'size' is no number of bytes")?;
-                Type::Fixed(name(object, namespace)?, size, meaning(object))
+                let size = member(object, "size")?
+                    .as_u64()
+                    .ok_or("'size' must be a non-negative integer")?;
+                Type::Fixed(name(object, namespace)?, size, logical(object))
             }
-            other => return self.called(other, namespace, meaning(object)),
+            other => return self.called(other, namespace, logical(object)),
         };
         self.define(made)
     }
@@ -110,7 +117,9 @@ impl Parser {
     fn record(&mut self, object: &Object, name: Name) -> Result<Id, String> {
         // Its fields may name it.
         let id = self.define(Type::Record(name.clone(), Vec::new()))?;
-        let listed = member(object, "fields")?.as_array().ok_or("'fields' is no list")?;
+        let listed = member(object, "fields")?
+            .as_array()
+            .ok_or("'fields' must be an array")?;
         let fields = listed.iter().map(|field| self.field(field, split(&name.full).0));
         let fields = fields.collect::<Result<Vec<_>, _>>()?;
         once("a record has the field", fields.iter().map(|field| &*field.name))?;
@@ -119,7 +128,7 @@ impl Parser {
     }
 
     fn field(&mut self, json: &Value, namespace: &str) -> Result<Field, String> {
-        let object = json.as_object().ok_or("a field is no object")?;
+        let object = json.as_object().ok_or("a field must be an object")?;
         let name = identifier(text(object, "name")?)?.to_owned();
         let of = member(object, "type").and_then(|json| self.of(json, namespace));
         let of = of.map_err(|problem| format!("field {name}: {problem}"))?;
@@ -170,7 +179,7 @@ fn enumeration(object: &Object, name: Name) -> Result<Type, String> {
     once("an enum has", symbols.iter().map(String::as_str))?;
     let default = object.get("default").and_then(Value::as_str);
     if default.is_some_and(|default| !symbols.iter().any(|symbol| symbol == default)) {
-        return Err(format!("the default of '{}' is none of its symbols", name.full));
+        return Err(format!("the default of '{}' is not one of its symbols", name.full));
     }
     Ok(Type::Enum {
         name,
@@ -190,15 +199,15 @@ fn name(object: &Object, around: &str) -> Result<Name, String> {
     Ok(Name { full, aliases })
 }
 
-fn meaning(object: &Object) -> Meaning {
+fn logical(object: &Object) -> LogicalType {
     let scale = object.get("scale").and_then(Value::as_u64).unwrap_or(0);
     match object.get("logicalType").and_then(Value::as_str) {
-        Some("date") => Meaning::Date,
-        Some("timestamp-millis") => Meaning::Timestamp(1_000_000),
-        Some("timestamp-micros") => Meaning::Timestamp(1_000),
-        Some("timestamp-nanos") => Meaning::Timestamp(1),
-        Some("decimal") if scale <= MAX_SCALE => Meaning::Decimal(scale as usize),
-        _ => Meaning::None,
+        Some("date") => LogicalType::Date,
+        Some("timestamp-millis") => LogicalType::Timestamp(1_000_000),
+        Some("timestamp-micros") => LogicalType::Timestamp(1_000),
+        Some("timestamp-nanos") => LogicalType::Timestamp(1),
+        Some("decimal") if scale <= MAX_SCALE => LogicalType::Decimal(scale as usize),
+        _ => LogicalType::None,
     }
 }
 
@@ -217,7 +226,7 @@ fn identifier(name: &str) -> Result<&str, String> {
     match begins_well && name.len() <= MAX_NAME_BYTES && name.chars().all(|it| it.is_alphanumeric() || it == '_') {
         true => Ok(name),
         false => Err(format!(
-            "'{}' is no name: that has up to {MAX_NAME_BYTES} letters, digits and '_', and no digit first",
+            "invalid name '{}': use up to {MAX_NAME_BYTES} letters, digits and '_', not starting with a digit",
             clipped(name)
         )),
     }
@@ -235,7 +244,7 @@ fn member<'o>(object: &'o Object, name: &str) -> Result<&'o Value, String> {
 
 fn text<'o>(object: &'o Object, name: &str) -> Result<&'o str, String> {
     let text = member(object, name)?.as_str();
-    text.ok_or_else(|| format!("'{name}' is no text"))
+    text.ok_or_else(|| format!("'{name}' must be a string"))
 }
 
 fn texts(object: &Object, name: &str) -> Result<Vec<String>, String> {
@@ -244,5 +253,5 @@ fn texts(object: &Object, name: &str) -> Result<Vec<String>, String> {
     };
     let each = |list: &Vec<Value>| list.iter().map(|it| it.as_str().map(str::to_owned)).collect();
     let texts: Option<Vec<String>> = list.as_array().and_then(each);
-    texts.ok_or_else(|| format!("'{name}' is no list of texts"))
+    texts.ok_or_else(|| format!("'{name}' must be an array of strings"))
 }

@@ -1,16 +1,16 @@
 //! Protobuf, `proto2` and `proto3`: a schema is a `.proto` file, or its descriptor in base64, of which [`print`] makes one.
 //!
-//! A payload begins with the place of its message in the file. [`check`] and [`show`] read it, [`write`] makes it, [`compare`] looks at two files.
+//! A payload begins with the place of its message in the file. [`validate`] and [`decode`] read it, [`encode`] makes it, [`compatibility`] looks at two files.
 
-mod check;
-mod compare;
+mod compatibility;
 mod compile;
+mod decode;
+mod encode;
 mod item;
-mod known;
 mod options;
 mod print;
-mod show;
-mod write;
+mod validate;
+mod well_known;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -45,7 +45,7 @@ impl Proto {
         // The libraries trust descriptors more than those of strangers deserve.
         let parsed = std::panic::catch_unwind(parse);
         parsed
-            .unwrap_or_else(|_| Err("its parts do not fit together".to_owned()))
+            .unwrap_or_else(|_| Err("the descriptor is inconsistent".to_owned()))
             .map_err(Invalid)
     }
 

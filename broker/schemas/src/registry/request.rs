@@ -4,7 +4,7 @@ use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
 use super::state::IN_CONTEXT;
-use super::{Code, Refusal};
+use super::{ApiError, Code, Result};
 use crate::MAX_SCHEMA_BYTES;
 
 /// Bytes of a request's body: a schema's quotes and lines are escaped there.
@@ -43,7 +43,7 @@ pub struct Request {
 
 impl Request {
     /// `target`: the path with its query, as they were sent.
-    pub fn new(method: &str, target: &str, body: Vec<u8>) -> Result<Self, Refusal> {
+    pub fn new(method: &str, target: &str, body: Vec<u8>) -> Result<Self> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let pair = |pair: &str| {
             let pair = pair.replace('+', " ");
@@ -57,7 +57,7 @@ impl Request {
                 .filter(|it| !it.is_empty())
                 .map(decoded)
                 .collect::<Result<_, _>>()?,
-            query: query.split('&').map(pair).collect::<Result<_, Refusal>>()?,
+            query: query.split('&').map(pair).collect::<Result<_>>()?,
             body,
         })
     }
@@ -89,41 +89,41 @@ impl Request {
         behind.take(number("limit").unwrap_or(usize::MAX)).collect()
     }
 
-    pub(super) fn body<T: DeserializeOwned>(&self, unfitting: Code) -> Result<T, Refusal> {
+    pub(super) fn body<T: DeserializeOwned>(&self, unfitting: Code) -> Result<T> {
         serde_json::from_slice(&self.body).map_err(|error| {
             let code = if error.is_data() { unfitting } else { Code::BadRequest };
-            code.because(format!("The request's body does not read: {error}"))
+            code.because(format!("Cannot parse the request body: {error}"))
         })
     }
 }
 
 /// The subject that a path names so.
-pub(super) fn subject(segment: &str) -> Result<&str, Refusal> {
+pub(super) fn subject(segment: &str) -> Result<&str> {
     let name = segment.strip_prefix(DEFAULT_CONTEXT).unwrap_or(segment);
     if name.starts_with(IN_CONTEXT) || name.starts_with(ANY_CONTEXT) {
-        return Err(Code::InvalidSubject.because("Contexts are not served: name the subject without one"));
+        return Err(Code::InvalidSubject.because("Contexts are not supported: use a subject name without one"));
     }
     match name.is_empty() || name.len() > MAX_SUBJECT_BYTES || name.contains(char::is_control) {
         true => Err(Code::InvalidSubject.because(format!(
-            "A subject's name has 1 to {MAX_SUBJECT_BYTES} bytes, and no control characters"
+            "A subject name must have 1 to {MAX_SUBJECT_BYTES} bytes and no control characters"
         ))),
         false => Ok(name),
     }
 }
 
 /// The version that a path names so; `None` is the latest.
-pub(super) fn version(segment: &str) -> Result<Option<i32>, Refusal> {
+pub(super) fn version(segment: &str) -> Result<Option<i32>> {
     match segment.trim().parse() {
         Ok(number @ 1..) => Ok(Some(number)),
         Ok(-1) => Ok(None),
         _ if segment.eq_ignore_ascii_case("latest") => Ok(None),
-        _ => Err(Refusal::invalid_version(segment)),
+        _ => Err(ApiError::invalid_version(segment)),
     }
 }
 
-fn decoded(text: &str) -> Result<String, Refusal> {
+fn decoded(text: &str) -> Result<String> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded
         .map(Into::into)
-        .map_err(|_| Code::BadRequest.because("The path or the query is no UTF-8"))
+        .map_err(|_| Code::BadRequest.because("The path or query is not valid UTF-8"))
 }

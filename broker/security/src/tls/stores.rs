@@ -1,7 +1,5 @@
 //! The key store and the trust store that properties name. A store's type is told from its bytes, whatever `ssl.*.type` says.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
@@ -10,10 +8,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use zeroize::Zeroizing;
 
-use super::certificate::Facts;
+use super::certificate::CertificateInfo;
 use super::trust::Trust;
 use super::{StoreError, TlsError, jks, pem, pkcs12};
-use crate::Properties;
+use crate::{Properties, read_file};
 
 pub(super) const KEY_STORE: &str = "ssl.keystore.location";
 pub(super) const TRUST_STORE: &str = "ssl.truststore.location";
@@ -23,7 +21,7 @@ const CHAIN: &str = "ssl.keystore.certificate.chain";
 const TRUSTED: &str = "ssl.truststore.certificates";
 
 /// The largest file that is taken for a store. All roots of a system are a fiftieth of it.
-const MAX_STORE_BYTES: u64 = 16 << 20;
+pub(super) const MAX_STORE_BYTES: usize = 16 << 20;
 const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 
 /// A password, and the property that is for it.
@@ -39,11 +37,11 @@ pub(super) struct Entry {
     pub certificates: Vec<Vec<u8>>,
 }
 
-/// What one end shows of itself.
+/// This side's private key and certificate chain.
 #[derive(Clone)]
-pub(super) struct Own {
+pub(super) struct LocalIdentity {
     pub key: Arc<CertifiedKey>,
-    pub facts: Facts,
+    pub info: CertificateInfo,
 }
 
 /// The bytes of both stores, as they were at one time.
@@ -70,8 +68,8 @@ impl<'a> Stores<'a> {
     pub(super) fn read(properties: &'a Properties) -> Result<Self, TlsError> {
         let key_text = match (properties.get(KEY), properties.get(CHAIN)) {
             (Some(key), Some(chain)) => Some([key, chain].join("\n")),
-            (Some(_), None) => return Err(TlsError::setting(KEY, format!("it needs its certificate in {CHAIN}"))),
-            (None, Some(_)) => return Err(TlsError::setting(CHAIN, format!("it needs its key in {KEY}"))),
+            (Some(_), None) => return Err(TlsError::setting(KEY, format!("requires its certificate in {CHAIN}"))),
+            (None, Some(_)) => return Err(TlsError::setting(CHAIN, format!("requires its private key in {KEY}"))),
             (None, None) => None,
         };
         let trusted_text = properties.get(TRUSTED).map(str::to_owned);
@@ -93,10 +91,10 @@ impl<'a> Stores<'a> {
     }
 
     /// The key with its chain, if a key store is named.
-    pub(super) fn own(&self) -> Result<Option<Own>, TlsError> {
+    pub(super) fn own(&self) -> Result<Option<LocalIdentity>, TlsError> {
         let (of_store, of_key) = (self.password("ssl.keystore.password"), self.password(KEY_PASSWORD));
         Source::open(self.keys.as_ref(), |kind, bytes| {
-            Own::of(match kind {
+            LocalIdentity::of(match kind {
                 Type::Pem => pem::entry(bytes, of_key.text)?,
                 Type::Pkcs12 => pkcs12::entry(bytes, of_store)?,
                 Type::Jks => jks::entry(bytes, of_store, of_key)?,
@@ -133,9 +131,12 @@ impl Source {
     ) -> Result<Option<Self>, TlsError> {
         let (place, bytes) = match (properties.get(of_file), text) {
             (None, None) => return Ok(None),
-            (Some(_), Some(_)) => return Err(TlsError::setting(of_file, format!("{of_text} is set, too; keep one"))),
+            (Some(_), Some(_)) => {
+                let problem = format!("{of_text} is also set; remove one of them");
+                return Err(TlsError::setting(of_file, problem));
+            }
             (None, Some(text)) => (of_text.to_owned(), Ok(text.into_bytes())),
-            (Some(path), None) => (format!("{of_file} {path}"), read(path)),
+            (Some(path), None) => (format!("{of_file} {path}"), read_file(path, MAX_STORE_BYTES)),
         };
         match bytes.map(Zeroizing::new).map_err(StoreError::Unread) {
             Ok(bytes) => Ok(Some(Source { place, bytes })),
@@ -171,20 +172,20 @@ impl Type {
     }
 }
 
-impl Own {
+impl LocalIdentity {
     /// Finds the key's certificate, and then issuer after issuer: a store has them in any order, and others beside them.
     fn of(entry: Entry) -> Result<Self, StoreError> {
         let key = any_supported_type(&Zeroizing::new(entry.key)).map_err(|_| StoreError::KindOfKey)?;
         let public = key.public_key().ok_or(StoreError::KindOfKey)?.to_vec();
-        let read = |der: Vec<u8>| Some((Facts::of(&der)?, CertificateDer::from(der)));
+        let read = |der: Vec<u8>| Some((CertificateInfo::of(&der)?, CertificateDer::from(der)));
         let rest: Option<Vec<_>> = entry.certificates.into_iter().map(read).collect();
         let mut rest = rest.ok_or(StoreError::Damaged("a certificate"))?;
-        let Some(own) = rest.iter().position(|(facts, _)| facts.key == public) else {
+        let Some(own) = rest.iter().position(|(info, _)| info.key == public) else {
             let (first, _) = rest.first().ok_or(StoreError::NoCertificate)?;
             return Err(StoreError::KeyDoesNotFit(first.subject.clone()));
         };
-        let (facts, der) = rest.remove(own);
-        let (mut chain, mut last) = (vec![der], facts.clone());
+        let (info, der) = rest.remove(own);
+        let (mut chain, mut last) = (vec![der], info.clone());
         while let Some(issuer) = rest
             .iter()
             .position(|it| it.0.subject.eq_ignore_ascii_case(&last.issuer))
@@ -196,15 +197,6 @@ impl Own {
             last = issuer;
         }
         let key = Arc::new(CertifiedKey::new(chain, key));
-        Ok(Own { key, facts })
+        Ok(LocalIdentity { key, info })
     }
-}
-
-pub(super) fn read(path: &str) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_STORE_BYTES + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MAX_STORE_BYTES {
-        return Err(io::Error::other("it is too large for a store"));
-    }
-    Ok(bytes)
 }

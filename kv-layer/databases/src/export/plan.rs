@@ -7,7 +7,7 @@ use files::columns::{self, EXPIRES, KEY, REST, VALUE};
 use files::{Field, Row, Rows, quoted};
 use model::{KeyFormat, Values};
 
-use super::Writing;
+use super::WriteOptions;
 use crate::catalog::Table;
 use crate::kind::Kind;
 use crate::value::number::{self, Digits};
@@ -36,13 +36,14 @@ pub(super) struct Plan {
 pub(super) type Cells = Vec<Option<Cell>>;
 
 impl Plan {
-    pub(super) fn new(table: Table, writing: &Writing) -> Result<Self> {
+    pub(super) fn new(table: Table, writing: &WriteOptions) -> Result<Self> {
         let key = table.key(&writing.keys)?;
         let parts = vec!["string"; key.len()].join("/").parse();
-        let parts = parts.map_err(|problem| Error::Wrong(format!("its key has too many columns: {problem}")))?;
+        let parts =
+            parts.map_err(|problem| Error::Wrong(format!("the table's key has too many columns: {problem}")))?;
         let value = match writing.layout.values {
             Values::Json => None,
-            Values::Bytes => Some(table.named(VALUE, "values that are bytes")?),
+            Values::Bytes => Some(table.named(VALUE, "binary values")?),
         };
         let (rest, expires) = (table.find(REST), table.find(EXPIRES));
         let before = writing.before.as_ref().map(|position| &position.fed);
@@ -84,8 +85,8 @@ impl Plan {
             let Some(cells) = self.cells(row, &mut BTreeSet::new())? else { return Ok(()) };
             if has_spellings && !keys.insert(hasher.hash_one(self.stored_key(&cells))) {
                 return Err(files::Error::File(format!(
-                    "the row {}: its key is another spelling of another row's key, and the table would keep only one: delete one, \
-                     or give the key a text column",
+                    "row {}: its key equals another row's key in this column type, so only one would be kept: delete one, or use \
+                     a text column for the key",
                     quoted(row.key)
                 )));
             }
@@ -140,25 +141,20 @@ impl Plan {
             None => Field::all(row.value),
         };
         let Some(fields) = fields else { return Ok(None) };
-        let wrong = |problem| files::Error::File(format!("the row {}: {problem}", quoted(row.key)));
+        let wrong = |problem| files::Error::File(format!("row {}: {problem}", quoted(row.key)));
         let key = self.key_cells(row.key).map_err(wrong)?;
         let mut cells = self.of_fields(&fields, &key, notes).map_err(wrong)?;
         for (at, cell) in self.key.iter().zip(key) {
             cells[*at] = Some(cell);
         }
         if let Some(at) = self.value {
-            cells[at] = Some(
-                self.of_bytes(row.value, at)
-                    .ok_or_else(|| wrong(self.misfit(row.value, at)))?,
-            );
+            let cell = self.of_bytes(row.value, at);
+            cells[at] = Some(cell.ok_or_else(|| wrong(self.mismatch(row.value, at)))?);
         }
         if let (Some(at), Some(end)) = (self.expires, row.expires) {
             let end = end.to_string();
-            cells[at] = Some(
-                self.fit(&end, at)
-                    .cell()
-                    .ok_or_else(|| wrong(self.misfit(end.as_bytes(), at)))?,
-            );
+            let cell = self.fit(&end, at).cell();
+            cells[at] = Some(cell.ok_or_else(|| wrong(self.mismatch(end.as_bytes(), at)))?);
         }
         Ok(Some(cells))
     }
@@ -175,7 +171,7 @@ impl Plan {
         };
         let parts = parts.ok_or_else(|| {
             let names = files::listed(self.key_names());
-            format!("its key is no text with a part for each of {names}, joined by /: name other columns with --key")
+            format!("its key is not a string with one part for each of {names}, joined by /: choose other columns with --key")
         })?;
         let cell = |(part, at): (&String, &usize)| {
             let kind = self.table.columns[*at].kind;
@@ -189,7 +185,7 @@ impl Plan {
                 (Fit::Near(cell), Loss::None) if matches!(kind, Kind::Instant(_) | Kind::Local(_) | Kind::Uuid) => {
                     Ok(cell)
                 }
-                _ => Err(self.misfit(part.as_bytes(), *at)),
+                _ => Err(self.mismatch(part.as_bytes(), *at)),
             }
         };
         parts.iter().zip(&self.key).map(cell).collect()
@@ -199,15 +195,15 @@ impl Plan {
         let (mut cells, mut rest) = (vec![None; self.fed.len()], Vec::new());
         let mut note = |name: &str, what: &str| {
             if notes.len() < MAX_NOTES {
-                notes.insert(format!("the field {} {what}", quoted(name)));
+                notes.insert(format!("field {} {what}", quoted(name)));
             }
         };
         for field in fields {
             let name = field.name().unwrap_or_default();
             let Some(at) = self.place(&name) else {
                 match self.rest {
-                    Some(_) => note(&name, "has no column, and stands in _rest"),
-                    None => note(&name, "has no column, and is left out"),
+                    Some(_) => note(&name, "has no column, and is stored in _rest"),
+                    None => note(&name, "has no column, and is omitted"),
                 }
                 rest.push(*field);
                 continue;
@@ -219,9 +215,9 @@ impl Plan {
             match (loss, self.rest) {
                 (Loss::Precision, Some(_)) => note(
                     &name,
-                    "has values that its column may round or cut; _rest has them exactly",
+                    "has values that its column may round or truncate; _rest keeps the exact values",
                 ),
-                (Loss::Precision, None) => note(&name, "has values that its column may round or cut"),
+                (Loss::Precision, None) => note(&name, "has values that its column may round or truncate"),
                 _ => {}
             }
             if cells[at].is_some() {
@@ -234,12 +230,15 @@ impl Plan {
                 (cell, Some(part)) if !agrees(field.value, cell.as_ref(), &key[part]) => {
                     let (name, value) = (quoted(&*name), quoted(field.value));
                     return Err(format!(
-                        "it has {value} in {name}, and its key says otherwise: name other columns with --key"
+                        "field {name} contains {value}, which differs from the row's key: choose other columns with --key"
                     ));
                 }
-                (None, None) if self.rest.is_none() => return Err(self.misfit(field.value.as_bytes(), at)),
+                (None, None) if self.rest.is_none() => return Err(self.mismatch(field.value.as_bytes(), at)),
                 (None, None) => {
-                    note(&name, "has values that its column does not take; they stand in _rest");
+                    note(
+                        &name,
+                        "has values that its column does not accept; they are stored in _rest",
+                    );
                     Some(Cell::Null)
                 }
                 (cell, _) => cell,
@@ -282,13 +281,13 @@ impl Plan {
         }
     }
 
-    fn misfit(&self, value: &[u8], at: usize) -> String {
+    fn mismatch(&self, value: &[u8], at: usize) -> String {
         let column = &self.table.columns[at];
         let (value, name, wants) = (quoted(value), quoted(&column.name), column.kind.wants());
         let declared = &column.declared;
         format!(
-            "it has {value} for the column {name}, which takes {wants}, and only what the type {declared} stores unchanged: change \
-             the row, or the column's type"
+            "cannot store {value} in column {name}, which accepts {wants} if type {declared} stores it unchanged: change the \
+             row, or the column type"
         )
     }
 }

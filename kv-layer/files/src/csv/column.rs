@@ -9,9 +9,9 @@ use crate::{At, Result};
 /// A quoted cell and its position.
 type Example = Option<(At, String)>;
 
-/// What the cells of a column have looked like.
+/// What a column's cells look like.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Seen {
+pub(super) struct ColumnProfile {
     pub(super) guess: Guess,
     /// The first cells that are not a number, not a boolean, and not an object or list.
     not_number: Example,
@@ -61,7 +61,7 @@ impl Dialect {
     }
 }
 
-impl Seen {
+impl ColumnProfile {
     pub(super) fn note(&mut self, at: At, cell: &str, decimal: Option<Decimal>) {
         let declared = decimal.and_then(|decimal| decimal.to_json(cell.trim_ascii()));
         let (mut alone, trimmed) = (
@@ -110,10 +110,10 @@ impl Seen {
     ) -> Result<Kind> {
         let name = quoted(name);
         let (kind, reason) = self.inferred(dialect, in_table == Some(FieldType::Number));
-        let misfit = match (in_table, kind) {
+        let mismatch = match (in_table, kind) {
             (Some(FieldType::Text), Kind::Text) => return Ok(Kind::Text),
             (Some(FieldType::Text), _) => {
-                notes.push(format!("the column {name} was read as text, as in the table's rows"));
+                notes.push(format!("column {name} was read as text, to match the table's rows"));
                 return Ok(Kind::Text);
             }
             (None | Some(FieldType::Mixed), _) | (Some(FieldType::Number), Kind::Number | Kind::CommaNumber) => None,
@@ -123,17 +123,17 @@ impl Seen {
             (Some(FieldType::Bool), _) => self.not_bool.as_ref(),
             (Some(FieldType::Nested), _) => self.not_nested.as_ref(),
         };
-        if let (Some((at, cell)), Some(expected)) = (misfit, in_table) {
+        if let (Some((at, cell)), Some(expected)) = (mismatch, in_table) {
             let hint = match expected {
                 FieldType::Number => format!(" ({})", dialect.notation()),
                 _ => String::new(),
             };
             return Err(at.wrong(format!(
-                "the column {name} has {cell}, but the table's rows have {expected} there: correct the cell{hint}, or import the \
-                 column as text with --text {name}"
+                "column {name} contains {cell}, but the table has {expected} in that field: correct the cell{hint}, or import \
+                 the column with --text {name}"
             )));
         }
-        notes.extend(reason.map(|reason| format!("the column {name} is text, {reason}")));
+        notes.extend(reason.map(|reason| format!("column {name} was read as text, {reason}")));
         // Spreadsheets separate with semicolons where the comma is the decimal separator, but so do other programs.
         if let Some((at, cell)) = &self.ambiguous_point
             && kind == Kind::Number
@@ -141,16 +141,15 @@ impl Seen {
             && !self.has_decimal_point
         {
             notes.push(format!(
-                "the points in the column {name} were read as decimal points; if the one in {cell} ({at}) separates thousands, \
-                 import the file with --decimal comma"
+                "periods in column {name} were read as decimal points; if the one in {cell} ({at}) separates thousands, use --decimal comma"
             ));
         }
         if kind == Kind::CommaNumber {
-            notes.push(format!("the commas in the column {name} were read as decimal points"));
+            notes.push(format!("commas in column {name} were read as decimal points"));
         }
         if in_table == Some(FieldType::Mixed) && kind != Kind::Text && !dialect.is_export {
             notes.push(format!(
-                "the table has {} in the field {name}, so its cells decided the type; --text {name} reads them as text",
+                "the table has {} in field {name}, so the type was inferred from the cells; --text {name} reads them as text",
                 FieldType::Mixed
             ));
         }
@@ -171,7 +170,10 @@ impl Seen {
             (Kind::Text, .., Some((at, cell)))
                 if (self.guess.has_numbers() || self.is_amount) && !dialect.is_export =>
             {
-                format!("its numbers too, since {at} has {cell}; {}", dialect.notation())
+                format!(
+                    "including its numbers, since {at} contains {cell}; {}",
+                    dialect.notation()
+                )
             }
             _ => return (kind, None),
         };

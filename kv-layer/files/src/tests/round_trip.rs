@@ -7,7 +7,7 @@ use proptest::sample::select;
 use serde_json::value::RawValue;
 
 use super::{NOW_MS, Owned, exported, imported, origin, reading, rows_of, settings};
-use crate::{Destination, Format, Reading, Settings};
+use crate::{Destination, Format, ImportOptions, Settings};
 
 const FORMATS: [Format; 3] = [Format::Parquet, Format::Csv, Format::JsonLines];
 
@@ -326,7 +326,7 @@ fn values_that_are_bytes_do_not_become_a_field_of_json() {
     let rows = numbered(["{\"a\":1}".to_owned()]);
     let of = |values: &str| settings(&[("kv.value", values)]);
     let import = |from: &str, format, destination, keys: &[&str]| {
-        let reading = Reading {
+        let reading = ImportOptions {
             destination,
             ..reading(keys)
         };
@@ -342,7 +342,7 @@ fn values_that_are_bytes_do_not_become_a_field_of_json() {
         ] {
             let problem = import("bytes", format, to, &[]).unwrap_err();
             assert!(
-                problem.contains("import it into a new table, or one with kv.value=bytes"),
+                problem.contains("import into a new table or one with kv.value=bytes"),
                 "{problem}"
             );
         }
@@ -353,10 +353,7 @@ fn values_that_are_bytes_do_not_become_a_field_of_json() {
     }
     for keys in [&[][..], &["_key"]] {
         let problem = import("schema", Format::Parquet, json(), keys).unwrap_err();
-        assert!(
-            problem.contains("`weir kv export` of that gives its rows as JSON"),
-            "{problem}"
-        );
+        assert!(problem.contains("`weir kv export` on that to get JSON"), "{problem}");
     }
     assert_eq!(
         import("schema", Format::Parquet, Destination::Existing(of("schema")), &[]),

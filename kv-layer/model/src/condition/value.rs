@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::pick::read;
+use super::extract::read;
 use super::{Found, Number};
 use crate::{Error, Result};
 
@@ -23,21 +23,26 @@ impl Value {
     /// The value that a row has where this is written into one, whatever its type is: a date becomes its text, and an
     /// `f32` the number that its digits say. Lists and objects are refused.
     pub fn of(value: &(impl Serialize + ?Sized)) -> Result<Self> {
-        let refused = |error| Error::invalid(format!("a field cannot be compared with this: {error}"));
+        let refused = |error| Error::invalid(format!("cannot serialize the value for a comparison: {error}"));
         let text = serde_json::to_string(value).map_err(refused)?;
         if is_too_long(&text) {
-            return Err(Error::invalid(format!(
-                "{text} is no whole number of 64 bits, and others are told apart by some 16 digits only: store it as text"
-            )));
+            bail!(
+                "{text} does not fit in 64 bits, and larger numbers are compared by only about 16 digits: store it as a string"
+            );
         }
-        Ok(match read(&text).map_err(refused)? {
-            Found::Null => Value::Null,
-            Found::Bool(bool) => Value::Bool(bool),
-            Found::Number(number) => Value::Number(number),
-            Found::Text(text) => Value::Text(text.into_owned()),
-            Found::List(_) => return Err(only_single("a list")),
-            Found::Other => return Err(only_single("an object")),
-        })
+        Value::scalar(read(&text)).map_err(only_single)
+    }
+
+    /// Fails with a description of an array or object.
+    pub(crate) fn scalar(found: Found<'_>) -> Result<Self, &'static str> {
+        match found {
+            Found::Null => Ok(Value::Null),
+            Found::Bool(bool) => Ok(Value::Bool(bool)),
+            Found::Number(number) => Ok(Value::Number(number)),
+            Found::Text(text) => Ok(Value::Text(text.into_owned())),
+            Found::List(_) => Err("an array"),
+            Found::Other => Err("an object"),
+        }
     }
 }
 
@@ -60,14 +65,10 @@ impl TryFrom<&serde_json::Value> for Value {
             serde_json::Value::Bool(bool) => (*bool).into(),
             serde_json::Value::Number(number) => match Number::parse(&number.to_string()) {
                 Some(number) => Value::Number(number),
-                None => {
-                    return Err(Error::invalid(format!(
-                        "{number} is no number that fields can be compared with"
-                    )));
-                }
+                None => bail!("the number {number} cannot be used in a comparison"),
             },
             serde_json::Value::String(text) => text.as_str().into(),
-            serde_json::Value::Array(_) => return Err(only_single("a list")),
+            serde_json::Value::Array(_) => return Err(only_single("an array")),
             serde_json::Value::Object(_) => return Err(only_single("an object")),
         })
     }
@@ -75,18 +76,13 @@ impl TryFrom<&serde_json::Value> for Value {
 
 fn only_single(what: &str) -> Error {
     Error::invalid(format!(
-        "a field can be compared with a text, a number, true, false or null, not with {what}"
+        "a field can be compared with a string, a number, true, false or null, but not with {what}"
     ))
 }
 
 impl From<&Value> for serde_json::Value {
     fn from(value: &Value) -> Self {
-        match value {
-            Value::Null => serde_json::Value::Null,
-            Value::Bool(bool) => (*bool).into(),
-            Value::Number(number) => number.to_json(),
-            Value::Text(text) => text.as_str().into(),
-        }
+        Found::from(value).to_json()
     }
 }
 
@@ -160,7 +156,7 @@ mod tests {
             assert_eq!(serde_json::Value::from(&Value::try_from(&json).unwrap()), json);
         }
         assert!(
-            matches!(Value::try_from(&json!([1])), Err(Error::Invalid { reason, .. }) if reason.ends_with("a list"))
+            matches!(Value::try_from(&json!([1])), Err(Error::Invalid { reason, .. }) if reason.ends_with("an array"))
         );
         assert!(
             matches!(Value::try_from(&json!({})), Err(Error::Invalid { reason, .. }) if reason.ends_with("an object"))

@@ -6,8 +6,8 @@
 //! - [`KeyFormat::order`] gives bytes that are in the order of the fields' types, and that do not begin with another
 //!   key's.
 
+mod display;
 mod part;
-mod shown;
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,7 @@ pub const KEY_LIMIT: usize = 16 * 1024;
 /// So many characters of a wrong key are shown.
 const SHOWN: usize = 40;
 const FORMATS: &str =
-    "kv.key is string, int, uuid or time, several of these as in string/int, or integer, long or bytes";
+    "kv.key must be string, int, uuid, time, a combination such as string/int, or integer, long or bytes";
 
 /// What the keys of a table look like. The setting `kv.key`: `string`, `int`, `uuid` or `time`, or several of these as
 /// in `string/int`; or `integer`, `long` or `bytes`.
@@ -57,8 +57,7 @@ impl KeyFormat {
         }
         match &self.0 {
             Kind::Text(parts) => self.fields(parts, key).map(drop),
-            Kind::Integer => self.number(key, 4).map(drop),
-            Kind::Long => self.number(key, 8).map(drop),
+            Kind::Integer | Kind::Long => self.number(key).map(drop),
             Kind::Bytes => Ok(()),
         }
     }
@@ -67,12 +66,10 @@ impl KeyFormat {
     pub fn join(&self, fields: &[&str]) -> Result<Vec<u8>> {
         let (expected, given) = (self.len(), fields.len());
         let [first, ..] = fields else {
-            return Err(Error::invalid("a key has one field at least"));
+            return Err(Error::invalid("a key needs at least one field"));
         };
         if expected != given {
-            return Err(Error::invalid(format!(
-                "kv.key={self} has {expected} fields, but {given} were given"
-            )));
+            bail!("kv.key={self} has {expected} fields, but {given} were given");
         }
         let key = match &self.0 {
             Kind::Integer => canonical::<i32>(first).map(|number| number.to_be_bytes().to_vec()),
@@ -86,7 +83,7 @@ impl KeyFormat {
             }
             Kind::Text(_) | Kind::Bytes => Some(first.as_bytes().to_vec()),
         };
-        let key = key.ok_or_else(|| self.misfit(first.as_bytes(), "a whole number such as 42"))?;
+        let key = key.ok_or_else(|| self.invalid_key(first.as_bytes(), "an integer such as 42"))?;
         self.check(&key)?;
         Ok(key)
     }
@@ -96,8 +93,7 @@ impl KeyFormat {
         self.check(key)?;
         Ok(match &self.0 {
             Kind::Text(parts) => self.fields(parts, key)?.into_iter().map(Cow::into_owned).collect(),
-            Kind::Integer => vec![self.number(key, 4)?.to_string()],
-            Kind::Long => vec![self.number(key, 8)?.to_string()],
+            Kind::Integer | Kind::Long => vec![self.number(key)?.to_string()],
             Kind::Bytes => vec![self.text(key)?.to_owned()],
         })
     }
@@ -140,7 +136,7 @@ impl KeyFormat {
     }
 
     /// How many fields a key has.
-    #[expect(clippy::len_without_is_empty, reason = "a key has one field at least")]
+    #[expect(clippy::len_without_is_empty, reason = "a key needs at least one field")]
     pub fn len(&self) -> usize {
         match &self.0 {
             Kind::Text(parts) => parts.len(),
@@ -155,24 +151,25 @@ impl KeyFormat {
             vec![Cow::Borrowed(text)]
         } else {
             let fields: Option<_> = text.split('/').map(unescape).collect();
-            fields.ok_or_else(|| self.misfit(key, "'%' written as %25"))?
+            fields.ok_or_else(|| self.invalid_key(key, "'%' written as %25"))?
         };
         if fields.len() != parts.len() {
-            return Err(self.misfit(key, &format!("{} fields with '/' between them", parts.len())));
+            return Err(self.invalid_key(key, &format!("{} fields separated by '/'", parts.len())));
         }
         match parts.iter().zip(&fields).find(|(part, field)| !part.fits(field)) {
-            Some((part, _)) => Err(self.misfit(key, part.example())),
+            Some((part, _)) => Err(self.invalid_key(key, part.example())),
             None => Ok(fields),
         }
     }
 
     fn text<'k>(&self, key: &'k [u8]) -> Result<&'k str> {
-        std::str::from_utf8(key).map_err(|_| self.misfit(key, "text in UTF-8"))
+        std::str::from_utf8(key).map_err(|_| self.invalid_key(key, "valid UTF-8"))
     }
 
-    fn number(&self, key: &[u8], length: usize) -> Result<i64> {
+    fn number(&self, key: &[u8]) -> Result<i64> {
+        let length = if self.0 == Kind::Integer { 4 } else { 8 };
         if key.len() != length {
-            return Err(self.misfit(key, &format!("{length} bytes, the highest first")));
+            return Err(self.invalid_key(key, &format!("{length} bytes, big-endian")));
         }
         let negative = key[0] >= 0x80;
         Ok(key.iter().fold(if negative { -1 } else { 0 }, |number, byte| {
@@ -180,12 +177,12 @@ impl KeyFormat {
         }))
     }
 
-    fn misfit(&self, key: &[u8], expected: &str) -> Error {
+    fn invalid_key(&self, key: &[u8], expected: &str) -> Error {
         let text = String::from_utf8_lossy(&key[..key.len().min(4 * SHOWN)]);
         let shown: String = text.chars().take(SHOWN).collect();
         let more = if shown.len() < key.len() { "…" } else { "" };
         Error::invalid(format!(
-            "the key '{shown}{more}' does not fit kv.key={self}: expected {expected}"
+            "key '{shown}{more}' does not match kv.key={self}: expected {expected}"
         ))
     }
 }

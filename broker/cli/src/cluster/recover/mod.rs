@@ -25,16 +25,16 @@ const AGAIN: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
-    /// Topics, or partitions as `weir cluster status` names them [default: all without a leader]
+    /// Topics, or partitions as shown by `weir cluster status` [default: all without a leader]
     #[arg(value_name = "TOPIC[-N]")]
     names: Vec<String>,
-    /// Do it, though records may be lost
+    /// Perform the recovery, even though records may be lost
     #[arg(long)]
     accept_loss: bool,
-    /// Go on with the replicas of this node, whatever others have
+    /// Recover from this node's replicas, even if others are more complete
     #[arg(long, value_name = "ID")]
     node: Option<i32>,
-    /// Recover the cluster's metadata instead, with what the stopped node of this directory has of it
+    /// Recover the cluster metadata instead, from the data directory of a stopped node
     #[arg(long, value_name = "DIR", conflicts_with_all = ["names", "node"])]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -49,11 +49,11 @@ pub(super) struct RecoverArgs {
 struct Plan {
     /// Whether it was carried out.
     done: bool,
-    partitions: Vec<Step>,
+    partitions: Vec<PartitionRecovery>,
 }
 
 #[derive(Debug, Serialize)]
-struct Step {
+struct PartitionRecovery {
     topic: String,
     partition: i32,
     /// The replica that it goes on with.
@@ -62,7 +62,7 @@ struct Step {
     silent: Vec<i32>,
 }
 
-impl Step {
+impl PartitionRecovery {
     fn name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
     }
@@ -70,13 +70,17 @@ impl Step {
     fn remark(&self) -> String {
         match (self.survivor, self.silent.first()) {
             (Some(it), _) if it.damaged => {
-                "damaged: then stop that node for `weir log repair --accept-loss`".to_owned()
+                "corrupt: afterwards, stop that node and run `weir log repair --accept-loss`".to_owned()
             }
             (Some(_), _) => String::new(),
             (None, Some(node)) => {
-                format!("node {node} does not say what it has: see `weir cluster health`, or choose with --node")
+                format!(
+                    "node {node} has not reported its replica: run `weir cluster health`, or choose a node with --node"
+                )
             }
-            (None, None) => "no such replica runs: start one, or an empty node after `weir cluster replace`".to_owned(),
+            (None, None) => {
+                "no replica is running: start one, or start an empty node after `weir cluster replace`".to_owned()
+            }
         }
     }
 }
@@ -86,7 +90,7 @@ impl Report for Plan {
         if self.partitions.is_empty() {
             return page.line(Cell::plain("all partitions have a leader"));
         }
-        let row = |step: &Step| {
+        let row = |step: &PartitionRecovery| {
             let (node, end) = step.survivor.map(|it| (it.node, it.end)).unzip();
             vec![
                 Cell::strong(step.name()),
@@ -96,12 +100,12 @@ impl Report for Plan {
             ]
         };
         page.table(
-            &["partition", ">goes on at node", ">from offset", ""],
+            &["partition", ">surviving node", ">end offset", ""],
             self.partitions.iter().map(row).collect(),
         );
         page.line(Cell::plain(match self.done {
-            true => "until the lost nodes are replaced (`weir cluster replace`) these rest on one replica",
-            false => "nothing was done: --accept-loss gives up what only other replicas have from these offsets on",
+            true => "these partitions have one replica until the lost nodes are replaced (`weir cluster replace`)",
+            false => "nothing was changed: --accept-loss discards the records that only other replicas have, starting at these offsets",
         }));
     }
 }
@@ -115,7 +119,7 @@ fn leaderless(status: &Status) -> impl Iterator<Item = &DegradedPartition> {
 }
 
 /// What each partition goes on with. None is chosen while a node that runs may have more.
-fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<Step> {
+fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<PartitionRecovery> {
     let is_meant = |it: &&DegradedPartition| names.is_empty() || names.iter().any(|name| is_named(it, name));
     let may_be = |id: i32| node.is_none_or(|node| node == id);
     let step = |it: &DegradedPartition| {
@@ -124,7 +128,7 @@ fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<Step> {
             |id: &i32| may_be(*id) && it.replicas.contains(id) && it.stranded.iter().all(|told| told.node != *id);
         let silent: Vec<i32> = running.filter(is_silent).collect();
         let best = it.stranded.iter().copied().find(|told| may_be(told.node));
-        Step {
+        PartitionRecovery {
             topic: it.topic.clone(),
             partition: it.partition,
             survivor: best.filter(|_| silent.is_empty()),
@@ -147,7 +151,7 @@ async fn status_when(cluster: &ClusterArgs, is_so: impl Fn(&Status) -> bool) -> 
 }
 
 /// Has the partitions founded anew, and answers those that have no leader after that.
-async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>, ToolError> {
+async fn carry_out(cluster: &ClusterArgs, steps: &[PartitionRecovery]) -> Result<Vec<String>, ToolError> {
     let mut together: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
     for (step, survivor) in steps.iter().filter_map(|step| Some((step, step.survivor?))) {
         together
@@ -166,7 +170,9 @@ async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>,
         steps.iter().filter(move |step| without.contains(&step.name()))
     };
     let is_over = |status: &Status| left(status).all(|step| step.survivor.is_none_or(|it| it.damaged));
-    let leaderless = left(&status_when(cluster, is_over).await?).map(Step::name).collect();
+    let leaderless = left(&status_when(cluster, is_over).await?)
+        .map(PartitionRecovery::name)
+        .collect();
     let ends = steps.iter().filter_map(|step| {
         let survivor = step.survivor.filter(|it| !it.damaged)?;
         Some(((step.topic.clone(), step.partition), survivor.end))
@@ -176,7 +182,7 @@ async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>,
         match groups::rewind(&brokers, &ends).await {
             Ok(lines) => lines.iter().for_each(|line| eprintln!("weir: {line}")),
             Err(error) => eprintln!(
-                "weir: consumer groups could not be checked ({error}): one that has committed a later offset than shown skips records; \
+                "weir: cannot check consumer groups ({error}): a group that has committed a later offset than shown will skip records; \
                  see `weir group describe`"
             ),
         }
@@ -194,7 +200,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         let status = status_when(&args.cluster, have_all_told).await?;
         if status.controller.is_none() {
             return Err(ToolError::Failed(
-                "the cluster has no controller: bring nodes back. If they are lost for good, stop the others, and go on with `weir \
+                "the cluster has no controller: restart the missing nodes. If they are permanently lost, stop the others and run `weir \
                  cluster recover --data-dir DIR`".to_owned(),
             ));
         }
@@ -204,7 +210,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
             .find(|name| !leaderless(&status).any(|it| is_named(it, name)))
         {
             return Err(ToolError::Failed(format!(
-                "{name} is nothing that lacks a leader: `weir cluster status` names what does"
+                "{name} matches no partition without a leader; `weir cluster status` lists those"
             )));
         }
         let partitions = steps(&status);

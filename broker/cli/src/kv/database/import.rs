@@ -8,15 +8,15 @@ use client::admin::Topic;
 use databases::{Source, Theirs};
 use files::{Destination, Reading, Rows, Settings, has_schemas};
 
-use super::persist::{self, Setback};
 use super::poll::Poller;
-use super::{Given, HEADING, TheirTable, tell};
+use super::retry::{self, AttemptError};
+use super::{DatabaseTableArgs, GivenOptions, HEADING, tell};
 use crate::cluster_args::ClusterArgs;
-use crate::door::Door;
 use crate::error::ToolError;
-use crate::kv::carry::log::Log;
-use crate::kv::carry::{and, by_schema, counted, memory, table};
+use crate::http_client::HttpClient;
 use crate::kv::row;
+use crate::kv::transfer::log::Log;
+use crate::kv::transfer::{and, by_schema, counted, memory, table};
 
 /// Where nothing else is said.
 const EVERY: Duration = Duration::from_secs(5);
@@ -27,17 +27,17 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 #[derive(Debug, Args)]
 pub(in crate::kv) struct FromDatabase {
     #[command(flatten)]
-    which: TheirTable,
-    /// Go on with rows that change there, until this is stopped. Deletions are not seen
+    which: DatabaseTableArgs,
+    /// Keep importing changed rows until stopped; deletions are not detected
     #[arg(long, requires = "changed", conflicts_with = "dry_run", help_heading = HEADING)]
     follow: bool,
-    /// The timestamp or counter that grows whenever a row is written
+    /// Timestamp or counter column that increases on every write of a row
     #[arg(long, value_name = "COLUMN", requires = "follow", help_heading = HEADING)]
     changed: Option<String>,
-    /// Between two polls: seconds, or 500ms, 5m [default: 5]
+    /// Poll interval: seconds, or 500ms, 5m [default: 5]
     #[arg(long, value_name = "TIME", value_parser = period, requires = "follow", help_heading = HEADING)]
     every: Option<Duration>,
-    /// The longest that a transaction takes there; rows that are committed later can be missed [default: 1m]
+    /// Longest transaction in the database; rows committed later than this can be missed [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = period, requires = "follow", help_heading = HEADING)]
     overlap: Option<Duration>,
 }
@@ -60,12 +60,12 @@ impl FromDatabase {
     /// The table that is meant; nothing if the place is no database.
     pub(in crate::kv) fn theirs(&self, table: &str, place: &str, of_files: bool) -> Result<Option<Theirs>, ToolError> {
         let of_databases = self.follow;
-        self.which.find(table, place, Given { of_files, of_databases })
+        self.which.find(table, place, GivenOptions { of_files, of_databases })
     }
 
     pub(in crate::kv) async fn run(&self, import: &Import<'_>) -> Result<(), ToolError> {
         let Some(column) = &self.changed else {
-            return import.once().await.map_err(|setback| setback.ending(import.theirs));
+            return import.once().await.map_err(|error| error.ending(import.theirs));
         };
         let mut poller = Poller::new(
             import,
@@ -73,12 +73,12 @@ impl FromDatabase {
             self.every.unwrap_or(EVERY),
             self.overlap.unwrap_or(OVERLAP),
         );
-        persist::until_stopped(&mut poller, import.theirs).await
+        retry::until_stopped(&mut poller, import.theirs).await
     }
 }
 
 impl Import<'_> {
-    async fn once(&self) -> Result<(), Setback> {
+    async fn once(&self) -> Result<(), AttemptError> {
         let (cluster, name) = (self.cluster.connect().await?, self.name);
         let existing = Log::find(&cluster, name).await?;
         let reading = (self.reading)(existing.as_ref())?;
@@ -98,10 +98,10 @@ impl Import<'_> {
         settings.extend(wanted);
         let topic = self.topic(&cluster, existing.as_ref(), &settings).await?;
         let written = match has_schemas(&settings) {
-            true => by_schema::fill(&Door::new(self.cluster)?, name, rows).await,
+            true => by_schema::fill(&HttpClient::new(self.cluster)?, name, rows).await,
             false => memory::fill(self.cluster, cluster, &topic, &settings, rows).await,
         };
-        let again = "the same import can be run again: it replaces what it has written";
+        let again = "it is safe to retry the import: it overwrites the rows that it has written";
         let written = written.map_err(|problem| and(problem, again))?;
         tell(format_args!("imported {} into {name}", counted(written, "row")));
         Ok(())
@@ -123,7 +123,7 @@ impl Import<'_> {
         if count > rows.count() {
             let repeats = counted(count - rows.count(), "row");
             tell(format_args!(
-                "weir: {}: left out: {repeats} whose key another one has too",
+                "weir: {}: skipped {repeats} with a duplicate key",
                 self.theirs
             ));
         }
@@ -142,7 +142,7 @@ fn period(text: &str) -> Result<Duration, String> {
         None => Duration::from_secs(row::seconds(text)?),
     };
     match period.is_zero() || period > LONGEST {
-        true => Err("it must be more than nothing, and a day at most".to_owned()),
+        true => Err("expected a duration greater than 0 and at most one day".to_owned()),
         false => Ok(period),
     }
 }

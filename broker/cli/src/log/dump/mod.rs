@@ -46,19 +46,19 @@ const MAX_DESCRIPTORS: usize = 16;
 /// Arguments of `weir log dump`.
 #[derive(Debug, Args)]
 pub struct DumpArgs {
-    /// Files, partitions' directories or data directories, Weir's or Apache Kafka's
+    /// Files, partition directories or data directories of Weir or Apache Kafka
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// The records of each batch, too
+    /// Also print the records of each batch
     #[arg(long, short)]
     records: bool,
-    /// The records of __consumer_offsets and __cluster_metadata in words
+    /// Decode the records of internal topics, such as __consumer_offsets and __cluster_metadata
     #[arg(long, short)]
     decode: bool,
-    /// Print what is kept of passwords, secret settings, and files such as cluster.secret
+    /// Print stored credentials, sensitive settings, and files such as cluster.secret
     #[arg(long)]
     show_secrets: bool,
-    /// How items are printed
+    /// Output format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: DumpFormat,
     #[command(flatten)]
@@ -67,12 +67,12 @@ pub struct DumpArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum DumpFormat {
-    /// Lines, for people
+    /// Human-readable lines
     #[value(alias = "table")]
     Text,
-    /// One JSON object a line
+    /// One JSON object per line
     Json,
-    /// One YAML document for each item
+    /// One YAML document per item
     Yaml,
 }
 
@@ -88,10 +88,7 @@ pub(super) fn run_dump(args: &DumpArgs) -> Result<(), ToolError> {
         dump.path(path)?;
     }
     dump.output.flush().map_err(ToolError::from_output)?;
-    match dump.has_problem {
-        true => Err(ToolError::Reported),
-        false => Ok(()),
-    }
+    ToolError::reported_if(dump.has_problem)
 }
 
 struct Dump<'a, W: Write> {
@@ -148,7 +145,7 @@ impl<W: Write> Dump<'_, W> {
             "txnindex" => self.transaction_index(path),
             "snapshot" => self.snapshot(path),
             "journal" => {
-                let text = "records of the journal: name its directory to see what they come to".to_owned();
+                let text = "journal records: pass the journal directory to see the resulting state".to_owned();
                 self.head(path, "journal")?;
                 self.item(&Item::Line { text })
             }
@@ -227,11 +224,7 @@ impl<W: Write> Dump<'_, W> {
             transactional: attributes.is_transactional(),
             control: attributes.is_control(),
             delete_horizon: attributes.has_delete_horizon(),
-            crc: if crc.is_ok() {
-                "ok".to_owned()
-            } else {
-                "wrong".to_owned()
-            },
+            crc: if crc.is_ok() { "ok" } else { "wrong" }.to_owned(),
         })))?;
         if let Err(problem) = crc {
             return self.problem(Some(position), problem.to_string());
@@ -278,41 +271,35 @@ impl<W: Write> Dump<'_, W> {
     fn offset_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
         self.head(path, "offset index")?;
         let bytes = self.small(path, MAX_SMALL_BYTES)?;
-        match OffsetIndexView::new(base, without_reserve(&bytes, OFFSET_ENTRY)) {
-            Ok(view) => {
-                for entry in view.iter() {
-                    self.item(&Item::Offset {
-                        offset: entry.offset,
-                        position: entry.position,
-                    })?;
-                }
-                match view.sanity_check(u64::MAX) {
-                    Ok(()) => Ok(()),
-                    Err(problem) => self.problem(None, problem.to_string()),
-                }
-            }
-            Err(problem) => self.problem(None, problem.to_string()),
+        let view = match OffsetIndexView::new(base, without_reserve(&bytes, OFFSET_ENTRY)) {
+            Ok(view) => view,
+            Err(problem) => return self.problem(None, problem.to_string()),
+        };
+        for entry in view.iter() {
+            self.item(&Item::Offset {
+                offset: entry.offset,
+                position: entry.position,
+            })?;
         }
+        let checked = view.sanity_check(u64::MAX);
+        checked.or_else(|problem| self.problem(None, problem.to_string()))
     }
 
     fn time_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
         self.head(path, "time index")?;
         let bytes = self.small(path, MAX_SMALL_BYTES)?;
-        match TimeIndexView::new(base, without_reserve(&bytes, TIME_ENTRY)) {
-            Ok(view) => {
-                for entry in view.iter() {
-                    self.item(&Item::Time {
-                        timestamp: entry.timestamp,
-                        offset: entry.offset,
-                    })?;
-                }
-                match view.sanity_check(i64::MAX) {
-                    Ok(()) => Ok(()),
-                    Err(problem) => self.problem(None, problem.to_string()),
-                }
-            }
-            Err(problem) => self.problem(None, problem.to_string()),
+        let view = match TimeIndexView::new(base, without_reserve(&bytes, TIME_ENTRY)) {
+            Ok(view) => view,
+            Err(problem) => return self.problem(None, problem.to_string()),
+        };
+        for entry in view.iter() {
+            self.item(&Item::Time {
+                timestamp: entry.timestamp,
+                offset: entry.offset,
+            })?;
         }
+        let checked = view.sanity_check(i64::MAX);
+        checked.or_else(|problem| self.problem(None, problem.to_string()))
     }
 
     fn transaction_index(&mut self, path: &Path) -> Result<(), ToolError> {
@@ -332,7 +319,7 @@ impl<W: Write> Dump<'_, W> {
         }
         match rest.is_empty() {
             true => Ok(()),
-            false => self.problem(None, format!("{} bytes are no whole entry", rest.len())),
+            false => self.problem(None, format!("{} trailing bytes are not a complete entry", rest.len())),
         }
     }
 
@@ -379,7 +366,7 @@ impl<W: Write> Dump<'_, W> {
                 .lines()
                 .try_for_each(|line| self.item(&Item::Line { text: line.to_owned() })),
             Err(_) => self.item(&Item::Line {
-                text: "not text, and of no kind that is known".to_owned(),
+                text: "binary file of unknown type".to_owned(),
             }),
         }
     }
@@ -409,7 +396,7 @@ impl<W: Write> Dump<'_, W> {
             }
         }
         match contents.corrupt_at {
-            Some(at) => self.problem(Some(at), "a frame that was durable cannot be read".to_owned()),
+            Some(at) => self.problem(Some(at), "a durable frame cannot be read".to_owned()),
             None => Ok(()),
         }
     }
@@ -423,9 +410,9 @@ impl<W: Write> Dump<'_, W> {
             Err(problem) => return self.problem(None, problem.to_string()),
         };
         let stop = if recovered.clean_shutdown {
-            "stopped in order"
+            "shut down cleanly"
         } else {
-            "not stopped in order, or running"
+            "not shut down cleanly, or is running"
         };
         self.item(&Item::Line {
             text: format!("the broker was {stop}"),
@@ -488,7 +475,7 @@ impl<W: Write> Dump<'_, W> {
         let read = self.disk_of(path)?.open(path).and_then(|file| {
             let size = file.len()?;
             if size > limit {
-                let problem = format!("it has {size} bytes, more than a file of its kind can have");
+                let problem = format!("the file has {size} bytes, too large for its type");
                 return Err(io::Error::other(problem));
             }
             let mut bytes = vec![0; size as usize];

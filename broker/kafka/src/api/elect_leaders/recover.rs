@@ -16,14 +16,11 @@ use weir_network::connection::{Outcome, Request};
 
 use super::finish;
 use crate::api::Context;
-use crate::api::changes::{DEFAULT_TIMEOUT, propose};
+use crate::api::metadata_change::{DEFAULT_TIMEOUT, propose};
 use crate::controller::decide::{ApiError, Decision};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: ElectLeadersRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: ElectLeadersRequest = or_close!(request.decode());
     let refused = |code| ElectLeadersResponse::default().with_error_code(code);
     let count: usize = body
         .topic_partitions

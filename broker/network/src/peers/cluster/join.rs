@@ -17,8 +17,9 @@ use uuid::Uuid;
 use weir_config::HostPort;
 
 use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND};
-use crate::peers::call::{Answer, Endpoint, Question};
-use crate::peers::founding::{Decision, decide};
+use crate::peers::bootstrap::{Decision, decide};
+use crate::peers::call::{Endpoint, PeerRequest, PeerResponse};
+use crate::peers::dial::UNREACHABLE_GRACE;
 
 const LOG_TARGET: &str = "broker::peers::cluster::join";
 
@@ -63,6 +64,7 @@ impl Cluster {
             return Ok(Joined(()));
         }
         let (mut said, mut refusals) = (String::new(), BTreeSet::new());
+        let mut warn_at = Some(Instant::now() + UNREACHABLE_GRACE);
         loop {
             let (answers, is_listed) = self.ask_all();
             let reason = match decide(&self.told(), is_listed, &answers) {
@@ -70,17 +72,17 @@ impl Cluster {
                     let cluster_id = topic_id::encode(Uuid::new_v4());
                     self.write_place(disk, data_dir, &cluster_id, None)?;
                     self.cluster_id.store(Arc::new(cluster_id.clone()));
-                    tracing::info!(target: LOG_TARGET, cluster_id, "founding a cluster");
+                    tracing::info!(target: LOG_TARGET, cluster_id, "bootstrapping a new cluster");
                     return Ok(Joined(()));
                 }
                 Decision::Join(cluster_id) => {
                     let directory = directory_id(disk, data_dir)?;
-                    let question = Question::Join {
+                    let question = PeerRequest::Join {
                         node_id: self.node_id,
                         directory,
                     };
                     match self.ask_controller(&question) {
-                        Some(Answer::Joined {
+                        Some(PeerResponse::Joined {
                             cluster_id: of,
                             first,
                             own,
@@ -91,8 +93,8 @@ impl Cluster {
                             tracing::info!(target: LOG_TARGET, cluster_id, "joining a cluster");
                             return Ok(Joined(()));
                         }
-                        Some(Answer::Refused(reason)) => return Err(ClusterError::Refused(reason)),
-                        _ => format!("cluster {cluster_id} has no controller that could admit this node"),
+                        Some(PeerResponse::Refused(reason)) => return Err(ClusterError::Refused(reason)),
+                        _ => format!("cluster {cluster_id} has no controller to admit this node"),
                     }
                 }
                 Decision::Wait(reason) => reason,
@@ -106,6 +108,9 @@ impl Cluster {
                 && refusals.insert(error.clone())
             {
                 tracing::warn!(target: LOG_TARGET, error, "cannot connect to another node");
+            }
+            if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+                tracing::warn!(target: LOG_TARGET, reason, "cannot join the cluster yet: check that all nodes have started and that --cluster has their peer addresses");
             }
             if said != reason {
                 tracing::info!(target: LOG_TARGET, reason, "waiting for the other nodes");
@@ -201,7 +206,7 @@ impl Cluster {
                     target: LOG_TARGET,
                     known,
                     wanted,
-                    "waiting until all nodes of the list are there: one that has left is to be taken off the list"
+                    "waiting for all nodes in --cluster to register and become voters; remove any node that has left from the list"
                 );
             }
             self.pause(ROUND);
@@ -220,14 +225,14 @@ impl Cluster {
                 false => self.ask_controller(&question),
             };
             match answer {
-                Some(Answer::Done { applied }) => return applied,
-                Some(Answer::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
-                    tracing::error!(target: LOG_TARGET, reason, "the cluster's controller refuses this node");
+                Some(PeerResponse::Done { applied }) => return applied,
+                Some(PeerResponse::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
+                    tracing::error!(target: LOG_TARGET, reason, "the controller rejected this node");
                 }
                 _ => {}
             }
             if !std::mem::replace(&mut said, true) {
-                tracing::info!(target: LOG_TARGET, "waiting for the cluster's controller");
+                tracing::info!(target: LOG_TARGET, "waiting for the controller");
             }
             self.pause(ROUND);
         }
@@ -252,7 +257,7 @@ impl Cluster {
             if !std::mem::replace(&mut said, true) {
                 tracing::warn!(
                     target: LOG_TARGET,
-                    "the other nodes need an address of this one, and none of the list leads here: set --peer-listen HOST:PORT"
+                    "no address in --cluster leads to this node, so the other nodes cannot reach it: set --peer-listen HOST:PORT"
                 );
             }
             self.pause(ROUND);
@@ -288,14 +293,14 @@ fn directory_id(disk: &dyn Disk, data_dir: &Path) -> Result<Uuid, DataDirError> 
     }
 }
 
-fn question_of(registration: &Registration, directory: Directory, further_dirs: u32) -> Question {
+fn question_of(registration: &Registration, directory: Directory, further_dirs: u32) -> PeerRequest {
     let endpoint = |endpoint: &BrokerEndpoint| Endpoint {
         name: endpoint.name.clone(),
         host: endpoint.host.clone(),
         port: endpoint.port,
         security_protocol: endpoint.security_protocol,
     };
-    Question::Register {
+    PeerRequest::Register {
         node_id: registration.node_id,
         directory: (directory.id, directory.epoch),
         life: registration.incarnation_id,

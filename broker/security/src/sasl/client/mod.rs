@@ -36,17 +36,13 @@ enum Secret {
 impl Client {
     /// Of a client's settings. Without `sasl.mechanism` the login module says which it is; SCRAM is then SCRAM-SHA-512.
     pub fn new(properties: &Properties) -> Result<Self, SaslError> {
-        check_class(
-            properties,
-            "sasl.login.callback.handler.class",
-            &["OAuthBearerLoginCallbackHandler"],
-        )?;
-        check_class(properties, "sasl.login.class", &["DefaultLogin"])?;
-        check_class(
-            properties,
-            "sasl.client.callback.handler.class",
-            &["SaslClientCallbackHandler"],
-        )?;
+        for (name, class) in [
+            ("sasl.login.callback.handler.class", "OAuthBearerLoginCallbackHandler"),
+            ("sasl.login.class", "DefaultLogin"),
+            ("sasl.client.callback.handler.class", "SaslClientCallbackHandler"),
+        ] {
+            check_class(properties, name, &[class])?;
+        }
         let jaas = Jaas::of(properties)?;
         let mechanism = match properties.get(MECHANISM).or(properties.get("sasl.mechanisms")) {
             Some(name) => Mechanism::named(MECHANISM, name)?,
@@ -110,7 +106,7 @@ impl ClientExchange {
             None if answer.is_empty() => Ok(None),
             // How Kafka refuses a bearer token.
             None => Err(SaslError::Server(
-                "the server refuses the credentials; its log says why",
+                "the server rejected the credentials; see its log for the reason",
             )),
         }
     }
@@ -130,8 +126,8 @@ fn password(properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
             .or(properties.exact(&format!("sasl.{option}")));
         value.filter(|it| !it.is_empty()).map(str::to_owned).ok_or_else(|| {
             let problem = format!(
-                "has no {option}: write org.apache.kafka.common.security.scram.ScramLoginModule required \
-                 username=\"NAME\" password=\"PASSWORD\"; or set sasl.username and sasl.password"
+                "has no {option}: use org.apache.kafka.common.security.scram.ScramLoginModule required username=\"NAME\" \
+                 password=\"PASSWORD\"; or set sasl.username and sasl.password"
             );
             SaslError::setting(JAAS, problem)
         })
@@ -139,10 +135,7 @@ fn password(properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
     Ok(Secret::Password {
         user: given("username")?,
         password: Zeroizing::new(given("password")?),
-        is_token: jaas
-            .options
-            .get("tokenauth")
-            .is_some_and(|it| it.eq_ignore_ascii_case("true")),
+        is_token: jaas.options.is_true("tokenauth"),
     })
 }
 

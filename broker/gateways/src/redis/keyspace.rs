@@ -1,0 +1,122 @@
+//! `SCAN`, `KEYS` and `DBSIZE`. They iterate over the whole table, so they run on the blocking pool.
+
+use bytes::Bytes;
+use model::{Error, Result};
+use redis_commands::collection::type_name;
+use redis_commands::glob::matches;
+use redis_commands::layout::{MARK, is_head, shown};
+use redis_commands::scan::{LARGEST_PAGE, Scan};
+use tables::{Keys, Topic, Values};
+
+use super::commands::KeyspaceCommand;
+use super::reply::{MAX_BYTES, Replies};
+use super::rows::{Halt, told};
+
+/// The largest table whose keys `KEYS` gives.
+const MAX_KEYS: u64 = 100_000;
+
+pub(super) async fn run(what: KeyspaceCommand, words: &[Bytes], topic: &Topic, out: &mut Replies) -> Result<(), Halt> {
+    let topic = topic.clone().as_of_now().await;
+    let topic = &topic.map_err(|error| Halt::Error(told(&error).into()))?;
+    match what {
+        KeyspaceCommand::Size => {
+            let topic = topic.clone();
+            let size = off_thread(async move { size(&topic).await }).await?;
+            out.number(size as i64);
+        }
+        KeyspaceCommand::Keys => {
+            let (topic, pattern) = (topic.clone(), words[1].clone());
+            let keys = off_thread(async move { all(&topic, &pattern).await }).await?;
+            out.array(keys.len());
+            keys.iter().for_each(|key| out.bulk(key));
+        }
+        KeyspaceCommand::Scan => {
+            let asked = Scan::read(&words[1..])?;
+            let topic = topic.clone();
+            let page = off_thread(async move { scan(&topic, asked).await }).await?;
+            out.array(2);
+            out.bulk(page.next.to_string().as_bytes());
+            out.array(page.keys.len());
+            page.keys.iter().for_each(|key| out.bulk(key));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a table may have records that are no keys.
+pub(super) async fn has_collections(topic: &Topic) -> Result<bool> {
+    let is_plain = topic.exists().await? && topic.key_format().await?.is_plain();
+    Ok(is_plain && topic.values() == Values::Bytes && topic.has(&MARK).await?)
+}
+
+async fn size(topic: &Topic) -> Result<u64> {
+    if !has_collections(topic).await? {
+        return topic.len().await;
+    }
+    let (mut size, mut cursor) = (0, 0);
+    loop {
+        let page = topic.keys(cursor, LARGEST_PAGE).await?;
+        size += page.keys.into_iter().filter_map(|key| shown(key, true)).count() as u64;
+        if page.next == 0 {
+            return Ok(size);
+        }
+        cursor = page.next;
+    }
+}
+
+async fn scan(topic: &Topic, asked: Scan) -> Result<Keys> {
+    let mut page = topic.keys(asked.cursor, asked.count).await?;
+    let escapes = topic.values() == Values::Bytes;
+    for stored in std::mem::take(&mut page.keys) {
+        let fits = |key: &Bytes| asked.pattern.as_ref().is_none_or(|pattern| matches(pattern, key));
+        let Some(key) = shown(stored.clone(), escapes).filter(fits) else {
+            continue;
+        };
+        if let Some(wanted) = &asked.kind {
+            let kind = match escapes && is_head(&stored) {
+                true => topic.get(&stored).await?.map(|head| type_name(&head.value)),
+                false => Some("string"),
+            };
+            if !kind.is_some_and(|kind| wanted.eq_ignore_ascii_case(kind.as_bytes())) {
+                continue;
+            }
+        }
+        page.keys.push(key);
+    }
+    Ok(page)
+}
+
+async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
+    let too_many = |what: &str| Err(Error::invalid(format!("{what}; use SCAN instead")));
+    if topic.len().await? > MAX_KEYS && size(topic).await? > MAX_KEYS {
+        return too_many("KEYS is limited to tables of up to 100000 keys");
+    }
+    let (mut found, mut bytes, mut cursor) = (Vec::new(), 0, 0);
+    loop {
+        let asked = Scan {
+            cursor,
+            count: LARGEST_PAGE,
+            pattern: Some(pattern.clone()),
+            kind: None,
+        };
+        let page = scan(topic, asked).await?;
+        bytes += page.keys.iter().map(|key| key.len() + 16).sum::<usize>();
+        if bytes > MAX_BYTES {
+            return too_many("the matching keys exceed 32 MiB");
+        }
+        found.extend(page.keys);
+        if page.next == 0 {
+            return Ok(found);
+        }
+        cursor = page.next;
+    }
+}
+
+pub(super) async fn off_thread<T: Send + 'static>(
+    work: impl Future<Output = Result<T>> + Send + 'static,
+) -> Result<T, Halt> {
+    let done = tokio::task::spawn_blocking(move || tables::block_on(work)).await;
+    let failed = || Error::Unavailable("the command failed; see the broker log".to_owned());
+    done.unwrap_or_else(|_| Err(failed()))
+        .map_err(|error| Halt::Error(told(&error).into()))
+}

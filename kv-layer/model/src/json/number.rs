@@ -1,0 +1,143 @@
+//! JSON numbers, and the numeric types that represent them exactly.
+
+/// Up to here a float of 64 bits holds each whole number.
+pub const EXACT: u64 = 1 << 53;
+/// So many digits tell such floats apart.
+const FLOAT_DIGITS: usize = 17;
+/// A float preserves every decimal number of so many digits.
+pub const PRESERVED_DIGITS: usize = 15;
+/// So many digits fit [`Number::digits`].
+const SAFE_DIGITS: usize = 19;
+/// The most digits of Parquet's decimals that others read.
+pub const DECIMAL_DIGITS: usize = 38;
+const POWERS: [f64; SAFE_DIGITS] = [
+    1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
+];
+
+/// A JSON number with its original text.
+#[derive(Debug, Clone, Copy)]
+pub struct Number<'a> {
+    /// The original text.
+    pub text: &'a [u8],
+    /// All digits before the exponent as one number, how many they are, and how many of them stand behind the point.
+    digits: u64,
+    count: usize,
+    decimals: usize,
+    has_exponent: bool,
+}
+
+impl<'a> Number<'a> {
+    /// The number that some bytes begin with.
+    #[inline(always)]
+    pub fn first(bytes: &'a [u8]) -> Option<Self> {
+        let begin = usize::from(bytes.first() == Some(&b'-'));
+        let mut digits = 0;
+        let whole = read_digits(&bytes[begin..], &mut digits)?;
+        if whole > 1 && bytes[begin] == b'0' {
+            return None;
+        }
+        let (mut end, mut decimals) = (begin + whole, 0);
+        if bytes.get(end) == Some(&b'.') {
+            decimals = read_digits(&bytes[end + 1..], &mut digits)?;
+            end += 1 + decimals;
+        }
+        let has_exponent = matches!(bytes.get(end), Some(b'e' | b'E'));
+        if has_exponent {
+            end += 1 + usize::from(matches!(bytes.get(end + 1), Some(b'+' | b'-')));
+            end += read_digits(&bytes[end..], &mut 0)?;
+        }
+        Some(Number {
+            text: &bytes[..end],
+            digits,
+            count: whole + decimals,
+            decimals,
+            has_exponent,
+        })
+    }
+
+    /// The number that is all of a text.
+    pub fn of(text: &'a [u8]) -> Option<Self> {
+        Number::first(text).filter(|number| number.text.len() == text.len())
+    }
+
+    /// Whether it is written as a whole number. `-0` is none: only floats have it.
+    #[inline(always)]
+    pub fn is_whole(&self) -> bool {
+        self.decimals == 0 && !self.has_exponent && self.text != b"-0"
+    }
+
+    /// A whole one, if it fits.
+    #[inline(always)]
+    pub fn int(&self) -> Option<i64> {
+        let digits = Some(self.digits).filter(|_| self.is_whole() && self.count <= SAFE_DIGITS)?;
+        match self.text[0] {
+            b'-' => 0i64.checked_sub_unsigned(digits),
+            _ => digits.try_into().ok(),
+        }
+    }
+
+    /// The same for a decimal.
+    pub fn decimal(&self) -> Option<i128> {
+        self.parsed().filter(|_| self.count <= DECIMAL_DIGITS)
+    }
+
+    /// The nearest float.
+    #[inline(always)]
+    pub fn float(&self) -> Option<f64> {
+        if self.has_exponent || self.count > SAFE_DIGITS || self.digits > EXACT {
+            return self.parsed();
+        }
+        // Both are exact, so the division alone rounds.
+        let size = self.digits as f64 / POWERS[self.decimals];
+        Some(if self.text[0] == b'-' { -size } else { size })
+    }
+
+    /// Whether it says no more than a float does.
+    #[inline(always)]
+    pub fn fits_float(&self) -> bool {
+        if self.is_whole() {
+            return self.count <= SAFE_DIGITS && self.digits <= EXACT;
+        }
+        !self.has_exponent && self.count <= PRESERVED_DIGITS || self.is_printed_float()
+    }
+
+    fn is_printed_float(&self) -> bool {
+        let is_printed = |float: f64| float.is_normal() && has_digits_of(self.text, float);
+        self.float()
+            .is_some_and(|float| significant_digits(self.text).is_empty() || is_printed(float))
+    }
+
+    fn parsed<T: std::str::FromStr>(&self) -> Option<T> {
+        str::from_utf8(self.text).ok()?.parse().ok()
+    }
+}
+
+/// Whether `number` has the digits of `float`, in the shortest form or as `%.17g` prints them. `99999999999999.99` does not: the
+/// nearest float ends in `.98`.
+pub fn has_digits_of(number: &[u8], float: f64) -> bool {
+    let digits = significant_digits(number);
+    let is_printed_as = |text: String| significant_digits(text.as_bytes()) == digits;
+    is_printed_as(format!("{float:e}")) || is_printed_as(format!("{float:.*e}", FLOAT_DIGITS - 1))
+}
+
+/// The digits before the exponent, without leading and trailing zeros.
+fn significant_digits(number: &[u8]) -> Vec<u8> {
+    let mantissa = number.iter().copied().take_while(|byte| !matches!(byte, b'e' | b'E'));
+    let mut digits: Vec<_> = mantissa
+        .filter(u8::is_ascii_digit)
+        .skip_while(|digit| *digit == b'0')
+        .collect();
+    while digits.pop_if(|digit| *digit == b'0').is_some() {}
+    digits
+}
+
+/// Appends the digits that some bytes begin with to a number, and says how many they are: one at least.
+#[inline(always)]
+fn read_digits(bytes: &[u8], number: &mut u64) -> Option<usize> {
+    let mut count = 0;
+    while let Some(digit @ b'0'..=b'9') = bytes.get(count) {
+        *number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
+        count += 1;
+    }
+    (count > 0).then_some(count)
+}

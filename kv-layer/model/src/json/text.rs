@@ -1,0 +1,145 @@
+//! JSON strings: escaping and unescaping.
+
+use std::borrow::Cow;
+
+use super::scanner::next_special;
+use super::{Scanner, is_utf_8};
+
+/// The contents of a JSON string, still escaped. Its escapes are well formed.
+#[derive(Debug, Clone, Copy)]
+pub struct Text<'a> {
+    written: &'a [u8],
+    /// It has neither escapes nor control characters.
+    is_plain: bool,
+}
+
+impl<'a> Text<'a> {
+    #[inline]
+    pub(super) fn new(written: &'a [u8], is_plain: bool) -> Self {
+        Text { written, is_plain }
+    }
+
+    /// The text that a value is, if it is one.
+    pub fn of(value: &'a [u8]) -> Option<Self> {
+        Scanner::new(value).text()
+    }
+
+    /// The unescaped bytes. JSON allows unpaired surrogates: each becomes three bytes that are not valid UTF-8 (WTF-8).
+    #[inline]
+    pub fn unescaped<'r>(self, buffer: &'r mut Vec<u8>) -> &'r [u8]
+    where
+        'a: 'r,
+    {
+        if self.is_plain {
+            return self.written;
+        }
+        buffer.clear();
+        unescape(self.written, buffer);
+        buffer
+    }
+
+    /// The unescaped bytes, or `None` if the string has an unpaired surrogate.
+    #[inline]
+    pub fn read<'r>(self, buffer: &'r mut Vec<u8>) -> Option<&'r [u8]>
+    where
+        'a: 'r,
+    {
+        Some(self.unescaped(buffer)).filter(|bytes| self.is_plain || is_utf_8(bytes))
+    }
+
+    /// Like [`Text::read`], but allocates if the string has escapes.
+    pub fn to_str(self) -> Option<Cow<'a, str>> {
+        if self.is_plain {
+            return str::from_utf8(self.written).ok().map(Cow::Borrowed);
+        }
+        let mut bytes = Vec::with_capacity(self.written.len());
+        unescape(self.written, &mut bytes);
+        String::from_utf8(bytes).ok().map(Cow::Owned)
+    }
+
+    /// Whether it has neither escapes nor control characters.
+    pub fn is_plain(&self) -> bool {
+        self.is_plain
+    }
+
+    /// Whether it may begin with `_`.
+    pub fn may_start_with_underscore(&self) -> bool {
+        matches!(self.written, [b'_' | b'\\', ..])
+    }
+
+    /// Writes it in its quotes.
+    #[inline]
+    pub fn push_to(&self, out: &mut Vec<u8>) {
+        out.push(b'"');
+        match self.is_plain {
+            true => out.extend_from_slice(self.written),
+            false => self.written.iter().for_each(|byte| match byte {
+                ..b' ' => escape(*byte, out),
+                _ => out.push(*byte),
+            }),
+        }
+        out.push(b'"');
+    }
+}
+
+/// Writes a text as JSON.
+pub fn push_text(text: &str, out: &mut Vec<u8>) {
+    out.push(b'"');
+    let mut rest = text.as_bytes();
+    loop {
+        let (plain, special) = rest.split_at(next_special(rest, 0));
+        out.extend_from_slice(plain);
+        let [byte, behind @ ..] = special else { break };
+        escape(*byte, out);
+        rest = behind;
+    }
+    out.push(b'"');
+}
+
+fn escape(byte: u8, out: &mut Vec<u8>) {
+    match byte {
+        b'"' | b'\\' => out.extend([b'\\', byte]),
+        b'\n' => out.extend(b"\\n"),
+        b'\r' => out.extend(b"\\r"),
+        b'\t' => out.extend(b"\\t"),
+        _ => out.extend(format!("\\u{byte:04x}").bytes()),
+    }
+}
+
+fn unescape(mut written: &[u8], out: &mut Vec<u8>) {
+    while let Some(at) = written.iter().position(|byte| *byte == b'\\') {
+        out.extend_from_slice(&written[..at]);
+        written = &written[at + unescape_first(&written[at..], out)..];
+    }
+    out.extend_from_slice(written);
+}
+
+/// Decodes the well-formed escape at the start of `bytes`, and returns its length.
+fn unescape_first(bytes: &[u8], out: &mut Vec<u8>) -> usize {
+    let unit = |at: usize| {
+        let digits = bytes.get(at..at + 6)?.strip_prefix(b"\\u")?;
+        u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
+    };
+    match char::decode_utf16([0, 6].into_iter().map_while(unit)).next() {
+        Some(Ok(letter)) => {
+            out.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+            6 * letter.len_utf16()
+        }
+        Some(Err(error)) => {
+            let unit = error.unpaired_surrogate();
+            out.extend([0xed, 0x80 | (unit >> 6 & 0x3f) as u8, 0x80 | (unit & 0x3f) as u8]);
+            6
+        }
+        None => {
+            out.push(match bytes[1] {
+                b'b' => 0x08,
+                b'f' => 0x0c,
+                b'n' => b'\n',
+                b'r' => b'\r',
+                b't' => b'\t',
+                byte => byte,
+            });
+            2
+        }
+    }
+}
