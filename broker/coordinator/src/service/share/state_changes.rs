@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{MAX_CONCURRENT_STATES, persister};
 use crate::coordinator::Orderer;
-use crate::group::{Refusal, Shard, StateChange, StateOrder};
+use crate::group::{GroupError, Shard, StateChange, StateOrder};
 use crate::service::{Broker, timeout};
 use crate::share::Key;
 use crate::share::state::OrderId;
@@ -61,10 +61,10 @@ async fn change_all(
     broker: &Arc<impl Broker>,
     order: &StateOrder,
     id: Option<OrderId>,
-) -> BTreeMap<(Uuid, i32), Refusal> {
+) -> BTreeMap<(Uuid, i32), GroupError> {
     let changes: Vec<((Uuid, i32), StateChange)> = order.changes.clone().into_iter().collect();
     let mut failures = BTreeMap::new();
-    let mut hopeless: Option<Refusal> = None;
+    let mut hopeless: Option<GroupError> = None;
     for some in changes.chunks(MAX_CONCURRENT_STATES) {
         let partitions = some.iter().map(|(partition, _)| *partition);
         if let Some(refusal) = &hopeless {
@@ -99,7 +99,12 @@ async fn change_all(
     failures
 }
 
-async fn change(broker: &Arc<impl Broker>, key: Key, wanted: StateChange, id: Option<OrderId>) -> Result<(), Refusal> {
+async fn change(
+    broker: &Arc<impl Broker>,
+    key: Key,
+    wanted: StateChange,
+    id: Option<OrderId>,
+) -> Result<(), GroupError> {
     let result = match wanted {
         StateChange::Initialize {
             state_epoch,
@@ -107,5 +112,5 @@ async fn change(broker: &Arc<impl Broker>, key: Key, wanted: StateChange, id: Op
         } => persister::initialize(broker, &key, id, state_epoch, start_offset).await,
         StateChange::Delete => persister::delete(broker, &key, id).await,
     };
-    result.map_err(|refused| Refusal::new(refused.error, refused.message))
+    result.map_err(|refused| GroupError::new(refused.error, refused.message))
 }

@@ -13,16 +13,16 @@ use weir_coordinator::service::transaction::{TransactionProtocol, TransactionalP
 use weir_coordinator::transaction::Producer;
 use weir_wire::produce::{ProducePartition, ProduceTopic};
 
-use super::{Refusal, TOPIC_IDS_FROM};
-use crate::api::guard::Gate;
-use crate::api::{Context, located};
+use super::{ProduceError, TOPIC_IDS_FROM};
+use crate::api::guard::Authorizer;
+use crate::api::{Context, partition_lookup};
 
 /// From this version on clients add no partitions themselves.
 const BUMPING_FROM: i16 = 12;
 
-/// The verdicts of the partitions that have a transactional batch in a request.
+/// The verification results of the partitions that have a transactional batch in a request.
 #[derive(Debug, Default)]
-pub(super) struct Verdicts(BTreeMap<GroupId, Verification>);
+pub(super) struct Verifications(BTreeMap<GroupId, Verification>);
 
 /// The transactional batches of a request.
 pub(super) struct Transactional {
@@ -43,19 +43,20 @@ impl Transactional {
     /// `None` where there are none. They have to be of one producer.
     pub(super) fn of(
         context: &Context,
-        gate: Gate<'_>,
+        authorizer: Authorizer<'_>,
         transactional_id: StrBytes,
         topics: &[ProduceTopic],
         version: i16,
     ) -> Result<Option<Self>, (ResponseError, Option<String>)> {
-        gate.transactional_id(&transactional_id)
+        authorizer
+            .transactional_id(&transactional_id)
             .map_err(|error| (error, None))?;
         let locator = context.node.locator();
         let (mut first, mut partitions) = (None, Vec::new());
         for topic in topics {
-            let key = located::key(&topic.name, topic.id, version >= TOPIC_IDS_FROM);
+            let key = partition_lookup::key(&topic.name, topic.id, version >= TOPIC_IDS_FROM);
             // What is refused later does not become part of the transaction.
-            let is_allowed = gate.quiet().topic_by(key).is_ok();
+            let is_allowed = authorizer.quiet().topic_by(key).is_ok();
             for produced in &topic.partitions {
                 let Some(producer) = producer_of(produced) else {
                     continue;
@@ -78,24 +79,28 @@ impl Transactional {
         }))
     }
 
-    /// The verdicts, where nobody has to be asked for any.
-    pub(super) fn known(&self, context: &Context) -> Option<Verdicts> {
+    /// The results, if none needs a request to the coordinator.
+    pub(super) fn verify_locally(&self, context: &Context) -> Option<Verifications> {
         let known =
             |partition: &Arc<Partition>| Some((partition.id, self.producer.verify_locally(context, partition)?));
-        self.partitions.iter().map(known).collect::<Option<_>>().map(Verdicts)
+        self.partitions
+            .iter()
+            .map(known)
+            .collect::<Option<_>>()
+            .map(Verifications)
     }
 
-    /// The verdicts.
-    pub(super) async fn ask(&self, context: &Context) -> Verdicts {
-        let verdicts = self.producer.verify(context, &self.partitions).await;
-        Verdicts(self.partitions.iter().map(|it| it.id).zip(verdicts).collect())
+    /// Verifies the partitions with the coordinator.
+    pub(super) async fn verify(&self, context: &Context) -> Verifications {
+        let verifications = self.producer.verify(context, &self.partitions).await;
+        Verifications(self.partitions.iter().map(|it| it.id).zip(verifications).collect())
     }
 }
 
-impl Verdicts {
+impl Verifications {
     /// What lets a partition's batch in.
-    pub(super) fn of(&self, partition: &Partition, produced: &ProducePartition) -> Result<Admitted, Refusal> {
-        let refusal = |error: ResponseError, message: Option<&str>| Refusal {
+    pub(super) fn of(&self, partition: &Partition, produced: &ProducePartition) -> Result<Admitted, ProduceError> {
+        let refusal = |error: ResponseError, message: Option<&str>| ProduceError {
             message: message.map(str::to_owned),
             of_request: true,
             ..error.into()

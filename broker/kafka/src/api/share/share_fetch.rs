@@ -30,8 +30,8 @@ use weir_network::connection::{ConnectionInfo, Outcome, Request};
 use weir_wire::fetch_response::NodeEndpoint;
 use weir_wire::{ApiSpec, RequestHeader};
 
-use crate::api::answer_budget::check_names;
-use crate::api::group_answer::detached;
+use crate::api::group_response::detached;
+use crate::api::response_budget::check_names;
 use crate::api::{Context, leader_hints};
 
 /// The longest id of a member: a UUID.
@@ -53,7 +53,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         return close;
     }
     let deadline = Instant::now() + MAX_WAIT.min(Duration::from_millis(body.limits.max_wait_ms.max(0) as u64));
-    let mut patience = context.patience.wait(request.body.len() > SMALL_FRAME);
+    let mut interrupt = context.patience.wait(request.body.len() > SMALL_FRAME);
     let fetches = header.api.is(ApiKey::ShareFetch);
     let (member, places) = match enter(context, &request, &body, fetches) {
         Ok(entered) => entered,
@@ -62,7 +62,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             context.limits.reached(Limit::MaxShareSessions);
             // Its client asks again without a pause.
             return Outcome::later(async move {
-                _ = timeout_at(deadline, patience.over()).await;
+                _ = timeout_at(deadline, interrupt.over()).await;
                 refuse(&header, refused)
             });
         }
@@ -97,7 +97,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
                 .map(|it| (it.key.topic_id, it.key.partition))
                 .collect();
             if !fetched.is_empty() {
-                let answers = fetch.run(deadline.into_std(), patience.over()).await;
+                let answers = fetch.run(deadline.into_std(), interrupt.over()).await;
                 fetched
                     .into_iter()
                     .zip(answers)
@@ -121,7 +121,7 @@ fn enter(
         return Err(Refused::new(ResponseError::UnsupportedVersion, why));
     }
     if let Some(group) = &body.group {
-        context.gate(request).group(group)?;
+        context.authorizer(request).group(group)?;
     }
     let id = body
         .member
@@ -214,7 +214,7 @@ impl Exchange {
     /// Asked at every request, for acknowledgements and for records.
     fn check(&self, (topic_id, _): Place) -> Result<(), ResponseError> {
         self.context
-            .gate_on(&self.connection, self.api)
+            .authorizer_on(&self.connection, self.api)
             .topic_by(TopicKey::Id(topic_id))
     }
 

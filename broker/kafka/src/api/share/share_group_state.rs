@@ -16,8 +16,8 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::{Part, Response};
 
 use crate::api::Context;
-use crate::api::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names, keys_with};
-use crate::api::group_answer::detached;
+use crate::api::group_response::detached;
+use crate::api::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names, keys_with};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
@@ -33,7 +33,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         topics.clear();
     }
-    let allowed = context.gate(&request).cluster();
+    let allowed = context.authorizer(&request).cluster();
     let asked = topics.into_iter().map(|(topic_id, partitions)| {
         let asked = partitions.into_iter().map(|(partition, question)| {
             let key = Key {
@@ -50,11 +50,11 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let (told, limits) = (join_all(asked), context.limits.clone());
     Outcome::later(async move {
         let mut topics = told.await;
-        let (mut budget, mut failed) = (AnswerBudget::new(&limits), false);
+        let (mut budget, mut failed) = (ResponseBudget::new(&limits), false);
         for (_, told) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
             budget.take(told.as_ref().map_or(0, |it| it.spans.len() * size_of::<Span>()));
             if budget.is_spent() {
-                *told = Err(Refused::new(NO_ROOM, NO_ROOM_TEXT));
+                *told = Err(Refused::new(TOO_LARGE, TOO_LARGE_MESSAGE));
             }
             failed |= told.is_err();
         }

@@ -16,14 +16,14 @@ use kafka_protocol::messages::{
 };
 use tokio::time::{Instant, sleep};
 use weir_coordinator::coordinator::Coordinator;
-use weir_coordinator::group::{Refusal, Response};
+use weir_coordinator::group::{GroupError, Response};
 use weir_network::connection::{Outcome, Request};
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::answer_budget::check_names;
-use crate::api::group_answer::{check_group_id, detached, encode, received};
+use crate::api::group_response::{check_group_id, detached, encode, received};
 use crate::api::guard::words;
+use crate::api::response_budget::check_names;
 
 /// So long a request waits for its turn; then it is told to try again.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -42,8 +42,10 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
     let image = Arc::clone(&context.node.image());
     let (coordinator, header) = (find(context, &request, &body.group_id), detached(&request.header));
     let refused = context
-        .gate(&request)
-        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.topic_name));
+        .authorizer(&request)
+        .take_refused(&mut body.topics, |authorizer, topic| {
+            authorizer.topic(&topic.topic_name)
+        });
     Outcome::later(async move {
         let answer = in_turn(coordinator, &body.group_id).await.and_then(|coordinator| {
             coordinator.call_for(&body.group_id, |shard, token, now| {
@@ -86,8 +88,10 @@ pub(in crate::api) fn delete(context: &Arc<Context>, request: Request) -> Outcom
     }
     let (coordinator, header) = (find(context, &request, &body.group_id), detached(&request.header));
     let refused = context
-        .gate(&request)
-        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.topic_name));
+        .authorizer(&request)
+        .take_refused(&mut body.topics, |authorizer, topic| {
+            authorizer.topic(&topic.topic_name)
+        });
     Outcome::later(async move {
         let answer = in_turn(coordinator, &body.group_id).await.and_then(|coordinator| {
             coordinator.call(|shard, token, now| shard.delete_share_group_offsets(token, &body, now))
@@ -119,7 +123,7 @@ pub(in crate::api) async fn delete_group(
 
 fn find(context: &Context, request: &Request, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
     check_feature(context)?;
-    context.gate(request).group(group_id)?;
+    context.authorizer(request).group(group_id)?;
     check_group_id(group_id)?;
     context.coordinators.find(group_id)
 }
@@ -136,6 +140,6 @@ async fn in_turn(
 }
 
 /// These answers carry words for every error.
-fn in_words(error: ResponseError) -> Refusal {
-    Refusal::new(error, error.to_string())
+fn in_words(error: ResponseError) -> GroupError {
+    GroupError::new(error, error.to_string())
 }

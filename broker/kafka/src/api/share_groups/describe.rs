@@ -10,9 +10,9 @@ use weir_network::connection::{Outcome, Request};
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::answer_budget::encoded_len;
-use crate::api::group_answer::encode;
 use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, look_at};
+use crate::api::group_response::encode;
+use crate::api::response_budget::encoded_len;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ShareGroupDescribeRequest = match request.decode() {
@@ -20,10 +20,10 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let is_on = check_feature(context);
-    let gate = context.gate(&request);
+    let authorizer = context.authorizer(&request);
     let describe = |id: &GroupId| {
         is_on
-            .and_then(|()| gate.group(id))
+            .and_then(|()| authorizer.group(id))
             .and_then(|()| look_at(context, id, |shard| shard.describe_share_group(id)))
     };
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
@@ -43,13 +43,15 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     for group in &mut groups {
         let assigned = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
         let topics = assigned.map(|it| it.topic_name.as_str());
-        if let Err(error) = gate.topics(topics) {
+        if let Err(error) = authorizer.topics(topics) {
             *group = refused(&group.group_id, error.code(), Some(HIDDEN_TOPICS));
         }
     }
     if body.include_authorized_operations {
         let described = groups.iter_mut().filter(|group| group.error_code == 0);
-        described.for_each(|group| group.authorized_operations = gate.operations(ResourceType::Group, &group.group_id));
+        described.for_each(|group| {
+            group.authorized_operations = authorizer.operations(ResourceType::Group, &group.group_id)
+        });
     }
     let failed = groups.iter().any(|group| group.error_code != 0);
     let response = ShareGroupDescribeResponse::default().with_groups(groups);

@@ -19,9 +19,9 @@ use weir_wire::codec_gaps::describe_share_group_offsets::{self as codec, Group, 
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::answer_budget::{MAX_NAMES, NO_ROOM, check_names, keys_with};
-use crate::api::group_answer::detached;
-use crate::api::guard::{Gate, words};
+use crate::api::group_response::detached;
+use crate::api::guard::{Authorizer, words};
+use crate::api::response_budget::{MAX_NAMES, TOO_LARGE, check_names, keys_with};
 
 /// The version from which on the answer has the lag.
 const LAG_VERSION: i16 = 1;
@@ -45,7 +45,12 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let mut room = MAX_NAMES;
         let mut groups = Vec::with_capacity(body.groups.len());
         for asked in &body.groups {
-            let mut topics = list(&context, context.gate_on(&connection, header.api), asked, &mut room);
+            let mut topics = list(
+                &context,
+                context.authorizer_on(&connection, header.api),
+                asked,
+                &mut room,
+            );
             if let Ok(topics) = &mut topics {
                 fill_in(
                     &context,
@@ -65,9 +70,14 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 }
 
 /// The partitions to describe, with nothing known of them. They are taken from `room`. Unknown topics come last.
-fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> Result<Vec<Topic>, ResponseError> {
+fn list(
+    context: &Context,
+    authorizer: Authorizer<'_>,
+    asked: &Asked,
+    room: &mut usize,
+) -> Result<Vec<Topic>, ResponseError> {
     check_feature(context)?;
-    gate.group(&asked.group_id)?;
+    authorizer.group(&asked.group_id)?;
     let image = context.node.image();
     let topic = |name: TopicName, id: Uuid, indexes: &[i32]| Topic {
         name,
@@ -77,7 +87,7 @@ fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> R
     let mut topics = Vec::new();
     if let Some(named) = &asked.topics {
         for it in named {
-            let barred = gate.topic(&it.topic_name).err();
+            let barred = authorizer.topic(&it.topic_name).err();
             let known = image.topic(&it.topic_name).filter(|_| barred.is_none());
             let mut topic = topic(
                 it.topic_name.clone(),
@@ -95,7 +105,7 @@ fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> R
         for (id, indexes) in coordinator.read(|shard| shard.share_partitions(&asked.group_id))? {
             if let Some(known) = image
                 .topic_by_id(id)
-                .filter(|known| gate.quiet().topic(&known.name).is_ok())
+                .filter(|known| authorizer.quiet().topic(&known.name).is_ok())
             {
                 *room = room.saturating_sub(indexes.len());
                 topics.push(topic(
@@ -107,7 +117,7 @@ fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> R
         }
     } else {
         context.limits.reached(Limit::Answer);
-        return Err(NO_ROOM);
+        return Err(TOO_LARGE);
     }
     Ok(topics)
 }

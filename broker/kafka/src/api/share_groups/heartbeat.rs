@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use weir_coordinator::group::{CheckedShareHeartbeat, Refusal, Response, Shard};
+use weir_coordinator::group::{CheckedShareHeartbeat, GroupError, Response, Shard};
 use weir_network::connection::{Outcome, Request};
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::group_answer::{detached, encode, respond};
 use crate::api::group_members::{Sender, heartbeat_response};
+use crate::api::group_response::{detached, encode, respond};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ShareGroupHeartbeatRequest = match request.decode() {
@@ -17,13 +17,13 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let sender = Sender::of(&request);
-    let gate = context.gate(&request);
+    let authorizer = context.authorizer(&request);
     let topics = body.subscribed_topic_names.iter().flatten().map(|name| name.as_str());
     let allowed = check_feature(context)
-        .and_then(|()| gate.group(&body.group_id))
-        .and_then(|()| gate.topics(topics));
+        .and_then(|()| authorizer.group(&body.group_id))
+        .and_then(|()| authorizer.topics(topics));
     let checked = match allowed
-        .map_err(Refusal::from)
+        .map_err(GroupError::from)
         .and_then(|()| CheckedShareHeartbeat::new(&body, sender.client()))
     {
         Ok(checked) => checked,

@@ -9,7 +9,7 @@ use weir_coordinator::transaction::{Partitions, Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
-use crate::api::group_answer::{detached, encode};
+use crate::api::group_response::{detached, encode};
 
 /// From this version on clients know PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
@@ -19,10 +19,10 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let gate = context.gate(&request);
-    if let Err(error) = gate
+    let authorizer = context.authorizer(&request);
+    if let Err(error) = authorizer
         .transactional_id(&body.transactional_id)
-        .and_then(|()| gate.group(&body.group_id))
+        .and_then(|()| authorizer.group(&body.group_id))
     {
         return encode(
             &request.header,

@@ -13,9 +13,9 @@ use weir_coordinator::service::transaction::{BROKERS_VERSION, add_partitions};
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
-use crate::api::answer_budget::check_names;
-use crate::api::group_answer::{detached, encode};
-use crate::api::guard::Gate;
+use crate::api::group_response::{detached, encode};
+use crate::api::guard::Authorizer;
+use crate::api::response_budget::check_names;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AddPartitionsToTxnRequest = match request.decode() {
@@ -24,9 +24,9 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     };
     let header = detached(&request.header);
     let version = header.api_version;
-    let gate = context.gate(&request);
+    let authorizer = context.authorizer(&request);
     if version >= BROKERS_VERSION
-        && let Err(error) = gate.cluster()
+        && let Err(error) = authorizer.cluster()
     {
         return encode(
             &header,
@@ -53,7 +53,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         .filter(|it| seen.insert(it.transactional_id.clone()));
     let asked: Vec<_> = firsts
         .map(|transaction| {
-            let denied = (version < BROKERS_VERSION).then(|| denied_topics(gate, &transaction));
+            let denied = (version < BROKERS_VERSION).then(|| denied_topics(authorizer, &transaction));
             add_partitions(&**context, transaction, version, denied.flatten())
         })
         .collect();
@@ -74,12 +74,12 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 
 /// The authorization error of each topic that has one, or `None` if the whole transaction is authorized.
 fn denied_topics(
-    gate: Gate<'_>,
+    authorizer: Authorizer<'_>,
     transaction: &AddPartitionsToTxnTransaction,
 ) -> Option<BTreeMap<Arc<str>, ResponseError>> {
-    let allowed = gate.transactional_id(&transaction.transactional_id);
+    let allowed = authorizer.transactional_id(&transaction.transactional_id);
     let denied = transaction.topics.iter().filter_map(|topic| {
-        let error = allowed.and_then(|()| gate.topic(&topic.name)).err()?;
+        let error = allowed.and_then(|()| authorizer.topic(&topic.name)).err()?;
         Some((topic.name.as_str().into(), error))
     });
     let denied: BTreeMap<_, _> = denied.collect();

@@ -9,7 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 use weir_coordinator::transaction::{Transaction, by_topic};
 use weir_network::connection::{Outcome, Request};
 
-use crate::api::answer_budget::{AnswerBudget, NO_ROOM, check_names, encoded_len};
+use crate::api::response_budget::{ResponseBudget, TOO_LARGE, check_names, encoded_len};
 use crate::api::{Context, answer};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -20,16 +20,18 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     if let Err(close) = check_names(&context.limits, body.transactional_ids.len()) {
         return close;
     }
-    let mut budget = AnswerBudget::new(&context.limits);
-    let gate = context.gate(&request);
+    let mut budget = ResponseBudget::new(&context.limits);
+    let authorizer = context.authorizer(&request);
     let state_of = |id: TransactionalId| {
         let found = if budget.is_spent() {
-            Err(NO_ROOM)
+            Err(TOO_LARGE)
         } else {
-            gate.transactional_id(&id).and_then(|()| find(context, &id))
+            authorizer.transactional_id(&id).and_then(|()| find(context, &id))
         };
         let mut state = found.unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
-        state.topics.retain(|topic| gate.quiet().topic(&topic.topic).is_ok());
+        state
+            .topics
+            .retain(|topic| authorizer.quiet().topic(&topic.topic).is_ok());
         budget.take(encoded_len(&state, request.header.api_version));
         state.with_transactional_id(id)
     };

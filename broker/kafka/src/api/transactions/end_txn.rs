@@ -10,7 +10,7 @@ use weir_coordinator::transaction::{Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
-use crate::api::group_answer::{detached, encode};
+use crate::api::group_response::{detached, encode};
 
 /// From this version on clients know PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
@@ -23,7 +23,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let header = detached(&request.header);
-    if let Err(error) = context.gate(&request).transactional_id(&body.transactional_id) {
+    if let Err(error) = context.authorizer(&request).transactional_id(&body.transactional_id) {
         return encode(&header, &EndTxnResponse::default().with_error_code(error.code()), true);
     }
     let bumps_epoch = header.api_version >= BUMPING_VERSION;

@@ -13,7 +13,7 @@ use regex::{Regex, RegexBuilder};
 use weir_coordinator::transaction::{Status, Transaction};
 use weir_network::connection::{Outcome, Request};
 
-use crate::api::answer_budget::check_names;
+use crate::api::response_budget::check_names;
 use crate::api::{Context, answer};
 
 /// States that Kafka lets a request choose, and that no id is ever listed in.
@@ -33,8 +33,8 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     Outcome::large(move || {
         let response = match list(&context, &body) {
             Ok(mut states) => {
-                let gate = context.gate(&request).quiet();
-                states.retain(|state| gate.transactional_id(&state.transactional_id).is_ok());
+                let authorizer = context.authorizer(&request).quiet();
+                states.retain(|state| authorizer.transactional_id(&state.transactional_id).is_ok());
                 let is_known = |state: &str| {
                     PASSING_STATES.contains(&state) || Status::ALL.iter().any(|status| status.name() == state)
                 };

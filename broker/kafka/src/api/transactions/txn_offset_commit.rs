@@ -17,7 +17,7 @@ use weir_coordinator::service::transaction::{TransactionProtocol, TransactionalP
 use weir_coordinator::transaction::Producer;
 use weir_network::connection::{Outcome, Request};
 
-use crate::api::group_answer::{check_group_id, detached, encode, received};
+use crate::api::group_response::{check_group_id, detached, encode, received};
 use crate::api::{Context, offset_commit};
 
 /// From this version on clients know COORDINATOR_LOAD_IN_PROGRESS here.
@@ -39,12 +39,12 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         },
         protocol: TransactionProtocol::of(header.api_version, BUMPING_VERSION),
     };
-    let gate = context.gate(&request);
-    let allowed = gate
+    let authorizer = context.authorizer(&request);
+    let allowed = authorizer
         .transactional_id(&body.transactional_id)
-        .and_then(|()| gate.group(&body.group_id));
+        .and_then(|()| authorizer.group(&body.group_id));
     let mut commit = as_offset_commit(body);
-    let mut response = offset_commit::split(&mut commit, &context.node.image(), false, allowed.map(|()| gate));
+    let mut response = offset_commit::split(&mut commit, &context.node.image(), false, allowed.map(|()| authorizer));
     Outcome::later(async move {
         if !commit.topics.is_empty() {
             let answer = commit_in_transaction(&context, &producer, &commit).await;

@@ -9,8 +9,8 @@ use weir_coordinator::service::transaction::write_txn_markers;
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
-use crate::api::answer_budget::check_names;
-use crate::api::group_answer::detached;
+use crate::api::group_response::detached;
+use crate::api::response_budget::check_names;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
@@ -21,7 +21,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     if let Err(close) = check_names(&context.limits, all.iter().map(|it| it.partitions.len()).sum()) {
         return close;
     }
-    let written = write_txn_markers(&**context, all, context.gate(&request).cluster());
+    let written = write_txn_markers(&**context, all, context.authorizer(&request).cluster());
     Outcome::later(async move {
         let (response, failed) = written.await;
         let encoded = codec::encode(&header, &response);
