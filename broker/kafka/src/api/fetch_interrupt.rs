@@ -6,8 +6,6 @@
 use tokio::sync::watch;
 use weir_metrics::Sharded;
 
-pub(super) use FetchInterrupt as Waiting;
-
 /// Lets the server interrupt all waiting fetches.
 #[derive(Debug, Default)]
 pub(crate) struct FetchInterrupter(Sharded<Signals>);

@@ -15,7 +15,7 @@ use node::metadata::decide::SKIPPED_PRODUCER_IDS;
 use parking_lot::Mutex;
 use weir_coordinator::error_codes as errors;
 use weir_coordinator::service::{PeerRequest, transaction};
-use weir_coordinator::transaction::{Ask, Producer};
+use weir_coordinator::transaction::{Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 use weir_network::peers::Forwarded;
 
@@ -52,7 +52,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     if let Some(id) = &body.transactional_id {
         let timeout_ms = body.transaction_timeout_ms;
-        let granted = transaction::call_coordinator(&**context, id, Ask::Init { timeout_ms, known });
+        let granted = transaction::call_coordinator(&**context, id, TransactionRequest::Init { timeout_ms, known });
         return Outcome::later(async move { respond(&request, granted.await.map(|granted| granted.producer)) });
     }
     if let Some(id) = context.producer_ids.take(context) {

@@ -126,11 +126,6 @@ use fetch_interrupt::FetchInterrupter;
 use init_producer_id::ProducerIds;
 use produce::ValidationPool;
 
-use {
-    fetch_interrupt as patience, group_response as group_answer, partition_lookup as located,
-    response_budget as answer_budget,
-};
-
 /// Answers one request. Runs on the connection's task, in the order of arrival: it does not block, and what takes longer
 /// it returns as [`Outcome::Later`].
 type Handler = fn(&Arc<Context>, Request) -> Outcome;

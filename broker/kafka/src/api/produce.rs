@@ -39,8 +39,8 @@ use weir_wire::{ApiSpec, RequestHeader};
 
 use super::partition_lookup::{self, here};
 use super::{Context, leader_hints};
-use error::{ProduceError, ProduceError as Refusal, refused, rests_on, tells_log_start};
-use transactional::{Transactional, Verdicts};
+use error::{ProduceError, refused, rests_on, tells_log_start};
+use transactional::{Transactional, Verifications};
 
 const ALL: i16 = -1;
 
@@ -68,7 +68,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         topics: body.topics,
         next: (0, 0),
         waiting: Vec::new(),
-        verdicts: None,
+        verifications: None,
     };
     let transactional = match (front, body.transactional_id) {
         (Ok(BatchKind::Plain), _) => Ok(None),
@@ -78,7 +78,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         (Ok(BatchKind::Transactional), None) => Err((ResponseError::TransactionalIdAuthorizationFailed, None)),
         (Err(error), _) => Err((errors::of_batch(&error), Some(error.to_string()))),
     };
-    let mut unasked = match transactional {
+    let mut unverified = match transactional {
         Ok(transactional) => transactional,
         Err((error, message)) => {
             work.refuse_rest(error, message.as_deref());
@@ -89,16 +89,18 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut weight = None;
     // Else behind what this connection has in the pool, so that its batches stay in order.
     if !pool.is_busy(connection) {
-        work.verdicts = unasked.as_ref().and_then(|unasked| unasked.known(context));
-        unasked = unasked.filter(|_| work.verdicts.is_none());
-        if unasked.is_none() {
+        work.verifications = unverified
+            .as_ref()
+            .and_then(|unverified| unverified.verify_locally(context));
+        unverified = unverified.filter(|_| work.verifications.is_none());
+        if unverified.is_none() {
             weight = work.run(context, ValidationSite::Connection);
             if weight.is_none() {
                 return finish(request.header, work, timeout_ms);
             }
         }
     }
-    if pool.is_full() && unasked.is_none() {
+    if pool.is_full() && unverified.is_none() {
         // It waits for others, or is told to try again.
         context.limits.reached(Limit::HeavyBatches);
     }
@@ -107,11 +109,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return finish(request.header, work, timeout_ms);
     };
     work.hurry();
-    let done = match unasked {
+    let done = match unverified {
         None => pool.run(connection, room, weight, work, Work::run_in_pool),
-        Some(unasked) => {
+        Some(unverified) => {
             let asked = async move {
-                work.verdicts = Some(unasked.ask(&work.context).await);
+                work.verifications = Some(unverified.verify(&work.context).await);
                 work
             };
             pool.run_prepared(connection, room, asked, Work::run_in_pool)
@@ -280,7 +282,7 @@ struct Work {
     responses: Vec<TopicProduceResponse>,
     waiting: Vec<Waiting>,
     /// Of a request with batches of a transaction.
-    verdicts: Option<Verdicts>,
+    verifications: Option<Verifications>,
 }
 
 impl Work {
@@ -450,7 +452,10 @@ impl Work {
         let settings = partition.settings();
         let records = produced.records.as_ref().ok_or(ResponseError::InvalidRecord)?;
         let zstd_allowed = self.version >= ZSTD_FROM;
-        let admitted = self.verdicts.as_ref().map(|verdicts| verdicts.of(partition, produced));
+        let admitted = self
+            .verifications
+            .as_ref()
+            .map(|verifications| verifications.of(partition, produced));
         let refused = if !matches!(self.acks, ALL | 0 | 1) {
             Some(ResponseError::InvalidRequiredAcks)
         } else if is_internal_topic(&partition.topic) {

@@ -9,8 +9,6 @@ use kafka_protocol::protocol::Encodable;
 use weir_metrics::{Limit, LimitCounters};
 use weir_network::connection::Outcome;
 
-pub(super) use {ResponseBudget as AnswerBudget, TOO_LARGE as NO_ROOM, TOO_LARGE_MESSAGE as NO_ROOM_TEXT};
-
 /// Bytes of one answer, about: as it is built and as it is sent.
 pub(super) const MAX_RESPONSE_BYTES: usize = 32 << 20;
 

@@ -26,14 +26,6 @@ pub(in crate::api) struct Authorizer<'a> {
 }
 
 impl Context {
-    pub(in crate::api) fn gate<'a>(&'a self, request: &'a Request) -> Authorizer<'a> {
-        self.authorizer(request)
-    }
-
-    pub(in crate::api) fn gate_on<'a>(&'a self, on: &'a ConnectionInfo, api: &'static ApiSpec) -> Authorizer<'a> {
-        self.authorizer_on(on, api)
-    }
-
     /// The authorizer for a request.
     #[inline]
     pub(in crate::api) fn authorizer<'a>(&'a self, request: &'a Request) -> Authorizer<'a> {

@@ -17,7 +17,7 @@ mod tests;
 
 use std::sync::Arc;
 
-pub(super) use authorizer::{Authorizer, Authorizer as Gate, words};
+pub(super) use authorizer::{Authorizer, words};
 
 use weir_network::connection::{Outcome, Request};
 
