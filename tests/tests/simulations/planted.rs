@@ -119,49 +119,49 @@ caught! {
 
 caught! {
     with_transactions:
-    late_end_hits_next: LateEndHitsNext in 6,
+    late_end_hits_next: LateEndHitsNext in 5,
     abort_taken_for_repeat: AbortTakenForRepeat in 6,
-    markers_not_resumed: MarkersNotResumed in 2,
+    markers_not_resumed: MarkersNotResumed in 0,
     failed_marker_counts: FailedMarkerCounts in 2,
     markers_name_next_id: MarkersNameNextId in 1,
     successor_shares_epoch: SuccessorSharesEpoch in 1,
     successor_leaves_open: SuccessorLeavesOpen in 0,
     add_forgets_partitions: AddForgetsPartitions in 0,
-    unlisted_vouched_for: UnlistedVouchedFor in 4,
+    unlisted_vouched_for: UnlistedVouchedFor in 2,
     time_out_keeps_epoch: TimeOutKeepsEpoch in 6,
-    loaded_never_times_out: LoadedNeverTimesOut in 0,
-    aborted_offsets_count: AbortedOffsetsCount in 0,
-    pending_not_in_checkpoint: PendingNotInCheckpoint in 5,
-    pending_taken_for_stable: PendingTakenForStable in 0,
-    guard_outlives_marker: GuardOutlivesMarker in 32,
+    loaded_never_times_out: LoadedNeverTimesOut in 1,
+    aborted_offsets_count: AbortedOffsetsCount in 1,
+    pending_not_in_checkpoint: PendingNotInCheckpoint in 6,
+    pending_taken_for_stable: PendingTakenForStable in 3,
+    guard_outlives_marker: GuardOutlivesMarker in 18,
     aborted_record_mapped: AbortedRecordMapped in 1,
-    marker_dropped_early: MarkerDroppedEarly in 59,
+    marker_dropped_early: MarkerDroppedEarly in 25,
 }
 
 caught! {
     with_groups:
     group_gives_held_partition: HeldPartitionGiven in 0,
-    group_takes_revocation_for_done: RevocationTakenForDone in 3,
-    group_tells_member_early: MemberToldEarly in 13,
+    group_takes_revocation_for_done: RevocationTakenForDone in 2,
+    group_tells_member_early: MemberToldEarly in 3,
     group_takes_stale_commit: StaleEpochCommits in 1,
     group_keeps_loaded_member: LoadedMemberNeverExpires in 0,
-    group_not_in_checkpoint: MembersNotInCheckpoint in 7,
+    group_not_in_checkpoint: MembersNotInCheckpoint in 5,
     share_verdict_of_other_counts: VerdictOfOtherCounts in 56,
-    share_renewal_in_vain: RenewalInVain in 6,
-    share_save_covers_later_changes: SaveCoversLaterChanges in 9,
-    share_held_saved_as_settled: HeldSavedAsSettled in 0,
+    share_renewal_in_vain: RenewalInVain in 2,
+    share_save_covers_later_changes: SaveCoversLaterChanges in 0,
+    share_held_saved_as_settled: HeldSavedAsSettled in 1,
     share_accepted_loaded_as_available: AcceptedLoadedAsAvailable in 0,
     share_aborted_record: AbortedRecordShared in 0,
     share_open_record: OpenRecordShared in 0,
     streams_held_task_given: HeldTaskGiven in 1,
     streams_silence_taken_for_revocation: SilenceTakenForRevocation in 30,
-    streams_old_epoch_commits_any_task: OldEpochCommitsAnyTask in 1,
+    streams_old_epoch_commits_any_task: OldEpochCommitsAnyTask in 5,
 }
 
 caught! {
     with_transactions, ServiceBug:
-    marker_acknowledged_before_commit: MarkerAcknowledgedBeforeCommit in 0,
-    remote_marker_error_ignored: RemoteMarkerErrorIgnored in 0,
+    marker_acknowledged_before_commit: MarkerAcknowledgedBeforeCommit in 21,
+    remote_marker_error_ignored: RemoteMarkerErrorIgnored in 3,
     remote_verification_error_ignored: RemoteVerificationErrorIgnored in 0,
 }
 
@@ -169,7 +169,7 @@ caught! {
     with_groups, ServiceBug:
     share_state_truncated_on_load: ShareStateTruncatedOnLoad in 0,
     share_failed_save_ignored: FailedShareSaveIgnored in 0,
-    share_failed_dead_letter_ignored: FailedDeadLetterIgnored in 0,
+    share_failed_dead_letter_ignored: FailedDeadLetterIgnored in 7,
 }
 
 caught! {
