@@ -4,10 +4,10 @@
 //! released or rejected. What is settled goes to the coordinator of `__share_group_state` ([`state`]), where the next leader finds it.
 //! Locks are not stored: a new leader delivers again whatever was held. Who is in a group is the affair of [`crate::group`].
 //!
-//! All decisions are pure. [`read`] and [`letters`] look into a log, and wait for nothing but the disk.
+//! All decisions are pure. [`read`] and [`dead_letters`] look into a log, and wait for nothing but the disk.
 
 mod config;
-pub mod letters;
+pub mod dead_letters;
 pub mod queue;
 pub mod read;
 pub mod sessions;
@@ -74,15 +74,18 @@ impl Refused {
 impl From<ResponseError> for Refused {
     fn from(error: ResponseError) -> Self {
         let message = match error {
-            ResponseError::ShareSessionNotFound => "The member has no session here: a fetch of epoch 0 opens one.",
-            ResponseError::InvalidShareSessionEpoch => "That is not the session's next epoch.",
-            ResponseError::ShareSessionLimitReached => "This broker has no room for the session or its partitions.",
-            ResponseError::UnknownTopicId => "No topic has this id.",
-            ResponseError::UnknownTopicOrPartition => "There is no such partition.",
-            ResponseError::NotLeaderOrFollower => "This broker does not lead the partition.",
-            ResponseError::FencedLeaderEpoch => "The partition has a later leader.",
+            ResponseError::ShareSessionNotFound => "Share session not found. Fetch with epoch 0 to open one.",
+            ResponseError::InvalidShareSessionEpoch => "The share session epoch is not the expected one.",
+            ResponseError::ShareSessionLimitReached => "The limit on share sessions or their partitions is reached.",
+            ResponseError::UnknownTopicId => "Unknown topic id.",
+            ResponseError::UnknownTopicOrPartition => "The partition does not exist.",
+            ResponseError::NotLeaderOrFollower => "This broker is not the partition's leader.",
+            ResponseError::FencedLeaderEpoch => "The partition has a newer leader.",
             _ => return Refused::new(error, error.to_string()),
         };
         Refused::new(error, message)
     }
 }
+
+// Released names.
+pub use dead_letters as letters;

@@ -26,6 +26,7 @@ mod api_versions;
 mod audit_writer;
 mod cluster_view;
 mod consumer_groups;
+mod coordinator_runtime;
 mod create_partitions;
 mod create_topics;
 mod delegation_tokens;
@@ -78,7 +79,6 @@ mod share;
 mod share_groups;
 mod streams;
 mod sync_group;
-mod synced;
 mod throttle;
 mod transactions;
 mod unregister_broker;
@@ -106,6 +106,7 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 use weir_config::BrokerConfig;
 use weir_coordinator::coordinator::{CoordinatorSettings, Coordinators};
+use weir_coordinator::service::share::SharePartitionManager;
 use weir_metrics::LimitCounters;
 use weir_network::audit::Audit;
 use weir_network::authentication::reload::Authenticators;
@@ -124,11 +125,6 @@ use crate::telemetry::ClientTelemetry;
 use fetch_interrupt::FetchInterrupter;
 use init_producer_id::ProducerIds;
 use produce::ValidationPool;
-
-use {
-    fetch_interrupt as patience, group_response as group_answer, partition_lookup as located,
-    response_budget as answer_budget,
-};
 
 /// Answers one request. Runs on the connection's task, in the order of arrival: it does not block, and what takes longer
 /// it returns as [`Outcome::Later`].
@@ -205,13 +201,13 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::DescribeTopicPartitions, describe_topic_partitions::handle),
     (ApiKey::ShareGroupHeartbeat, share_groups::heartbeat::handle),
     (ApiKey::ShareGroupDescribe, share_groups::describe::handle),
-    (ApiKey::ShareFetch, share::consume::handle),
-    (ApiKey::ShareAcknowledge, share::consume::handle),
-    (ApiKey::InitializeShareGroupState, share::coordinate::handle),
-    (ApiKey::ReadShareGroupState, share::coordinate::handle),
-    (ApiKey::WriteShareGroupState, share::coordinate::handle),
-    (ApiKey::DeleteShareGroupState, share::coordinate::handle),
-    (ApiKey::ReadShareGroupStateSummary, share::coordinate::handle),
+    (ApiKey::ShareFetch, share::share_fetch::handle),
+    (ApiKey::ShareAcknowledge, share::share_fetch::handle),
+    (ApiKey::InitializeShareGroupState, share::share_group_state::handle),
+    (ApiKey::ReadShareGroupState, share::share_group_state::handle),
+    (ApiKey::WriteShareGroupState, share::share_group_state::handle),
+    (ApiKey::DeleteShareGroupState, share::share_group_state::handle),
+    (ApiKey::ReadShareGroupStateSummary, share::share_group_state::handle),
     (
         ApiKey::DescribeShareGroupOffsets,
         share_groups::describe_offsets::handle,
@@ -267,7 +263,7 @@ pub struct Context {
     patience: FetchInterrupter,
     producer_ids: ProducerIds,
     /// What share groups read here.
-    queues: share::Queues,
+    share_partitions: SharePartitionManager<Context>,
     /// One push of metrics is read at a time.
     telemetry_turns: Semaphore,
     /// So many groups' regular expressions are matched against the topics at a time.
@@ -298,7 +294,10 @@ impl Context {
                 config.network.max_fetch_session_partitions,
             )
             .counted_in(limits.clone()),
-            queues: share::Queues::new(&config),
+            share_partitions: SharePartitionManager::new(
+                config.shares.max_sessions,
+                config.network.max_fetch_session_partitions,
+            ),
             config: Arc::new(ArcSwap::new(config)),
             coordinators: Arc::new(coordinators),
             telemetry: Arc::new(ClientTelemetry::new(limits.clone())),

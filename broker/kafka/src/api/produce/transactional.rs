@@ -1,4 +1,4 @@
-//! What lets the batches of a transaction in: the word of its coordinator, for each partition in which it is not open yet.
+//! Admits transactional batches: the coordinator verifies each partition in which the transaction is not open yet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,24 +9,24 @@ use node::Partition;
 use node::metadata::topic_name::is_internal_topic;
 use storage::journal::GroupId;
 use storage::record_batch::{Admitted, BatchHeader};
+use weir_coordinator::service::transaction::{TransactionProtocol, TransactionalProducer, Verification};
 use weir_coordinator::transaction::Producer;
 use weir_wire::produce::{ProducePartition, ProduceTopic};
 
-use super::{Refusal, TOPIC_IDS_FROM};
-use crate::api::guard::Gate;
-use crate::api::transactions::enlist::{Manner, Recruit, Verdict};
-use crate::api::{Context, located};
+use super::{ProduceError, TOPIC_IDS_FROM};
+use crate::api::guard::Authorizer;
+use crate::api::{Context, partition_lookup};
 
 /// From this version on clients add no partitions themselves.
 const BUMPING_FROM: i16 = 12;
 
-/// The verdicts of the partitions that have a transactional batch in a request.
+/// The verification results of the partitions that have a transactional batch in a request.
 #[derive(Debug, Default)]
-pub(super) struct Verdicts(BTreeMap<GroupId, Verdict>);
+pub(super) struct Verifications(BTreeMap<GroupId, Verification>);
 
 /// The transactional batches of a request.
 pub(super) struct Transactional {
-    recruit: Recruit,
+    producer: TransactionalProducer,
     /// Those of their partitions that are here.
     partitions: Vec<Arc<Partition>>,
 }
@@ -43,25 +43,26 @@ impl Transactional {
     /// `None` where there are none. They have to be of one producer.
     pub(super) fn of(
         context: &Context,
-        gate: Gate<'_>,
+        authorizer: Authorizer<'_>,
         transactional_id: StrBytes,
         topics: &[ProduceTopic],
         version: i16,
     ) -> Result<Option<Self>, (ResponseError, Option<String>)> {
-        gate.transactional_id(&transactional_id)
+        authorizer
+            .transactional_id(&transactional_id)
             .map_err(|error| (error, None))?;
         let locator = context.node.locator();
         let (mut first, mut partitions) = (None, Vec::new());
         for topic in topics {
-            let key = located::key(&topic.name, topic.id, version >= TOPIC_IDS_FROM);
+            let key = partition_lookup::key(&topic.name, topic.id, version >= TOPIC_IDS_FROM);
             // What is refused later does not become part of the transaction.
-            let is_allowed = gate.quiet().topic_by(key).is_ok();
+            let is_allowed = authorizer.quiet().topic_by(key).is_ok();
             for produced in &topic.partitions {
                 let Some(producer) = producer_of(produced) else {
                     continue;
                 };
                 if *first.get_or_insert(producer) != producer {
-                    let message = "The transactional batches of a request have to be of one producer id and epoch.";
+                    let message = "All transactional batches of a request must have the same producer id and epoch.";
                     return Err((ResponseError::InvalidProducerIdMapping, Some(message.to_owned())));
                 }
                 let here = locator.find(key, produced.index).here();
@@ -69,32 +70,37 @@ impl Transactional {
             }
         }
         Ok(first.map(|producer| Transactional {
-            recruit: Recruit {
+            producer: TransactionalProducer {
                 transactional_id,
                 producer,
-                manner: Manner::of(version, BUMPING_FROM),
+                protocol: TransactionProtocol::of(version, BUMPING_FROM),
             },
             partitions,
         }))
     }
 
-    /// The verdicts, where nobody has to be asked for any.
-    pub(super) fn known(&self, context: &Context) -> Option<Verdicts> {
-        let known = |partition: &Arc<Partition>| Some((partition.id, self.recruit.known(context, partition)?));
-        self.partitions.iter().map(known).collect::<Option<_>>().map(Verdicts)
+    /// The results, if none needs a request to the coordinator.
+    pub(super) fn verify_locally(&self, context: &Context) -> Option<Verifications> {
+        let known =
+            |partition: &Arc<Partition>| Some((partition.id, self.producer.verify_locally(context, partition)?));
+        self.partitions
+            .iter()
+            .map(known)
+            .collect::<Option<_>>()
+            .map(Verifications)
     }
 
-    /// The verdicts.
-    pub(super) async fn ask(&self, context: &Context) -> Verdicts {
-        let verdicts = self.recruit.enlist(context, &self.partitions).await;
-        Verdicts(self.partitions.iter().map(|it| it.id).zip(verdicts).collect())
+    /// Verifies the partitions with the coordinator.
+    pub(super) async fn verify(&self, context: &Context) -> Verifications {
+        let verifications = self.producer.verify(context, &self.partitions).await;
+        Verifications(self.partitions.iter().map(|it| it.id).zip(verifications).collect())
     }
 }
 
-impl Verdicts {
+impl Verifications {
     /// What lets a partition's batch in.
-    pub(super) fn of(&self, partition: &Partition, produced: &ProducePartition) -> Result<Admitted, Refusal> {
-        let refusal = |error: ResponseError, message: Option<&str>| Refusal {
+    pub(super) fn of(&self, partition: &Partition, produced: &ProducePartition) -> Result<Admitted, ProduceError> {
+        let refusal = |error: ResponseError, message: Option<&str>| ProduceError {
             message: message.map(str::to_owned),
             of_request: true,
             ..error.into()
@@ -109,7 +115,7 @@ impl Verdicts {
             // All producers send again after this one.
             Some(Err(ResponseError::CoordinatorNotAvailable)) => Err(refusal(
                 ResponseError::NotEnoughReplicas,
-                Some("The transaction's coordinator cannot be asked at the moment."),
+                Some("Cannot verify the partition: the transaction coordinator is unavailable."),
             )),
             Some(Err(error @ (ResponseError::InvalidTxnState | ResponseError::TransactionAbortable))) => Err(refusal(
                 *error,

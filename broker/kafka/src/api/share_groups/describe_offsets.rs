@@ -11,17 +11,17 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Asked;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
+use weir_coordinator::service::share::{MAX_CONCURRENT_STATES, persister};
 use weir_coordinator::share::Key;
 use weir_metrics::Limit;
 use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::describe_share_group_offsets::{self as codec, Group, Partition, Topic};
 
-use super::{STATES_AT_A_TIME, check_feature};
+use super::check_feature;
 use crate::api::Context;
-use crate::api::answer_budget::{MAX_NAMES, NO_ROOM, check_names, keys_with};
-use crate::api::group_answer::detached;
-use crate::api::guard::{Gate, words};
-use crate::api::share::states;
+use crate::api::group_response::detached;
+use crate::api::guard::{Authorizer, words};
+use crate::api::response_budget::{MAX_NAMES, TOO_LARGE, check_names, keys_with};
 
 /// The version from which on the answer has the lag.
 const LAG_VERSION: i16 = 1;
@@ -45,7 +45,12 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let mut room = MAX_NAMES;
         let mut groups = Vec::with_capacity(body.groups.len());
         for asked in &body.groups {
-            let mut topics = list(&context, context.gate_on(&connection, header.api), asked, &mut room);
+            let mut topics = list(
+                &context,
+                context.authorizer_on(&connection, header.api),
+                asked,
+                &mut room,
+            );
             if let Ok(topics) = &mut topics {
                 fill_in(
                     &context,
@@ -65,9 +70,14 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 }
 
 /// The partitions to describe, with nothing known of them. They are taken from `room`. Unknown topics come last.
-fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> Result<Vec<Topic>, ResponseError> {
+fn list(
+    context: &Context,
+    authorizer: Authorizer<'_>,
+    asked: &Asked,
+    room: &mut usize,
+) -> Result<Vec<Topic>, ResponseError> {
     check_feature(context)?;
-    gate.group(&asked.group_id)?;
+    authorizer.group(&asked.group_id)?;
     let image = context.node.image();
     let topic = |name: TopicName, id: Uuid, indexes: &[i32]| Topic {
         name,
@@ -77,7 +87,7 @@ fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> R
     let mut topics = Vec::new();
     if let Some(named) = &asked.topics {
         for it in named {
-            let barred = gate.topic(&it.topic_name).err();
+            let barred = authorizer.topic(&it.topic_name).err();
             let known = image.topic(&it.topic_name).filter(|_| barred.is_none());
             let mut topic = topic(
                 it.topic_name.clone(),
@@ -95,7 +105,7 @@ fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> R
         for (id, indexes) in coordinator.read(|shard| shard.share_partitions(&asked.group_id))? {
             if let Some(known) = image
                 .topic_by_id(id)
-                .filter(|known| gate.quiet().topic(&known.name).is_ok())
+                .filter(|known| authorizer.quiet().topic(&known.name).is_ok())
             {
                 *room = room.saturating_sub(indexes.len());
                 topics.push(topic(
@@ -107,7 +117,7 @@ fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> R
         }
     } else {
         context.limits.reached(Limit::Answer);
-        return Err(NO_ROOM);
+        return Err(TOO_LARGE);
     }
     Ok(topics)
 }
@@ -118,7 +128,7 @@ async fn fill_in(context: &Arc<Context>, group_id: &str, topics: &mut [Topic], w
     for topic in topics.iter_mut().filter(|topic| !topic.id.is_nil()) {
         wanted.extend(topic.partitions.iter_mut().map(|partition| (topic.id, partition)));
     }
-    for some in wanted.chunks_mut(STATES_AT_A_TIME) {
+    for some in wanted.chunks_mut(MAX_CONCURRENT_STATES) {
         let mut asked = Vec::with_capacity(some.len());
         for (topic_id, partition) in some {
             let key = Key {
@@ -133,7 +143,7 @@ async fn fill_in(context: &Arc<Context>, group_id: &str, topics: &mut [Topic], w
 }
 
 async fn describe(context: &Arc<Context>, key: Key, partition: &mut Partition, with_lag: bool) {
-    let Ok(summary) = states::summary(context, &key).await else {
+    let Ok(summary) = persister::summary(context, &key).await else {
         return;
     };
     // Kafka says 0 of a state that no leader has read.
@@ -141,7 +151,7 @@ async fn describe(context: &Arc<Context>, key: Key, partition: &mut Partition, w
     if !with_lag || summary.start_offset == -1 || summary.delivery_complete_count == -1 {
         return;
     }
-    match states::end_offset(context, key.topic_id, key.partition).await {
+    match persister::end_offset(context, key.topic_id, key.partition).await {
         Ok(end) => {
             let behind = end.saturating_sub(summary.start_offset);
             partition.lag = behind.saturating_sub(summary.delivery_complete_count.into());

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
-use weir_coordinator::transaction::{Ask, Partitions, Producer};
+use weir_coordinator::service::transaction::{call_coordinator, code_of};
+use weir_coordinator::transaction::{Partitions, Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 
-use super::{ask, code_of};
 use crate::api::Context;
-use crate::api::group_answer::{detached, encode};
+use crate::api::group_response::{detached, encode};
 
 /// From this version on clients know PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
@@ -19,10 +19,10 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let gate = context.gate(&request);
-    if let Err(error) = gate
+    let authorizer = context.authorizer(&request);
+    if let Err(error) = authorizer
         .transactional_id(&body.transactional_id)
-        .and_then(|()| gate.group(&body.group_id))
+        .and_then(|()| authorizer.group(&body.group_id))
     {
         return encode(
             &request.header,
@@ -33,7 +33,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     // The topic is made when the producer looks for the group's coordinator, which it does next.
     let to_be = || offsets_partition(&body.group_id, context.config.load().offsets.topic_num_partitions);
     let index = context.coordinators.groups.partition_of(&body.group_id);
-    let add = Ask::Add {
+    let add = TransactionRequest::Add {
         producer: Producer {
             id: body.producer_id.0,
             epoch: body.producer_epoch,
@@ -41,7 +41,10 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         partitions: Partitions::from([(CONSUMER_OFFSETS_TOPIC.into(), index.unwrap_or_else(to_be))]),
         bumps_epoch: false,
     };
-    let (header, added) = (detached(&request.header), ask(context, &body.transactional_id, add));
+    let (header, added) = (
+        detached(&request.header),
+        call_coordinator(&**context, &body.transactional_id, add),
+    );
     Outcome::later(async move {
         let code = code_of(&added.await, header.api_version >= FENCED_VERSION);
         encode(

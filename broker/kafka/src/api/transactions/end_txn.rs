@@ -5,12 +5,12 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
-use weir_coordinator::transaction::{Ask, Producer};
+use weir_coordinator::service::transaction::{call_coordinator, code_of};
+use weir_coordinator::transaction::{Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
 
-use super::{ask, code_of};
 use crate::api::Context;
-use crate::api::group_answer::{detached, encode};
+use crate::api::group_response::{detached, encode};
 
 /// From this version on clients know PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
@@ -23,11 +23,11 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let header = detached(&request.header);
-    if let Err(error) = context.gate(&request).transactional_id(&body.transactional_id) {
+    if let Err(error) = context.authorizer(&request).transactional_id(&body.transactional_id) {
         return encode(&header, &EndTxnResponse::default().with_error_code(error.code()), true);
     }
     let bumps_epoch = header.api_version >= BUMPING_VERSION;
-    let end = Ask::End {
+    let end = TransactionRequest::End {
         producer: Producer {
             id: body.producer_id.0,
             epoch: body.producer_epoch,
@@ -35,7 +35,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         commits: body.committed,
         bumps_epoch,
     };
-    let ended = ask(context, &body.transactional_id, end);
+    let ended = call_coordinator(&**context, &body.transactional_id, end);
     Outcome::later(async move {
         let ended = ended.await;
         let mut response =

@@ -1,11 +1,11 @@
 //! ShareFetch and ShareAcknowledge, versions 1 and 2. UNSUPPORTED_VERSION while `share.version` is 0.
 //!
-//! Verdicts count at once, in the order of the requests, and are answered when the coordinator has committed them. Records are
-//! acquired after that, so that their locks do not run meanwhile.
+//! Acknowledgements take effect immediately, in request order, and are confirmed after the coordinator has committed them. Records are
+//! acquired after that, so that their locks do not run down meanwhile.
 //!
-//! Deviations: a verdict that could not be saved in time is answered with an error and may count all the same, where Kafka takes it
-//! back. An answer has only the batches of which something is acquired. For a consumer above its quota nothing is acquired, where Kafka
-//! acquires records and leaves them out.
+//! Deviations: an acknowledgement that is not saved in time gets an error but may still take effect, whereas Kafka rolls it back. A
+//! response has only batches with acquired records. Nothing is acquired for a consumer that exceeds its quota, whereas Kafka acquires
+//! records and omits them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -17,9 +17,11 @@ use kafka_protocol::protocol::StrBytes;
 use node::TopicKey;
 use node::metadata::features::SHARE_VERSION;
 use tokio::time::{Instant, timeout_at};
-use weir_coordinator::codec::share_fetch::{self, Answered, Limits, ShareRequest, ShareResponse};
+use weir_coordinator::codec::share_fetch::{self, Limits, PartitionResponse, ShareRequest, ShareResponse};
 use weir_coordinator::group::MAX_NAME_BYTES;
-use weir_coordinator::share::queue::{Acknowledgement, Version, Wish};
+use weir_coordinator::service::Broker;
+use weir_coordinator::service::share::{ShareFetch, manager};
+use weir_coordinator::share::queue::{Acknowledgement, AcquireRequest};
 use weir_coordinator::share::sessions::{CLOSE, Member, OPEN, Place};
 use weir_coordinator::share::{Key, Refused, Rules};
 use weir_metrics::Limit;
@@ -28,18 +30,15 @@ use weir_network::connection::{ConnectionInfo, Outcome, Request};
 use weir_wire::fetch_response::NodeEndpoint;
 use weir_wire::{ApiSpec, RequestHeader};
 
-use super::fetch::Fetch;
-use super::served::Served;
-use super::{queues, rules_of};
-use crate::api::answer_budget::check_names;
-use crate::api::group_answer::detached;
+use crate::api::group_response::detached;
+use crate::api::response_budget::check_names;
 use crate::api::{Context, leader_hints};
 
 /// The longest id of a member: a UUID.
 const MAX_MEMBER_ID: usize = 36;
 /// The `acquire_mode` of a consumer that takes no more than `max_records`.
 const RECORD_LIMIT: i8 = 1;
-/// So long verdicts may take to be saved.
+/// So long acknowledgements may take to be saved.
 const SAVED_WITHIN: Duration = Duration::from_secs(5);
 /// The longest that a fetch waits, whatever it asks.
 const MAX_WAIT: Duration = Duration::from_secs(600);
@@ -54,7 +53,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         return close;
     }
     let deadline = Instant::now() + MAX_WAIT.min(Duration::from_millis(body.limits.max_wait_ms.max(0) as u64));
-    let mut patience = context.patience.wait(request.body.len() > SMALL_FRAME);
+    let mut interrupt = context.patience.wait(request.body.len() > SMALL_FRAME);
     let fetches = header.api.is(ApiKey::ShareFetch);
     let (member, places) = match enter(context, &request, &body, fetches) {
         Ok(entered) => entered,
@@ -63,7 +62,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             context.limits.reached(Limit::MaxShareSessions);
             // Its client asks again without a pause.
             return Outcome::later(async move {
-                _ = timeout_at(deadline, patience.over()).await;
+                _ = timeout_at(deadline, interrupt.over()).await;
                 refuse(&header, refused)
             });
         }
@@ -80,25 +79,25 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         context: context.clone(),
         connection: request.connection,
         api: header.api,
-        rules: rules_of(context, &member.group),
+        rules: context.share_rules(&member.group),
         member,
         answers: BTreeMap::new(),
     };
     let saves = exchange.acknowledge(body.places, fetches);
     if body.epoch == CLOSE {
-        queues::release(context, &exchange.member);
+        manager::release(&**context, &exchange.member);
     }
     Outcome::later(async move {
         exchange.await_saves(saves).await;
         if body.limits.max_records > 0 && body.limits.max_bytes > 0 {
             let fetch = exchange.prepare(&places, body.limits);
             let fetched: Vec<Place> = fetch
-                .queues
+                .partitions
                 .iter()
                 .map(|it| (it.key.topic_id, it.key.partition))
                 .collect();
             if !fetched.is_empty() {
-                let answers = fetch.run(deadline, patience).await;
+                let answers = fetch.run(deadline.into_std(), interrupt.over()).await;
                 fetched
                     .into_iter()
                     .zip(answers)
@@ -118,25 +117,22 @@ fn enter(
 ) -> Result<(Member, Vec<Place>), Refused> {
     let invalid = |why: &str| Refused::new(ResponseError::InvalidRequest, why);
     if context.node.image().feature_level(SHARE_VERSION) < 1 {
-        let why = "Share groups are off: the feature share.version is 0.";
+        let why = "Share groups are disabled: the feature share.version is 0.";
         return Err(Refused::new(ResponseError::UnsupportedVersion, why));
     }
     if let Some(group) = &body.group {
-        context.gate(request).group(group)?;
+        context.authorizer(request).group(group)?;
     }
     let id = body
         .member
         .clone()
         .filter(|id| (1..=MAX_MEMBER_ID).contains(&id.chars().count()));
     let member = Member {
-        group: body
-            .group
-            .clone()
-            .ok_or_else(|| invalid("The request names no group."))?,
-        id: id.ok_or_else(|| invalid("A member's id has 1 to 36 characters."))?,
+        group: body.group.clone().ok_or_else(|| invalid("The group id is missing."))?,
+        id: id.ok_or_else(|| invalid("The member id must have 1 to 36 characters."))?,
     };
     if member.group.len() > MAX_NAME_BYTES {
-        return Err(invalid("A group's name has at most 32,767 bytes."));
+        return Err(invalid("The group id is longer than 32,767 bytes."));
     }
     let limits = body.limits;
     if body.renews
@@ -148,12 +144,12 @@ fn enter(
         ] != [0; 4]
     {
         return Err(invalid(
-            "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords have to be 0.",
+            "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0.",
         ));
     }
     if !(0..=RECORD_LIMIT).contains(&limits.acquire_mode) {
         return Err(invalid(
-            "ShareAcquireMode is 0 for whole batches, or 1 for a limit of records.",
+            "ShareAcquireMode must be 0 (batch-optimized) or 1 (record limit).",
         ));
     }
     let opens = fetches && body.epoch == OPEN;
@@ -161,14 +157,14 @@ fn enter(
         && body
             .places
             .iter()
-            .any(|(_, verdicts)| !verdicts.as_ref().is_ok_and(Vec::is_empty))
+            .any(|(_, acknowledgements)| !acknowledgements.as_ref().is_ok_and(Vec::is_empty))
     {
-        return Err(invalid("The request that opens a session cannot acknowledge."));
+        return Err(invalid("A request that opens a session cannot acknowledge records."));
     }
     if opens {
-        queues::release_if_gone(context, &member);
+        manager::release_if_disconnected(&**context, &member);
     }
-    let places = queues::with_sessions(context, &member, |sessions| {
+    let places = manager::with_sessions(context, &member, |sessions| {
         if context.access.is_on() {
             // Whose a session is, is known while its connection lasts.
             let opener = sessions.connection_of(&member).and_then(Weak::upgrade);
@@ -189,7 +185,7 @@ fn enter(
         }
     });
     if places == Err(ResponseError::ShareSessionLimitReached) {
-        queues::release(context, &member);
+        manager::release(&**context, &member);
     }
     Ok((member, places?))
 }
@@ -209,17 +205,16 @@ struct Exchange {
     api: &'static ApiSpec,
     member: Member,
     rules: Rules,
-    answers: BTreeMap<Place, Answered>,
+    answers: BTreeMap<Place, PartitionResponse>,
 }
 
-/// What has to be saved before a partition's verdicts are answered.
-type Save = (Arc<Served>, Version);
+type Save = manager::PendingSave<Context>;
 
 impl Exchange {
-    /// Asked at every request, for verdicts and for records.
+    /// Asked at every request, for acknowledgements and for records.
     fn check(&self, (topic_id, _): Place) -> Result<(), ResponseError> {
         self.context
-            .gate_on(&self.connection, self.api)
+            .authorizer_on(&self.connection, self.api)
             .topic_by(TopicKey::Id(topic_id))
     }
 
@@ -231,34 +226,30 @@ impl Exchange {
         }
     }
 
-    /// A ShareFetch also names partitions only to fetch from them. A request without any verdict is told of errors alone.
+    /// A ShareFetch also names partitions only to fetch from them. A request without any acknowledgement is told of errors alone.
     fn acknowledge(&mut self, places: Vec<(Place, Result<Vec<Acknowledgement>, Refused>)>, fetches: bool) -> Vec<Save> {
-        let now_ms = self.context.node.clock().monotonic_ms();
         let says_nothing = places.iter().all(|(_, all)| all.as_ref().is_ok_and(Vec::is_empty));
         let mut saves = Vec::new();
-        for (place, verdicts) in places {
-            if fetches && verdicts.as_ref().is_ok_and(Vec::is_empty) {
+        for (place, acknowledgements) in places {
+            if fetches && acknowledgements.as_ref().is_ok_and(Vec::is_empty) {
                 continue;
             }
-            let taken = verdicts.and_then(|verdicts| {
+            let taken = acknowledgements.and_then(|acknowledgements| {
                 if self.answers.contains_key(&place) {
                     return Err(Refused::new(
                         ResponseError::InvalidRequest,
-                        "A request acknowledges in a partition once.",
+                        "The request acknowledges the same partition twice.",
                     ));
                 }
                 self.check(place)?;
-                let served = queues::find(&self.context, &self.key(place))?;
-                if verdicts.is_empty() {
-                    return Ok(());
-                }
-                let forgotten = || Refused::new(ResponseError::InvalidRecordState, "No record is locked here.");
-                let served = served.ok_or_else(forgotten)?;
-                let version = served.change(|queue| {
-                    let taken = queue.acknowledge(&self.member.id, &verdicts, &self.rules, now_ms);
-                    taken.map(|()| queue.version())
-                });
-                saves.push((served, version?.ok_or_else(forgotten)??));
+                let (key, member_id) = (self.key(place), &self.member.id);
+                saves.extend(manager::acknowledge(
+                    &*self.context,
+                    &key,
+                    member_id,
+                    &acknowledgements,
+                    &self.rules,
+                )?);
                 Ok(())
             });
             if says_nothing && taken.is_ok() {
@@ -272,35 +263,35 @@ impl Exchange {
 
     async fn await_saves(&mut self, saves: Vec<Save>) {
         let until = Instant::now() + SAVED_WITHIN;
-        for (served, version) in saves {
-            let saved = timeout_at(until, served.until_saved(version)).await;
+        for (share_partition, version) in saves {
+            let saved = timeout_at(until, share_partition.until_saved(version)).await;
             if let Err(refused) = saved.unwrap_or_else(|_| Err(ResponseError::CoordinatorNotAvailable.into())) {
-                let place = (served.key.topic_id, served.key.partition);
+                let place = (share_partition.key.topic_id, share_partition.key.partition);
                 self.answers.entry(place).or_default().not_acknowledged = Some(refused);
             }
         }
     }
 
     /// The fetch from those partitions that are led here; the others have their answers.
-    fn prepare(&mut self, places: &[Place], limits: Limits) -> Fetch {
+    fn prepare(&mut self, places: &[Place], limits: Limits) -> ShareFetch<Context> {
         let mut found = Vec::with_capacity(places.len());
         for &place in places {
-            let is_new_member = queues::with_sessions(&self.context, &self.member, |sessions| {
+            let is_new_member = manager::with_sessions(&self.context, &self.member, |sessions| {
                 sessions.is_due(&self.member, place)
             });
             match self
                 .check(place)
-                .and_then(|()| queues::find_or_begin(&self.context, &self.key(place), is_new_member))
+                .and_then(|()| manager::find_or_load(&self.context, &self.key(place), is_new_member))
             {
-                Ok(served) => found.push(served),
+                Ok(share_partition) => found.push(share_partition),
                 Err(error) => self.answers.entry(place).or_default().not_fetched = Some(error.into()),
             }
         }
         let max_bytes = (limits.max_bytes as u64).min(self.context.config.load().network.fetch_max_bytes as u64);
-        Fetch {
-            context: self.context.clone(),
-            queues: found,
-            wish: Wish {
+        ShareFetch {
+            broker: self.context.clone(),
+            partitions: found,
+            request: AcquireRequest {
                 member: self.member.id.clone(),
                 max_records: limits.max_records.into(),
                 is_exact: limits.acquire_mode == RECORD_LIMIT,
@@ -313,9 +304,9 @@ impl Exchange {
     }
 
     /// Takes what a partition has fetched into the answer, if it is news.
-    fn tell(&mut self, place: Place, mut fetched: Answered) {
+    fn tell(&mut self, place: Place, mut fetched: PartitionResponse) {
         let has_failed = fetched.not_fetched.is_some();
-        let is_due = queues::with_sessions(&self.context, &self.member, |sessions| {
+        let is_due = manager::with_sessions(&self.context, &self.member, |sessions| {
             sessions.tells(&self.member, place, has_failed)
         });
         if is_due || !fetched.acquired.is_empty() {
