@@ -6,8 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
-use model::{Change, End, Entry, Error, KvRow, Precondition, Result, Revision, Seen, Values, time};
+use model::{End, Error, JsonRow, Precondition, Result, Revision, Seen, Values};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -194,84 +193,18 @@ fn since_1970(time: SystemTime) -> Duration {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
-/// A row in an answer.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Row<'a> {
-    #[serde(borrow)]
-    key: Cow<'a, str>,
-    key_bytes: Option<String>,
-    revision: String,
-    #[serde(borrow)]
-    value: Option<&'a RawValue>,
-    written: Option<i64>,
-    expires: Option<i64>,
-    #[serde(default)]
-    expired: bool,
-}
-
-impl Row<'_> {
-    fn key(&self) -> Result<Bytes> {
-        match &self.key_bytes {
-            Some(base64) => decode(base64),
-            None => Ok(Bytes::copy_from_slice(self.key.as_bytes())),
-        }
-    }
-
-    fn revision(&self) -> Result<Revision> {
-        self.revision.parse().map_err(unreadable)
-    }
-
-    pub(super) fn row(&self) -> Result<KvRow> {
-        let value = self.value.map_or("null", RawValue::get);
-        Ok(KvRow {
-            key: self.key()?,
-            // Only bytes are text there.
-            value: match value.starts_with('"') {
-                true => decode(&serde_json::from_str::<Cow<'_, str>>(value).map_err(unreadable)?)?,
-                false => Bytes::copy_from_slice(value.as_bytes()),
-            },
-            revision: self.revision()?,
-            expires: self.expires.map(time),
-        })
-    }
-
-    pub(super) fn entry(&self) -> Result<Entry> {
-        let row = self.row()?;
-        Ok(Entry {
-            key: row.key,
-            value: row.value,
-            revision: row.revision,
-            written: time(self.written.unwrap_or_default()),
-            expires: row.expires,
-        })
-    }
-
-    pub(super) fn deleted(&self) -> Result<Change> {
-        Ok(Change::Delete {
-            key: self.key()?,
-            revision: self.revision()?,
-            expired: self.expired,
-        })
-    }
-}
-
-fn decode(base64: &str) -> Result<Bytes> {
-    BASE64_STANDARD.decode(base64).map(Bytes::from).map_err(unreadable)
-}
-
 /// Rows by their keys.
 #[derive(Deserialize)]
 pub(super) struct Got<'a> {
     #[serde(borrow)]
-    pub(super) rows: Vec<Option<Row<'a>>>,
+    pub(super) rows: Vec<Option<JsonRow<'a>>>,
 }
 
 /// A page of a search.
 #[derive(Deserialize)]
 pub(super) struct Page<'a> {
     #[serde(borrow)]
-    pub(super) rows: Vec<Row<'a>>,
+    pub(super) rows: Vec<JsonRow<'a>>,
     pub(super) next: Option<String>,
     #[serde(default)]
     seen: Vec<String>,

@@ -16,7 +16,7 @@ mod watch;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Commit, End, Entry, Error, Index, KeyFormat, KvRow, Precondition, Result, Revision, Values};
+use model::{Commit, End, Entry, Error, Index, JsonRow, KeyFormat, KvRow, Precondition, Result, Revision, Values};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 pub(crate) use client::Client;
@@ -107,8 +107,13 @@ impl Table {
         self.client.post(self.question(asked)?).await
     }
 
-    /// Rows by their keys; the times of their writing only if they are asked for.
-    async fn entries(&self, keys: &[&[u8]], written: bool) -> Result<Vec<Option<Entry>>> {
+    /// Reads rows by key; with `written`, the response also has the time of each write.
+    async fn fetch<T>(
+        &self,
+        keys: &[&[u8]],
+        written: bool,
+        decode: fn(&JsonRow<'_>) -> Result<T>,
+    ) -> Result<Vec<Option<T>>> {
         let mut rows = Vec::with_capacity(keys.len());
         while rows.len() < keys.len() {
             let rest = &keys[rows.len()..];
@@ -124,7 +129,7 @@ impl Table {
                 return Err(unreadable("other rows than were asked for"));
             }
             for row in &got.rows {
-                rows.push(row.as_ref().map(form::Row::entry).transpose()?);
+                rows.push(row.as_ref().map(decode).transpose()?);
             }
         }
         Ok(rows)
@@ -144,18 +149,27 @@ impl Table {
     ) -> Result<Vec<Option<KvRow>>> {
         let keys: Vec<_> = keys.into_iter().collect();
         let keys: Vec<_> = keys.iter().map(AsRef::as_ref).collect();
-        let row = |entry: Entry| KvRow {
-            key: entry.key,
-            value: entry.value,
-            revision: entry.revision,
-            expires: entry.expires,
-        };
-        let entries = self.entries(&keys, false).await?;
-        Ok(entries.into_iter().map(|entry| entry.map(row)).collect())
+        self.fetch(&keys, false, |row| row.row()).await
     }
 
     pub(crate) async fn entry(&self, key: &[u8]) -> Result<Option<Entry>> {
-        Ok(self.entries(&[key], true).await?.pop().flatten())
+        let entry = |row: &JsonRow<'_>| {
+            let KvRow {
+                key,
+                value,
+                revision,
+                expires,
+            } = row.row()?;
+            let written = row.written().unwrap_or(std::time::UNIX_EPOCH);
+            Ok(Entry {
+                key,
+                value,
+                revision,
+                written,
+                expires,
+            })
+        };
+        Ok(self.fetch(&[key], true, entry).await?.pop().flatten())
     }
 
     async fn write_many(&self, writes: Vec<Write<'_>>) -> Result<Vec<Result<Done>>> {

@@ -9,7 +9,7 @@ use std::vec::IntoIter;
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
-use model::{Error, KvRow, Result};
+use model::{Error, JsonRow, KvRow, Result};
 use serde_json::{Map, Value};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -126,7 +126,7 @@ pub(super) async fn lines(pool: Arc<Pool>, question: Question, reader: Reader) -
 
 fn read_lines(lines: &Bytes) -> Result<Vec<KvRow>> {
     let lines_of = lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    let read = lines_of.map(|line| match form::read::<form::Row<'_>>(line) {
+    let read = lines_of.map(|line| match JsonRow::parse(line) {
         Ok(row) => row.row(),
         // The last line may say why there are no more.
         Err(unreadable) => Err(form::read::<Map<String, Value>>(line)

@@ -1,6 +1,6 @@
 //! Summaries and samples: the broker looks at the rows, and sends what comes of them.
 
-use model::{AsStored, Column, Error, Find, Groups, KvRow, Measure, Result, Summary};
+use model::{AsStored, Column, Error, Find, Groups, JsonRow, KvRow, Measure, Result, Summary};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -17,12 +17,14 @@ struct Summed<'a> {
 
 /// A broker refuses words that it does not know. Who has written none himself is told what that means.
 pub(super) fn too_old(error: Error) -> Error {
+    // The second wording is that of releases up to 7690576f.
+    let is_unknown = |reason: &str| {
+        reason.starts_with("unknown parameter '") || reason.starts_with('\'') && reason.contains("' means nothing ")
+    };
     match error {
-        Error::Invalid { reason, .. } if reason.starts_with('\'') && reason.contains("' means nothing ") => {
-            Error::invalid(format!(
-                "the broker is older than this program: upgrade all nodes to use this ({reason})"
-            ))
-        }
+        Error::Invalid { reason, .. } if is_unknown(&reason) => Error::invalid(format!(
+            "the broker is older than this program: upgrade all nodes to use this ({reason})"
+        )),
         error => error,
     }
 }
@@ -60,6 +62,6 @@ impl Table {
         let Some(text) = self.search(words(find, &more)?).await? else {
             return Ok(Vec::new());
         };
-        read::<form::Page<'_>>(&text)?.rows.iter().map(form::Row::row).collect()
+        read::<form::Page<'_>>(&text)?.rows.iter().map(JsonRow::row).collect()
     }
 }

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::Method;
-use model::{Change, Error, Find, From, Result, WatchPlace};
+use model::{Change, Error, Find, From, Result, WatchEvent, WatchPlace};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::Table;
 use super::client::{Client, accepted};
-use super::form::{self, Asked};
+use super::form::Asked;
 use super::pool::{Pool, Question};
 use super::summary::too_old;
 
@@ -29,16 +29,10 @@ const CONDITION_BYTES: usize = 4 << 10;
 
 /// What becomes of the rows of a self.
 pub(crate) struct Watch {
-    told: mpsc::Receiver<Result<Told>>,
+    told: mpsc::Receiver<Result<WatchEvent>>,
     place: WatchPlace,
     /// The connection stays as long as somebody watches.
     _client: Arc<Client>,
-}
-
-/// A change, or only that there was none, and the place behind it.
-struct Told {
-    change: Option<Change>,
-    place: WatchPlace,
 }
 
 impl Table {
@@ -102,7 +96,7 @@ struct Listener {
     pool: Arc<Pool>,
     path: String,
     from: From,
-    tell: mpsc::Sender<Result<Told>>,
+    tell: mpsc::Sender<Result<WatchEvent>>,
 }
 
 /// Why a connection has ended.
@@ -178,8 +172,8 @@ impl Listener {
             *heard = Instant::now();
             text.extend_from_slice(&frame.into_data().unwrap_or_default());
             while let Some(end) = end_of_event(&text, &mut looked) {
-                let event = text.split_to(end).freeze();
-                let told = match read(&event) {
+                let event = text.split_to(end);
+                let told = match WatchEvent::parse(&event) {
                     Ok(told) => told,
                     Err(error) => return Ended::Refused(error),
                 };
@@ -199,27 +193,6 @@ fn end_of_event(text: &[u8], looked: &mut usize) -> Option<usize> {
     let end = text[from..].windows(2).position(|end| end == b"\n\n");
     *looked = if end.is_some() { 0 } else { text.len() };
     end.map(|end| from + end + 2)
-}
-
-/// Reads an event.
-fn read(event: &Bytes) -> Result<Told> {
-    let (mut name, mut id, mut data) = (&b""[..], &b""[..], &b""[..]);
-    for line in event.split(|byte| *byte == b'\n') {
-        for (field, value) in [(&b"event: "[..], &mut name), (b"id: ", &mut id), (b"data: ", &mut data)] {
-            if let Some(rest) = line.strip_prefix(field) {
-                *value = rest;
-            }
-        }
-    }
-    let place = std::str::from_utf8(id).map_err(form::unreadable)?.parse()?;
-    let row = || form::read::<form::Row<'_>>(data);
-    let change = match name {
-        b"put" => Some(Change::Put(row()?.row()?)),
-        b"delete" => Some(row()?.deleted()?),
-        b"restart" => Some(Change::Restart),
-        _ => None,
-    };
-    Ok(Told { change, place })
 }
 
 #[cfg(test)]
