@@ -7,10 +7,12 @@
 
 pub mod admin_http;
 pub mod console;
+mod grpc;
 pub mod http;
 pub mod postgres;
 pub mod redis;
 mod rights;
+mod service;
 pub mod sql;
 
 pub use rights::Rights;

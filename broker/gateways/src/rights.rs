@@ -51,7 +51,7 @@ pub struct Denied {
 pub struct Rights {
     access: Arc<Access>,
     audit: Arc<Audit>,
-    node: Arc<Node>,
+    pub(super) node: Arc<Node>,
 }
 
 impl Rights {
@@ -125,12 +125,6 @@ impl Rights {
             };
             self.audit.act_as(Kind::Act, visitor.info(), act);
         }
-    }
-
-    /// The metadata of now.
-    #[cfg(feature = "sql")]
-    pub(super) fn image(&self) -> Arc<node::metadata::image::Image> {
-        self.node.image().clone()
     }
 
     pub(super) fn exists(&self, topic: &str) -> bool {

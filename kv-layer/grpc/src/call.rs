@@ -1,19 +1,17 @@
-//! A call: which method it is of, and what the HTTP door is asked for it.
+//! Methods, and the decoding of their messages into typed requests.
 
 use bytes::Bytes;
-use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use table_api::{ApiError, MAX_ROWS, Operation, Request, Table};
 use tonic::{Code, Status};
 
-use crate::failure::{self, failed, invalid};
-use crate::json::{self, Object};
-use crate::lines::Lines;
+use crate::failure::{conflict, failed, invalid, status};
 use crate::proto::{DefineRequest, GetRequest};
-use crate::reply::{Kind, Reply};
+use crate::reply::{Kind, Lines, Reply};
 use crate::{MAX_BYTES, Result, commit, find, frame, write};
 
-/// The most bytes of a request that has no rows.
-const MAX_WORDS: usize = 1 << 20;
-/// The most bytes of a topic's name.
+/// The maximum size of a request without rows.
+const MAX_QUERY_BYTES: usize = 1 << 20;
+/// The maximum length of a topic name.
 const MAX_NAME: usize = 249;
 
 /// What the service does: see `kv.proto`.
@@ -45,103 +43,86 @@ impl Method {
             Some("Watch") => Method::Watch,
             Some("Define") => Method::Define,
             _ => {
-                let message = format!("there is no method {path}: `weir proto` prints those that there are");
+                let message = format!("unknown method {path}: `weir proto` prints the service definition");
                 return Err(failed(Code::Unimplemented, "method", &message));
             }
         })
     }
 }
 
-/// A request to the HTTP door.
-#[derive(Debug)]
-pub struct Call {
-    /// With the words behind `?`.
-    pub path: String,
-    /// With one it goes by POST, else by GET.
-    pub body: Option<Bytes>,
-    /// What becomes of an answer that is no refusal.
-    pub answer: Answer,
-}
+/// A request, and the encoder of its reply.
+pub type Decoded = (Request, Answer);
 
-/// How an answer is read.
+/// How the reply to a request is encoded.
 #[derive(Debug)]
 pub enum Answer {
-    /// When all of it is there.
+    /// At once.
     Whole(Reply),
-    /// As it comes.
+    /// As a stream.
     Lines(Lines),
 }
 
 impl Answer {
-    /// The end of the call where its request is answered with this status of HTTP, and this body.
-    pub fn refused(&self, status: u16, body: &[u8]) -> Status {
-        let failure = failure::of_answer(status, body);
+    /// The status of the call if its request fails.
+    pub fn status(&self, error: ApiError) -> Status {
+        let is_existing_row = error.field("error") == "exists" && error.field("index").is_empty();
         match self {
-            // Nobody has asked for it to be absent: it was read so, and has come since.
-            Answer::Whole(Reply(Kind::Commit { missed }))
-                if failure.reason == "exists" && failure.index.is_empty() && missed.contains(&failure.key) =>
-            {
-                failure::conflict(failure.key)
+            // The client did not require the row to be absent: it was absent when read, and has been written since.
+            Answer::Whole(Reply(Kind::Commit { missed })) if is_existing_row && missed.contains(error.field("key")) => {
+                conflict(error.field("key"))
             }
-            _ => failure.into(),
+            _ => status(error),
         }
     }
 }
 
-impl Call {
-    /// What the body of a call asks.
-    pub fn read(method: Method, body: Bytes) -> Result<Self> {
-        match method {
-            Method::Get => get(&frame::read(body, MAX_BYTES)?),
-            Method::Find => find::rows(frame::read_search(body, MAX_WORDS)?),
-            Method::Count => find::about(&frame::read(body, MAX_WORDS)?, "count", Kind::Count),
-            Method::Summarize => find::summary(frame::read_search(body, MAX_WORDS)?),
-            Method::Explain => find::about(&frame::read(body, MAX_WORDS)?, "explain", Kind::Explain),
-            Method::Write => write::each(&frame::read(body, MAX_BYTES)?),
-            Method::Commit => commit::read(frame::read(body, MAX_BYTES)?),
-            Method::Watch => find::changes(frame::read_search(body, MAX_WORDS)?),
-            Method::Define => define(&frame::read(body, MAX_WORDS)?),
-        }
-    }
+/// Decodes the body of a call.
+pub fn decode(method: Method, body: Bytes) -> Result<Decoded> {
+    let request = match method {
+        Method::Get => get(frame::read(body, MAX_BYTES)?),
+        Method::Count => find::with_flag(&frame::read(body, MAX_QUERY_BYTES)?, "count"),
+        Method::Explain => find::with_flag(&frame::read(body, MAX_QUERY_BYTES)?, "explain"),
+        Method::Summarize => find::summary(frame::read_search(body, MAX_QUERY_BYTES)?),
+        Method::Write => write::batch(frame::read(body, MAX_BYTES)?),
+        Method::Define => define(frame::read(body, MAX_QUERY_BYTES)?),
+        Method::Find => return find::rows(frame::read_search(body, MAX_QUERY_BYTES)?),
+        Method::Watch => return find::watch(frame::read_search(body, MAX_QUERY_BYTES)?),
+        Method::Commit => return commit::decode(frame::read(body, MAX_BYTES)?),
+    };
+    Ok((request?, Answer::Whole(Reply(Kind::Plain))))
+}
 
-    /// One that is answered at once.
-    pub(crate) fn post(path: String, body: Object, kind: Kind) -> Self {
-        Call {
-            path,
-            body: Some(body.end().into()),
-            answer: Answer::Whole(Reply(kind)),
-        }
+pub(crate) fn table(name: &str) -> Result<Table> {
+    match name.len() {
+        1..=MAX_NAME => Ok(Table::named(name)),
+        _ => Err(invalid(&format!("a table name must have 1 to {MAX_NAME} characters"))),
     }
 }
 
-/// Where a table is.
-pub(crate) fn path(table: &str) -> Result<String> {
-    Ok(format!("/kv/{}", escaped(named(table)?.as_bytes())))
-}
-
-pub(crate) fn named(table: &str) -> Result<&str> {
-    match table.len() {
-        1..=MAX_NAME => Ok(table),
-        _ => Err(invalid(&format!("name a table, with 1 to {MAX_NAME} characters"))),
+pub(crate) fn check_rows(rows: usize) -> Result<()> {
+    match rows > MAX_ROWS {
+        true => Err(invalid(&format!("a request can have at most {MAX_ROWS} rows"))),
+        false => Ok(()),
     }
 }
 
-pub(crate) fn escaped(bytes: &[u8]) -> String {
-    percent_encode(bytes, NON_ALPHANUMERIC).to_string()
+fn get(
+    GetRequest {
+        table: name,
+        keys,
+        written,
+    }: GetRequest,
+) -> Result<Request> {
+    check_rows(keys.len())?;
+    Ok(Request::Table(table(&name)?, Operation::Get { keys, written }))
 }
 
-fn get(request: &GetRequest) -> Result<Call> {
-    let keys: Vec<_> = request.keys.iter().map(|key| json::key(key)).collect();
-    let body = Object::default()
-        .with_json("get", &json::list(&keys))
-        .with_flag("written", request.written);
-    Ok(Call::post(path(&request.table)?, body, Kind::Get))
-}
-
-fn define(request: &DefineRequest) -> Result<Call> {
-    let body = Object::default()
-        .with_text("values", &request.values)
-        .with_text("keys", &request.keys)
-        .with_text("indexes", &request.indexes.join(" "));
-    Ok(Call::post(path(&request.table)?, body, Kind::Define))
+fn define(request: DefineRequest) -> Result<Request> {
+    let mut table = table(&request.table)?;
+    if !request.values.is_empty() {
+        table.values = request.values.parse().map_err(status)?;
+    }
+    table.keys = Some(request.keys).filter(|keys| !keys.is_empty());
+    table.indexes = request.indexes.join(" ");
+    Ok(Request::Table(table, Operation::Define))
 }

@@ -1,27 +1,24 @@
-//! Transactions. The HTTP door wants each row named once, so a row that is read and written becomes a write with a condition.
+//! Decodes transactions. A transaction names each row once, so a row that is both read and written becomes a conditional write.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use tonic::Status;
+use table_api::{Key, Predicate, Read, Request, Transaction};
 
-use crate::call::{Call, named};
+use crate::call::{check_rows, table};
 use crate::failure::{conflict, invalid};
-use crate::json::{self, Object};
 use crate::proto::row_write::{Change, OnlyIf};
 use crate::proto::{CommitRequest, Row, RowRead, RowWrite};
-use crate::reply::Kind;
-use crate::{Result, frame, write};
+use crate::reply::{Kind, Reply};
+use crate::{Answer, Decoded, Result, frame, write};
 
-/// The most rows of a transaction.
-const MAX_ROWS: usize = 10_000;
-/// The most searches.
 const MAX_SEARCHES: usize = 1_000;
 
-/// What a client passes on from a search to a commit: a request with its words, and the rows that it has found.
-pub(crate) fn search(words: Object, table: &str, rows: &[Row]) -> Bytes {
+/// The opaque token that a client passes from a Find to a Commit, at any node and of any release: the predicate as JSON, and the rows.
+pub(crate) fn search_token(predicate: String, table: &str, rows: &[Row]) -> Bytes {
     let read = |row: &Row| RowRead {
         table: String::new(),
         key: row.key.clone(),
@@ -29,95 +26,96 @@ pub(crate) fn search(words: Object, table: &str, rows: &[Row]) -> Bytes {
     };
     let request = CommitRequest {
         reads: rows.iter().map(read).collect(),
-        searches: vec![table.to_owned().into(), words.end().into()],
+        searches: vec![table.to_owned().into(), predicate.into()],
         writes: Vec::new(),
     };
     request.encode_to_vec().into()
 }
 
-pub(crate) fn read(request: CommitRequest) -> Result<Call> {
+pub(crate) fn decode(request: CommitRequest) -> Result<Decoded> {
     if request.searches.len() > MAX_SEARCHES {
-        return Err(invalid(&format!("a transaction has {MAX_SEARCHES} searches at most")));
+        return Err(invalid(&format!(
+            "a transaction can have at most {MAX_SEARCHES} searches"
+        )));
     }
     let mut reads = Reads::default();
     for row in request.reads {
         reads.add(&row.table, row.key, row.revision)?;
     }
-    let searches = request.searches.into_iter().map(|search| reads.add_found(search));
-    let searches = searches.collect::<Result<Vec<_>>>()?;
+    let searches = request.searches.into_iter().map(|token| reads.add_found(token));
+    let searches = Some(searches.collect::<Result<_>>()?);
     let missed = reads.0.iter().filter(|(_, revision)| revision.is_empty());
     let missed = missed.map(|((_, key), _)| text(key)).collect();
     let mut writes = Vec::new();
-    for mut write in request.writes {
-        if matches!(write.change, Some(Change::Touch(_))) {
-            return Err(invalid("Commit takes no touch: merge {} with an end, or put the row"));
+    for mut row in request.writes {
+        if matches!(row.change, Some(Change::Touch(_))) {
+            return Err(invalid(
+                "Commit does not support touch: merge {} with an expiry, or put the row",
+            ));
         }
-        if let Some(revision) = reads.0.remove(&(write.table.clone(), write.key.clone())) {
-            write.only_if = Some(as_read(&write, revision)?);
+        if let Some(revision) = reads.0.remove(&(row.table.clone(), row.key.clone())) {
+            row.only_if = Some(as_read(&row, revision)?);
         }
-        writes.push(write::row(&write, "put")?.with("topic", named(&write.table)?).end());
+        let topic = table(&row.table)?.name;
+        let mut write = write::row(row)?;
+        // A transaction has no `bytes`.
+        (write.topic, write.put) = (Some(topic), write.put.or(write.bytes.take()));
+        writes.push(write);
     }
-    let body = Object::default()
-        .with_json("reads", &reads.list())
-        .with_json("searches", &json::list(&searches))
-        .with_json("writes", &json::list(&writes));
-    Ok(Call::post("/kv".to_owned(), body, Kind::Commit { missed }))
+    let read = |((topic, key), revision): ((String, Bytes), String)| Read {
+        topic,
+        key: Key(key),
+        revision: Some(revision).filter(|revision| !revision.is_empty()),
+    };
+    let reads = reads.0.into_iter().map(read).collect();
+    let request = Request::Commit(Arc::new(Transaction {
+        reads,
+        searches,
+        writes,
+    }));
+    Ok((request, Answer::Whole(Reply(Kind::Commit { missed }))))
 }
 
-/// The revisions of rows by their tables and keys; empty where there was none.
+/// Revisions by table and key; empty if the row did not exist.
 #[derive(Default)]
 struct Reads(BTreeMap<(String, Bytes), String>);
 
 impl Reads {
-    fn add(&mut self, table: &str, key: Bytes, revision: String) -> Result<()> {
-        match self.0.entry((named(table)?.to_owned(), key)) {
-            Entry::Vacant(place) => _ = place.insert(revision),
+    fn add(&mut self, name: &str, key: Bytes, revision: String) -> Result<()> {
+        match self.0.entry((table(name)?.name, key)) {
+            Entry::Vacant(entry) => _ = entry.insert(revision),
             Entry::Occupied(read) if *read.get() == revision => {}
-            Entry::Occupied(read) => return Err(conflict(text(&read.key().1))),
+            Entry::Occupied(read) => return Err(conflict(&text(&read.key().1))),
         }
-        match self.0.len() > MAX_ROWS {
-            true => Err(invalid(&format!("a transaction has {MAX_ROWS} rows at most"))),
-            false => Ok(()),
-        }
+        check_rows(self.0.len())
     }
 
-    /// Takes the rows of what [`search`] has made, and gives its words.
-    fn add_found(&mut self, search: Bytes) -> Result<String> {
-        let search: CommitRequest = frame::decode(search).map_err(|_| no_search())?;
-        let texts: Vec<_> = search.searches.iter().map(|text| str::from_utf8(text)).collect();
-        let [Ok(table), Ok(words)] = texts[..] else {
-            return Err(no_search());
+    /// Adds the rows of a [`search_token`], and returns its predicate.
+    fn add_found(&mut self, token: Bytes) -> Result<Predicate> {
+        let malformed = || invalid("each of searches must be the unchanged field search of a FindReply");
+        let token: CommitRequest = frame::decode(token).map_err(|_| malformed())?;
+        let texts: Vec<_> = token.searches.iter().map(|text| str::from_utf8(text)).collect();
+        let [Ok(table), Ok(predicate)] = texts[..] else {
+            return Err(malformed());
         };
-        for row in search.reads {
+        for row in token.reads {
             self.add(table, row.key, row.revision)?;
         }
-        Ok(json::checked("a search", words)?.to_owned())
-    }
-
-    fn list(&self) -> String {
-        let read = |((table, key), revision): (&(String, Bytes), &String)| {
-            let read = Object::default().with("topic", table).with_json("key", &json::key(key));
-            read.with("revision", (!revision.is_empty()).then_some(revision)).end()
-        };
-        json::list(&self.0.iter().map(read).collect::<Vec<_>>())
+        Predicate::from_json(predicate).ok_or_else(malformed)
     }
 }
 
-/// The condition of a write whose row was read at this revision.
+/// The precondition of a write whose row was read at this revision.
 fn as_read(write: &RowWrite, revision: String) -> Result<OnlyIf> {
     match (&write.only_if, revision.is_empty()) {
         (None | Some(OnlyIf::Absent(true)), true) => Ok(OnlyIf::Absent(true)),
         (None | Some(OnlyIf::Present(true)), false) => Ok(OnlyIf::Revision(revision)),
-        (Some(OnlyIf::Revision(asked)), false) if *asked == revision => Ok(OnlyIf::Revision(revision)),
+        (Some(OnlyIf::Revision(required)), false) if *required == revision => Ok(OnlyIf::Revision(revision)),
         _ => Err(invalid(&format!(
-            "row '{}' is not read as its only_if says, so both can never hold",
+            "row '{}': its only_if contradicts the revision that was read",
             text(&write.key)
         ))),
     }
-}
-
-fn no_search() -> Status {
-    invalid("searches takes the field search of a FindReply, as it is")
 }
 
 fn text(key: &[u8]) -> String {

@@ -1,88 +1,28 @@
-//! Errors: from the words of the HTTP door to the status codes of gRPC.
+//! Errors as gRPC status codes and trailers.
 
 use prost::Message;
-use serde::Deserialize;
+use table_api::ApiError;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
 use crate::proto::Failure;
 
-/// The trailer with what else is known of a failure.
+/// The trailer with the details of a failure.
 pub(crate) const TRAILER: &str = "weir-failure-bin";
-/// The most bytes of each text in the trailers. Clients take 8 KiB of them, and a byte of the message can become three.
+/// The maximum size of each text in the trailers. Clients accept 8 KiB in total, and escaping can triple the message.
 const MAX_TEXT: usize = 900;
 
-/// An error as the HTTP door writes it.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Told {
-    error: String,
-    message: String,
-    key: String,
-    current: Option<String>,
-    index: String,
-    field: String,
+/// The status of a call that failed with this error.
+pub fn status(error: impl Into<ApiError>) -> Status {
+    Failure::from(error.into()).into()
 }
 
-impl Told {
-    /// `status`: that of its answer, where it had one of its own.
-    pub(crate) fn into_failure(self, status: Option<u16>) -> Failure {
-        Failure {
-            code: code(&self.error, status) as u32,
-            reason: self.error,
-            message: self.message,
-            key: self.key,
-            current: self.current.unwrap_or_default(),
-            index: self.index,
-            field: self.field,
-        }
-    }
-}
-
-fn code(word: &str, status: Option<u16>) -> Code {
-    match (word, status) {
-        ("too_large" | "full", _) | (_, Some(429)) => Code::ResourceExhausted,
-        ("not_found", _) => Code::NotFound,
-        ("exists", _) => Code::AlreadyExists,
-        ("conflict", _) => Code::Aborted,
-        ("needs_index" | "decode", _) => Code::FailedPrecondition,
-        ("timeout" | "late", _) => Code::DeadlineExceeded,
-        ("forbidden", _) => Code::PermissionDenied,
-        ("invalid", _) | (_, Some(400)) => Code::InvalidArgument,
-        ("unavailable", _) | (_, Some(503)) => Code::Unavailable,
-        _ => Code::Unknown,
-    }
-}
-
-/// The end of a call whose request was answered with this status of HTTP, and this body.
+/// The status for an HTTP error response.
 pub fn refused(status: u16, body: &[u8]) -> Status {
-    of_answer(status, body).into()
+    self::status(ApiError::from_json(status, body))
 }
 
-pub(crate) fn of_answer(status: u16, body: &[u8]) -> Failure {
-    match serde_json::from_slice::<Told>(body) {
-        Ok(told) => told.into_failure(Some(status)),
-        Err(_) => Failure {
-            code: Code::Unavailable as u32,
-            reason: "unavailable".to_owned(),
-            message: "the node that has the rows does not serve them: its weir.doors needs grpc or http".to_owned(),
-            ..Failure::default()
-        },
-    }
-}
-
-/// A row is not as it was read.
-pub(crate) fn conflict(key: String) -> Status {
-    Status::from(Failure {
-        code: Code::Aborted as u32,
-        reason: "conflict".to_owned(),
-        message: format!("row '{key}' was written meanwhile: read it again"),
-        key,
-        ..Failure::default()
-    })
-}
-
-/// The end of a call, with a word and a sentence.
+/// A status with an error code of the table API (`reason`) and a message.
 pub fn failed(code: Code, reason: &str, message: &str) -> Status {
     Status::from(Failure {
         code: code as u32,
@@ -90,6 +30,12 @@ pub fn failed(code: Code, reason: &str, message: &str) -> Status {
         message: message.to_owned(),
         ..Failure::default()
     })
+}
+
+/// A row has changed since it was read.
+pub(crate) fn conflict(key: &str) -> Status {
+    let message = format!("row '{key}' was modified concurrently: read it again");
+    status(ApiError::new(412, "conflict", message).with("key", key))
 }
 
 pub(crate) fn invalid(message: &str) -> Status {
@@ -100,10 +46,32 @@ pub(crate) fn too_large(message: &str) -> Status {
     failed(Code::ResourceExhausted, "too_large", message)
 }
 
-/// The HTTP door has answered what it never does.
-pub(crate) fn unreadable(error: impl std::fmt::Display) -> Status {
-    let message = format!("the table's answer cannot be read: {error}");
-    failed(Code::Internal, "internal", &message)
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Self {
+        let code = match (error.field("error"), error.status) {
+            ("too_large" | "full", _) | (_, 429) => Code::ResourceExhausted,
+            ("not_found", _) => Code::NotFound,
+            ("exists", _) => Code::AlreadyExists,
+            ("conflict", _) => Code::Aborted,
+            ("needs_index" | "decode", _) => Code::FailedPrecondition,
+            ("timeout" | "late", _) => Code::DeadlineExceeded,
+            ("unauthorized", _) => Code::Unauthenticated,
+            ("forbidden", _) => Code::PermissionDenied,
+            ("invalid", _) | (_, 400) => Code::InvalidArgument,
+            ("unavailable", _) | (_, 503) => Code::Unavailable,
+            _ => Code::Unknown,
+        };
+        let field = |name| error.field(name).to_owned();
+        Failure {
+            code: code as u32,
+            reason: field("error"),
+            message: field("message"),
+            key: field("key"),
+            current: field("current"),
+            index: field("index"),
+            field: field("field"),
+        }
+    }
 }
 
 impl From<Failure> for Status {

@@ -1,170 +1,175 @@
-//! Searches. Rows in an order are asked for page after page, each when the one before is sent: so a stream of any length takes little
-//! memory, and rules and quotas are asked on its way.
+//! Decodes queries and watches. An ordered Find is one request per page, each made after the previous page is sent. A stream of any
+//! length therefore needs little memory, and ACLs and quotas are checked along the way.
 
 use bytes::Bytes;
-use serde::Deserialize;
+use serde_json::json;
+use table_api::{MAX_ROWS, Operation, Page, Request, Search, Watch};
 
-use crate::call::{Answer, Call, escaped, path};
-use crate::failure::{invalid, too_large};
+use crate::call::table;
+use crate::failure::{invalid, status, too_large};
 use crate::frame::Messages;
-use crate::json::{self, Object};
-use crate::lines::Lines;
 use crate::proto::watch_request::Start;
 use crate::proto::{FindReply, FindRequest, Query, Row, SummarizeRequest, WatchRequest};
-use crate::reply::{Kind, parse};
-use crate::row::{self, Told};
-use crate::{Result, commit};
+use crate::reply::{self, Kind, Lines, Reply};
+use crate::{Answer, Decoded, Result, commit};
 
-/// The most rows that the HTTP door gives at once.
-const PAGE_ROWS: u64 = 10_000;
-/// The most bytes of a path, with the words of a watch.
-const MAX_PATH: usize = 60 << 10;
+/// The maximum size of the URL with which a watch is forwarded.
+const MAX_URL_BYTES: usize = 60 << 10;
 
-fn words(query: &Query) -> Result<Object> {
-    let args = query.args.iter().map(|arg| json::checked("one of args", arg));
-    let words = Object::default()
-        .with_text("where", &query.r#where)
-        .with_json("arg", &json::list(&args.collect::<Result<Vec<_>>>()?))
-        .with_json("prefix", &json::key(&query.prefix))
-        .with_text("key", &query.key_fields);
-    Ok(words.with_flag("scan", query.scan))
-}
-
-fn find(words: Object) -> Object {
-    Object::default().with_json("find", &words.end())
-}
-
-/// A search that ends in what one word asks for.
-pub(crate) fn about(query: &Query, word: &str, kind: Kind) -> Result<Call> {
-    let words = words(query)?.with(word, true);
-    Ok(Call::post(path(&query.table)?, find(words), kind))
-}
-
-pub(crate) fn summary(request: SummarizeRequest) -> Result<Call> {
-    let query = request.query.unwrap_or_default();
-    let asked = [
-        ("group", request.group),
-        ("sum", request.sum),
-        ("avg", request.avg),
-        ("min", request.min),
-        ("max", request.max),
+/// Parses a query with further parameters. In protobuf, an empty string means "not set".
+fn search(query: &Query, more: &[(&str, &str)]) -> Result<Search> {
+    let common = [
+        ("where", &*query.r#where),
+        ("key", &query.key_fields),
+        ("scan", flag(query.scan)),
     ];
-    if asked.iter().all(|(_, fields)| fields.trim().is_empty()) {
-        return Err(invalid("name fields in group, sum, avg, min or max: Count only counts"));
-    }
-    let words = words(&query)?.with_flag("skip_invalid", request.skip_invalid);
-    let words = (asked.iter()).fold(words, |words, (name, fields)| words.with_text(name, fields));
-    Ok(Call::post(path(&query.table)?, find(words), Kind::Summarize))
+    let params = common
+        .into_iter()
+        .chain(more.iter().copied())
+        .filter(|(_, value)| !value.is_empty());
+    let params = params.chain(query.args.iter().map(|arg| ("arg", arg.as_str())));
+    let params = params.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    Search::parse(params.collect(), query.prefix.to_vec()).map_err(status)
 }
 
-pub(crate) fn changes(request: WatchRequest) -> Result<Call> {
-    let query = request.query.unwrap_or_default();
-    let mut words = vec![("where", query.r#where.as_bytes()), ("prefix", &query.prefix[..])];
-    words.extend(query.args.iter().map(|arg| ("arg", arg.as_bytes())));
-    words.extend((!query.key_fields.is_empty()).then_some(("key", query.key_fields.as_bytes())));
-    match &request.start {
-        Some(Start::Current(true)) => words.push(("current", &[])),
-        Some(Start::After(place)) => words.push(("from", place.as_bytes())),
+fn request(query: &Query, more: &[(&str, &str)]) -> Result<Request> {
+    table(&query.table)?.search(search(query, more)?).map_err(status)
+}
+
+fn flag(is_set: bool) -> &'static str {
+    if is_set { "true" } else { "" }
+}
+
+pub(crate) fn with_flag(query: &Query, name: &str) -> Result<Request> {
+    request(query, &[(name, "true")])
+}
+
+pub(crate) fn summary(summarize: SummarizeRequest) -> Result<Request> {
+    let params = [
+        ("skip_invalid", flag(summarize.skip_invalid)),
+        ("group", &summarize.group),
+        ("sum", &summarize.sum),
+        ("avg", &summarize.avg),
+        ("min", &summarize.min),
+        ("max", &summarize.max),
+    ];
+    if params[1..].iter().all(|(_, fields)| fields.trim().is_empty()) {
+        return Err(invalid(
+            "Summarize needs fields in group, sum, avg, min or max: to count rows, use Count",
+        ));
+    }
+    request(&summarize.query.unwrap_or_default(), &params)
+}
+
+pub(crate) fn watch(watch: WatchRequest) -> Result<Decoded> {
+    let query = watch.query.unwrap_or_default();
+    let mut params = vec![("where", query.r#where.as_bytes()), ("prefix", &query.prefix[..])];
+    params.extend(query.args.iter().map(|arg| ("arg", arg.as_bytes())));
+    params.extend((!query.key_fields.is_empty()).then_some(("key", query.key_fields.as_bytes())));
+    match &watch.start {
+        Some(Start::Current(true)) => params.push(("current", &[])),
+        Some(Start::After(place)) => params.push(("from", place.as_bytes())),
         Some(Start::Current(false)) | None => {}
     }
-    let mut path = path(&query.table)? + "?watch";
-    path.extend(words.iter().map(|(name, value)| format!("&{name}={}", escaped(value))));
-    if path.len() > MAX_PATH {
-        return Err(too_large("the query of a watch is too long: it can have 16 KiB"));
+    let escaped = |value: &[u8]| value.len() + 2 * value.iter().filter(|byte| !byte.is_ascii_alphanumeric()).count();
+    if params
+        .iter()
+        .map(|(name, value)| name.len() + 2 + escaped(value))
+        .sum::<usize>()
+        > MAX_URL_BYTES
+    {
+        return Err(too_large("the query of a watch is too long: keep it below 16 KiB"));
     }
-    Ok(Call {
-        path,
-        body: None,
-        answer: Answer::Lines(Lines::of_changes(query.table)),
-    })
+    let params = params
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), value.to_vec()));
+    let watch = Watch::parse(params.collect()).map_err(status)?;
+    let request = Request::Table(table(&query.table)?, Operation::Watch(Box::new(watch)));
+    Ok((request, Answer::Lines(Lines::new(query.table, true))))
 }
 
-pub(crate) fn rows(request: FindRequest) -> Result<Call> {
-    let query = request.query.unwrap_or_default();
-    let words = words(&query)?.with_text("order", &request.order);
-    let left = (request.limit > 0).then_some(request.limit);
-    if !request.any_order {
-        let pages = Pages {
-            table: query.table,
-            words,
-            select: request.select,
-            after: request.after,
-            left,
-            for_commit: request.for_commit,
-        };
-        return pages.call();
+pub(crate) fn rows(mut find: FindRequest) -> Result<Decoded> {
+    let query = find.query.take().unwrap_or_default();
+    if !find.any_order {
+        let left = (find.limit > 0).then_some(find.limit);
+        return Pages { query, find, left }.next();
     }
-    if request.for_commit || !request.order.is_empty() || !request.after.is_empty() {
-        return Err(invalid("any_order goes without order, after and for_commit"));
+    if find.for_commit || !find.order.is_empty() || !find.after.is_empty() {
+        return Err(invalid("any_order cannot be combined with order, after or for_commit"));
     }
-    let words = words.with_text("select", &request.select).with("all", true);
-    Ok(Call {
-        path: path(&query.table)?,
-        body: Some(find(words.with("limit", left)).end().into()),
-        answer: Answer::Lines(Lines::of_rows(query.table)),
-    })
+    let limit = if find.limit > 0 {
+        find.limit.to_string()
+    } else {
+        String::new()
+    };
+    let request = request(&query, &[("select", &find.select), ("all", "true"), ("limit", &limit)])?;
+    Ok((request, Answer::Lines(Lines::new(query.table, false))))
 }
 
-/// How far a search has come.
+/// The progress of an ordered Find.
 #[derive(Debug)]
 pub(crate) struct Pages {
-    table: String,
-    words: Object,
-    select: String,
-    after: String,
-    /// Rows that are still wanted, unless all are.
+    query: Query,
+    /// Its `after` is the cursor of the current page.
+    find: FindRequest,
+    /// Rows still wanted; `None` for all.
     left: Option<u64>,
-    for_commit: bool,
-}
-
-#[derive(Deserialize)]
-struct Page<'t> {
-    #[serde(borrow)]
-    rows: Vec<Told<'t>>,
-    next: Option<String>,
-    #[serde(default)]
-    seen: Vec<String>,
 }
 
 impl Pages {
-    /// Asks for the next page.
-    fn call(self) -> Result<Call> {
-        let words = (self.words.clone())
-            .with_text("after", &self.after)
-            .with_text("select", &self.select)
-            .with("limit", self.left.unwrap_or(PAGE_ROWS).min(PAGE_ROWS))
-            .with_flag("seen", self.for_commit);
-        Ok(Call::post(path(&self.table)?, find(words), Kind::Page(Box::new(self))))
+    fn next(self) -> Result<Decoded> {
+        let FindRequest {
+            order,
+            after,
+            select,
+            for_commit,
+            ..
+        } = &self.find;
+        let limit = self.left.unwrap_or(u64::MAX).min(MAX_ROWS as u64).to_string();
+        let params = [
+            ("order", &**order),
+            ("after", after),
+            ("select", select),
+            ("limit", &limit),
+            ("seen", flag(*for_commit)),
+        ];
+        Ok((
+            request(&self.query, &params)?,
+            Answer::Whole(Reply(Kind::Page(Box::new(self)))),
+        ))
     }
 
-    /// The replies for a page, and the call for the one behind it.
-    pub(crate) fn read(mut self, text: &str) -> Result<(Messages, Option<Call>)> {
-        let Page { rows, next, seen } = parse(text)?;
-        let rows = rows.into_iter().map(Told::into_row).collect::<Result<Vec<_>>>()?;
+    /// The messages for a page, and the request for the next one.
+    pub(crate) fn encode(mut self, page: Page) -> Result<(Messages, Option<Decoded>)> {
+        let rows: Vec<_> = page
+            .rows
+            .into_iter()
+            .map(|row| reply::row(row, None, page.values))
+            .collect();
         self.left = self.left.map(|left| left.saturating_sub(rows.len() as u64));
-        let search = self.for_commit.then(|| self.search(&rows, next.as_deref(), &seen));
+        let search = page
+            .seen
+            .map(|(seen, _)| self.token(&rows, page.next.as_deref(), &seen));
         let mut messages = Messages::default();
         let last = FindReply {
-            rows: row::push_all_but_last(rows, &mut messages),
-            next: next.clone().unwrap_or_default(),
-            search: search.unwrap_or_default(),
+            rows: reply::push_all_but_last(rows, &mut messages),
+            next: page.next.clone().unwrap_or_default(),
+            search: search.transpose()?.unwrap_or_default(),
         };
         messages.push(&last);
-        match next.filter(|_| self.left != Some(0)) {
-            Some(after) => Ok((messages, Some(Pages { after, ..self }.call()?))),
-            None => Ok((messages, None)),
-        }
+        let Some(after) = page.next.filter(|_| self.left != Some(0)) else {
+            return Ok((messages, None));
+        };
+        self.find.after = after;
+        Ok((messages, Some(self.next()?)))
     }
 
-    /// What a transaction has to say that rests on a page.
-    fn search(&self, rows: &[Row], until: Option<&str>, seen: &[String]) -> Bytes {
+    /// The token for a transaction that depends on this page.
+    fn token(&self, rows: &[Row], until: Option<&str>, seen: &[String]) -> Result<Bytes> {
+        let params = search(&self.query, &[("order", &self.find.order), ("after", &self.find.after)])?.json_fields();
         let found: Vec<_> = rows.iter().map(|row| &row.revision).collect();
-        let words = (self.words.clone())
-            .with("topic", &self.table)
-            .with_text("after", &self.after)
-            .with("until", until)
-            .with("seen", seen)
-            .with("found", found);
-        commit::search(words, &self.table, rows)
+        let (topic, until, seen, found) = (json!(self.query.table), json!(until), json!(seen), json!(found));
+        let predicate = format!("{{{params},\"topic\":{topic},\"until\":{until},\"seen\":{seen},\"found\":{found}}}");
+        Ok(commit::search_token(predicate, &self.query.table, rows))
     }
 }

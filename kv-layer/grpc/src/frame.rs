@@ -29,19 +29,19 @@ pub(crate) fn read_search<M: Message + Default>(body: Bytes, most: usize) -> Res
 }
 
 fn only_message(mut body: Bytes, most: usize) -> Result<Bytes> {
-    let not_one = || invalid("a call has one message, and this has none, a part of one, or more");
+    let not_one = || invalid("a call must have exactly one complete message");
     if body.len() < PREFIX {
         return Err(not_one());
     }
     if body.get_u8() != 0 {
-        let message = "compressed messages are not read: turn compression off in the client";
+        let message = "compressed messages are not supported: disable compression in the client";
         return Err(failed(Code::Unimplemented, "invalid", message));
     }
     if body.get_u32() as usize != body.len() {
         return Err(not_one());
     }
     if body.len() > most {
-        return Err(too_large(&format!("this request is larger than {most} bytes")));
+        return Err(too_large(&format!("the request exceeds {most} bytes")));
     }
     Ok(body)
 }
@@ -52,9 +52,13 @@ pub(crate) fn decode<M: Message + Default>(body: Bytes) -> Result<M> {
 }
 
 fn decode_with<M: Message + Default>(body: Bytes, inner: Option<u32>) -> Result<M> {
-    let unreadable = |error| invalid(&format!("the message is not that of `weir proto`: {error}"));
+    let unreadable = |error| {
+        invalid(&format!(
+            "the message does not match the schema (`weir proto`): {error}"
+        ))
+    };
     if fields(&body, inner).map_err(unreadable)? > MAX_FIELDS {
-        return Err(invalid("a request has 10000 rows at most, and a query 32000 args"));
+        return Err(invalid("a request can have at most 10000 rows, and a query 32000 args"));
     }
     M::decode(body).map_err(unreadable)
 }

@@ -1,9 +1,6 @@
-//! The tables' requests in gRPC, as requests of the HTTP door: so rights, limits and the way to the right node exist once.
+//! The gRPC encoding of the table API. Nothing here does I/O.
 //!
-//! Invariant: what a client sends gets into a request only as a text, or as JSON that was checked to be one value. Nothing here reads or
-//! writes anything.
-//!
-//! [`Call::read`] makes a request of a message, and its [`Answer`] makes [`Messages`] of what that is answered.
+//! [`decode`] turns a message into a typed request. Its [`Answer`] encodes the reply as [`Messages`].
 
 #![forbid(unsafe_code)]
 
@@ -12,10 +9,8 @@ mod commit;
 mod failure;
 mod find;
 mod frame;
-mod json;
-mod lines;
+mod http_form;
 mod reply;
-mod row;
 mod write;
 
 #[cfg(test)]
@@ -27,14 +22,14 @@ mod proto {
     include!(concat!(env!("OUT_DIR"), "/weir.kv.v1.rs"));
 }
 
-pub use call::{Answer, Call, Method};
-pub use failure::{failed, refused};
+pub use call::{Answer, Decoded, Method, decode};
+pub use failure::{failed, refused, status};
 pub use frame::{MAX_BYTES, Messages, PIECE_BYTES};
-pub use lines::Lines;
-pub use reply::Reply;
+pub use http_form::Call;
+pub use reply::{Lines, Reply};
 pub use tonic::{Code, Status};
 
-/// The service and its messages, for who makes a client.
+/// The service definition, for generating clients.
 pub const PROTO: &str = include_str!("../kv.proto");
 
 type Result<T, E = Status> = std::result::Result<T, E>;

@@ -1,123 +1,235 @@
-//! Replies, from answers that are read whole.
+//! Encodes typed replies and streams as messages.
 
 use std::collections::HashSet;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use serde::Deserialize;
+use model::{KvRow, Revision, Values, WatchEvent};
+use prost::Message;
 use serde_json::value::RawValue;
+use table_api::{ApiError, Chunk, ChunkBuffer, Item, Reply as Typed, TimedRow};
+use tonic::{Code, Status};
 
-use crate::call::Call;
-use crate::failure::{self, unreadable};
+use crate::failure::{failed, status};
 use crate::find::Pages;
-use crate::frame::Messages;
-use crate::proto::{
-    CommitReply, CountReply, DefineReply, ExplainReply, GetReply, Row, SummarizeReply, WriteReply, Written,
-};
-use crate::{Result, row};
+use crate::frame::{Messages, PIECE_BYTES};
+use crate::proto::{self, FindReply, GetReply, Row, change, row::Value};
+use crate::{Decoded, Result};
 
-/// Bytes of the rows that a Get is answered, unless the first has more. Clients take 4 MiB unless they are told otherwise.
+/// The maximum size of the rows of a GetReply, unless the first is larger. Clients accept 4 MiB by default.
 const GET_BYTES: usize = 3 << 20;
+/// The same for a FindReply, which should fit into one piece.
+const FIND_BYTES: usize = PIECE_BYTES - 1024;
+/// The maximum size of the tag and length before a row in a list.
+const ROW_PREFIX_BYTES: usize = 6;
 
-/// Makes messages of an answer.
+/// Encodes a reply that is not a stream.
 #[derive(Debug)]
 pub struct Reply(pub(crate) Kind);
 
-/// What the answer is to.
+/// What the encoder needs to know about the request.
 #[derive(Debug)]
 pub(crate) enum Kind {
-    Get,
+    Plain,
     Page(Box<Pages>),
-    Count,
-    Summarize,
-    Explain,
-    Write,
     Commit {
         /// The keys of rows that were read as absent.
         missed: HashSet<String>,
     },
-    Define,
-}
-
-/// What the answers have, each some of it.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Told<'t> {
-    #[serde(borrow)]
-    rows: Vec<Option<row::Told<'t>>>,
-    count: u64,
-    columns: Vec<String>,
-    #[serde(borrow)]
-    groups: Vec<&'t RawValue>,
-    explain: String,
-    #[serde(borrow)]
-    results: Vec<&'t RawValue>,
-    revisions: Vec<Option<String>>,
-    values: String,
-    indexes: Vec<String>,
 }
 
 impl Reply {
-    /// The messages, and what has to be asked next if they are not all.
-    pub fn read(self, answer: &[u8]) -> Result<(Messages, Option<Call>)> {
-        // A text of a message has to be UTF-8, and a producer's may be broken.
-        let text = String::from_utf8_lossy(answer);
-        let told = || parse::<Told>(&text);
-        let messages = match self.0 {
-            Kind::Page(pages) => return pages.read(&text),
-            Kind::Get => Messages::of(&got(told()?.rows)?),
-            Kind::Count => Messages::of(&CountReply { count: told()?.count }),
-            Kind::Explain => Messages::of(&ExplainReply { plan: told()?.explain }),
-            Kind::Summarize => {
-                let Told { columns, groups, .. } = told()?;
+    /// The messages, and the next request if the call is not finished.
+    pub fn encode(self, reply: Typed) -> Result<(Messages, Option<Decoded>)> {
+        let unexpected = || {
+            failed(
+                Code::Internal,
+                "internal",
+                "the table service returned an unexpected reply",
+            )
+        };
+        let messages = match (self.0, reply) {
+            (Kind::Page(pages), Typed::Page(page)) => return pages.encode(page),
+            (_, Typed::Rows(rows, values)) => Messages::of(&get_reply(rows, values)),
+            (_, Typed::Count(count, _)) => Messages::of(&proto::CountReply { count }),
+            (_, Typed::Plan(plan, _)) => Messages::of(&proto::ExplainReply { plan }),
+            (_, Typed::Summary(columns, groups)) => {
+                let groups: Vec<&RawValue> = serde_json::from_str(&groups).map_err(|_| unexpected())?;
                 let groups = groups.iter().map(|group| group.get().to_owned()).collect();
-                Messages::of(&SummarizeReply { columns, groups })
+                Messages::of(&proto::SummarizeReply { columns, groups })
             }
-            Kind::Write => {
-                let results = told()?.results.into_iter().map(written).collect::<Result<_>>()?;
-                Messages::of(&WriteReply { results })
+            (_, Typed::Results(results)) => {
+                let results = results.into_iter().map(written).collect();
+                Messages::of(&proto::WriteReply { results })
             }
-            Kind::Commit { .. } => {
-                let revisions = told()?.revisions.into_iter().map(Option::unwrap_or_default).collect();
-                Messages::of(&CommitReply { revisions })
+            (_, Typed::Committed(revisions)) => {
+                let revisions = revisions.into_iter().map(text).collect();
+                Messages::of(&proto::CommitReply { revisions })
             }
-            Kind::Define => {
-                let Told { values, indexes, .. } = told()?;
-                Messages::of(&DefineReply { values, indexes })
+            (_, Typed::Defined(values, indexes)) => {
+                let values = values.to_string();
+                Messages::of(&proto::DefineReply { values, indexes })
             }
+            _ => return Err(unexpected()),
         };
         Ok((messages, None))
     }
 }
 
-pub(crate) fn parse<'t, T: Deserialize<'t>>(text: &'t str) -> Result<T> {
-    serde_json::from_str(text).map_err(unreadable)
+/// Encodes a stream: unordered rows, or the events of a watch.
+#[derive(Debug)]
+pub struct Lines {
+    pub(crate) table: String,
+    pub(crate) is_watch: bool,
+    pub(crate) buffer: ChunkBuffer,
 }
 
-fn got(told: Vec<Option<row::Told<'_>>>) -> Result<GetReply> {
+impl Lines {
+    pub(crate) fn new(table: String, is_watch: bool) -> Self {
+        let buffer = ChunkBuffer::default();
+        Lines {
+            table,
+            is_watch,
+            buffer,
+        }
+    }
+
+    /// The messages for a chunk, and the error that ends the call after them, if any.
+    pub fn encode(chunk: Chunk) -> (Messages, Result<()>) {
+        let (mut messages, mut rows) = (Messages::default(), Vec::new());
+        let result = chunk.0.into_iter().try_for_each(|item| {
+            match item {
+                Item::Row(stored, values) => rows.push(streamed_row(stored, values)),
+                Item::Event(event) => messages.push(&change(event)),
+                Item::Error(error) => return Err(status(error)),
+            }
+            Ok(())
+        });
+        if !rows.is_empty() {
+            let last = push_all_but_last(rows, &mut messages);
+            messages.push(&find_reply(last));
+        }
+        (messages, result)
+    }
+
+    /// The result of the call when the stream has ended. A watch never ends with OK.
+    pub fn end(&self) -> Result<()> {
+        match !self.is_watch && self.buffer.is_empty() {
+            true => Ok(()),
+            false => Err(self.broken()),
+        }
+    }
+
+    /// The status of the call if the stream is interrupted.
+    pub fn broken(&self) -> Status {
+        let message = match self.is_watch {
+            true => "the watch has ended on this node: resume after the last place",
+            false => "the stream of rows was interrupted: repeat the query",
+        };
+        failed(Code::Unavailable, "unavailable", message)
+    }
+}
+
+pub(crate) fn row(row: KvRow, written: Option<SystemTime>, values: Values) -> Row {
+    let ms = |time: Option<SystemTime>| {
+        time.and_then(|time| time.duration_since(UNIX_EPOCH).ok())
+            .unwrap_or_default()
+    };
+    Row {
+        key: row.key,
+        revision: row.revision.to_string(),
+        value: Some(match values {
+            // A protobuf string must be UTF-8, which a producer's value may not be.
+            Values::Json => Value::Json(String::from_utf8_lossy(row.value.trim_ascii()).into_owned()),
+            Values::Bytes => Value::Data(row.value),
+        }),
+        expires_ms: ms(row.expires).as_millis() as u64,
+        written_ms: ms(written).as_millis() as u64,
+    }
+}
+
+/// A forwarded stream loses the line breaks of its JSON values, and the result must not depend on the node.
+fn streamed_row(stored: KvRow, values: Values) -> Row {
+    let mut row = row(stored, None, values);
+    if let Some(Value::Json(json)) = &mut row.value
+        && json.contains(['\n', '\r'])
+    {
+        *json = json.replace(['\n', '\r'], " ");
+    }
+    row
+}
+
+fn change(WatchEvent { change, place, values }: WatchEvent) -> proto::Change {
+    let (kind, row) = match change {
+        None => (change::Kind::Place, None),
+        Some(model::Change::Restart) => (change::Kind::Restart, None),
+        Some(model::Change::Put(row)) => (change::Kind::Put, Some(streamed_row(row, values))),
+        Some(model::Change::Delete { key, revision, expired }) => {
+            let kind = if expired {
+                change::Kind::Expire
+            } else {
+                change::Kind::Delete
+            };
+            let revision = revision.to_string();
+            (
+                kind,
+                Some(Row {
+                    key,
+                    revision,
+                    ..Row::default()
+                }),
+            )
+        }
+    };
+    let (kind, place) = (kind.into(), place.to_string());
+    proto::Change { kind, row, place }
+}
+
+fn get_reply(found: Vec<Option<TimedRow>>, values: Values) -> GetReply {
     let (mut rows, mut bytes) = (Vec::new(), 0);
-    for row in told {
-        let row = row.map_or_else(|| Ok(Row::default()), row::Told::into_row)?;
-        bytes += row::bytes(&row);
+    for stored in found {
+        let row = stored
+            .map(|(stored, written)| row(stored, written, values))
+            .unwrap_or_default();
+        bytes += ROW_PREFIX_BYTES + row.encoded_len();
         if bytes > GET_BYTES && !rows.is_empty() {
             break;
         }
         rows.push(row);
     }
-    Ok(GetReply { rows })
+    GetReply { rows }
 }
 
-fn written(result: &RawValue) -> Result<Written> {
-    #[derive(Deserialize)]
-    struct Done {
-        revision: Option<String>,
-        #[serde(default)]
-        value: i64,
-        error: Option<String>,
+/// Packs rows into FindReplies, and returns those of the last one.
+pub(crate) fn push_all_but_last(all: Vec<Row>, messages: &mut Messages) -> Vec<Row> {
+    let (mut rows, mut taken) = (Vec::new(), 0);
+    for row in all {
+        let bytes = ROW_PREFIX_BYTES + row.encoded_len();
+        if taken + bytes > FIND_BYTES && !rows.is_empty() {
+            messages.push(&find_reply(std::mem::take(&mut rows)));
+            taken = 0;
+        }
+        taken += bytes;
+        rows.push(row);
     }
-    let done: Done = parse(result.get())?;
-    let failure = done.error.map(|_| parse::<failure::Told>(result.get())).transpose()?;
-    Ok(Written {
-        revision: done.revision.unwrap_or_default(),
-        number: done.value,
-        failure: failure.map(|told| told.into_failure(None)),
-    })
+    rows
+}
+
+fn find_reply(rows: Vec<Row>) -> FindReply {
+    FindReply {
+        rows,
+        ..FindReply::default()
+    }
+}
+
+fn written(result: Result<table_api::Written, ApiError>) -> proto::Written {
+    let written = result.as_ref().copied().unwrap_or_default();
+    proto::Written {
+        revision: text(written.revision),
+        number: written.sum.unwrap_or_default(),
+        failure: result.err().map(Into::into),
+    }
+}
+
+fn text(revision: Option<Revision>) -> String {
+    revision.map(|revision| revision.to_string()).unwrap_or_default()
 }

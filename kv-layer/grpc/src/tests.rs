@@ -134,6 +134,8 @@ fn the_fields_of_a_query_count_wherever_it_stands() {
 
 #[test]
 fn pages_follow_each_other_up_to_the_limit() {
+    let cursor = |key: &[u8]| model::Cursor::behind(&[], Vec::new(), key).to_string();
+    let (a, b) = (cursor(b"a"), cursor(b"b"));
     let row = json!({"key": "k", "revision": "0:1", "value": {"text": "x".repeat(100)}});
     let request = FindRequest {
         query: users(),
@@ -141,24 +143,24 @@ fn pages_follow_each_other_up_to_the_limit() {
         ..FindRequest::default()
     };
     let first = call(Method::Find, &request).unwrap();
-    assert_eq!(body(&first)["find"]["limit"], 10_000);
-    let (replies, second) = answered::<FindReply>(first, &json!({"rows": vec![&row; 10_000], "next": "a"}));
+    assert_eq!(body(&first)["find"]["limit"], "10000");
+    let (replies, second) = answered::<FindReply>(first, &json!({"rows": vec![&row; 10_000], "next": a}));
     assert_eq!(replies.iter().map(|reply| reply.rows.len()).sum::<usize>(), 10_000);
     assert!(replies.iter().all(|reply| reply.encoded_len() < PIECE_BYTES));
     assert_eq!(
-        replies.iter().position(|reply| reply.next == "a"),
+        replies.iter().position(|reply| reply.next == a),
         Some(replies.len() - 1)
     );
     let second = second.unwrap();
     let words = &body(&second)["find"];
-    assert_eq!((&words["limit"], &words["after"]), (&json!(2), &json!("a")));
-    let (replies, third) = answered::<FindReply>(second, &json!({"rows": [&row, &row], "next": "b"}));
-    assert!(third.is_none() && replies[0].next == "b");
+    assert_eq!((&words["limit"], &words["after"]), (&json!("2"), &json!(a)));
+    let (replies, third) = answered::<FindReply>(second, &json!({"rows": [&row, &row], "next": b}));
+    assert!(third.is_none() && replies[0].next == b);
 }
 
 #[test]
 fn rows_that_break_off_end_with_their_error() {
-    let mut lines = Lines::of_rows("users".into());
+    let mut lines = Lines::new("users".into(), false);
     let text = b"{\"key\":\"a\",\"revision\":\"0:1\",\"value\":{}}\n{\"error\":\"timeout\",\"message\":\"late\"}\n";
     let (messages, read) = lines.read(text);
     assert_eq!(decoded::<FindReply>(messages)[0].rows.len(), 1);
@@ -205,6 +207,59 @@ fn a_row_that_is_read_and_written_is_named_once() {
     assert_eq!(call(Method::Commit, &request).unwrap_err().code(), Code::Aborted);
 }
 
+/// The digest of an idempotency key covers these bytes, and release 7690576f has stored such digests in logs.
+#[test]
+fn the_http_body_of_a_commit_is_that_of_the_release() {
+    use row_write::{Change, End, OnlyIf};
+    let write = |key: &'static [u8], change, only_if, end| RowWrite {
+        table: "t".into(),
+        key: key.into(),
+        change: Some(change),
+        only_if,
+        end,
+    };
+    let predicate = r#"{"where":"n > 1","arg":[],"prefix":"","topic":"t","until":null,"seen":["0:9"],"found":[]}"#;
+    let request = CommitRequest {
+        reads: vec![RowRead {
+            table: "u".into(),
+            key: "r\"".into(),
+            revision: "0:1".into(),
+        }],
+        searches: vec![commit::search_token(predicate.into(), "t", &[])],
+        writes: vec![
+            write(
+                b"a",
+                Change::PutJson(" {\"n\": 1.10} ".into()),
+                Some(OnlyIf::Absent(true)),
+                Some(End::TtlMs(2_000)),
+            ),
+            write(
+                b"\n",
+                Change::PutData(vec![0, 0xFF].into()),
+                None,
+                Some(End::ExpiresMs(7)),
+            ),
+            write(
+                b"c",
+                Change::MergeJson("{}".into()),
+                Some(OnlyIf::Revision("00:2".into())),
+                Some(End::TtlMs(1_234)),
+            ),
+            write(b"d", Change::Add(-1), None, None),
+            write(b"e", Change::Delete(true), Some(OnlyIf::Present(true)), None),
+        ],
+    };
+    let expected = [
+        r#"{"reads":[{"topic":"u","key":"r\"","revision":"0:1"}],"searches":["#,
+        predicate,
+        r#"],"writes":[{"key":"a","put":{"n": 1.10},"only_if":"absent","ttl":2.0,"topic":"t"},"#,
+        r#"{"key":{"base64":"Cg=="},"put":"AP8=","expires":7,"topic":"t"},"#,
+        r#"{"key":"c","merge":{},"only_if":"00:2","ttl":1.234,"topic":"t"},{"key":"d","add":-1,"topic":"t"},"#,
+        r#"{"key":"e","delete":true,"only_if":"present","topic":"t"}]}"#,
+    ];
+    assert_eq!(call(Method::Commit, &request).unwrap().body.unwrap(), expected.concat());
+}
+
 #[test]
 fn trailers_stay_small() {
     let key = "é".repeat(8_000);
@@ -226,7 +281,7 @@ proptest! {
         let method = Method::of(&format!("/weir.kv.v1.Kv/{}", METHODS[method])).unwrap();
         let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
         let query = Query { table: text.clone(), r#where: text.clone(), args: vec![text.clone()], prefix: message.clone().into(), ..Query::default() };
-        let commit = CommitRequest { searches: vec![crate::commit::search(json::Object::default().with_json("a", &text), "t", &[])], ..CommitRequest::default() };
+        let commit = CommitRequest { searches: vec![crate::commit::search_token(format!(r#"{{"topic":"t","seen":[],"a":{text}}}"#), "t", &[])], ..CommitRequest::default() };
         let calls = [Call::read(method, message.into()), Call::read(method, framed.into()), call(Method::Count, &query), call(Method::Commit, &commit)];
         for call in calls.iter().flatten().filter(|call| call.body.is_some()) {
             prop_assert!(body(call).is_object());
@@ -235,15 +290,15 @@ proptest! {
 
     #[test]
     fn events_are_the_same_wherever_they_are_cut(size in 1..300_usize) {
-        let text = "event: place\nid: p0\ndata:{}\n\n\
-            event: put\nid: p1\ndata: {\"key\":\"é\",\"revision\":\"0:1\",\"value\":\"AP8=\"}\n\n\
-            event: delete\nid: p2\ndata: {\"key\":\"?\",\"keyBytes\":\"/w==\",\"revision\":\"0:2\",\"expired\":true}\n\n\
-            event: restart\nid: p3\ndata: {}\n\n";
-        let mut lines = Lines::of_changes("users".into());
+        let text = "event: place\nid: 0000-0-0\ndata:{}\n\n\
+            event: put\nid: 0000-1-0\ndata: {\"key\":\"é\",\"revision\":\"0:1\",\"value\":\"AP8=\"}\n\n\
+            event: delete\nid: 0000-2-0\ndata: {\"key\":\"?\",\"keyBytes\":\"/w==\",\"revision\":\"0:2\",\"expired\":true}\n\n\
+            event: restart\nid: 0000-3-0\ndata: {}\n\n";
+        let mut lines = Lines::new("users".into(), true);
         let changes: Vec<Change> = text.as_bytes().chunks(size).flat_map(|piece| decoded(lines.read(piece).0)).collect();
         let told: Vec<_> = changes.iter().map(|change| (change.kind(), &*change.place)).collect();
         use change::Kind::{Expire, Place, Put, Restart};
-        prop_assert_eq!(told, [(Place, "p0"), (Put, "p1"), (Expire, "p2"), (Restart, "p3")]);
+        prop_assert_eq!(told, [(Place, "0000-0-0"), (Put, "0000-1-0"), (Expire, "0000-2-0"), (Restart, "0000-3-0")]);
         let (put, deleted) = (changes[1].row.clone().unwrap(), changes[2].row.clone().unwrap());
         prop_assert_eq!((&put.key[..], &deleted.key[..]), ("é".as_bytes(), &[0xFF][..]));
         prop_assert_eq!(put.value, Some(crate::proto::row::Value::Data(vec![0, 0xFF].into())));

@@ -1,73 +1,81 @@
-//! Writes: what becomes of a row, and many of them that are done each for itself.
+//! Decodes writes.
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use std::sync::Arc;
+
+use model::Values;
+use serde_json::value::RawValue;
+use table_api::{Key, Operation, Payload, Request, Write};
 
 use crate::Result;
-use crate::call::{Call, path};
+use crate::call::{check_rows, table};
 use crate::failure::invalid;
-use crate::json::{self, Object};
 use crate::proto::row_write::{Change, End, OnlyIf};
 use crate::proto::{RowWrite, WriteRequest};
-use crate::reply::Kind;
 
-pub(crate) fn each(request: &WriteRequest) -> Result<Call> {
-    let row = |write: &RowWrite| {
-        if !write.table.is_empty() && write.table != request.table {
-            return Err(invalid("Write is for rows of one table: Commit takes those of several"));
-        }
-        Ok(row(write, "bytes")?.end())
-    };
-    let writes = request.writes.iter().map(row).collect::<Result<Vec<_>>>()?;
-    // The first value says what those of a table are that is made for it.
+pub(crate) fn batch(request: WriteRequest) -> Result<Request> {
+    check_rows(request.writes.len())?;
+    if request
+        .writes
+        .iter()
+        .any(|write| !write.table.is_empty() && write.table != request.table)
+    {
+        return Err(invalid("Write takes rows of one table: use Commit for several"));
+    }
+    let mut table = table(&request.table)?;
+    // If the request creates the table, its first value determines the format.
     let values = request.writes.iter().find_map(|write| match write.change {
-        Some(Change::PutJson(_)) => Some("json"),
-        Some(Change::PutData(_) | Change::Add(_)) => Some("bytes"),
+        Some(Change::PutJson(_)) => Some(Values::Json),
+        Some(Change::PutData(_) | Change::Add(_)) => Some(Values::Bytes),
         _ => None,
     });
-    let body = Object::default()
-        .with_text("values", values.unwrap_or_default())
-        .with_json("writes", &json::list(&writes));
-    Ok(Call::post(path(&request.table)?, body, Kind::Write))
+    table.values = values.unwrap_or_default();
+    let writes = request.writes.into_iter().map(row).collect::<Result<_>>()?;
+    Ok(Request::Table(table, Operation::Batch(Arc::new(writes))))
 }
 
-/// `data`: what the request calls a value of bytes.
-pub(crate) fn row(write: &RowWrite, data: &str) -> Result<Object> {
-    let wrong = |what: &str| invalid(&format!("row '{}': {what}", String::from_utf8_lossy(&write.key)));
-    let object = |field, text| match json::checked(field, text) {
-        Ok(json) if json.starts_with('{') => Ok(json),
-        Ok(_) => Err(wrong(&format!("{field} is no JSON object"))),
-        Err(status) => Err(wrong(status.message())),
+pub(crate) fn row(row: RowWrite) -> Result<Write> {
+    let wrong = |problem: &str| invalid(&format!("row '{}': {problem}", String::from_utf8_lossy(&row.key)));
+    // The text is kept as written, with its field order and all digits.
+    let object = |field: &str, text: String| match RawValue::from_string(text) {
+        Ok(json) if json.get().starts_with('{') => Ok(json),
+        Ok(_) => Err(wrong(&format!("{field} is not a JSON object"))),
+        Err(error) => Err(wrong(&format!("{field} is not valid JSON: {error}"))),
     };
-    let row = Object::default().with_json("key", &json::key(&write.key));
-    let row = match &write.change {
-        Some(Change::PutJson(text)) => row.with_json("put", object("put_json", text)?),
-        Some(Change::PutData(bytes)) => row.with(data, BASE64_STANDARD.encode(bytes)),
-        Some(Change::MergeJson(text)) => row.with_json("merge", object("merge_json", text)?),
-        Some(Change::Add(by)) => row.with("add", by),
-        Some(Change::Touch(true)) => row.with("touch", true),
-        Some(Change::Delete(true)) => row.with("delete", true),
-        Some(Change::Touch(false) | Change::Delete(false)) | None => {
+    let mut write = Write {
+        key: Key(row.key.clone()),
+        ..Write::default()
+    };
+    match row.change {
+        Some(Change::PutJson(text)) => write.put = Some(Payload::Json(object("put_json", text)?)),
+        Some(Change::PutData(bytes)) => write.bytes = Some(Payload::Binary(bytes)),
+        Some(Change::MergeJson(text)) => write.merge = Some(object("merge_json", text)?),
+        Some(Change::Add(by)) => write.add = Some(by),
+        Some(Change::Touch(true)) => write.touch = true,
+        Some(Change::Delete(true)) => write.delete = true,
+        _ => {
             return Err(wrong(
                 "set one of put_json, put_data, merge_json, add, touch and delete",
             ));
         }
-    };
-    let row = match &write.only_if {
-        None => row,
-        Some(OnlyIf::Absent(true)) => row.with("only_if", "absent"),
-        Some(OnlyIf::Present(true)) => row.with("only_if", "present"),
-        Some(OnlyIf::Revision(revision)) if revision.contains(':') => row.with("only_if", revision),
+    }
+    write.only_if = match row.only_if {
+        None => None,
+        Some(OnlyIf::Absent(true)) => Some("absent".to_owned()),
+        Some(OnlyIf::Present(true)) => Some("present".to_owned()),
+        Some(OnlyIf::Revision(revision)) if revision.contains(':') => Some(revision),
         Some(_) => {
             return Err(wrong(
-                "only_if is absent or present as true, or a revision such as 0:41",
+                "only_if must be absent = true, present = true, or a revision such as 0:41",
             ));
         }
     };
-    Ok(match write.end {
-        None => row,
-        Some(End::TtlMs(0) | End::ExpiresMs(0)) => return Err(wrong("an end is above 0: for none leave it out")),
-        Some(End::TtlMs(ms)) => row.with("ttl", ms as f64 / 1000.0),
-        Some(End::ExpiresMs(ms)) => row.with("expires", ms),
-    })
+    match row.end {
+        None => {}
+        Some(End::TtlMs(0) | End::ExpiresMs(0)) => {
+            return Err(wrong("ttl_ms and expires_ms must be positive: omit them for no expiry"));
+        }
+        Some(End::TtlMs(ms)) => write.ttl = Some(ms as f64 / 1000.0),
+        Some(End::ExpiresMs(ms)) => write.expires = Some(ms),
+    }
+    Ok(write)
 }

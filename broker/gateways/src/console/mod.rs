@@ -42,7 +42,9 @@ use weir_network::connection::ConnectionInfo;
 use weir_network::internal_client::Inside;
 use weir_registry::RegistryContext;
 
+use crate::Rights;
 use crate::http::Guard;
+use crate::service::TableService;
 use asked::Asked;
 use desk::Desk;
 use exposure::{Exposure, Mode};
@@ -66,6 +68,8 @@ const OF_PROXIES: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forward
 pub struct Console {
     context: Arc<dyn RegistryContext>,
     inside: Arc<Inside>,
+    /// `None` if the broker has no tables.
+    service: Option<TableService>,
     guard: Guard,
     exposure: Exposure,
     admin: SocketAddr,
@@ -105,7 +109,9 @@ impl Console {
         if exposure.mode == Mode::On && !exposure.is_admin_local && config.admin_security.is_none() {
             tracing::warn!(target: LOG_TARGET, "weir.console=on: whoever reaches {admin} reads records there as User:ANONYMOUS");
         }
+        let service = |tables| TableService::new(tables, Arc::new(Rights::new(&context)), false, inside.clone());
         Arc::new(Console {
+            service: context.tables().map(service),
             context,
             inside,
             guard,

@@ -6,6 +6,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::{ClientError, ErrorCode};
 use serde_json::json;
+use table_api::ApiError;
 
 const LOG_TARGET: &str = "broker::console::refusal";
 
@@ -57,6 +58,13 @@ impl Refusal {
         let wait_ms = self.wait.map(|wait| wait.as_millis() as u64);
         let text = json!({ "message": self.message, "wait_ms": wait_ms }).to_string();
         (self.status, [(header::CONTENT_TYPE, "application/json")], text).into_response()
+    }
+}
+
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        let status = StatusCode::from_u16(error.status).unwrap_or(StatusCode::BAD_GATEWAY);
+        Refusal::new(status, error.field("message"))
     }
 }
 

@@ -27,7 +27,7 @@ const CLIENT_ID: &str = "http";
 pub(super) struct Visit {
     pub(super) console: Arc<Console>,
     pub(super) client: Arc<Cluster>,
-    visitor: Visitor,
+    pub(super) visitor: Visitor,
     /// Where the visitor has quotas.
     payer: Option<Client>,
 }

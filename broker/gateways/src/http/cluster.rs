@@ -1,16 +1,8 @@
 //! How the cluster stands, `/cluster`, as the node that is asked knows it.
 
-use axum::response::Response;
 use node::Node;
 use node::peers::{NodeStanding, PartitionName, PartitionStanding, Stranded};
 use serde_json::{Value, json};
-
-use super::answer::json as answer;
-use axum::http::StatusCode;
-
-pub(super) fn get(asked: &Node) -> Response {
-    answer(StatusCode::OK, &standing_as_json(asked))
-}
 
 /// As tools read it.
 pub(crate) fn standing_as_json(asked: &Node) -> Value {

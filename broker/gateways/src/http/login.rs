@@ -1,4 +1,4 @@
-//! Who asks: the header `Authorization`, where the listener has SASL.
+//! Authenticates requests by their `Authorization` header, on listeners with SASL.
 
 use std::time::{Duration, Instant};
 
@@ -21,8 +21,7 @@ pub struct Login {
 
 impl Login {
     /// What somebody is told who is not let in.
-    pub const ASKED: &str =
-        "this listener asks who comes: send a right user and password (Authorization: Basic), or a token (Bearer)";
+    pub const ASKED: &str = "this listener requires authentication: send a valid user and password (Authorization: Basic) or token (Bearer)";
 
     /// Nobody is known yet.
     pub fn new(guest: Guest) -> Self {

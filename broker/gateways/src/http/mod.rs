@@ -1,107 +1,79 @@
-//! Tables over HTTP: rows at `/kv/TOPIC/KEY`, searches at `/kv/TOPIC`; and how the [`cluster`] stands.
+//! The HTTP gateway: rows at `/kv/TABLE/KEY`, queries and batches at `/kv/TABLE`, transactions at `/kv`, and `/sql` and `/cluster`.
 //!
-//! [`guard`] keeps web pages out that nobody has let in, [`login`] finds out who asks and [`permit`] whether they may,
-//! [`request`] reads what is asked, [`row`], [`each`], [`search`], [`all`], [`summary`],
-//! [`transaction`] and [`watch`] do it, and [`answer`] says how it went. In a cluster [`route`] finds the node that has to, and [`others`]
-//! passes it on. By [`once`] a repeat of a write counts once. Calls of [`grpc`] become such requests.
+//! [`login`] authenticates, [`request`] decodes, the [table service](crate::service) does the work, and [`response`] encodes.
 
-mod all;
-mod answer;
 mod cluster;
-mod deeds;
-mod each;
-mod groups;
-mod grpc;
+mod connection;
 mod login;
-mod memory;
-mod once;
-mod others;
-mod permit;
-mod reading;
 mod request;
-mod route;
-mod row;
-mod search;
-mod searched;
-mod sql;
-mod summary;
-mod transaction;
-mod watch;
-mod write;
-
-const LOG_TARGET: &str = "broker::doors::http";
-
-#[cfg(test)]
-mod tests;
+mod response;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
-use axum::http::{HeaderValue, Method, Request, StatusCode, Version, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, Version, header};
 use axum::response::Response;
 use bytes::Bytes;
-use futures_util::future::{Either, select};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use model::{Error, Result};
+use model::Error;
 use node::Node;
-use tables::{Tables, Topic, Values};
-use tokio::sync::{oneshot, watch as watch_value};
+use table_api::{ApiError, MAX_BODY_BYTES, Request};
+use tables::Tables;
 use weir_network::authentication::Visitor;
 use weir_network::connection::handover::{Door, HandedOver};
 use weir_network::connection::{Control, Order};
+use weir_network::internal_client::Inside;
 use weir_network::peers::Cluster;
-use weir_network::quotas::Toll;
 
 use crate::Rights;
+use crate::service::{RequestContext, Result, TableService, idempotency, offload, wait_for_memory};
 use crate::sql::Sql;
-use answer::Refusal;
-use memory::{Client, Sent};
-use others::Others;
 use request::Path;
-use route::Whole;
 
-pub use self::grpc::Grpc;
+pub use crate::grpc::Grpc;
 pub(crate) use cluster::standing_as_json;
+pub(crate) use connection::ClientConnection;
 pub use login::Login;
+pub(crate) use response::error_response;
 pub use weir_network::host_check::Guard;
 
-/// How long a request may take once it has arrived. What it has written by then stays.
-const TIME_ALLOWED: Duration = Duration::from_secs(30);
-/// A body of more is read on a thread of its own.
-const LARGE_BODY: usize = 256 << 10;
-/// Bytes of a request's head.
-const HEAD_BYTES: usize = 128 << 10;
+const LOG_TARGET: &str = "broker::doors::http";
 
-/// The door.
+/// The maximum size of a request's head.
+const HEAD_BYTES: usize = 128 << 10;
+/// More than the SQL engine accepts, so that its own error is reported.
+const MAX_SQL_BYTES: usize = 1 << 20;
+
+/// The HTTP gateway.
 pub struct Http {
-    inner: Arc<Inner>,
+    gateway: Arc<Gateway>,
 }
 
-struct Inner {
-    node: Arc<Node>,
-    tables: Arc<Tables>,
+struct Gateway {
+    service: Arc<TableService>,
     guard: Guard,
-    rights: Arc<Rights>,
-    /// Whether a write makes a topic that does not exist.
-    creates: bool,
     admin: SocketAddr,
-    searches: Arc<search::Places>,
-    groups: Arc<groups::Groups>,
-    /// Those of the cluster, if there are any.
-    others: Option<Others>,
     sql: Arc<Sql>,
 }
 
+/// The state of one connection.
+struct Session {
+    gateway: Arc<Gateway>,
+    client: Arc<ClientConnection>,
+    login: Login,
+    control: Arc<Control>,
+}
+
 impl Http {
-    /// Serves these tables. `creates`: a write makes a topic that does not exist. `admin`: where metrics and health are. `cluster`: the nodes
-    /// that are asked for rows that this one does not have.
+    /// Serves these tables. With `creates`, a write creates a missing topic. `admin` is the address of the admin listener, and
+    /// `cluster` has the nodes to forward to.
     #[expect(clippy::too_many_arguments, reason = "each is a part of the broker")]
     pub fn new(
         node: Arc<Node>,
@@ -113,45 +85,52 @@ impl Http {
         cluster: Option<Arc<Cluster>>,
         sql: Arc<Sql>,
     ) -> Self {
-        let inner = Inner {
-            node,
-            tables,
+        // The service never connects to its own node.
+        let peers = Inside::new(node.meta().node_id, cluster, drop);
+        let service = Arc::new(TableService::new(tables, rights, creates, peers));
+        let gateway = Arc::new(Gateway {
+            service,
             guard,
-            rights,
-            creates,
             admin,
-            searches: Arc::default(),
-            groups: Arc::default(),
-            others: cluster.map(Others::new),
             sql,
-        };
-        Http { inner: Arc::new(inner) }
+        });
+        Http { gateway }
+    }
+
+    /// Enables watch groups, whose positions the group coordinators store.
+    pub fn remembering(self, inside: Arc<Inside>) -> Self {
+        let _ = self.gateway.service.groups.inside.set(inside);
+        self
+    }
+
+    /// The gRPC gateway to the same tables.
+    pub fn grpc(&self) -> Grpc {
+        Grpc(self.gateway.service.clone())
     }
 }
 
 impl Door for Http {
     fn serve(&self, stream: HandedOver, control: Arc<Control>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        let inner = self.inner.clone();
+        let gateway = self.gateway.clone();
         Box::pin(async move {
-            let ending = watch_value::Sender::new(false);
-            let client = Client::new(&stream, ending.subscribe());
-            let login = Arc::new(Login::new(stream.guest.clone()));
-            let toll = Arc::new((stream.toll.clone(), control.clone()));
-            let service = service_fn(|request| {
-                let (inner, client, login, toll) = (inner.clone(), client.clone(), login.clone(), toll.clone());
-                async move { Ok::<_, Infallible>(inner.answer(request, client, &login, (&toll.0, &toll.1)).await) }
-            });
+            let session = Session {
+                gateway,
+                client: Arc::new(ClientConnection::new(&stream)),
+                login: Login::new(stream.guest.clone()),
+                control,
+            };
+            let service = service_fn(|request| async { Ok::<_, Infallible>(session.respond(request).await) });
             let mut builder = http1::Builder::new();
             builder.timer(TokioTimer::new()).max_buf_size(HEAD_BYTES);
             // It runs from the end of one request to that of the next one's head.
             builder.header_read_timeout(stream.limits.idle_timeout);
             let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
             let ended = std::future::poll_fn(|cx| {
-                match control.order(cx) {
+                match session.control.order(cx) {
                     Order::GoOn => {}
                     Order::Drain => {
-                        // Who watches would never come to his end.
-                        ending.send_replace(true);
+                        // A watch would never end by itself.
+                        session.client.closing.send_replace(true);
                         connection.as_mut().graceful_shutdown();
                     }
                     Order::Abort => return Poll::Ready(Ok(())),
@@ -165,318 +144,123 @@ impl Door for Http {
     }
 }
 
-impl Inner {
-    async fn answer(
-        self: Arc<Self>,
-        request: Request<Incoming>,
-        client: Client,
-        login: &Login,
-        (toll, control): (&Toll, &Control),
-    ) -> Response {
-        if request.version() == Version::HTTP_11 && !request.headers().contains_key(header::HOST) {
-            return Refusal::from(Error::invalid("HTTP/1.1 needs the header Host")).into_response();
+impl Session {
+    async fn respond(&self, request: axum::http::Request<Incoming>) -> Response {
+        let (head, body) = request.into_parts();
+        if head.version == Version::HTTP_11 && !head.headers.contains_key(header::HOST) {
+            return error_response(Error::invalid("HTTP/1.1 requires a Host header").into());
         }
-        let origin = match self.guard.check(request.headers()) {
+        let origin = match self.gateway.guard.check(&head.headers) {
             Ok(origin) => origin,
-            Err(reason) => return Refusal::of_guard(reason).into_response(),
+            Err(reason) => return error_response(ApiError::forbidden(reason)),
         };
-        if request.method() == Method::OPTIONS {
+        if head.method == Method::OPTIONS {
             return weir_network::host_check::preflight(origin.as_ref());
         }
-        let mut response = match login.visitor(request.headers()).await {
-            Some(visitor) => {
-                toll.pay(visitor.info().identity(), "http", control).await;
-                let answered = self.clone().answer_visitor(request, client, visitor, toll).await;
-                answered.unwrap_or_else(Refusal::into_response)
+        let mut response = match self.login.visitor(&head.headers).await {
+            Some(caller) => {
+                self.client
+                    .throttle
+                    .pay(caller.info().identity(), "http", &self.control)
+                    .await;
+                self.dispatch(&head, body, caller).await.unwrap_or_else(error_response)
             }
-            None => {
-                Login::challenge(Refusal::new(StatusCode::UNAUTHORIZED, "unauthorized", Login::ASKED).into_response())
-            }
+            None => Login::challenge(error_response(ApiError::new(401, "unauthorized", Login::ASKED))),
         };
-        once::announce(&mut response, &self.node);
+        if idempotency::is_supported(&self.gateway.service.rights.node) {
+            // Tells the client that it may retry a write that has an idempotency key.
+            response
+                .headers_mut()
+                .insert("weir-repeats", HeaderValue::from_static("once"));
+        }
         weir_network::host_check::allow(&mut response, origin);
         response
     }
 
-    async fn answer_visitor(
-        self: Arc<Self>,
-        request: Request<Incoming>,
-        client: Client,
-        visitor: Visitor,
-        toll: &Toll,
-    ) -> Answer {
-        if request.uri().path() == "/sql" {
-            return self.sql(request, client, visitor).await;
-        }
-        if self.others.is_none() && !self.is_asked_about(&visitor, toll) {
-            return self.dispatch(request, client).await;
-        }
-        let path = Path::read(request.uri().path())?;
-        let (whole, _held) = Whole::read(request, &path, &client, &self.tables).await?;
-        self.answer_whole(path, whole, client, visitor, toll).await
-    }
-
-    /// Whether rules, quotas or the audit log have to know what a request does.
-    fn is_asked_about(&self, visitor: &Visitor, toll: &Toll) -> bool {
-        self.rights.restrict(visitor) || self.rights.witness(visitor) || visitor.has_logged_in() || toll.has_payer()
-    }
-
-    /// Answers a request whose body is read, and counted.
-    async fn answer_whole(
-        self: Arc<Self>,
-        path: Path,
-        whole: Whole,
-        client: Client,
-        visitor: Visitor,
-        toll: &Toll,
-    ) -> Answer {
-        let (mut watched, mut deeds) = (None, None);
-        if self.is_asked_about(&visitor, toll) {
-            deeds = Some(self.permit(&path, &whole, &visitor, toll).await?);
-            if let Path::Table(topic) = &path {
-                watched = Some((self.rights.clone(), topic.clone()));
-            }
-        }
-        let client = client.with_counted_body();
-        let response = match self.others.is_some() {
-            true => self.answer_in_cluster(path, &whole, client).await,
-            false => self.dispatch(whole.request(), client).await,
+    async fn dispatch(&self, head: &Parts, body: Incoming, caller: Visitor) -> Result<Response> {
+        const ONLY_NEWEST: &str = "is not supported by SQL or transactions: query /kv/TABLE";
+        let (service, client) = (&*self.gateway.service, &self.client);
+        let path = Path::read(head.uri.path())?;
+        let max_bytes = match (&path, &head.method) {
+            (Path::Sql, &Method::POST) => Some(MAX_SQL_BYTES),
+            (Path::Tables | Path::Table(_), &Method::POST) => Some(MAX_BODY_BYTES),
+            (Path::Row(table, _), &Method::PUT | &Method::PATCH) => Some(service.tables.most_bytes(table)),
+            _ => None,
         };
-        let response = response.unwrap_or_else(Refusal::into_response);
-        if let Some(mut deeds) = deeds {
-            deeds.status = Some(response.status());
-            drop(deeds);
-        }
-        Ok(match watched {
-            Some((rights, topic)) => permit::while_allowed(response, rights, visitor, topic),
-            None => response,
-        })
-    }
-
-    async fn dispatch<B: Sent>(self: Arc<Self>, request: Request<B>, client: Client) -> Result<Response, Refusal> {
-        let path = Path::read(request.uri().path())?;
-        match (path, request.method()) {
-            (Path::Elsewhere, _) => Err(self.elsewhere()),
-            (Path::Cluster, &Method::GET | &Method::HEAD) => Ok(cluster::get(&self.node)),
-            (Path::Cluster, _) => Err(Refusal::method("GET")),
+        let (body, _reservation) = match max_bytes {
+            Some(max_bytes) => client.body(&head.headers, body, max_bytes).await?,
+            None => (Bytes::new(), None),
+        };
+        let request = match (path, &head.method) {
+            (Path::Row(table, key), &Method::GET | &Method::HEAD | &Method::PUT | &Method::PATCH | &Method::DELETE) => {
+                request::row(table, key.into(), head, &body)?
+            }
+            (Path::Table(table), &Method::GET | &Method::HEAD) => request::search_or_watch(table, head)?,
+            (Path::Table(table), &Method::POST) => {
+                request::reject_reading(head, "belongs in the body of a POST, next to get or find")?;
+                let body = body.clone();
+                offload(body.len(), move || Request::from_table_json(table, &body)).await??
+            }
             (Path::Tables, &Method::POST) => {
-                reading::check_newest(request.uri().query())?;
-                let id = once::id(request.headers(), &self.node)?;
-                let (body, held) = client.body(request, transaction::MAX_BYTES).await?;
-                let id = id.map(|id| id.saying(&body));
-                let asked = parsed(body, transaction::Asked::read).await?;
-                let topics = asked.topics()?.into_iter().map(|name| self.topic(&name, Values::Json));
-                let topics: Vec<_> = match self.tables.lie_apart(asked.rows()) {
-                    true => topics.map(Topic::apart).collect(),
-                    false => topics.map(|topic| asked.scoped(topic)).collect(),
-                };
-                for topic in &topics {
-                    self.check_exists(topic).await?;
-                }
-                off_thread(async move {
-                    let _held = held;
-                    once::transaction(topics, asked, id).await
-                })
-                .await
+                request::reject_reading(head, ONLY_NEWEST)?;
+                let body = body.clone();
+                offload(body.len(), move || Request::from_commit_json(&body)).await??
             }
-            (Path::Tables, _) => Err(Refusal::new(
-                StatusCode::NOT_FOUND,
-                "not_found",
-                "name a table: /kv/NAME, or a row of it: /kv/NAME/KEY; a transaction comes by POST",
-            )),
-            (Path::Table(topic), &Method::GET | &Method::HEAD) => {
-                let topic = self.topic(&topic, Values::Json);
-                if let Some(mut asked) = watch::Asked::read(request.uri().query(), request.headers())? {
-                    in_time(self.groups.resume(&topic, &mut asked)).await?;
-                    return in_time(watch::run(topic, asked, client, self.searches.clone())).await;
-                }
-                let (reading, words) = reading::take(request.uri().query())?;
-                let asked = search::Asked::read(Some(&words))?;
-                asked.check_reading(reading)?;
-                self.search(topic.reading(reading), asked, client).await
+            (Path::Sql, &Method::POST) => {
+                request::reject_reading(head, ONLY_NEWEST)?;
+                let query = str::from_utf8(&body).map_err(|_| Error::invalid("the query is not valid UTF-8"))?;
+                wait_for_memory(&client.responses).await?;
+                // If the client disconnects, this future is dropped, which cancels the query.
+                let rows = self
+                    .gateway
+                    .sql
+                    .json(caller, query.trim_start_matches('\u{feff}'))
+                    .await?;
+                return Ok(response::json(client.response_body(rows.into())));
             }
-            (Path::Table(name), &Method::POST) => {
-                reading::check_unsaid(request.uri().query())?;
-                let id = once::id(request.headers(), &self.node);
-                let (body, held) = client.body(request, each::MAX_BYTES).await?;
-                let asked = parsed(body, each::Asked::read).await?;
-                let topic = Topic::new(self.tables.clone(), &name, asked.values()?, asked.indexes()?);
-                let given = asked.given();
-                let mut topic = topic.with_given(given.clone()).reading(asked.reading()?);
-                if let Some(keys) = asked.keys()? {
-                    topic = topic.with_keys(keys);
-                }
-                if let each::Touched::Keys(keys) | each::Touched::Written(keys) = asked.touches() {
-                    topic = topic.for_keys(keys);
-                }
-                let work = asked.work()?;
-                if matches!(work, each::Work::Define | each::Work::Write(_)) {
-                    self.check_exists(&topic).await?;
-                }
-                let answer = match work {
-                    each::Work::Find(asked) => self.search(topic, *asked, client).await,
-                    each::Work::Group(group, place) => in_time(self.groups.answer(&topic, &group, place)).await,
-                    each::Work::Define => in_time(each::define(&topic)).await,
-                    each::Work::Alter(settings) => in_time(each::alter(&topic, &settings)).await,
-                    each::Work::DropIndex(index) => in_time(each::drop_index(&topic, &index)).await,
-                    each::Work::Get { keys, written } => {
-                        in_time(async { Ok(topic.exists().await?) }).await?;
-                        let room = in_time(async { Ok(client.room().await) }).await?;
-                        off_thread(async move { each::get(&topic, &keys, written, room).await }).await
-                    }
-                    each::Work::Write(writes) => {
-                        off_thread(async move {
-                            let _held = held;
-                            once::each(&topic, &writes, id?).await
-                        })
-                        .await
-                    }
-                };
-                answer.map(|mut answer| {
-                    // Then it is not asked for its indexes again.
-                    let topic = given.id().and_then(|id| HeaderValue::try_from(id.to_string()).ok());
-                    topic.map(|topic| answer.headers_mut().insert("weir-topic", topic));
-                    answer
-                })
+            (Path::Cluster, &Method::GET | &Method::HEAD) => {
+                service.authorize_cluster(&caller)?;
+                return Ok(response::json(
+                    format!("{}\n", standing_as_json(&service.rights.node)).into(),
+                ));
             }
-            (Path::Row(topic, key), &Method::GET | &Method::HEAD) => {
-                let reading = reading::of_row(request.uri().query())?;
-                let headers = request.into_parts().0.headers;
-                let topic = self.row_topic(&topic, &key, Values::Json).reading(reading);
-                let room = in_time(async { Ok(client.room().await) }).await?;
-                in_time(async { Ok(topic.exists().await?) }).await?;
-                off_thread(async move { row::get(&topic, &key, &headers, room).await }).await
+            (Path::Row(..), _) => return Ok(response::wrong_method("GET, HEAD, PUT, PATCH, DELETE")),
+            (Path::Table(_), _) => return Ok(response::wrong_method("GET, HEAD, POST")),
+            (Path::Sql, _) => return Ok(response::wrong_method("POST")),
+            (Path::Cluster, _) => return Ok(response::wrong_method("GET")),
+            (Path::Tables, _) => {
+                let message = "name a table (/kv/TABLE) or a row (/kv/TABLE/KEY), or POST a transaction to /kv";
+                return Err(ApiError::new(404, "not_found", message));
             }
-            (Path::Row(topic, key), &Method::PUT) => {
-                let end = request::end(&request)?;
-                let only_if = request::precondition(request.headers())?;
-                let is_bytes = request.headers().get(header::CONTENT_TYPE);
-                let is_bytes = is_bytes.is_some_and(|kind| kind.as_bytes().starts_with(b"application/octet-stream"));
-                let values = if is_bytes { Values::Bytes } else { Values::Json };
-                let topic = self.row_topic(&topic, &key, values);
-                self.check_exists(&topic).await?;
-                let id = once::id(request.headers(), &self.node)?;
-                let (value, _held) = client.body(request, topic.most_bytes()).await?;
-                let topic = once::for_row(topic, id, "put", (only_if, end), &value);
-                let put = row::put(&topic, &key, value, only_if, end);
-                in_time(once::row(&topic, &key, answer::written, put)).await
-            }
-            (Path::Row(topic, key), &Method::PATCH) => {
-                let end = request::end(&request)?;
-                let only_if = request::precondition(request.headers())?;
-                let topic = self.row_topic(&topic, &key, Values::Json);
-                in_time(async { Ok(topic.exists().await?) }).await?;
-                let id = once::id(request.headers(), &self.node)?;
-                let (change, held) = client.body(request, topic.most_bytes()).await?;
-                let topic = once::for_row(topic, id, "merge", (only_if, end), &change);
-                off_thread(async move {
-                    let _held = held;
-                    let merge = row::merge(&topic, &key, &change, only_if, end);
-                    once::row(&topic, &key, answer::written, merge).await
-                })
-                .await
-            }
-            (Path::Row(topic, key), &Method::DELETE) => {
-                request::no_query(&request)?;
-                let only_if = request::precondition(request.headers())?;
-                let id = once::id(request.headers(), &self.node)?;
-                let topic = self.row_topic(&topic, &key, Values::Json);
-                let topic = once::for_row(topic, id, "delete", (only_if, None), &[]);
-                in_time(once::row(
-                    &topic,
-                    &key,
-                    once::deleted,
-                    row::delete(&topic, &key, only_if),
-                ))
-                .await
-            }
-            (Path::Table(_), _) => Err(Refusal::method("GET, HEAD, POST")),
-            (Path::Row(..), _) => Err(Refusal::method("GET, HEAD, PUT, PATCH, DELETE")),
+            (Path::Unknown, _) => return Err(self.unknown_path()),
+        };
+        let context = RequestContext {
+            caller: &caller,
+            connection: Some((&client.responses, &client.throttle)),
+            headers: &head.headers,
+            original: Some((head, &body)),
+        };
+        let (outcome, given) = service.call(context, &request).await?;
+        let mut response = response::encode(outcome, &head.headers, client).await?;
+        if head.method == Method::POST
+            && let Some(Ok(id)) = given
+                .and_then(|given| given.id())
+                .map(|id| HeaderValue::try_from(id.to_string()))
+        {
+            // The client sends it back as `given`, so that its indexes are added only once.
+            response.headers_mut().insert("weir-topic", id);
         }
+        Ok(response)
     }
 
-    async fn search(&self, topic: Topic, asked: search::Asked, client: Client) -> Answer {
-        // Who waits until a table is open needs no thread for that.
-        in_time(async { Ok(topic.exists().await?) }).await?;
-        // Who holds a place does not wait for anything that a client alone decides on.
-        let room = in_time(async { Ok(client.room().await) }).await?;
-        let place = in_time(async { Ok(self.searches.take(&asked).await?) }).await?;
-        let (asked_of, places) = (topic.clone(), self.searches.clone());
-        let answer = off_thread(async move {
-            let _place = place;
-            search::run(topic, asked, client, places, room).await
-        });
-        answer.await.map_err(|refusal| match asked_of.is_building() {
-            true => refusal.while_building(),
-            false => refusal,
-        })
-    }
-
-    fn topic(&self, name: &str, values: Values) -> Topic {
-        Topic::new(self.tables.clone(), name, values, Vec::new())
-    }
-
-    /// The table for a request that uses one key.
-    fn row_topic(&self, name: &str, key: &[u8], values: Values) -> Topic {
-        self.topic(name, values).for_keys([Bytes::copy_from_slice(key)])
-    }
-
-    /// Refuses a write that would make a topic where topics are not to be made so.
-    async fn check_exists(&self, topic: &Topic) -> Result<(), Refusal> {
-        // What its values are is known when it has been looked for.
-        if in_time(async { Ok(topic.exists().await?) }).await? || self.creates {
-            return Ok(());
-        }
-        let message = format!(
-            "there is no topic '{}', and auto.create.topics.enable=false: make it with `weir topic create {0} --config \
-             cleanup.policy=compact --config kv.enable=true`",
-            topic.name()
-        );
-        Err(Refusal::new(StatusCode::NOT_FOUND, "not_found", &message))
-    }
-
-    fn elsewhere(&self) -> Refusal {
-        let admin = match self.admin.ip().is_unspecified() {
-            true => format!("port {}", self.admin.port()),
-            false => self.admin.to_string(),
+    fn unknown_path(&self) -> ApiError {
+        let admin = match self.gateway.admin {
+            admin if admin.ip().is_unspecified() => format!("port {}", admin.port()),
+            admin => admin.to_string(),
         };
         let message = format!(
-            "here are tables, at /kv/NAME, and Kafka's protocol: metrics and health are served over HTTP at {admin}"
+            "this port serves tables (/kv/TABLE) and the Kafka protocol; metrics and health checks are at {admin}"
         );
-        Refusal::new(StatusCode::NOT_FOUND, "not_found", &message)
+        ApiError::new(404, "not_found", message)
     }
-}
-
-type Answer = Result<Response, Refusal>;
-
-/// Reads what a body says: a large one on a thread that may take its time.
-async fn parsed<T: Send + 'static>(body: Bytes, read: fn(&[u8]) -> Result<T>) -> Result<T, Refusal> {
-    if body.len() < LARGE_BODY {
-        return Ok(read(&body)?);
-    }
-    let read = tokio::task::spawn_blocking(move || read(&body)).await;
-    let failed = || Error::Unavailable("the request could not be read: see the log".to_owned());
-    Ok(read.unwrap_or_else(|_| Err(failed()))?)
-}
-
-async fn in_time<T>(work: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
-    let done = tokio::time::timeout(TIME_ALLOWED, work).await;
-    done.unwrap_or(Err(Error::Timeout.into()))
-}
-
-/// Does what may have to wait for the disk on a thread where it may. It ends at its next pause when nobody waits any more.
-async fn off_thread(work: impl Future<Output = Answer> + Send + 'static) -> Answer {
-    let (waits, gone) = oneshot::channel::<()>();
-    let done = tokio::task::spawn_blocking(move || {
-        tables::block_on(async {
-            match select(pin!(work), gone).await {
-                Either::Left((answer, _)) => answer,
-                Either::Right(_) => Err(Error::Timeout.into()),
-            }
-        })
-    });
-    let failed = || Error::Unavailable("the request could not be handled: see the log".to_owned());
-    let answer = in_time(async { done.await.unwrap_or_else(|_| Err(failed().into())) }).await;
-    drop(waits);
-    answer
 }

@@ -1,13 +1,11 @@
-//! What a request asks: its path, its conditions, the words behind `?`.
+//! Decodes the path, query string and headers of a request.
 
-use std::time::Duration;
-
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
-use model::{Error, Result, Revision};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use bytes::Bytes;
+use model::{Error, Precondition, Reading, Result, Revision, Values};
 use percent_encoding::percent_decode_str;
-use tables::{End, Precondition};
-
-use super::answer::Refusal;
+use table_api::{Change, Operation, Params, Request, RowChange, Search, Table, Watch, text};
 
 /// What a path names.
 #[derive(Debug, PartialEq, Eq)]
@@ -20,27 +18,30 @@ pub(super) enum Path {
     Row(String, Vec<u8>),
     /// `/cluster`.
     Cluster,
-    /// Nothing that is here.
-    Elsewhere,
+    /// `/sql`.
+    Sql,
+    Unknown,
 }
 
 impl Path {
     pub(super) fn read(path: &str) -> Result<Self> {
-        if path == "/cluster" {
-            return Ok(Path::Cluster);
+        match path {
+            "/cluster" => return Ok(Path::Cluster),
+            "/sql" => return Ok(Path::Sql),
+            _ => {}
         }
         let Some(rest) = path.strip_prefix("/kv") else {
-            return Ok(Path::Elsewhere);
+            return Ok(Path::Unknown);
         };
         let Some(rest) = rest.strip_prefix('/').or(rest.is_empty().then_some("")) else {
-            return Ok(Path::Elsewhere);
+            return Ok(Path::Unknown);
         };
         let (topic, key) = match rest.split_once('/') {
             Some((topic, key)) => (topic, Some(key)),
             None => (rest, None),
         };
         let topic = percent_decode_str(topic).decode_utf8();
-        let topic = topic.map_err(|_| Error::invalid("the topic's name in the path is no text"))?;
+        let topic = topic.map_err(|_| Error::invalid("the table name in the path is not valid UTF-8"))?;
         Ok(match key.filter(|key| !key.is_empty()) {
             _ if topic.is_empty() => Path::Tables,
             None => Path::Table(topic.into_owned()),
@@ -49,8 +50,99 @@ impl Path {
     }
 }
 
-/// The words behind `?`, each with its value: bytes, for keys need not be text.
-pub(super) fn query(query: Option<&str>) -> Result<Vec<(String, Vec<u8>)>> {
+/// Decodes `GET /kv/TABLE`: a query or a watch.
+pub(super) fn search_or_watch(name: String, head: &Parts) -> Result<Request> {
+    let (mut table, mut params) = (Table::named(name), query(head.uri.query())?);
+    if params.iter().any(|(name, _)| name == "watch") {
+        // A browser sends it when it reconnects.
+        params.extend(
+            head.headers
+                .get("last-event-id")
+                .map(|id| ("from".to_owned(), id.as_bytes().to_vec())),
+        );
+        return Ok(Request::Table(table, Operation::Watch(Box::new(Watch::parse(params)?))));
+    }
+    table.reading = take_reading(&mut params)?;
+    let prefix = params
+        .extract_if(.., |(name, _)| name == "prefix")
+        .last()
+        .unwrap_or_default()
+        .1;
+    let params = params.into_iter().map(|(name, value)| Ok((name, text(value)?)));
+    table.search(Search::parse(params.collect::<Result<_>>()?, prefix)?)
+}
+
+/// Decodes a GET, HEAD, PUT, PATCH or DELETE of `/kv/TABLE/KEY`.
+pub(super) fn row(name: String, key: Bytes, head: &Parts, body: &Bytes) -> Result<Request> {
+    let (mut table, mut params) = (Table::named(name), query(head.uri.query())?);
+    let change = match head.method {
+        Method::PUT => Change::Put(Some(body.clone())),
+        Method::PATCH => Change::Merge(body.clone()),
+        Method::DELETE => Change::Put(None),
+        _ => {
+            table.reading = take_reading(&mut params)?;
+            reject_unknown(&params, "reading a row accepts follower and as_of")?;
+            return Ok(Request::Table(table, Operation::GetRow(key)));
+        }
+    };
+    let mut end = None;
+    for (_, value) in params.extract_if(.., |(name, _)| name == "ttl" && head.method != Method::DELETE) {
+        let value = text(value)?;
+        let invalid = |_| Error::invalid(format!("'ttl' must be a positive number of seconds, not '{value}'"));
+        end = Some(table_api::ttl(value.parse().map_err(invalid)?)?);
+    }
+    reject_unknown(&params, "PUT and PATCH accept ttl, and DELETE accepts none")?;
+    let content_type = head
+        .headers
+        .get(header::CONTENT_TYPE)
+        .filter(|_| head.method == Method::PUT);
+    if content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/octet-stream")) {
+        table.values = Values::Bytes;
+    }
+    let only_if = precondition(&head.headers)?;
+    Ok(Request::Table(
+        table,
+        Operation::WriteRow(RowChange {
+            key,
+            change,
+            only_if,
+            end,
+        }),
+    ))
+}
+
+/// Rejects `follower` and `as_of` in the URL of a POST, so that a client that asks for the past is never given the present.
+pub(super) fn reject_reading(head: &Parts, reason: &str) -> Result<()> {
+    let params = query(head.uri.query()).unwrap_or_default();
+    match params.iter().find(|(name, _)| name == "follower" || name == "as_of") {
+        Some((name, _)) => Err(Error::invalid(format!("'{name}' {reason}"))),
+        None => Ok(()),
+    }
+}
+
+fn reject_unknown(params: &Params, accepted: &str) -> Result<()> {
+    match params.first() {
+        Some((name, _)) => Err(Error::invalid(format!("unknown parameter '{name}'; {accepted}"))),
+        None => Ok(()),
+    }
+}
+
+/// Removes `follower` and `as_of` from the parameters.
+fn take_reading(params: &mut Params) -> Result<Reading> {
+    let (mut follower, mut as_of) = (false, None);
+    for (name, value) in params.extract_if(.., |(name, _)| name == "follower" || name == "as_of") {
+        match (name.as_str(), &value[..]) {
+            ("follower", b"" | b"true" | b"1") => follower = true,
+            ("follower", b"false" | b"0") => follower = false,
+            ("follower", _) => return Err(Error::invalid("'follower' must be true or false")),
+            // The plus of a time zone arrives as a space.
+            _ => as_of = Some(text(value)?.replace(' ', "+")),
+        }
+    }
+    table_api::reading(follower, as_of.as_deref())
+}
+
+fn query(query: Option<&str>) -> Result<Params> {
     let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).collect::<Vec<_>>();
     let words = query.unwrap_or_default().split('&').filter(|word| !word.is_empty());
     words
@@ -61,58 +153,17 @@ pub(super) fn query(query: Option<&str>) -> Result<Vec<(String, Vec<u8>)>> {
         .collect()
 }
 
-/// A value that has to be text.
-pub(super) fn text(value: Vec<u8>) -> Result<String> {
-    String::from_utf8(value).map_err(|_| Error::invalid("what stands behind '?' is no text"))
-}
-
-/// The end of a row that is to stay for so many seconds.
-pub(super) fn after(seconds: f64) -> Option<End> {
-    let ttl = Duration::try_from_secs_f64(seconds).ok()?;
-    (!ttl.is_zero()).then_some(End::After(ttl))
-}
-
-/// When a row is to end that is written now: `?ttl=3600`, in seconds.
-pub(super) fn end<B>(request: &Request<B>) -> Result<Option<End>> {
-    let mut end = None;
-    for (name, value) in query(request.uri().query())? {
-        if name != "ttl" {
-            return Err(Error::invalid(format!(
-                "'{name}' means nothing behind the path of a row that is written: there is ttl"
-            )));
-        }
-        let value = text(value)?;
-        let ttl = value.parse().ok().and_then(after);
-        end = Some(ttl.ok_or_else(|| Error::invalid(format!("'ttl' is a number of seconds, not '{value}'")))?);
-    }
-    Ok(end)
-}
-
-/// Refuses words behind `?` where there are none to be said.
-pub(super) fn no_query<B>(request: &Request<B>) -> Result<()> {
-    match query(request.uri().query())?.first() {
-        Some((name, _)) => Err(Error::invalid(format!(
-            "'{name}' means nothing behind the path of a row"
-        ))),
-        None => Ok(()),
-    }
-}
-
 /// What `If-Match` and `If-None-Match` ask of a row that is to be written.
-pub(super) fn precondition(headers: &HeaderMap) -> Result<Precondition, Refusal> {
+fn precondition(headers: &HeaderMap) -> Result<Precondition> {
     match (headers.get(header::IF_MATCH), headers.get(header::IF_NONE_MATCH)) {
         (None, None) => Ok(Precondition::None),
         (Some(tag), None) if tag == "*" => Ok(Precondition::Present),
         (Some(tag), None) => Ok(Precondition::At(revision(tag)?)),
         (None, Some(tag)) if tag == "*" => Ok(Precondition::Absent),
-        (None, Some(_)) => {
-            Err(Error::invalid("of a write If-None-Match can only ask '*': there is no such row").into())
-        }
-        (Some(_), Some(_)) => Err(Refusal::new(
-            StatusCode::BAD_REQUEST,
-            "invalid",
-            "If-Match and If-None-Match cannot both hold: send one of them",
+        (None, Some(_)) => Err(Error::invalid(
+            "in a write, If-None-Match must be '*' (the row must not exist)",
         )),
+        (Some(_), Some(_)) => Err(Error::invalid("If-Match and If-None-Match cannot be combined")),
     }
 }
 
@@ -134,7 +185,7 @@ fn revision(tag: &HeaderValue) -> Result<Revision> {
     let named = text.trim().trim_start_matches("W/").trim_matches('"');
     named
         .parse()
-        .map_err(|_| Error::invalid(format!("{text} is no ETag of a row: they look like \"0:41\"")))
+        .map_err(|_| Error::invalid(format!("{text} is not the ETag of a row, which looks like \"0:41\"")))
 }
 
 #[cfg(test)]
@@ -165,7 +216,7 @@ mod tests {
             (Ok(Path::Tables), Ok(Path::Tables))
         );
         for path in ["/", "/metrics", "/kvs/users", "*"] {
-            assert_eq!(Path::read(path), Ok(Path::Elsewhere), "{path}");
+            assert_eq!(Path::read(path), Ok(Path::Unknown), "{path}");
         }
         assert!(Path::read("/kv/%ff").is_err());
     }

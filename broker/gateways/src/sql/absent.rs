@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
+use table_api::ApiError;
 use tables::Tables;
 use weir_config::DoorsConfig;
 use weir_network::authentication::Visitor;
@@ -11,7 +11,6 @@ use weir_network::connection::handover::HandedOver;
 use weir_network::internal_client::Inside;
 use weir_registry::Registry;
 
-use super::Unanswered;
 use crate::{Rights, postgres};
 
 const ABSENT: &str = "this broker was built without SQL: run Weir's Debian package or image, or build it with \
@@ -26,8 +25,8 @@ impl Sql {
         Sql
     }
 
-    pub(crate) async fn json(&self, _: Visitor, _: &str) -> Result<Vec<u8>, Unanswered> {
-        Err((StatusCode::NOT_IMPLEMENTED, "not_built", ABSENT.to_owned()))
+    pub(crate) async fn json(&self, _: Visitor, _: &str) -> Result<Vec<u8>, ApiError> {
+        Err(ApiError::new(501, "not_built", ABSENT))
     }
 
     pub(crate) async fn converse(&self, mut stream: HandedOver, _: Visitor, _: &[(String, String)], _: Arc<Control>) {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use sql::{Engine, Fault, Limits};
+use table_api::ApiError;
 use tables::Tables;
 use weir_config::DoorsConfig;
 use weir_network::authentication::Visitor;
@@ -13,9 +13,9 @@ use weir_network::connection::handover::HandedOver;
 use weir_network::internal_client::Inside;
 use weir_registry::Registry;
 
-use super::Unanswered;
 use super::source::{Seen, Topics};
 use crate::Rights;
+use crate::service::TableService;
 
 /// Answers queries.
 pub struct Sql {
@@ -38,8 +38,7 @@ impl Sql {
             time: Duration::from_millis(config.sql_timeout_ms),
         });
         let topics = Topics {
-            tables,
-            rights,
+            service: Arc::new(TableService::new(tables, rights, false, inside.clone())),
             inside,
             registry,
         };
@@ -47,20 +46,20 @@ impl Sql {
     }
 
     /// Answers one query as JSON.
-    pub(crate) async fn json(&self, visitor: Visitor, query: &str) -> Result<Vec<u8>, Unanswered> {
+    pub(crate) async fn json(&self, visitor: Visitor, query: &str) -> Result<Vec<u8>, ApiError> {
         let source = Seen::new(self.topics.clone(), visitor, None);
         self.engine.json(Arc::new(source), query).await.map_err(|error| {
             let (status, word) = match error.fault {
-                Fault::NoTopic => (StatusCode::NOT_FOUND, "not_found"),
-                Fault::Denied => (StatusCode::FORBIDDEN, "forbidden"),
-                Fault::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
-                Fault::Memory => (StatusCode::INSUFFICIENT_STORAGE, "full"),
-                Fault::Late => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
-                Fault::Unavailable | Fault::Changed => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
-                Fault::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),
-                _ => (StatusCode::BAD_REQUEST, "invalid"),
+                Fault::NoTopic => (404, "not_found"),
+                Fault::Denied => (403, "forbidden"),
+                Fault::TooLarge => (413, "too_large"),
+                Fault::Memory => (507, "full"),
+                Fault::Late => (504, "timeout"),
+                Fault::Unavailable | Fault::Changed => (503, "unavailable"),
+                Fault::Internal => (500, "internal"),
+                _ => (400, "invalid"),
             };
-            (status, word, error.message)
+            ApiError::new(status, word, error.message)
         })
     }
 

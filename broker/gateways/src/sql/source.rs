@@ -8,14 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use client::admin::OffsetSpec;
 use client::consume::{Consumer, FetchOptions, Position};
 use futures_util::{StreamExt, stream};
 use node::metadata::decide::says_table;
 use node::metadata::image::{self, Image, ResourceType};
 use sql::{At, Chunks, Error, Fault, Record, Result, Source, Topic, Wanted};
-use tables::{ServedAt, Tables};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use weir_network::authentication::Visitor;
@@ -25,9 +23,10 @@ use weir_network::quotas::Toll;
 use weir_registry::Registry;
 
 use super::by_schema::BySchema;
-use super::{elsewhere, here};
+use super::rows;
 use crate::Rights;
 use crate::rights::Need;
+use crate::service::TableService;
 
 /// So long a partition without a leader is waited for.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -37,8 +36,7 @@ const FETCH_BYTES: i32 = 1 << 20;
 /// All topics.
 #[derive(Clone)]
 pub(super) struct Topics {
-    pub(super) tables: Arc<Tables>,
-    pub(super) rights: Arc<Rights>,
+    pub(super) service: Arc<TableService>,
     pub(super) inside: Arc<Inside>,
     pub(super) registry: Arc<Registry>,
 }
@@ -64,6 +62,7 @@ impl Seen {
 
     fn may_describe(&self, name: &str) -> bool {
         self.all
+            .service
             .rights
             .of_table(&self.visitor, Need::Describe, name, false)
             .is_ok()
@@ -77,7 +76,7 @@ impl Seen {
             partitions: topic.partitions.len() as i32,
             is_table,
             indexes: if is_table {
-                self.all.tables.indexes(&topic.name)
+                self.all.service.tables.indexes(&topic.name)
             } else {
                 Vec::new()
             },
@@ -124,12 +123,12 @@ impl Source for Seen {
         }
         match self.visitor.holds() {
             true => Ok(()),
-            false => Err(Fault::Protocol.because("the login has run out (connections.max.reauth.ms): connect again")),
+            false => Err(Fault::Protocol.because("the login has expired (connections.max.reauth.ms): reconnect")),
         }
     }
 
     fn topics(&self) -> Vec<Topic> {
-        let image = self.all.rights.image();
+        let image = self.all.service.rights.node.image();
         // The broker's own are read by who names them.
         let listed = image
             .topics()
@@ -141,16 +140,16 @@ impl Source for Seen {
         if !self.may_describe(name) {
             return Ok(None);
         }
-        if !self.all.rights.exists(name) {
+        if !self.all.service.rights.exists(name) {
             // Another node may have made it just now: this waits for the newest metadata.
-            self.all.tables.know_newest().await.map_err(unavailable)?;
+            self.all.service.tables.know_newest().await.map_err(unavailable)?;
         }
-        let image = self.all.rights.image();
+        let image = self.all.service.rights.node.image();
         Ok(image.topic(name).map(|topic| self.described(&image, topic)))
     }
 
     fn may_read(&self, name: &str, audits: bool) -> Result<()> {
-        may_read(&self.all.rights, &self.visitor, name, audits)
+        may_read(&self.all.service.rights, &self.visitor, name, audits)
     }
 
     async fn offsets(&self, topic: &Topic, at: At) -> Result<Vec<i64>> {
@@ -168,7 +167,7 @@ impl Source for Seen {
         let found = found.await.map_err(unavailable)?.map_err(unavailable)?;
         if found.len() != topic.partitions as usize {
             return Err(unavailable(format!(
-                "not all partitions of {} have answered",
+                "some partitions of topic {} did not return their offsets",
                 topic.name
             )));
         }
@@ -176,38 +175,13 @@ impl Source for Seen {
     }
 
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
-        let (
-            Topics {
-                tables, rights, inside, ..
-            },
-            name,
-        ) = (self.all.clone(), topic.name.clone());
-        let chunks = match wanted {
+        let (service, visitor, name) = (self.all.service.clone(), self.visitor.clone(), topic.name.clone());
+        let records = match wanted {
+            Wanted::Rows(find) => return rows::read(service, visitor, name, *find).await,
             Wanted::Records(offsets) => self.records(&name, offsets).await?,
-            Wanted::Rows(find) => {
-                let layout = tables::Layout::of(&rights.image(), &name);
-                let key = find.key.as_ref().map(|key| [Bytes::copy_from_slice(key)]);
-                match reader(&tables, &name, key.as_ref().map(|key| &key[..]))? {
-                    // No row has a key that is invalid for its table.
-                    _ if find.key.as_ref().is_some_and(|key| layout.keys.stored(key).is_err()) => {
-                        stream::empty().boxed()
-                    }
-                    None => here::rows(tables, &name, *find).await?,
-                    Some(node) => elsewhere::rows(&inside, node, &name, layout.values, *find).await?,
-                }
-            }
         };
-        let visitor = self.visitor.clone();
-        let allowed = chunks.map(move |chunk| may_read(&rights, &visitor, &name, true).and(chunk));
+        let allowed = records.map(move |chunk| may_read(&service.rights, &visitor, &name, true).and(chunk));
         Ok(allowed.boxed())
-    }
-}
-
-/// The other node that has to read these keys, or the whole table; `None` if this one can.
-fn reader(tables: &Tables, name: &str, keys: Option<&[Bytes]>) -> Result<Option<i32>> {
-    match keys.map_or_else(|| tables.read_at(name), |keys| tables.keys_read_at(name, keys)) {
-        ServedAt::Nowhere => Err(unavailable(tables.why_unreadable(name, keys))),
-        at => Ok(at.node()),
     }
 }
 

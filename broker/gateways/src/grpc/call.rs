@@ -1,0 +1,105 @@
+//! One call: authentication, quotas, and the requests that it makes of the table service.
+
+use axum::http::Request;
+use grpc::{Answer, Code, Lines, Status, failed, status};
+use hyper::body::Incoming;
+use weir_network::authentication::Visitor;
+use weir_network::connection::Control;
+
+use super::Channel;
+use super::response::Outlet;
+use crate::http::Login;
+use crate::service::{Outcome, ReplyStream, RequestContext, idempotency, offload, unexpected_reply, wait_for_memory};
+
+/// The client id for quotas.
+const CLIENT_ID: &str = "grpc";
+
+impl Channel {
+    pub(super) async fn call(&self, request: Request<Incoming>, outlet: &mut Outlet) -> Result<(), Status> {
+        let ((head, body), client) = (request.into_parts(), &self.client);
+        let caller = self.login.lock().await.visitor(&head.headers).await;
+        let caller = caller.ok_or_else(|| failed(Code::Unauthenticated, "unauthorized", Login::ASKED))?;
+        self.known.set();
+        let method = grpc::Method::of(head.uri.path())?;
+        self.throttle(&caller).await;
+        let read = client.body(&head.headers, body, grpc::MAX_BYTES).await;
+        let (message, mut reservation) = read.map_err(|error| match error.status {
+            413 => status(error.with(
+                "message",
+                format!("a request can have at most {} bytes: split it", grpc::MAX_BYTES),
+            )),
+            _ => status(error),
+        })?;
+        let context = RequestContext {
+            caller: &caller,
+            connection: Some((&client.responses, &client.throttle)),
+            headers: &idempotency::headers(&head.headers),
+            original: None,
+        };
+        let mut next = offload(message.len(), move || grpc::decode(method, message))
+            .await
+            .map_err(status)??;
+        loop {
+            let (request, answer) = next;
+            wait_for_memory(&client.responses).await.map_err(status)?;
+            let (outcome, _) = self
+                .service
+                .call(context, &request)
+                .await
+                .map_err(|error| answer.status(error))?;
+            drop((request, reservation.take()));
+            let (encoder, reply) = match (answer, outcome) {
+                (Answer::Whole(encoder), Outcome::Reply(reply)) => (encoder, reply),
+                (Answer::Lines(lines), Outcome::Stream(stream)) => return self.stream(stream, lines, outlet).await,
+                _ => return Err(status(unexpected_reply())),
+            };
+            let (messages, page) = offload(reply.size(), move || encoder.encode(reply))
+                .await
+                .map_err(status)??;
+            outlet.send(messages, client).await?;
+            let Some(page) = page else { return Ok(()) };
+            self.throttle(&caller).await;
+            if *client.closing.borrow() {
+                return Err(failed(
+                    Code::Unavailable,
+                    "unavailable",
+                    "the broker is stopping: resume after the last `next`",
+                ));
+            }
+            if !caller.holds() {
+                return Err(failed(
+                    Code::Unauthenticated,
+                    "unauthorized",
+                    "the login has expired: authenticate again",
+                ));
+            }
+            next = page;
+        }
+    }
+
+    /// Waits while the caller exceeds a quota.
+    async fn throttle(&self, caller: &Visitor) {
+        // The connection's own `Control` wakes only one task.
+        let control = Control::default();
+        tokio::select! {
+            biased;
+            () = self.client.throttle.pay(caller.info().identity(), CLIENT_ID, &control) => {}
+            () = self.client.closed() => {}
+        }
+    }
+
+    async fn stream(&self, mut stream: Box<ReplyStream>, lines: Lines, outlet: &mut Outlet) -> Result<(), Status> {
+        loop {
+            let chunk = tokio::select! {
+                biased;
+                () = self.client.closed() => return Err(lines.broken()),
+                chunk = stream.next(Lines::encode) => chunk.map_err(status)?,
+            };
+            let Some((messages, result)) = chunk else {
+                return lines.end();
+            };
+            outlet.send(messages, &self.client).await?;
+            result?;
+        }
+    }
+}

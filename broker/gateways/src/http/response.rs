@@ -1,0 +1,139 @@
+//! Encodes replies, streams and errors as HTTP responses.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::Response;
+use futures_util::stream;
+use model::{KvRow, Precondition, Revision, Values};
+use serde_json::Value;
+use table_api::{ApiError, Chunk, Reply};
+use tokio::sync::mpsc;
+
+use super::{ClientConnection, request};
+use crate::service::{Outcome, REQUEST_TIMEOUT, ReplyStream, Result, offload};
+
+/// `headers` are those of the request.
+pub(super) async fn encode(outcome: Outcome, headers: &HeaderMap, client: &Arc<ClientConnection>) -> Result<Response> {
+    Ok(match outcome {
+        Outcome::Relayed(response) => response,
+        Outcome::Stream(stream) => streamed(stream, client.clone()),
+        Outcome::Reply(Reply::Row(row, values)) => return value(row, values, headers, client),
+        Outcome::Reply(Reply::RowDeleted) => empty(StatusCode::NO_CONTENT),
+        Outcome::Reply(reply @ Reply::RowWritten(revision)) => {
+            let mut response = json(reply.into_json().into());
+            response.headers_mut().insert(header::ETAG, etag(revision));
+            response
+        }
+        Outcome::Reply(reply) => json(client.response_body(offload(reply.size(), || reply.into_json()).await?.into())),
+    })
+}
+
+pub(crate) fn error_response(error: ApiError) -> Response {
+    let mut response = json(format!("{}\n", Value::Object(error.fields)).into());
+    *response.status_mut() = StatusCode::from_u16(error.status).unwrap_or(StatusCode::BAD_GATEWAY);
+    match error.status {
+        // The rest of the body may still arrive.
+        408 => with_header(response, header::CONNECTION, "close"),
+        503 => with_header(response, header::RETRY_AFTER, "1"),
+        _ => response,
+    }
+}
+
+pub(super) fn wrong_method(allowed: &'static str) -> Response {
+    let error = ApiError::new(
+        405,
+        "method",
+        format!("method not allowed: this path accepts {allowed}"),
+    );
+    with_header(error_response(error), header::ALLOW, allowed)
+}
+
+pub(super) fn json(body: Body) -> Response {
+    with_header(Response::new(body), header::CONTENT_TYPE, "application/json")
+}
+
+/// A row's value as it is stored, subject to `If-Match` and `If-None-Match`.
+fn value(row: KvRow, values: Values, headers: &HeaderMap, client: &ClientConnection) -> Result<Response> {
+    let tag = etag(row.revision);
+    if request::names(headers, header::IF_MATCH, &tag) == Some(false) {
+        return Err(Precondition::At(row.revision)
+            .refusal(&row.key, Some(row.revision))
+            .into());
+    }
+    let mut response = if request::names(headers, header::IF_NONE_MATCH, &tag) == Some(true) {
+        empty(StatusCode::NOT_MODIFIED)
+    } else {
+        let content_type = match values {
+            Values::Json => "application/json",
+            Values::Bytes => "application/octet-stream",
+        };
+        let response = with_header(
+            Response::new(client.response_body(row.value)),
+            header::CONTENT_TYPE,
+            content_type,
+        );
+        // A browser must not render a value as a page.
+        with_header(response, header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+    };
+    response.headers_mut().insert(header::ETAG, tag);
+    Ok(response)
+}
+
+/// A task feeds the body, so that it can give up and free the stream while the client reads nothing.
+fn streamed(mut stream: Box<ReplyStream>, client: Arc<ClientConnection>) -> Response {
+    let (is_watch, (sender, chunks)) = (stream.is_watch(), mpsc::channel(1));
+    let task = tokio::spawn(async move {
+        let feed = async {
+            while let Some(text) = stream.next(Chunk::into_json).await.ok()? {
+                let sent = sender.send((client.charge(text.len()), text));
+                match is_watch {
+                    true => sent.await.ok()?,
+                    false => tokio::time::timeout(REQUEST_TIMEOUT, sent).await.ok()?.ok()?,
+                }
+            }
+            Some(())
+        };
+        tokio::select! {
+            complete = feed => complete,
+            () = sender.closed() => None,
+            () = client.closed(), if is_watch => Some(()),
+        }
+    });
+    let body = stream::try_unfold((chunks, task), async |(mut chunks, task)| match chunks.recv().await {
+        Some((_share, text)) => Ok(Some((text, (chunks, task)))),
+        // An interrupted response must not look complete.
+        None => task
+            .await?
+            .map(|()| None)
+            .ok_or_else(|| io::Error::other("the stream was interrupted")),
+    });
+    let response = Response::new(Body::from_stream(body));
+    if !is_watch {
+        return with_header(response, header::CONTENT_TYPE, "application/x-ndjson");
+    }
+    let response = with_header(response, header::CONTENT_TYPE, "text/event-stream");
+    // Without the last header, nginx would buffer the events.
+    with_header(
+        with_header(response, header::CACHE_CONTROL, "no-cache"),
+        "x-accel-buffering",
+        "no",
+    )
+}
+
+fn with_header(mut response: Response, name: impl header::IntoHeaderName, value: &'static str) -> Response {
+    response.headers_mut().insert(name, HeaderValue::from_static(value));
+    response
+}
+
+fn empty(status: StatusCode) -> Response {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = status;
+    response
+}
+
+fn etag(revision: Revision) -> HeaderValue {
+    HeaderValue::try_from(format!("\"{revision}\"")).expect("digits and a colon are valid in a header")
+}

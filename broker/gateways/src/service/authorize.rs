@@ -1,0 +1,212 @@
+//! ACLs, the mutation quota and the audit log. A request is authorized as a whole, before any of it is executed or forwarded.
+
+use std::collections::BTreeSet;
+
+use axum::body::{Body, HttpBody};
+use futures_util::StreamExt;
+use model::{Index, Precondition, Values};
+use table_api::{ApiError, Change, Operation, Request, Table, Write};
+use tables::Topic;
+use weir_network::audit::Ending;
+use weir_network::authentication::Visitor;
+use weir_network::authorization::STALE_ACLS;
+
+use super::{Outcome, RequestContext, Result, TableService};
+use crate::Rights;
+use crate::rights::{CREATE_TABLE, Need, TO_CHANGE, TO_PUT, TOO_MANY_MADE};
+
+/// Writes the audit events of a request when it is dropped, so that they are written even if the client disconnects.
+pub(super) struct PendingAudit<'a> {
+    rights: &'a Rights,
+    caller: &'a Visitor,
+    /// Tables that did not exist and that the request may create.
+    missing: Vec<&'a str>,
+    /// The table whose settings or indexes it changes, and the changes.
+    altered: Option<(&'a str, String)>,
+    /// The HTTP status, once it is known.
+    pub(super) status: Option<u16>,
+}
+
+impl TableService {
+    /// Whether ACLs, quotas or the audit log apply to the caller.
+    pub(super) fn needs_authorization(&self, RequestContext { caller, connection, .. }: RequestContext<'_>) -> bool {
+        let has_quota = || connection.is_some_and(|(_, throttle)| throttle.has_payer());
+        self.rights.restrict(caller) || self.rights.witness(caller) || caller.has_logged_in() || has_quota()
+    }
+
+    pub(crate) fn authorize_cluster(&self, caller: &Visitor) -> Result<()> {
+        self.check_acls_current(caller)?;
+        self.rights.of_cluster(caller, true).map_err(ApiError::forbidden)
+    }
+
+    pub(super) fn authorize<'a>(
+        &'a self,
+        context: RequestContext<'a>,
+        request: &'a Request,
+    ) -> Result<PendingAudit<'a>> {
+        let (rights, caller) = (&*self.rights, context.caller);
+        self.check_acls_current(caller)?;
+        let needs = self.needs(request)?;
+        for (topic, need) in &needs {
+            rights
+                .of_table(caller, *need, topic, true)
+                .map_err(ApiError::forbidden)?;
+        }
+        let (mut creates, mut altered) = (self.auto_create, None);
+        if let Request::Table(table, operation) = request {
+            let group = match operation {
+                Operation::Group(group, _) => Some(group),
+                Operation::Watch(watch) => watch.group.as_ref(),
+                _ => None,
+            };
+            if let Some(group) = group {
+                rights.of_group(caller, group).map_err(ApiError::forbidden)?;
+            }
+            creates &= !matches!(operation, Operation::WriteRow(row) if !matches!(row.change, Change::Put(Some(_))));
+            if needs.contains(&(&table.name, Need::Configure)) {
+                altered = Some((&*table.name, changes(table, operation)));
+            }
+        }
+        let missing = needs
+            .iter()
+            .filter(|(topic, need)| creates && *need == Need::Create && !rights.exists(topic));
+        let missing: Vec<_> = missing.map(|(topic, _)| *topic).collect();
+        if !missing.is_empty()
+            && context
+                .connection
+                .is_some_and(|(_, throttle)| !throttle.may_make(missing.len()))
+        {
+            return Err(ApiError::new(429, "unavailable", TOO_MANY_MADE));
+        }
+        Ok(PendingAudit {
+            rights,
+            caller,
+            missing,
+            altered,
+            status: None,
+        })
+    }
+
+    /// Makes a stream fail as soon as its reader loses the permission.
+    pub(super) fn guard_stream(&self, context: RequestContext<'_>, request: &Request, outcome: Outcome) -> Outcome {
+        let Request::Table(table, _) = request else {
+            return outcome;
+        };
+        let guard = || {
+            let (rights, caller, topic) = (self.rights.clone(), context.caller.clone(), table.name.clone());
+            // A SQL session checks its login before each query instead.
+            let checks_login = context.connection.is_some();
+            move || match checks_login && !caller.holds() {
+                true => Err(ApiError::new(
+                    401,
+                    "unauthorized",
+                    "the login has expired: authenticate again",
+                )),
+                false => rights
+                    .of_table(&caller, Need::Read, &topic, true)
+                    .map_err(ApiError::forbidden),
+            }
+        };
+        match outcome {
+            Outcome::Stream(mut stream) => {
+                stream.guard = Some(Box::new(guard()));
+                Outcome::Stream(stream)
+            }
+            Outcome::Relayed(response) if response.body().size_hint().exact().is_none() => {
+                let guard = guard();
+                let checked = move |piece| guard().map_err(|_| axum::Error::new("permission revoked")).and(piece);
+                Outcome::Relayed(response.map(|body| Body::from_stream(body.into_data_stream().map(checked))))
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn check_acls_current(&self, caller: &Visitor) -> Result<()> {
+        match self.rights.are_stale_for(caller) {
+            true => Err(ApiError::unavailable(STALE_ACLS)),
+            false => Ok(()),
+        }
+    }
+
+    fn needs<'r>(&self, request: &'r Request) -> Result<BTreeSet<(&'r str, Need)>> {
+        let to_write = |is_blind| if is_blind { TO_PUT } else { TO_CHANGE };
+        let (table, operation) = match request {
+            Request::Table(table, operation) => (table, operation),
+            Request::Commit(transaction) => {
+                let read = transaction.reads.iter().map(|read| &*read.topic);
+                let read = read.chain(transaction.predicates().map(|search| &*search.topic));
+                let written = transaction.written();
+                let written = written
+                    .flat_map(|(topic, write)| to_write(write.is_blind()).iter().map(move |need| (topic, *need)));
+                return Ok(read.map(|topic| (topic, Need::Read)).chain(written).collect());
+            }
+        };
+        let needs = match operation {
+            Operation::GetRow(_)
+            | Operation::Get { .. }
+            | Operation::Search(_)
+            | Operation::Watch(_)
+            | Operation::Group(..) => &[Need::Read],
+            Operation::WriteRow(row) => {
+                to_write(matches!(row.change, Change::Put(_)) && row.only_if == Precondition::None)
+            }
+            Operation::Batch(writes) => to_write(writes.iter().all(Write::is_blind)),
+            Operation::Define => &[Need::Describe, Need::Create],
+            Operation::Alter(_) | Operation::DropIndex(_) => &[Need::Configure],
+        };
+        let needs = needs.iter().copied().chain(self.need_for_indexes(table)?);
+        Ok(needs.map(|need| (&*table.name, need)).collect())
+    }
+
+    /// Even a read adds the indexes that it names, also to a table that another request is creating.
+    fn need_for_indexes(&self, table: &Table) -> Result<Option<Need>> {
+        let wanted = Index::list(&table.indexes)?;
+        Ok(
+            match self.rights.node.image().topic(&table.name).map(|topic| topic.id) {
+                _ if wanted.is_empty() => None,
+                None => Some(Need::Make),
+                id if id == table.given.as_ref().and_then(|id| id.parse().ok()) => None,
+                Some(_) => {
+                    let existing = Topic::new(self.tables.clone(), &table.name, Values::Json, Vec::new()).indexes();
+                    wanted
+                        .iter()
+                        .any(|index| !existing.contains(index))
+                        .then_some(Need::Configure)
+                }
+            },
+        )
+    }
+}
+
+/// The detail of an `AlterTable` event.
+fn changes(table: &Table, operation: &Operation) -> String {
+    let mut changes = match operation {
+        Operation::Alter(settings) => settings.iter().map(|(name, value)| format!("{name}={value}")).collect(),
+        Operation::DropIndex(index) => vec![format!("drop index {index}")],
+        _ => Vec::new(),
+    };
+    changes.extend((!table.indexes.is_empty()).then(|| format!("indexes {}", table.indexes)));
+    changes.join(", ")
+}
+
+impl Drop for PendingAudit<'_> {
+    fn drop(&mut self) {
+        let is_unknown = self.status.is_none_or(|status| status >= 500);
+        for topic in &self.missing {
+            let ending = match self.rights.exists(topic) {
+                true => Ending::Done,
+                false if is_unknown => Ending::Unknown,
+                false => continue,
+            };
+            self.rights.note(self.caller, CREATE_TABLE, topic, None, ending);
+        }
+        if let Some((topic, detail)) = &self.altered {
+            let ending = match self.status {
+                Some(200..300) => Ending::Done,
+                Some(status @ 400..500) => Ending::Failed(&status.to_string()),
+                _ => Ending::Unknown,
+            };
+            self.rights.note(self.caller, "AlterTable", topic, Some(detail), ending);
+        }
+    }
+}

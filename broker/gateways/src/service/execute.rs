@@ -1,0 +1,152 @@
+//! Executes a request on this node.
+
+use std::sync::Arc;
+
+use model::{Error, Index, Values};
+use serde_json::json;
+use table_api::{ApiError, Change, Operation, Reply, Request, Table, Transaction};
+use tables::{GivenTo, Once, Topic};
+
+use super::{Outcome, RequestContext, Result, Served, TableService, idempotency, in_time, off_thread, row, stream};
+
+impl TableService {
+    pub(super) async fn execute(&self, context: RequestContext<'_>, request: &Request) -> Result<Served> {
+        let (table, operation) = match request {
+            Request::Table(table, operation) => (table, operation),
+            Request::Commit(transaction) => {
+                return Ok((Outcome::Reply(self.commit(context, transaction).await?), None));
+            }
+        };
+        let (topic, given) = self.open(table, operation)?;
+        let reply = match operation {
+            Operation::Search(search) => return Ok((self.search(context, topic, search).await?, given)),
+            Operation::Watch(watch) => {
+                let from = in_time(self.groups.resume(&topic, watch)).await?;
+                let source = in_time(stream::watch(&topic, watch, &from)).await?;
+                return Ok((stream::outcome(source, context, &self.slots), None));
+            }
+            Operation::GetRow(key) => {
+                context.wait_for_memory().await?;
+                // Waiting for a table to open needs no thread.
+                let exists = in_time(topic.exists()).await?;
+                let row = off_thread(row::get(topic, key.clone())).await;
+                row.map_err(|error| row::name_missing_table(error, &table.name, exists))?
+            }
+            Operation::Get { keys, written } => {
+                in_time(topic.exists()).await?;
+                context.wait_for_memory().await?;
+                off_thread(row::get_many(topic, keys.clone(), *written)).await?
+            }
+            Operation::WriteRow(write) => {
+                match write.change {
+                    Change::Put(Some(_)) => self.check_writable(&topic).await?,
+                    Change::Put(None) => {}
+                    _ => _ = in_time(topic.exists()).await?,
+                }
+                let once = idempotency::row(topic, write.clone(), self.idempotency_key(context)?);
+                let written = match write.change {
+                    Change::Put(_) => in_time(once).await,
+                    _ => off_thread(once).await,
+                };
+                written.map_err(|error| row::name_missing_table(error, &table.name, self.rights.exists(&table.name)))?
+            }
+            Operation::Batch(writes) => {
+                self.check_writable(&topic).await?;
+                off_thread(idempotency::batch(
+                    topic,
+                    writes.clone(),
+                    self.idempotency_key(context)?,
+                ))
+                .await?
+            }
+            Operation::Group(group, place) => in_time(self.groups.position(&topic, group, place.clone())).await?,
+            Operation::Define => {
+                self.check_writable(&topic).await?;
+                in_time(topic.make()).await?;
+                Reply::Defined(
+                    topic.values(),
+                    topic.indexes().iter().map(ToString::to_string).collect(),
+                )
+            }
+            Operation::Alter(settings) => {
+                let settings: Vec<_> = settings.iter().map(|(name, value)| (&**name, &**value)).collect();
+                in_time(topic.alter(&settings)).await?;
+                Reply::Document(json!({ "settings": settings.len() }))
+            }
+            Operation::DropIndex(index) => {
+                Reply::Document(json!({ "dropped": in_time(topic.drop_index(&index.parse()?)).await? }))
+            }
+        };
+        Ok((Outcome::Reply(reply), given))
+    }
+
+    /// The table, limited to the partitions of the keys that the operation uses.
+    fn open(&self, table: &Table, operation: &Operation) -> Result<(Topic, Option<Arc<GivenTo>>)> {
+        let indexes = Index::list(&table.indexes)?;
+        let mut topic = Topic::new(self.tables.clone(), &table.name, table.values, indexes).reading(table.reading);
+        if let Some(keys) = &table.keys {
+            topic = topic.with_keys(
+                keys.parse()
+                    .map_err(|error| Error::invalid(format!("'keys': {error}")))?,
+            );
+        }
+        topic = match operation {
+            Operation::GetRow(key) => return Ok((topic.for_keys([key.clone()]), None)),
+            Operation::WriteRow(write) => return Ok((topic.for_keys([write.key.clone()]), None)),
+            Operation::Get { keys, .. } => topic.for_keys(keys.iter().cloned()),
+            Operation::Batch(writes) if !writes.is_empty() => {
+                topic.for_keys(writes.iter().map(|write| write.key.0.clone()))
+            }
+            _ => topic,
+        };
+        let given = Arc::new(GivenTo::new(table.given.as_ref().and_then(|id| id.parse().ok())));
+        Ok((topic.with_given(given.clone()), Some(given)))
+    }
+
+    async fn commit(&self, context: RequestContext<'_>, transaction: &Arc<Transaction>) -> Result<Reply> {
+        // The digest covers the HTTP body, so that a retry is recognized on every node and by every release.
+        let id = self.idempotency_key(context)?.map(|id| match context.original {
+            Some((_, body)) => id.saying(body),
+            None => id.saying(transaction.to_json().as_bytes()),
+        });
+        let mut names: Vec<_> = transaction.rows().map(|(name, _)| name).collect();
+        names.sort_unstable();
+        names.dedup();
+        if names.is_empty() {
+            return Err(Error::invalid("the transaction has no reads, searches or writes").into());
+        }
+        let (is_distributed, mut topics) = (self.tables.lie_apart(transaction.rows()), Vec::new());
+        for name in names {
+            let topic = Topic::new(self.tables.clone(), name, Values::Json, Vec::new());
+            let keys = transaction.rows().filter(|(topic, _)| *topic == name);
+            let topic = match keys
+                .map(|(_, key)| key.map(bytes::Bytes::copy_from_slice))
+                .collect::<Option<Vec<_>>>()
+            {
+                _ if is_distributed => topic.apart(),
+                Some(keys) => topic.for_keys(keys),
+                None => topic,
+            };
+            self.check_writable(&topic).await?;
+            topics.push(topic);
+        }
+        off_thread(idempotency::transaction(topics, transaction.clone(), id)).await
+    }
+
+    fn idempotency_key(&self, context: RequestContext<'_>) -> model::Result<Option<Once>> {
+        idempotency::key(context.headers, &self.rights.node)
+    }
+
+    /// Rejects a write that would create a topic while that is disabled. Afterwards the table's value format is known.
+    async fn check_writable(&self, topic: &Topic) -> Result<()> {
+        if in_time(topic.exists()).await? || self.auto_create {
+            return Ok(());
+        }
+        let message = format!(
+            "table '{}' does not exist, and auto.create.topics.enable=false: create it with `weir topic create {0} --config \
+             cleanup.policy=compact --config kv.enable=true`",
+            topic.name()
+        );
+        Err(ApiError::new(404, "not_found", message))
+    }
+}

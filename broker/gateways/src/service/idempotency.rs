@@ -1,0 +1,255 @@
+//! `Idempotency-Key`: one attempt of a request writes, and the others get its result.
+//!
+//! The tables reject a second attempt. So a request is executed as usual, and if it is rejected, the service looks up what an earlier
+//! attempt wrote. A request that declares itself a retry looks first. The digests made here are stored in the log and must not change.
+
+use std::collections::HashMap;
+use std::slice;
+use std::sync::Arc;
+
+use axum::http::{HeaderMap, HeaderValue};
+use bytes::Bytes;
+use model::{Error, Precondition, Result, Revision};
+use node::Node;
+use node::metadata::features::knows_security;
+use table_api::{ApiError, Change, Reply, RowChange, Transaction, Write, Written};
+use tables::{Earlier, Once, Topic};
+
+use super::{batch, row};
+
+const KEY: &str = "Idempotency-Key";
+const SEQUENCE: &str = "Weir-Sequence";
+const AGE: &str = "Weir-Age-Ms";
+const MAX_KEY_BYTES: usize = 255;
+/// How often a batch is restarted because another attempt is in progress.
+const ROUNDS: usize = 4;
+
+/// Whether the cluster supports idempotency keys. An earlier release would apply a retry twice.
+pub(crate) fn is_supported(node: &Node) -> bool {
+    knows_security(&node.image())
+}
+
+/// The headers that make up the idempotency key.
+pub(crate) fn headers(all: &HeaderMap) -> HeaderMap {
+    let of_key = all.iter().filter(|(name, _)| {
+        [KEY, SEQUENCE, AGE]
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(name.as_str()))
+    });
+    of_key.map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+pub(super) fn key(headers: &HeaderMap, node: &Node) -> Result<Option<Once>> {
+    let single = |name: &str| {
+        let mut all = headers.get_all(name).iter();
+        match (all.next(), all.next()) {
+            (first, None) => Ok(first),
+            _ => Err(Error::invalid(format!("a request can have only one {name} header"))),
+        }
+    };
+    let number = |name: &str, min: u64| -> Result<Option<u64>> {
+        let Some(text) = single(name)? else { return Ok(None) };
+        let number = text.to_str().ok().and_then(|text| text.parse::<u64>().ok());
+        match number.filter(|number| *number >= min) {
+            None => Err(Error::invalid(format!("{name} must be an integer of at least {min}"))),
+            number => Ok(number),
+        }
+    };
+    let (sequence, age_ms) = (number(SEQUENCE, 1)?, number(AGE, 0)?);
+    let name = match single(KEY)?.map(HeaderValue::as_bytes) {
+        None if sequence.is_none() && age_ms.is_none() => return Ok(None),
+        None => return Err(Error::invalid(format!("{SEQUENCE} and {AGE} need an {KEY}"))),
+        Some([b'"', quoted @ .., b'"']) => quoted,
+        Some(name) => name,
+    };
+    if name.is_empty() || name.len() > MAX_KEY_BYTES {
+        return Err(Error::invalid(format!(
+            "an {KEY} must have 1 to {MAX_KEY_BYTES} bytes, such as a UUID"
+        )));
+    }
+    if !is_supported(node) {
+        return Err(Error::invalid(format!(
+            "{KEY} is not supported while the cluster may contain a node of an earlier release: upgrade all nodes, then run `weir \
+             cluster upgrade`"
+        )));
+    }
+    let age_ms = age_ms.map(|age_ms| u32::try_from(age_ms).unwrap_or(u32::MAX));
+    Ok(Some(Once::new(name, sequence.unwrap_or(0), age_ms)))
+}
+
+/// Writes one row, unless another attempt has.
+pub(super) async fn row(topic: Topic, write: RowChange, id: Option<Once>) -> Result<Reply, ApiError> {
+    let Some(id) = id else {
+        return row::write(&topic, &write).await;
+    };
+    let (verb, body): (_, &[u8]) = match &write.change {
+        Change::Put(Some(value)) => ("put", value),
+        Change::Merge(patch) => ("merge", patch),
+        _ => ("delete", &[]),
+    };
+    let only_if = match write.only_if {
+        Precondition::None => String::new(),
+        Precondition::Absent => "absent".to_owned(),
+        Precondition::Present => "present".to_owned(),
+        Precondition::At(revision) => revision.to_string(),
+    };
+    let end_ms = write.end.and_then(|end| end.ms(0)).unwrap_or(-1);
+    let id = id.saying(format!("{verb} {only_if} {end_ms}").as_bytes()).saying(body);
+    let ids = vec![id.of_write(topic.name(), 0)];
+    let topic = topic.with_ids(ids);
+    let reply = |revision| {
+        if verb == "delete" {
+            Reply::RowDeleted
+        } else {
+            Reply::RowWritten(revision)
+        }
+    };
+    let earlier = || async { Ok(revisions(&topic, slice::from_ref(&write.key)).await?[0].map(reply)) };
+    at_most_once(id, earlier, row::write(&topic, &write)).await
+}
+
+/// Commits a transaction, unless another attempt has. `topics` are its tables, sorted by name.
+pub(super) async fn transaction(
+    mut topics: Vec<Topic>,
+    transaction: Arc<Transaction>,
+    id: Option<Once>,
+) -> Result<Reply, ApiError> {
+    let Some(id) = id else {
+        return super::transaction::commit(&topics, &transaction).await;
+    };
+    // For each table: the indexes of its writes in the transaction, and their keys.
+    let mut written: HashMap<&str, (Vec<usize>, Vec<Bytes>)> = HashMap::new();
+    for (index, (topic, write)) in transaction.written().enumerate() {
+        written.entry(topic).or_default().extend([(index, write.key.0.clone())]);
+    }
+    let written: Vec<_> = topics
+        .iter()
+        .map(|topic| written.remove(topic.name()).unwrap_or_default())
+        .collect();
+    for (topic, (_, keys)) in topics.iter_mut().zip(&written) {
+        *topic = topic.clone().with_ids(vec![id.of_write(topic.name(), 0); keys.len()]);
+    }
+    let earlier = || async {
+        let mut all = vec![None; transaction.writes.len()];
+        // It may commit between the lookups in two partitions. Once it is visible in one, a second pass sees it in all.
+        for _ in 0..2 {
+            for (topic, (indexes, keys)) in topics.iter().zip(&written) {
+                for (index, revision) in indexes.iter().zip(revisions(topic, keys).await?) {
+                    all[*index] = revision;
+                }
+            }
+            if all.iter().all(Option::is_none) {
+                return Ok(None);
+            }
+            if all.iter().all(Option::is_some) {
+                break;
+            }
+        }
+        Ok(Some(Reply::Committed(all)))
+    };
+    at_most_once(id, earlier, super::transaction::commit(&topics, &transaction)).await
+}
+
+/// Runs `write`, unless `earlier` finds the result of another attempt.
+async fn at_most_once<F: Future<Output = Result<Option<Reply>>>>(
+    id: Once,
+    earlier: impl Fn() -> F,
+    write: impl Future<Output = Result<Reply, ApiError>>,
+) -> Result<Reply, ApiError> {
+    if id.is_repeat()
+        && let Some(reply) = earlier().await?
+    {
+        return Ok(reply);
+    }
+    match write.await {
+        // These errors can be caused by what the other attempt wrote.
+        Err(error) if matches!(error.status, 400..500 | 507) && !error.is_misdirected() && !id.is_first() => {
+            earlier().await?.ok_or(error)
+        }
+        result => result,
+    }
+}
+
+/// The revisions that other attempts gave these rows.
+async fn revisions(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<Revision>>> {
+    let revision = |earlier: Option<(i32, Earlier)>| match earlier? {
+        (partition, Earlier::Written(offset, _)) => Some(Revision { partition, offset }),
+        (_, Earlier::Passed) => None,
+    };
+    Ok(topic.earlier(keys).await?.into_iter().map(revision).collect())
+}
+
+/// Applies the writes of a batch that no other attempt has applied.
+pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Once>) -> Result<Reply, ApiError> {
+    let Some(id) = id else {
+        return batch::reply(batch::write(&topic, writes.iter()).await?);
+    };
+    let mut turns: HashMap<&[u8], u16> = HashMap::new();
+    let mut ids = Vec::with_capacity(writes.len());
+    for write in writes.iter() {
+        let turn = *turns.entry(&write.key.0).and_modify(|turn| *turn += 1).or_default();
+        ids.push(write.digest(id, Once::saying).of_write(topic.name(), turn));
+    }
+    let with_ids = |indexes: &[usize]| {
+        topic
+            .clone()
+            .with_ids(indexes.iter().map(|index| ids[*index]).collect())
+    };
+    let is_due = |result: &Result<Written>| result.as_ref().is_err_and(|error| *error == Once::overtaken());
+    let mut results = vec![Err(Once::overtaken()); writes.len()];
+    // The writes that no attempt is known to have applied.
+    let mut open: Vec<_> = (0..writes.len()).collect();
+    for round in 0..ROUNDS {
+        if !id.is_first() {
+            let keys: Vec<_> = open.iter().map(|index| writes[*index].key.0.clone()).collect();
+            let earlier = match with_ids(&open).earlier(&keys).await {
+                Ok(earlier) => earlier,
+                Err(error) if round == 0 => return Err(error.into()),
+                Err(error) => {
+                    open.iter().for_each(|index| results[*index] = Err(error.clone()));
+                    break;
+                }
+            };
+            for (index, earlier) in std::mem::take(&mut open).into_iter().zip(earlier) {
+                match earlier {
+                    // This attempt already has the reason why it was not applied.
+                    Some((_, Earlier::Passed)) if !is_due(&results[index]) => {}
+                    Some(earlier) => results[index] = earlier_result(&writes[index], earlier),
+                    None => open.push(index),
+                }
+            }
+        }
+        let due: Vec<_> = open.iter().copied().filter(|index| is_due(&results[*index])).collect();
+        if due.is_empty() {
+            break;
+        }
+        let due_writes: Vec<_> = due.iter().map(|index| &writes[*index]).collect();
+        let done = match batch::write(&with_ids(&due), due_writes.into_iter()).await {
+            Ok(done) => done,
+            Err(error) if due.len() == writes.len() => return Err(error.into()),
+            Err(error) => vec![Err(error); due.len()],
+        };
+        due.iter().zip(done).for_each(|(index, done)| results[*index] = done);
+        // A partition that is unavailable is not waited for twice.
+        open.retain(|index| {
+            !matches!(
+                results[*index],
+                Ok(Written { revision: Some(_), .. }) | Err(Error::Unavailable(_) | Error::Elsewhere(_))
+            )
+        });
+    }
+    batch::reply(results)
+}
+
+fn earlier_result(write: &Write, (partition, earlier): (i32, Earlier)) -> Result<Written> {
+    match earlier {
+        Earlier::Written(offset, number) => Ok(Written {
+            revision: Some(Revision { partition, offset }),
+            sum: number.filter(|_| write.add.is_some()),
+        }),
+        Earlier::Passed if write.delete && write.only_if.is_none() => Ok(Written::default()),
+        Earlier::Passed => Err(Error::invalid(
+            "an earlier attempt skipped this write and applied a later one to the same row",
+        )),
+    }
+}

@@ -1,0 +1,185 @@
+//! The table service: the one way from HTTP, gRPC, SQL and the console to a table.
+//!
+//! A gateway decodes a typed [`Request`], passes it to [`TableService::call`] and encodes the result. In order, the service checks ACLs
+//! and the mutation quota and audits ([`authorize`]), finds the node that serves the request and retries ([`route`]), and then forwards
+//! the request ([`forward`]) or executes it ([`execute`]), at most once per key ([`idempotency`]).
+
+mod authorize;
+mod batch;
+mod execute;
+mod forward;
+mod groups;
+pub(crate) mod idempotency;
+mod route;
+mod row;
+mod search;
+mod split;
+mod stream;
+mod transaction;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use model::Error;
+use table_api::{ApiError, Reply, Request};
+use tables::{GivenTo, Tables};
+use tokio::sync::oneshot;
+use weir_network::authentication::Visitor;
+use weir_network::connection::response_memory::Room;
+use weir_network::internal_client::Inside;
+use weir_network::quotas::Toll;
+
+use crate::Rights;
+use forward::Forwarder;
+use groups::WatchGroups;
+pub(crate) use route::Retry;
+use search::SearchSlots;
+pub(crate) use stream::ReplyStream;
+
+/// The limit for routing a request, and for each step of executing it. Writes made before a timeout are kept.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// From this size on, encoding and decoding run on a blocking thread.
+const LARGE_BYTES: usize = 256 << 10;
+
+pub(crate) type Result<T, E = ApiError> = std::result::Result<T, E>;
+
+/// HTTP and gRPC share one instance. SQL and the console have their own, because pooled connections belong to a runtime.
+pub(crate) struct TableService {
+    pub(crate) tables: Arc<Tables>,
+    pub(crate) rights: Arc<Rights>,
+    /// Whether a write creates a missing topic.
+    auto_create: bool,
+    slots: Arc<SearchSlots>,
+    pub(crate) groups: Arc<WatchGroups>,
+    /// `None` outside a cluster.
+    forwarder: Option<Forwarder>,
+}
+
+/// Who makes a request, and how it arrived.
+#[derive(Clone, Copy)]
+pub(crate) struct RequestContext<'a> {
+    pub(crate) caller: &'a Visitor,
+    /// The response memory and the quotas of the client's connection. SQL and the console have limits of their own.
+    pub(crate) connection: Option<(&'a Room, &'a Toll)>,
+    /// Forwarded with the request. They carry the idempotency key.
+    pub(crate) headers: &'a HeaderMap,
+    /// The HTTP request, if the client sent one. It is forwarded unchanged, and the response is relayed.
+    pub(crate) original: Option<(&'a Parts, &'a Bytes)>,
+}
+
+pub(crate) enum Outcome {
+    Reply(Reply),
+    Stream(Box<ReplyStream>),
+    /// Another node's response to the [original](RequestContext::original) request.
+    Relayed(Response),
+}
+
+/// The outcome, and the topic that is now known to have the request's indexes.
+pub(crate) type Served = (Outcome, Option<Arc<GivenTo>>);
+
+impl TableService {
+    /// `peers` connects to the other nodes.
+    pub(crate) fn new(tables: Arc<Tables>, rights: Arc<Rights>, auto_create: bool, peers: Arc<Inside>) -> Self {
+        TableService {
+            forwarder: tables.is_clustered().then(|| Forwarder::new(peers)),
+            tables,
+            rights,
+            auto_create,
+            slots: Arc::default(),
+            groups: Arc::default(),
+        }
+    }
+
+    /// Serves a request on whichever node has the rows. Dropping the future cancels it.
+    pub(crate) async fn call(&self, context: RequestContext<'_>, request: &Request) -> Result<Served> {
+        if !self.needs_authorization(context) {
+            return self.route(context, request).await;
+        }
+        let mut audit = self.authorize(context, request)?;
+        let served = self.route(context, request).await;
+        audit.status = Some(match &served {
+            Ok((Outcome::Relayed(response), _)) => response.status().as_u16(),
+            Ok(_) => 200,
+            Err(error) => error.status,
+        });
+        served.map(|(outcome, given)| (self.guard_stream(context, request, outcome), given))
+    }
+
+    /// [`call`](Self::call) for SQL and the console.
+    pub(crate) async fn read(&self, caller: &Visitor, request: &Request) -> Result<Outcome> {
+        let context = RequestContext {
+            caller,
+            connection: None,
+            headers: &HeaderMap::new(),
+            original: None,
+        };
+        Ok(self.call(context, request).await?.0)
+    }
+}
+
+impl RequestContext<'_> {
+    /// Waits until the client may get a large response.
+    async fn wait_for_memory(&self) -> Result<()> {
+        match self.connection {
+            Some((memory, _)) => wait_for_memory(memory).await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl Outcome {
+    pub(crate) fn into_reply(self) -> Result<Reply> {
+        match self {
+            Outcome::Reply(reply) => Ok(reply),
+            _ => Err(unexpected_reply()),
+        }
+    }
+}
+
+pub(crate) fn unexpected_reply() -> ApiError {
+    ApiError::unavailable("the response of the node that has the rows does not match the request")
+}
+
+pub(crate) async fn wait_for_memory(memory: &Room) -> Result<()> {
+    let waited = tokio::time::timeout(REQUEST_TIMEOUT, memory.free()).await;
+    waited.map_err(|_| Error::Timeout.into())
+}
+
+/// Encodes or decodes this many bytes, on a blocking thread if they are many.
+pub(crate) async fn offload<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    match bytes < LARGE_BYTES {
+        true => Ok(work()),
+        false => tokio::task::spawn_blocking(work).await.map_err(|_| panicked()),
+    }
+}
+
+async fn in_time<T, E: Into<ApiError>>(work: impl Future<Output = Result<T, E>>) -> Result<T> {
+    match tokio::time::timeout(REQUEST_TIMEOUT, work).await {
+        Ok(result) => result.map_err(Into::into),
+        Err(_) => Err(Error::Timeout.into()),
+    }
+}
+
+/// Runs work that may wait for the disk on a blocking thread. If the caller is dropped, the work stops at its next await.
+async fn off_thread<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+    let (_waiting, cancelled) = oneshot::channel::<()>();
+    let task = tokio::task::spawn_blocking(move || {
+        tables::block_on(async {
+            match select(pin!(work), cancelled).await {
+                Either::Left((result, _)) => result,
+                Either::Right(_) => Err(Error::Timeout.into()),
+            }
+        })
+    });
+    in_time(async { task.await.unwrap_or_else(|_| Err(panicked())) }).await
+}
+
+fn panicked() -> ApiError {
+    ApiError::unavailable("internal error: see the broker's log")
+}

@@ -1,0 +1,213 @@
+//! Routing and retries. A node with replicas of the rows reads them, and the leader of their partition writes them.
+//!
+//! A request is forwarded at most one hop. A node that receives one and cannot serve it does nothing and responds 421. The first node
+//! then routes again until the timeout, because an election takes only moments.
+
+use std::slice;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use model::Error;
+use table_api::{ApiError, ChunkBuffer, Operation, Output, Reply, Request};
+use tables::{ServedAt, Tables};
+
+use super::forward::{FORWARDED, ForwardError, Forwarder};
+use super::stream::{self, Source};
+use super::{Outcome, REQUEST_TIMEOUT, RequestContext, Result, Served, TableService, offload};
+
+/// The pause before a request is routed again.
+const BACKOFF: Duration = Duration::from_millis(25);
+/// How often to check whether the node that has a forwarded request has been replaced.
+const REPLACEMENT_POLL: Duration = Duration::from_millis(200);
+/// How long a read waits for a node that has its partitions.
+const NO_REPLICA_WAIT: Duration = Duration::from_secs(3);
+/// The maximum size of a response that is decoded.
+const MAX_RESPONSE_BYTES: usize = 1 << 30;
+
+/// The retry schedule of one request, for this service and for Redis.
+pub(crate) struct Retry {
+    started: Instant,
+    /// When some node could last serve the request.
+    had_node: Instant,
+}
+
+impl Retry {
+    pub(crate) fn start() -> Self {
+        let started = Instant::now();
+        Retry {
+            started,
+            had_node: started,
+        }
+    }
+
+    pub(crate) fn time_left(&self) -> Duration {
+        REQUEST_TIMEOUT.saturating_sub(self.started.elapsed())
+    }
+
+    /// Whether there is no time for another attempt.
+    pub(crate) fn is_late(&self) -> bool {
+        self.time_left() < BACKOFF
+    }
+
+    /// Pauses before the next attempt, or returns false to give up. A write waits for an election; a read that `lacks_replica` gives
+    /// up sooner.
+    pub(crate) async fn again(&mut self, lacks_replica: bool) -> bool {
+        if !lacks_replica {
+            self.had_node = Instant::now();
+        }
+        if self.is_late() || self.had_node.elapsed() > NO_REPLICA_WAIT {
+            return false;
+        }
+        tokio::time::sleep(BACKOFF).await;
+        true
+    }
+}
+
+impl TableService {
+    pub(super) async fn route(&self, context: RequestContext<'_>, request: &Request) -> Result<Served> {
+        let Some(forwarder) = &self.forwarder else {
+            return self.execute(context, request).await;
+        };
+        match self.split(forwarder, context, request).await {
+            Some(reply) => Ok((Outcome::Reply(reply?), None)),
+            None => self.serve_on_one_node(forwarder, context, request).await,
+        }
+    }
+
+    pub(super) async fn serve_on_one_node(
+        &self,
+        forwarder: &Forwarder,
+        context: RequestContext<'_>,
+        request: &Request,
+    ) -> Result<Served> {
+        let (mut retry, is_forwarded) = (Retry::start(), context.headers.contains_key(&FORWARDED));
+        loop {
+            let at = served_at(request, &self.tables)?;
+            let problem = match at {
+                ServedAt::Here => match self.execute(context, request).await {
+                    Err(error) if error.is_misdirected() && !is_forwarded => error.reason().to_owned(),
+                    served => return served,
+                },
+                _ if is_forwarded => {
+                    return Err(Error::Elsewhere(
+                        "the rows have moved to another node, and nothing was done".to_owned(),
+                    )
+                    .into());
+                }
+                ServedAt::Nowhere => why_unserved(request, &self.tables),
+                ServedAt::Node(node) => {
+                    let forwarded = tokio::select! {
+                        biased;
+                        forwarded = self.forward(forwarder, node, context, request, retry.time_left()) => forwarded,
+                        error = self.until_replaced(node, request) => Err(error),
+                    };
+                    match forwarded {
+                        Ok(Err(error)) if error.is_misdirected() => why_unserved(request, &self.tables),
+                        Ok(outcome) => return Ok((outcome?, None)),
+                        Err(error) if !error.was_sent || is_read(request) => error.reason,
+                        // Clients match "may have been done".
+                        Err(ForwardError { reason, .. }) => {
+                            return Err(ApiError::unavailable(format!(
+                                "{reason}: the write may have been done; check before you retry, unless it has an Idempotency-Key"
+                            )));
+                        }
+                    }
+                }
+            };
+            if !retry.again(at == ServedAt::Nowhere && is_read(request)).await {
+                return Err(ApiError::unavailable(problem));
+            }
+        }
+    }
+
+    /// The inner result is the other node's.
+    async fn forward(
+        &self,
+        forwarder: &Forwarder,
+        node: i32,
+        context: RequestContext<'_>,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Result<Outcome>, ForwardError> {
+        let response = forwarder.send(node, context, request, timeout).await?;
+        let status = response.status();
+        if context.original.is_some() && status != 421 {
+            return Ok(Ok(Outcome::Relayed(response)));
+        }
+        let is_watch = matches!(request, Request::Table(_, Operation::Watch(_)));
+        let is_all =
+            matches!(request, Request::Table(_, Operation::Search(it)) if it.output == Output::All && !it.explain);
+        if status.is_success() && (is_watch || is_all) {
+            let source = Source::Remote(
+                response.into_body().into_data_stream(),
+                ChunkBuffer::default(),
+                is_watch,
+            );
+            return Ok(Ok(stream::outcome(source, context, &self.slots)));
+        }
+        let body = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await;
+        let body = body.map_err(|error| ForwardError {
+            was_sent: status != 421,
+            reason: format!("the response of node {node} was interrupted: {error}"),
+        })?;
+        let decode = offload(body.len(), move || match status.is_success() {
+            true => Ok(Outcome::Reply(Reply::from_json(&body)?)),
+            false => Err(ApiError::from_json(status.as_u16(), &body)),
+        });
+        Ok(decode.await.and_then(|decoded| decoded))
+    }
+
+    /// Waits until a node is silent and another serves in its place. A frozen node keeps its connections open, so a forwarded
+    /// request would otherwise wait for its whole timeout.
+    async fn until_replaced(&self, node: i32, request: &Request) -> ForwardError {
+        loop {
+            tokio::time::sleep(REPLACEMENT_POLL).await;
+            if !self.rights.node.is_known_to_run(node) && served_at(request, &self.tables) != Ok(ServedAt::Node(node)) {
+                let reason = format!("node {node} has stopped responding");
+                return ForwardError { was_sent: true, reason };
+            }
+        }
+    }
+}
+
+/// The node that can serve a request now. If a key is invalid, this node reports it.
+fn served_at(request: &Request, tables: &Tables) -> model::Result<ServedAt> {
+    let (topic, operation) = match request {
+        Request::Table(table, operation) => (&table.name, operation),
+        // Any node can coordinate a transaction over several partitions.
+        Request::Commit(transaction) => {
+            return Ok(tables
+                .written_together_at(transaction.rows())?
+                .unwrap_or(ServedAt::Here));
+        }
+    };
+    let leader = |key: &Bytes| tables.written_at(topic, key).unwrap_or(ServedAt::Here);
+    Ok(match operation {
+        Operation::GetRow(key) => tables.keys_read_at(topic, slice::from_ref(key)),
+        Operation::Get { keys, .. } => tables.keys_read_at(topic, keys),
+        Operation::Search(search) if search.output == Output::Stats => tables.stats_at(topic),
+        Operation::Search(_) | Operation::Watch(_) | Operation::Group(..) => tables.read_at(topic),
+        Operation::WriteRow(write) => leader(&write.key),
+        Operation::Batch(writes) if !writes.is_empty() => leader(&writes[0].key.0),
+        Operation::Batch(_) | Operation::Define | Operation::DropIndex(_) => tables.led_at_first(topic),
+        Operation::Alter(_) => ServedAt::Here,
+    })
+}
+
+/// Whether a request can be repeated whatever became of it.
+fn is_read(request: &Request) -> bool {
+    use Operation::{Get, GetRow, Group, Search, Watch};
+    matches!(
+        request,
+        Request::Table(_, GetRow(_) | Get { .. } | Search(_) | Watch(_) | Group(..))
+    )
+}
+
+fn why_unserved(request: &Request, tables: &Tables) -> String {
+    match request {
+        Request::Table(table, Operation::GetRow(key)) => tables.why_unreadable(&table.name, Some(slice::from_ref(key))),
+        Request::Table(table, Operation::Get { keys, .. }) => tables.why_unreadable(&table.name, Some(keys)),
+        Request::Table(table, _) if is_read(request) => tables.why_unreadable(&table.name, None),
+        _ => "the partition of these rows has no leader: a majority of its replicas must be running".to_owned(),
+    }
+}

@@ -1,0 +1,182 @@
+//! Runs queries, and limits how many run at once.
+
+use std::sync::Arc;
+
+use model::{AsStored, Find, Page, Sample};
+use serde_json::{Map, Value, json};
+use table_api::{ApiError, Output, Reply, Search, check_has_fields};
+use tables::Topic;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::stream::{self, Source};
+use super::{Outcome, RequestContext, Result, TableService, in_time, off_thread};
+
+/// Concurrent queries. Full scans have slots of their own, so that they cannot starve the others.
+pub(super) struct SearchSlots {
+    indexed: Arc<Semaphore>,
+    scans: Arc<Semaphore>,
+    queue: Semaphore,
+}
+
+impl Default for SearchSlots {
+    fn default() -> Self {
+        SearchSlots {
+            indexed: Arc::new(Semaphore::new(16)),
+            scans: Arc::new(Semaphore::new(2)),
+            queue: Semaphore::new(256),
+        }
+    }
+}
+
+impl SearchSlots {
+    /// A slot for reading one chunk of a stream.
+    pub(super) async fn for_chunk(&self) -> Option<OwnedSemaphorePermit> {
+        self.indexed.clone().acquire_owned().await.ok()
+    }
+
+    async fn acquire(&self, find: &Find) -> Result<Option<OwnedSemaphorePermit>> {
+        let full = |_| ApiError::unavailable("too many queries are waiting: try again");
+        let _queued = self.queue.try_acquire().map_err(full)?;
+        let slots = if find.scan { &self.scans } else { &self.indexed };
+        Ok(slots.clone().acquire_owned().await.ok())
+    }
+}
+
+impl TableService {
+    pub(super) async fn search(
+        &self,
+        context: RequestContext<'_>,
+        topic: Topic,
+        search: &Arc<Search>,
+    ) -> Result<Outcome> {
+        // Waiting for a table to open needs no thread.
+        in_time(topic.exists()).await?;
+        // The holder of a slot must not wait for anything that a client controls.
+        context.wait_for_memory().await?;
+        let slot = in_time(self.slots.acquire(&search.find)).await?;
+        let (read, search) = (topic.clone(), search.clone());
+        let found = off_thread(async move {
+            let _slot = slot;
+            run(read, &search).await
+        });
+        match found.await {
+            Ok(Found::Reply(reply)) => Ok(Outcome::Reply(reply)),
+            Ok(Found::Stream(source)) => Ok(stream::outcome(source, context, &self.slots)),
+            Err(error) if error.status == 504 && topic.is_building() => Err(ApiError::new(
+                503,
+                "building",
+                "an index of the table is still being built: try again soon",
+            )),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+enum Found {
+    Reply(Reply),
+    Stream(Source),
+}
+
+async fn run(topic: Topic, search: &Search) -> Result<Found> {
+    if !topic.exists().await? {
+        return Err(ApiError::no_table(topic.name()));
+    }
+    let topic = topic.as_of_now().await?;
+    let (find, values) = (&search.find, topic.values());
+    let shape = AsStored::new(values, find.in_key.clone());
+    if search.output == Output::Summary || search.select.is_some() {
+        check_has_fields(values)?;
+    }
+    let (page, seen) = match search.output {
+        _ if search.explain => return Ok(Found::Reply(explain(&topic, search).await?)),
+        Output::Page if search.seen => topic
+            .page_seen(find, shape)
+            .await
+            .map(|(page, seen)| (page, Some(seen)))?,
+        Output::Page => (topic.page(find, shape).await?, None),
+        Output::Sample(rows) => (Page::new(topic.sample(find, shape, rows).await?, None), None),
+        Output::All => return Ok(Found::Stream(stream::rows(&topic, search, shape).await?)),
+        Output::Summary => {
+            let groups = topic.summary(find, shape, &search.summary).await?;
+            return Ok(Found::Reply(Reply::Summary(search.summary.columns(), groups)));
+        }
+        Output::Count => {
+            let count = topic.count(find, shape).await?;
+            return Ok(Found::Reply(Reply::Count(
+                count,
+                warning(&topic, find, count == 0).await,
+            )));
+        }
+        Output::Stats => return Ok(Found::Reply(Reply::Document(stats(&topic).await?))),
+    };
+    Ok(Found::Reply(Reply::Page(table_api::Page {
+        warning: warning(&topic, find, page.rows.is_empty()).await,
+        rows: match &search.select {
+            Some(select) => page
+                .rows
+                .into_iter()
+                .map(|row| select.of(row))
+                .collect::<model::Result<_>>()?,
+            None => page.rows,
+        },
+        values,
+        next: page.next.map(|next| next.to_string()),
+        seen: seen.map(|seen| {
+            (
+                seen.ends.iter().map(ToString::to_string).collect(),
+                seen.keys.to_string(),
+            )
+        }),
+    })))
+}
+
+/// A failure to diagnose the query does not fail it.
+async fn warning(topic: &Topic, find: &Find, is_empty: bool) -> Option<String> {
+    topic.diagnose(find, is_empty).await.ok().flatten()
+}
+
+async fn explain(topic: &Topic, search: &Search) -> Result<Reply> {
+    let find = &search.find;
+    let plan = match search.output {
+        Output::Summary => format!("{}\n{}", topic.explain(&find.as_set(), false).await?, search.summary),
+        Output::Sample(rows) => format!(
+            "{}\n{}",
+            topic.explain(&find.as_set(), false).await?,
+            Sample::explain(rows)
+        ),
+        output => topic.explain(find, output == Output::Page).await?,
+    };
+    let plan = search
+        .select
+        .as_ref()
+        .map(|select| select.explain(&plan))
+        .unwrap_or(plan);
+    let scan = Find {
+        scan: true,
+        ..find.clone()
+    };
+    Ok(Reply::Plan(plan, warning(topic, &scan, true).await))
+}
+
+async fn stats(topic: &Topic) -> Result<Value> {
+    let indexes: Vec<_> = topic.indexes().iter().map(ToString::to_string).collect();
+    let known = topic.stats().await?;
+    let mut stats = json!({
+        "rows": known.rows, "invalid": known.invalid, "values": topic.values().to_string(), "indexes": indexes, "bytes": known.bytes,
+        "memory": known.memory,
+    });
+    for (reason, keys) in topic.skipped().await? {
+        stats["skipped"][reason.name()] = keys.into();
+    }
+    if !known.building.is_empty() {
+        stats["building"] = json!(known.building);
+    }
+    let unique = topic.unique_states().into_iter();
+    let unique: Map<_, _> = unique
+        .map(|(name, state)| (name.to_string(), state.to_string().into()))
+        .collect();
+    if !unique.is_empty() {
+        stats["unique"] = unique.into();
+    }
+    Ok(stats)
+}

@@ -1,0 +1,262 @@
+//! Streams: all rows of a query, or the changes of a table, from this node or another.
+//!
+//! A chunk is read only when the gateway asks for it. A stream of any length therefore needs little memory, and a slow client holds
+//! neither a thread nor a query slot.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use axum::body::BodyDataStream;
+use futures_util::StreamExt;
+use model::{AsStored, Condition, From, Matcher, Select, Sieve, Values, WatchEvent};
+use table_api::{ApiError, Chunk, ChunkBuffer, Item, Search, check_has_fields};
+use tables::{Matches, Topic, Watch, block_on};
+use tokio::task::spawn_blocking;
+use weir_network::connection::response_memory::Room;
+
+use super::search::SearchSlots;
+use super::{Outcome, RequestContext, Result, offload, panicked};
+
+/// A chunk of rows ends with the row that reaches this size.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Or after this time, so that other queries get the slot and a cancellation is noticed.
+const CHUNK_TIME: Duration = Duration::from_millis(100);
+/// An idle watch sends an event this often, which keeps proxies from closing it and keeps its position fresh.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+
+pub(crate) struct ReplyStream {
+    /// `None` after the end.
+    source: Option<Source>,
+    is_watch: bool,
+    memory: Option<Room>,
+    slots: Arc<SearchSlots>,
+    /// Checks before each chunk that the caller may still read.
+    pub(super) guard: Option<Box<dyn Fn() -> Result<()> + Send + Sync>>,
+}
+
+pub(super) enum Source {
+    Rows(Box<RowReader>),
+    Changes(Box<Watcher>),
+    /// The body of another node's response, and whether it is a watch.
+    Remote(BodyDataStream, ChunkBuffer, bool),
+}
+
+pub(super) struct RowReader {
+    matches: Matches<Arc<Matcher<AsStored>>>,
+    values: Values,
+    left: usize,
+    select: Option<Select>,
+}
+
+pub(super) struct Watcher {
+    watch: Watch,
+    values: Values,
+    sieve: Option<Sieve<AsStored>>,
+    /// When this node last confirmed that it is not cut off from the leader. `None` before the first event.
+    confirmed: Option<Instant>,
+}
+
+pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Result<Source> {
+    let matcher = Arc::new(Matcher::new(&search.find.condition, shape));
+    Ok(Source::Rows(Box::new(RowReader {
+        matches: topic.matches(&search.find, matcher).await?,
+        values: topic.values(),
+        left: search.find.limit.unwrap_or(usize::MAX),
+        select: search.select.clone(),
+    })))
+}
+
+pub(super) async fn watch(topic: &Topic, request: &table_api::Watch, from: &From) -> Result<Source> {
+    let no_table = || ApiError::no_table(topic.name());
+    if !topic.exists().await? {
+        return Err(no_table());
+    }
+    let (values, mut sieve) = (topic.values(), None);
+    if request.condition != Condition::All {
+        check_has_fields(values)?;
+        sieve = Some(Sieve::new(
+            &request.condition,
+            AsStored::new(values, request.in_key.clone()),
+            from,
+        ));
+    }
+    let watch = topic
+        .watch_existing(from, &request.prefix)
+        .await?
+        .ok_or_else(no_table)?;
+    Ok(Source::Changes(Box::new(Watcher {
+        watch,
+        values,
+        sieve,
+        confirmed: None,
+    })))
+}
+
+pub(super) fn outcome(source: Source, context: RequestContext<'_>, slots: &Arc<SearchSlots>) -> Outcome {
+    Outcome::Stream(Box::new(ReplyStream {
+        is_watch: matches!(source, Source::Changes(_) | Source::Remote(.., true)),
+        source: Some(source),
+        memory: context.connection.map(|(memory, _)| memory.clone()),
+        slots: slots.clone(),
+        guard: None,
+    }))
+}
+
+impl ReplyStream {
+    pub(crate) fn is_watch(&self) -> bool {
+        self.is_watch
+    }
+
+    /// The next chunk, encoded on the thread that read it; `None` at the end. A watch ends if its table is deleted or its node is cut
+    /// off from the leader. Dropping the future ends the stream.
+    pub(crate) async fn next<T: Send + 'static>(&mut self, encode: fn(Chunk) -> T) -> Result<Option<T>> {
+        let chunk = loop {
+            match self.source.take() {
+                None => return Ok(None),
+                Some(Source::Rows(mut reader)) => {
+                    wait_for_memory(self.memory.as_ref()).await;
+                    let _slot = self.slots.for_chunk().await;
+                    let read = spawn_blocking(move || {
+                        let (items, is_end) = block_on(reader.read());
+                        ((!is_end).then_some(Source::Rows(reader)), encoded(items, encode))
+                    });
+                    let chunk;
+                    (self.source, chunk) = read.await.map_err(|_| panicked())?;
+                    let Some(chunk) = chunk else { continue };
+                    break chunk;
+                }
+                Some(Source::Changes(watcher)) => {
+                    let Some((watcher, chunk)) = watcher.next(&self.slots, encode).await else {
+                        continue;
+                    };
+                    self.source = Some(Source::Changes(watcher));
+                    wait_for_memory(self.memory.as_ref()).await;
+                    break chunk;
+                }
+                Some(Source::Remote(mut body, mut buffer, is_watch)) => {
+                    let text = match body.next().await {
+                        Some(Ok(piece)) => buffer.push(&piece, is_watch),
+                        _ if is_watch => continue,
+                        None if buffer.is_empty() => continue,
+                        _ => {
+                            return Err(ApiError::unavailable(
+                                "the stream from the node that has the rows was interrupted: try again",
+                            ));
+                        }
+                    };
+                    self.source = Some(Source::Remote(body, buffer, is_watch));
+                    if !text.is_empty() {
+                        break offload(text.len(), move || encode(Chunk::from_json(&text, is_watch))).await?;
+                    }
+                }
+            }
+        };
+        self.guard
+            .as_ref()
+            .map_or(Ok(()), |guard| guard())
+            .map(|()| Some(chunk))
+    }
+}
+
+async fn wait_for_memory(memory: Option<&Room>) {
+    if let Some(memory) = memory {
+        memory.free().await;
+    }
+}
+
+fn encoded<T>(items: Vec<Item>, encode: fn(Chunk) -> T) -> Option<T> {
+    (!items.is_empty()).then(|| encode(Chunk(items)))
+}
+
+impl RowReader {
+    /// The next rows, and whether they are the last. An error is the last item.
+    async fn read(&mut self) -> (Vec<Item>, bool) {
+        let (mut items, mut bytes, started) = (Vec::new(), 0, Instant::now());
+        while self.left > 0 && bytes < CHUNK_BYTES && started.elapsed() < CHUNK_TIME {
+            // `next` is pending only to yield.
+            let next = poll_fn(|cx| match pin!(self.matches.next()).poll(cx) {
+                Poll::Pending if started.elapsed() < CHUNK_TIME => Poll::Pending,
+                next => Poll::Ready(next),
+            });
+            let Poll::Ready(row) = next.await else { break };
+            let row = match (row, &self.select) {
+                (Ok(Some(row)), Some(select)) => select.of(row).map(Some),
+                (row, _) => row,
+            };
+            match row {
+                Ok(Some(row)) => {
+                    self.left -= 1;
+                    bytes += row.key.len() + row.value.len() + 40;
+                    items.push(Item::Row(row, self.values));
+                }
+                Ok(None) => self.left = 0,
+                Err(error) => {
+                    self.left = 0;
+                    items.push(Item::Error(error.into()));
+                }
+            }
+        }
+        (items, self.left == 0)
+    }
+}
+
+impl Watcher {
+    /// Waits for changes or for the next heartbeat. The first event is a heartbeat, sent at once.
+    async fn next<T: Send + 'static>(
+        mut self: Box<Self>,
+        slots: &SearchSlots,
+        encode: fn(Chunk) -> T,
+    ) -> Option<(Box<Self>, T)> {
+        let mut deadline = Instant::now();
+        deadline += self.confirmed.map_or(Duration::ZERO, |_| HEARTBEAT);
+        loop {
+            // If many changes are filtered out, the wait never times out, so the deadline is checked first.
+            let left = deadline.saturating_duration_since(Instant::now());
+            let waited = match left.is_zero() {
+                true => None,
+                false => tokio::time::timeout(left, self.watch.wait()).await.ok(),
+            };
+            let chunk = match waited {
+                None => Some(encode(Chunk(vec![self.event(None)]))),
+                Some(waited) => {
+                    waited.ok()?;
+                    let _slot = slots.for_chunk().await;
+                    let read = spawn_blocking(move || {
+                        let chunk = self.watch.read().map(|()| encoded(self.take_events(), encode));
+                        (self, chunk)
+                    });
+                    let chunk;
+                    (self, chunk) = read.await.ok()?;
+                    chunk.ok()?
+                }
+            };
+            if self.confirmed.get_or_insert_with(Instant::now).elapsed() >= HEARTBEAT {
+                self.watch.confirm().await.ok()?;
+                self.confirmed = Some(Instant::now());
+            }
+            if let Some(chunk) = chunk {
+                return Some((self, chunk));
+            }
+        }
+    }
+
+    fn take_events(&mut self) -> Vec<Item> {
+        let mut events = Vec::new();
+        while let Some(change) = self.watch.take() {
+            let change = match &mut self.sieve {
+                Some(sieve) => sieve.pass_stored(change),
+                None => Some(change),
+            };
+            events.extend(change.map(|change| self.event(Some(change))));
+        }
+        events
+    }
+
+    fn event(&self, change: Option<model::Change>) -> Item {
+        let (place, values) = (self.watch.place(), self.values);
+        Item::Event(WatchEvent { change, place, values })
+    }
+}

@@ -1,0 +1,95 @@
+//! Reads the rows of a table for the SQL engine, through the table service.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use model::{Find, KvRow};
+use sql::{Chunks, Fault, Record, Result};
+use table_api::{ApiError, Chunk, Item, Operation, Reply, Request, Search, Table};
+use weir_network::authentication::Visitor;
+
+use super::source::unavailable;
+use crate::service::{Outcome, ReplyStream, TableService, unexpected_reply};
+
+/// A read in progress.
+enum Next {
+    Request(Box<Find>),
+    Stream(Box<ReplyStream>),
+    End,
+}
+
+struct Scan {
+    service: Arc<TableService>,
+    caller: Visitor,
+    table: String,
+}
+
+pub(super) async fn read(service: Arc<TableService>, caller: Visitor, table: String, find: Find) -> Result<Chunks> {
+    let layout = tables::Layout::of(&service.rights.node.image(), &table);
+    // No row has a key that is invalid for its table.
+    if find.key.as_ref().is_some_and(|key| layout.keys.stored(key).is_err()) {
+        return Ok(stream::empty().boxed());
+    }
+    let start = (Scan { service, caller, table }, Next::Request(Box::new(find)));
+    let chunks = stream::try_unfold(start, async |(scan, next)| {
+        let chunk = scan.advance(next).await.map_err(|error| match error.status {
+            403 => Fault::Denied.because(error.field("message")),
+            _ => unavailable(error.field("message")),
+        });
+        Ok(chunk?.map(|(records, next)| (records, (scan, next))))
+    });
+    Ok(chunks.boxed())
+}
+
+impl Scan {
+    async fn advance(&self, mut next: Next) -> Result<Option<(Vec<Record>, Next)>, ApiError> {
+        loop {
+            let mut find = match next {
+                Next::End => return Ok(None),
+                Next::Stream(mut stream) => {
+                    let records = stream.next(records).await?.transpose()?;
+                    return Ok(records.map(|records| (records, Next::Stream(stream))));
+                }
+                Next::Request(find) => find,
+            };
+            let operation = match find.key.take() {
+                Some(key) => Operation::Get {
+                    keys: vec![key.into()],
+                    written: false,
+                },
+                None => Operation::Search(Arc::new(Search::of((*find).clone()))),
+            };
+            let request = Request::Table(Table::named(&self.table), operation);
+            match self.service.read(&self.caller, &request).await? {
+                Outcome::Stream(stream) => next = Next::Stream(stream),
+                Outcome::Reply(Reply::Rows(rows, _)) => {
+                    return Ok(Some((
+                        rows.into_iter().flatten().map(|(row, _)| record(row)).collect(),
+                        Next::End,
+                    )));
+                }
+                Outcome::Reply(Reply::Page(page)) => {
+                    find.limit = find.limit.map(|limit| limit.saturating_sub(page.rows.len()));
+                    find.after = page.next.map(|next| next.parse()).transpose()?;
+                    let has_more = find.after.is_some() && find.limit != Some(0);
+                    let next = if has_more { Next::Request(find) } else { Next::End };
+                    return Ok(Some((page.rows.into_iter().map(record).collect(), next)));
+                }
+                _ => return Err(unexpected_reply()),
+            }
+        }
+    }
+}
+
+fn records(chunk: Chunk) -> Result<Vec<Record>, ApiError> {
+    let records = chunk.0.into_iter().map(|item| match item {
+        Item::Row(row, _) => Ok(record(row)),
+        Item::Error(error) => Err(error),
+        Item::Event(_) => Err(unexpected_reply()),
+    });
+    records.collect()
+}
+
+fn record(row: KvRow) -> Record {
+    Record::row(row.key, row.value)
+}

@@ -1,0 +1,240 @@
+//! Queries: `where=city = 'Oslo'&order=age desc&limit=20`, or the same parameters as a JSON object.
+
+use model::{Column, Condition, Error, Find, Measure, Order, Result, Select, Summary, Values};
+use serde_json::{Map, Value, json};
+
+use crate::{Key, MAX_ROWS, PAGE_BYTES};
+
+/// The rows of a page if the query has no limit.
+const DEFAULT_ROWS: usize = 1_000;
+
+#[derive(Debug)]
+pub struct Search {
+    pub find: Find,
+    pub output: Output,
+    pub select: Option<Select>,
+    pub summary: Summary,
+    /// Return the plan instead of running the query.
+    pub explain: bool,
+    /// Return the offsets that the query has seen, for a transaction that depends on it.
+    pub seen: bool,
+    /// What the fields above were parsed from, to forward the query.
+    params: Vec<(String, String)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Output {
+    Page,
+    /// All rows, as a stream.
+    All,
+    Count,
+    /// Groups with aggregates.
+    Summary,
+    /// This many random rows.
+    Sample(usize),
+    /// The statistics of the whole table.
+    Stats,
+}
+
+impl Search {
+    /// Parses parameters. `prefix` is separate because it need not be UTF-8.
+    pub fn parse(params: Vec<(String, String)>, prefix: Vec<u8>) -> Result<Self> {
+        let (mut condition, mut arguments) = ("", Vec::new());
+        let (mut find, mut output, mut limit) = (Find::all(Condition::All), Output::Page, None);
+        let (mut explain, mut seen, mut prefix) = (false, false, prefix);
+        let (mut summary, mut sample, mut select) = (Summary::default(), None, None);
+        for (name, value) in &params {
+            let invalid = |expected: &str| Error::invalid(format!("'{name}' must be {expected}, not '{value}'"));
+            let repeated = || Error::invalid(format!("'{name}' is given twice: separate its fields with commas"));
+            let is_set = || match value.as_str() {
+                "" | "true" | "1" => Ok(true),
+                "false" | "0" => Ok(false),
+                _ => Err(invalid("true or false")),
+            };
+            match name.as_str() {
+                "where" => condition = value,
+                "arg" => arguments.push(argument(value)?),
+                "order" => find.order = Order::parse(value)?,
+                "prefix" => prefix = value.as_bytes().to_vec(),
+                "key" => find.in_key = value.parse()?,
+                "after" => find.after = Some(value.parse()?),
+                "limit" => {
+                    let rows = value.parse::<usize>().ok().filter(|rows| *rows > 0);
+                    limit = Some(rows.ok_or_else(|| invalid(&format!("a number from 1 to {MAX_ROWS}")))?);
+                }
+                "scan" => find.scan = is_set()?,
+                "all" if is_set()? => output = Output::All,
+                "count" if is_set()? => output = Output::Count,
+                "stats" if is_set()? => output = Output::Stats,
+                "all" | "count" | "stats" => {}
+                "explain" => explain = is_set()?,
+                "seen" => seen = is_set()?,
+                "select" if select.is_some() => return Err(repeated()),
+                "select" => select = Some(selected(value)?),
+                "sample" => sample = Some(value.parse().map_err(|_| invalid("a number of rows"))?),
+                "skip_invalid" => summary.skip_invalid = is_set()?,
+                name => match summary_columns(&mut summary, name)? {
+                    columns if columns.is_empty() => *columns = Column::parse(value)?,
+                    _ => return Err(repeated()),
+                },
+            }
+        }
+        let keyed = Find::keyed(Condition::parse(condition, &arguments)?, find.in_key);
+        let is_unpaged = matches!(output, Output::All | Output::Count);
+        if is_unpaged && !explain && (!find.order.is_empty() || find.after.is_some()) {
+            return Err(Error::invalid(
+                "'all' and 'count' cannot be combined with order or after",
+            ));
+        }
+        // Every summary has the column `count`.
+        let output = match (output, summary.columns().len() > 1, sample) {
+            (output, false, None) => output,
+            (Output::Page, false, Some(rows)) if !seen => Output::Sample(rows),
+            (Output::Page | Output::Count, true, None) if !seen && select.is_none() => Output::Summary,
+            _ => {
+                return Err(Error::invalid(
+                    "a query returns rows, a sample or aggregates: the last two cannot be combined with each other or with all, \
+                     stats or seen, and aggregates cannot be combined with select",
+                ));
+            }
+        };
+        let is_computed = matches!(output, Output::Summary | Output::Sample(_));
+        let is_sorted = !find.order.is_empty() && (limit.is_some() || find.after.is_some());
+        let is_unpaged = is_unpaged || is_computed;
+        if !is_unpaged && limit.is_some_and(|limit| limit > MAX_ROWS) {
+            return Err(Error::invalid(format!("'limit' must be a number from 1 to {MAX_ROWS}")));
+        }
+        let find = Find {
+            prefix: if prefix.is_empty() { keyed.prefix } else { prefix },
+            order: find.order,
+            after: find.after,
+            // Aggregating a whole table takes as long as any query without an index.
+            scan: find.scan || is_computed && keyed.condition == Condition::All && !is_sorted,
+            limit: if is_unpaged {
+                limit
+            } else {
+                limit.or(Some(DEFAULT_ROWS))
+            },
+            most_bytes: PAGE_BYTES,
+            skip_invalid: true,
+            ..keyed
+        };
+        Ok(Search {
+            find,
+            output,
+            select,
+            summary,
+            explain,
+            seen,
+            params,
+        })
+    }
+
+    /// Parses parameters from a JSON object. A repeated parameter is a list.
+    pub(crate) fn from_json(fields: Map<String, Value>) -> Result<Self> {
+        let (mut params, mut prefix) = (Vec::with_capacity(fields.len()), Vec::new());
+        for (name, value) in fields {
+            match value {
+                Value::Array(values) => params.extend(values.iter().map(|value| (name.clone(), value.to_string()))),
+                Value::Object(_) | Value::String(_) if name == "prefix" => {
+                    let key = serde_json::from_value::<Key>(value);
+                    prefix = key
+                        .map_err(|error| Error::invalid(format!("'prefix': {error}")))?
+                        .0
+                        .into();
+                }
+                value if name == "arg" => params.push((name, value.to_string())),
+                Value::Null => {}
+                Value::String(text) => params.push((name, text)),
+                value => params.push((name, value.to_string())),
+            }
+        }
+        Self::parse(params, prefix)
+    }
+
+    /// One page if `find` has an order, otherwise all rows. Its `key` and `in_key` are not forwarded.
+    pub fn of(mut find: Find) -> Self {
+        let (condition, arguments) = find.condition.with_arguments();
+        let mut params = vec![("where", condition), ("scan", find.scan.to_string())];
+        params.extend(arguments.iter().map(|argument| ("arg", argument.to_string())));
+        let output = if find.order.is_empty() {
+            params.push(("all", "true".to_owned()));
+            Output::All
+        } else {
+            (find.limit, find.most_bytes) = (Some(find.limit.unwrap_or(MAX_ROWS).min(MAX_ROWS)), PAGE_BYTES);
+            params.push(("order", Order::text(&find.order)));
+            params.extend(find.after.iter().map(|after| ("after", after.to_string())));
+            Output::Page
+        };
+        params.extend(find.limit.map(|limit| ("limit", limit.to_string())));
+        Search {
+            find,
+            output,
+            select: None,
+            summary: Summary::default(),
+            explain: false,
+            seen: false,
+            params: params
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), value))
+                .collect(),
+        }
+    }
+
+    /// The parameters as the fields of a JSON object, without the braces.
+    pub fn json_fields(&self) -> String {
+        let (arguments, others): (Vec<_>, Vec<_>) = self.params.iter().partition(|(name, _)| name == "arg");
+        // Each argument has been parsed as one JSON value.
+        let arguments: Vec<_> = arguments.iter().map(|(_, json)| json.as_str()).collect();
+        let prefix = json!(Key(self.find.prefix.clone().into()));
+        let mut text = format!("\"arg\":[{}],\"prefix\":{prefix}", arguments.join(","));
+        text.extend(
+            others
+                .iter()
+                .map(|(name, value)| format!(",\"{name}\":{}", json!(value))),
+        );
+        text
+    }
+}
+
+/// The value of a placeholder such as `$1`.
+pub(crate) fn argument(text: &str) -> Result<Value> {
+    serde_json::from_str(text)
+        .map_err(|_| Error::invalid(format!("'arg' must be JSON, such as \"Oslo\" or 18, not {text}")))
+}
+
+/// The columns that a parameter such as `sum` sets. `distinct` is an alias of `group`.
+fn summary_columns<'s>(summary: &'s mut Summary, name: &str) -> Result<&'s mut Vec<Column>> {
+    match Measure::ALL.into_iter().find(|measure| measure.word() == name) {
+        Some(measure) => Ok(summary.measured_mut(measure)),
+        None if name == "group" || name == "distinct" => Ok(&mut summary.group),
+        None => Err(Error::invalid(format!(
+            "unknown parameter '{name}'; a query accepts where, arg, order, prefix, key, limit, after, scan, all, count, select, \
+             group, distinct, sum, avg, min, max, skip_invalid, sample, explain, seen and stats"
+        ))),
+    }
+}
+
+fn selected(value: &str) -> Result<Select> {
+    let field = |column: Column| match column.missing {
+        model::Value::Null => Ok(column.field),
+        _ => Err(Error::invalid(
+            "'select' returns fields as stored and takes no defaults: remove 'or'",
+        )),
+    };
+    Column::parse(value)?
+        .into_iter()
+        .map(field)
+        .collect::<Result<_>>()
+        .map(Select)
+}
+
+/// Rejects a query on fields if the table's values have none.
+pub fn check_has_fields(values: Values) -> Result<()> {
+    match values {
+        Values::Json => Ok(()),
+        Values::Bytes => Err(Error::invalid(
+            "the values of this table are bytes (kv.value=bytes) and have no fields to query",
+        )),
+    }
+}

@@ -1,0 +1,59 @@
+//! Watch requests: `?watch&where=city = 'Oslo'&from=0:41`.
+
+use model::{Condition, Error, From, KeyFields, Result};
+
+use crate::search::argument;
+use crate::{Params, text};
+
+#[derive(Debug)]
+pub struct Watch {
+    pub from: From,
+    /// The consumer group that stores the position.
+    pub group: Option<String>,
+    pub prefix: Vec<u8>,
+    /// A row that does not match is reported as deleted.
+    pub condition: Condition,
+    pub in_key: KeyFields,
+    /// What the fields above were parsed from, to forward the watch.
+    pub(crate) params: Params,
+}
+
+impl Watch {
+    /// A later parameter overrides an earlier one.
+    pub fn parse(params: Params) -> Result<Self> {
+        let (mut from, mut group, mut prefix, mut in_key) = (From::Now, None, Vec::new(), KeyFields::default());
+        let (mut condition, mut arguments) = (String::new(), Vec::new());
+        for (name, value) in params.iter().cloned() {
+            match name.as_str() {
+                "watch" => {}
+                "prefix" => prefix = value,
+                "current" => from = From::Current,
+                "from" => {
+                    let position = text(value)?;
+                    from = position
+                        .parse()
+                        .map(From::Revision)
+                        .or_else(|_| position.parse().map(From::Place))?;
+                }
+                "group" => group = Some(text(value)?),
+                "where" => condition = text(value)?,
+                "arg" => arguments.push(argument(&text(value)?)?),
+                "key" => in_key = text(value)?.parse()?,
+                _ => {
+                    return Err(Error::invalid(format!(
+                        "unknown parameter '{name}'; a watch accepts where, arg, key, prefix, group, current and from"
+                    )));
+                }
+            }
+        }
+        let condition = Condition::parse(&condition, &arguments)?;
+        Ok(Watch {
+            from,
+            group,
+            prefix,
+            condition,
+            in_key,
+            params,
+        })
+    }
+}
