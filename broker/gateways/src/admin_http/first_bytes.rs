@@ -18,26 +18,26 @@ const LOG_TARGET: &str = "broker::admin_http::first_bytes";
 /// How long accepting rests after it failed.
 pub(super) const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
-/// A listener whose connections are looked at.
-pub(super) struct Looking {
+/// A listener that checks the first bytes of each connection.
+pub(super) struct SniffingListener {
     listener: TcpListener,
     repeats: Arc<Mutex<Repeats>>,
 }
 
-impl Looking {
+impl SniffingListener {
     pub(super) fn new(listener: TcpListener) -> Self {
-        Looking {
+        SniffingListener {
             listener,
             repeats: Arc::default(),
         }
     }
 }
 
-impl axum::serve::Listener for Looking {
-    type Io = Looked;
+impl axum::serve::Listener for SniffingListener {
+    type Io = SniffedStream;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (Looked, SocketAddr) {
+    async fn accept(&mut self) -> (SniffedStream, SocketAddr) {
         let (stream, peer) = loop {
             match self.listener.accept().await {
                 Ok(accepted) => break accepted,
@@ -50,7 +50,7 @@ impl axum::serve::Listener for Looking {
                 }
             }
         };
-        let looked = Looked {
+        let looked = SniffedStream {
             stream,
             peer,
             is_new: true,
@@ -64,8 +64,8 @@ impl axum::serve::Listener for Looking {
     }
 }
 
-/// A connection.
-pub(super) struct Looked {
+/// A connection that fails if its first bytes are not HTTP.
+pub(super) struct SniffedStream {
     stream: TcpStream,
     peer: SocketAddr,
     /// Nothing was read yet.
@@ -73,7 +73,7 @@ pub(super) struct Looked {
     repeats: Arc<Mutex<Repeats>>,
 }
 
-impl Looked {
+impl SniffedStream {
     fn say(&self, foreign: Foreign) {
         let (peer, reason) = (self.peer, foreign.at_http_port());
         let said = (self.repeats.lock()).say(peer.ip().to_canonical(), &reason, Instant::now());
@@ -92,7 +92,7 @@ fn foreign(bytes: &[u8]) -> Option<Foreign> {
     }
 }
 
-impl AsyncRead for Looked {
+impl AsyncRead for SniffedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
@@ -107,7 +107,7 @@ impl AsyncRead for Looked {
     }
 }
 
-impl AsyncWrite for Looked {
+impl AsyncWrite for SniffedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

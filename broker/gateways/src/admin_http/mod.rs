@@ -22,7 +22,7 @@ use weir_metrics::Metrics;
 use weir_network::authentication::Entrance;
 
 use crate::Rights;
-use first_bytes::Looking;
+use first_bytes::SniffingListener;
 
 /// Says whether the node serves.
 pub trait Readiness: Send + Sync + 'static {
@@ -92,7 +92,7 @@ pub async fn serve(
         None => {
             // axum tells a request its address only behind a listener of its own.
             let service = router.into_make_service_with_connect_info::<SocketAddr>();
-            axum::serve(Looking::new(listener).tap_io(|_| {}), service).await
+            axum::serve(SniffingListener::new(listener).tap_io(|_| {}), service).await
         }
     }
 }

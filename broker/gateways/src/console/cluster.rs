@@ -5,39 +5,39 @@ use serde_json::{Value, json};
 use weir_health::{NodeStatus, Severity, group_by_cause};
 use weir_network::authorization::{CLUSTER, Operation, ResourceType};
 
-use super::refusal::Refusal;
-use super::survey::{self, Survey};
-use super::visit::Visit;
+use super::error::ConsoleError;
+use super::request::ConsoleRequest;
+use super::snapshot::{self, Snapshot};
 
 /// Findings that are told.
 const MAX_FINDINGS: usize = 100;
 /// Partitions that are named of those that need a node.
 const MAX_NAMED: usize = 4;
 
-pub(super) async fn get(visit: &Visit) -> Result<Value, Refusal> {
-    visit.needs(Operation::Describe, ResourceType::Cluster, CLUSTER)?;
-    let survey = survey::get(&visit.console, &visit.client).await?;
-    let seen = (survey.findings.iter()).filter(|it| it.topic.as_ref().is_none_or(|topic| visit.sees_topic(topic)));
+pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError> {
+    request.needs(Operation::Describe, ResourceType::Cluster, CLUSTER)?;
+    let snapshot = snapshot::get(&request.console, &request.client).await?;
+    let seen = (snapshot.findings.iter()).filter(|it| it.topic.as_ref().is_none_or(|topic| request.sees_topic(topic)));
     let seen: Vec<_> = seen.cloned().collect();
     let told = group_by_cause(&seen);
     let findings = told.iter().take(MAX_FINDINGS).map(|(subject, it)| {
         json!({ "severity": it.severity, "subject": subject, "topic": it.topic, "detail": it.detail, "step": it.step })
     });
-    let count = |severity| survey.findings.iter().filter(|it| it.severity == severity).count();
-    let nodes = survey.status.iter().flat_map(|status| &status.nodes);
-    let topics = survey
+    let count = |severity| snapshot.findings.iter().filter(|it| it.severity == severity).count();
+    let nodes = snapshot.status.iter().flat_map(|status| &status.nodes);
+    let topics = snapshot
         .topics
         .iter()
-        .filter(|it| !it.is_internal && visit.sees_topic(&it.name));
+        .filter(|it| !it.is_internal && request.sees_topic(&it.name));
     let topics: Vec<_> = topics.collect();
     Ok(json!({
-        "id": visit.console.context.node().image().cluster_id(),
+        "id": request.console.context.node().image().cluster_id(),
         "version": env!("CARGO_PKG_VERSION"),
         "problems": count(Severity::Problem),
         "warnings": count(Severity::Warning),
         "findings": findings.collect::<Vec<_>>(),
-        "untold": survey.findings.len() - seen.len() + told.len().saturating_sub(MAX_FINDINGS),
-        "nodes": nodes.map(|it| node(visit, &survey, it)).collect::<Vec<_>>(),
+        "untold": snapshot.findings.len() - seen.len() + told.len().saturating_sub(MAX_FINDINGS),
+        "nodes": nodes.map(|it| node(request, &snapshot, it)).collect::<Vec<_>>(),
         "topics": topics.len(),
         "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
         "bytes": topics.iter().map(|it| it.bytes).sum::<Option<u64>>(),
@@ -45,9 +45,9 @@ pub(super) async fn get(visit: &Visit) -> Result<Value, Refusal> {
     }))
 }
 
-fn node(visit: &Visit, survey: &Survey, node: &NodeStatus) -> Value {
-    let facts = &survey.facts;
-    let image = visit.console.context.node().image();
+fn node(request: &ConsoleRequest, snapshot: &Snapshot, node: &NodeStatus) -> Value {
+    let facts = &snapshot.facts;
+    let image = request.console.context.node().image();
     let broker = image.broker(node.id);
     let endpoint = broker.and_then(|it| it.endpoints.first());
     let space = facts
@@ -61,7 +61,7 @@ fn node(visit: &Visit, survey: &Survey, node: &NodeStatus) -> Value {
     let named = |partitions: &[String]| {
         let is_seen = |partition: &&String| {
             let topic = partition.rsplit_once('-').map_or("", |(topic, _)| topic);
-            topic == METADATA_TOPIC || visit.sees_topic(topic)
+            topic == METADATA_TOPIC || request.sees_topic(topic)
         };
         let names: Vec<_> = partitions.iter().filter(is_seen).take(MAX_NAMED).collect();
         json!({ "names": names, "count": partitions.len() })

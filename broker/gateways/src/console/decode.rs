@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
-use super::visit::Visit;
+use super::request::ConsoleRequest;
 
 /// Bytes of text that are shown of one value, at most.
 pub(super) const MAX_SHOWN: usize = 2 << 20;
@@ -31,7 +31,7 @@ pub(super) struct Decoded<'a> {
 
 /// What a page gets of them. JSON stays text on its way, so that numbers keep their digits and fields their order.
 #[derive(Debug, Serialize)]
-pub(super) struct Shown {
+pub(super) struct Rendered {
     form: Form,
     text: String,
     label: Option<String>,
@@ -42,10 +42,10 @@ pub(super) struct Shown {
 }
 
 /// The one place where bytes get their meaning: for lists, searches and tables' rows alike.
-pub(super) async fn decode<'a>(visit: &Visit, bytes: &'a [u8]) -> Decoded<'a> {
+pub(super) async fn decode<'a>(request: &ConsoleRequest, bytes: &'a [u8]) -> Decoded<'a> {
     // What only looks as if it had a schema is shown as the bytes that it is.
     if let Some((id, _)) = schemas::framed(bytes)
-        && let Some(registry) = visit.console.context.registry()
+        && let Some(registry) = request.console.context.registry()
         && let Some(Ok(json)) = registry.json_of(bytes).await
     {
         return Decoded {
@@ -84,9 +84,9 @@ fn hex(bytes: &[u8]) -> String {
 
 impl Decoded<'_> {
     /// A copy of its first `most` bytes; it was made of so many `bytes`.
-    pub(super) fn shown(&self, bytes: usize, most: usize) -> Shown {
+    pub(super) fn shown(&self, bytes: usize, most: usize) -> Rendered {
         let text = &self.text[..self.text.floor_char_boundary(most)];
-        Shown {
+        Rendered {
             form: self.form,
             text: text.to_owned(),
             label: self.label.clone(),
@@ -97,6 +97,6 @@ impl Decoded<'_> {
 }
 
 /// Decodes bytes, and keeps the first `most` of the text.
-pub(super) async fn show(visit: &Visit, bytes: &[u8], most: usize) -> Shown {
-    decode(visit, bytes).await.shown(bytes.len(), most)
+pub(super) async fn show(request: &ConsoleRequest, bytes: &[u8], most: usize) -> Rendered {
+    decode(request, bytes).await.shown(bytes.len(), most)
 }

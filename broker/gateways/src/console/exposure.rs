@@ -36,63 +36,63 @@ pub(super) struct Exposure {
     /// Some listener has TLS or a login.
     pub(super) is_any_secured: bool,
     /// There is an authorizer.
-    pub(super) has_rules: bool,
+    pub(super) has_acls: bool,
     /// `allow.everyone.if.no.acl.found`.
     pub(super) is_open_without_rules: bool,
 }
 
 /// Why no data is shown, and what changes that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Closed {
+pub(super) struct Denial {
     pub(super) why: &'static str,
     pub(super) how: &'static str,
 }
 
-const OFF: Closed = Closed {
+const OFF: Denial = Denial {
     why: "it is switched off",
     how: "Set `weir.console=auto`.",
 };
-const NO_HTTP: Closed = Closed {
+const NO_HTTP: Denial = Denial {
     why: "this broker gives no records over HTTP (weir.doors)",
     how: "Add http to `weir.doors`, or set `weir.console=on` to open the console alone.",
 };
-const NO_LOGIN: Closed = Closed {
+const NO_LOGIN: Denial = Denial {
     why: "clients have TLS, logins or access rules to pass, and the admin port asks for no login",
     how: "Give it the login of a listener that asks who comes: `weir.admin.listener.name=NAME`. With `weir.console=on` everybody who \
           reaches this port sees what User:ANONYMOUS may see, which is everything where there are no access rules.",
 };
-const REACHED: Closed = Closed {
+const REACHED: Denial = Denial {
     why: "other machines can reach the admin port, and it asks for no login",
     how: "If everybody who reaches this port may read all records, set `weir.console=on` (in a container `KAFKA_WEIR_CONSOLE=on`). If \
           not, give the broker logins and access rules: docs/security/overview.md.",
 };
-const BY_PROXY: Closed = Closed {
+const BY_PROXY: Denial = Denial {
     why: "this request has come by a proxy or by another name than localhost, and the admin port asks for no login",
     how: "Open it as localhost, also through a tunnel of SSH. If everybody who comes this way may read all records, set \
           `weir.console=on`.",
 };
-const WIDER: Closed = Closed {
+const WIDER: Denial = Denial {
     why: "other machines can reach the admin port, and not the listener whose login it has",
     how: "If its users may read records from there, set `weir.console=on`.",
 };
-const NO_RULES: Closed = Closed {
+const NO_RULES: Denial = Denial {
     why: "every login could read records here, also one that was only given out for metrics",
     how: "Switch on access rules (`authorizer.class.name`, without `allow.everyone.if.no.acl.found`), or set `weir.console=on`.",
 };
 
 impl Exposure {
     /// Whether somebody is shown what the rules allow them.
-    pub(super) fn check(&self, has_logged_in: bool, is_by_proxy: bool) -> Result<(), Closed> {
+    pub(super) fn check(&self, has_logged_in: bool, is_by_proxy: bool) -> Result<(), Denial> {
         let is_here = self.is_admin_local && !is_by_proxy;
         match self.mode {
             Mode::On => Ok(()),
             Mode::Off => Err(OFF),
             Mode::Auto if !self.has_http => Err(NO_HTTP),
-            Mode::Auto if !has_logged_in && (self.is_any_secured || self.has_rules) => Err(NO_LOGIN),
+            Mode::Auto if !has_logged_in && (self.is_any_secured || self.has_acls) => Err(NO_LOGIN),
             Mode::Auto if is_here => Ok(()),
             Mode::Auto if !has_logged_in => Err(if self.is_admin_local { BY_PROXY } else { REACHED }),
             Mode::Auto if self.is_listener_local => Err(WIDER),
-            Mode::Auto if !self.has_rules || self.is_open_without_rules => Err(NO_RULES),
+            Mode::Auto if !self.has_acls || self.is_open_without_rules => Err(NO_RULES),
             Mode::Auto => Ok(()),
         }
     }
@@ -123,7 +123,7 @@ mod tests {
                 is_admin_local: bit(1),
                 is_listener_local: bit(2),
                 is_any_secured: bit(3),
-                has_rules: bit(4),
+                has_acls: bit(4),
                 is_open_without_rules: bit(5),
             };
             (exposure, bit(6), bit(7))
@@ -133,9 +133,9 @@ mod tests {
     #[test]
     fn unasked_it_shows_data_to_this_machine_and_to_users_with_rules_alone() {
         for (it, has_logged_in, is_by_proxy) in all(Mode::named("auto")) {
-            let passes_as_clients_do = has_logged_in || !(it.is_any_secured || it.has_rules);
+            let passes_as_clients_do = has_logged_in || !(it.is_any_secured || it.has_acls);
             let is_here = it.is_admin_local && !is_by_proxy && passes_as_clients_do;
-            let needs_a_rule = has_logged_in && it.has_rules && !it.is_open_without_rules && !it.is_listener_local;
+            let needs_a_rule = has_logged_in && it.has_acls && !it.is_open_without_rules && !it.is_listener_local;
             let is_shown = it.check(has_logged_in, is_by_proxy).is_ok();
             assert_eq!(is_shown, it.has_http && (is_here || needs_a_rule), "{it:?}");
         }

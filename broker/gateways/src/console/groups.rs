@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 use weir_health::{GroupProgress, lag_of};
 use weir_network::authorization::{Operation, ResourceType};
 
-use super::asked::Asked;
+use super::error::ConsoleError;
 use super::history::Point;
-use super::lag::{self, Behind};
-use super::refusal::Refusal;
-use super::survey::offsets;
-use super::visit::Visit;
+use super::lag::{self, GroupLag};
+use super::params::Params;
+use super::request::ConsoleRequest;
+use super::snapshot::offsets;
 
 /// Points of a line in the list, about.
 const SKETCHED: usize = 40;
@@ -20,11 +20,11 @@ const SKETCHED: usize = 40;
 const MAX_NAMED: usize = 3;
 
 /// With `topic` only the groups that read it, and their lag there.
-pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
-    let lags = lag::get(&visit.console, &visit.client).await?;
-    let (is_wanted, only) = (asked.filter(), asked.text("topic"));
-    let counts = |topic: &str| only.is_none_or(|only| only == topic) && visit.sees_topic(topic);
-    let is_seen = |it: &&Behind| visit.may(Operation::Describe, ResourceType::Group, &it.group.name);
+pub(super) async fn list(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let lags = lag::get(&request.console, &request.client).await?;
+    let (is_wanted, only) = (params.filter(), params.text("topic"));
+    let counts = |topic: &str| only.is_none_or(|only| only == topic) && request.sees_topic(topic);
+    let is_seen = |it: &&GroupLag| request.may(Operation::Describe, ResourceType::Group, &it.group.name);
     let seen = lags.iter().filter(|it| is_wanted(&it.group.name)).filter(is_seen);
     let summed = seen.filter_map(|it| {
         let topics: Vec<_> = it.topics.iter().filter(|(topic, _)| counts(topic)).collect();
@@ -35,11 +35,11 @@ pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
         (only.is_none() || !topics.is_empty()).then_some((&it.group, topics, lag))
     });
     let mut groups: Vec<_> = summed.collect();
-    if asked.text("sort") != Some("name") {
+    if params.text("sort") != Some("name") {
         groups.sort_by_key(|(_, _, lag)| Reverse(*lag));
     }
-    asked.page(&groups, |(group, topics, lag)| {
-        let history = visit.console.history.lock().of(&group.name, counts);
+    params.page(&groups, |(group, topics, lag)| {
+        let history = request.console.history.lock().of(&group.name, counts);
         json!({
             "name": group.name,
             "state": group.state,
@@ -58,16 +58,16 @@ fn sketch(points: &[Point]) -> Vec<Point> {
     points.iter().rev().step_by(step).rev().copied().collect()
 }
 
-pub(super) async fn get(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
-    let (name, console, client) = (asked.name()?, &visit.console, &visit.client);
-    visit.needs(Operation::Describe, ResourceType::Group, name)?;
+pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let (name, console, client) = (params.name()?, &request.console, &request.client);
+    request.needs(Operation::Describe, ResourceType::Group, name)?;
     // Who looks for a coordinator has its topic made, and the console makes nothing.
     let is_listed = lag::get(console, client).await?.iter().any(|it| it.group.name == name);
     if !is_listed {
-        return Err(Refusal::missing(format!("there is no group '{name}'")));
+        return Err(ConsoleError::missing(format!("there is no group '{name}'")));
     }
     let mut group = client.group(name).await?;
-    let is_seen = |it: &GroupMember| it.partitions.iter().all(|(topic, _)| visit.sees_topic(topic));
+    let is_seen = |it: &GroupMember| it.partitions.iter().all(|(topic, _)| request.sees_topic(topic));
     group.members.retain(is_seen);
     let reached = GroupProgress::ask(client, name, group.kind).await?;
     let assigned = group.members.iter().flat_map(|it| &it.partitions);
@@ -75,14 +75,14 @@ pub(super) async fn get(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> 
     let ends = offsets(client, there.iter().cloned(), OffsetSpec::Latest).await?;
     let seen = |members: &[GroupMember]| {
         let mut offsets = reached.offsets(members, &ends);
-        offsets.retain(|it| visit.sees_topic(&it.topic));
+        offsets.retain(|it| request.sees_topic(&it.topic));
         offsets
     };
     let member = |it: &GroupMember| {
         let partitions = it.partitions.len();
         json!({ "id": it.id, "instance": it.instance, "client_id": it.client_id, "host": it.host, "partitions": partitions })
     };
-    let history = console.history.lock().of(name, |topic| visit.sees_topic(topic));
+    let history = console.history.lock().of(name, |topic| request.sees_topic(topic));
     Ok(json!({
         "state": group.state,
         "kind": group.kind,

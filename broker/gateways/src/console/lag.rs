@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use weir_health::{GroupOffset, GroupProgress, lag_of};
 
 use super::Console;
-use super::survey::offsets;
+use super::snapshot::offsets;
 
 /// Groups that are asked for their offsets, the first by name.
 const MAX_GROUPS: usize = 10_000;
@@ -17,10 +17,10 @@ const MAX_GROUPS: usize = 10_000;
 const AT_ONCE: usize = 16;
 
 /// The groups, by name.
-pub(super) type Lags = Vec<Behind>;
+pub(super) type Lags = Vec<GroupLag>;
 
-/// A group, and its lag in the topics of which it has offsets; `None` where that is not known.
-pub(super) struct Behind {
+/// A group's lag in each topic for which it has offsets; `None` if it is unknown.
+pub(super) struct GroupLag {
     pub(super) group: ListedGroup,
     pub(super) topics: BTreeMap<String, Option<i64>>,
 }
@@ -55,11 +55,11 @@ pub(super) fn existing<'a>(
 
 async fn find(console: &Console, client: &Cluster, before: Option<&Lags>) -> Result<Lags, ClientError> {
     let groups = client.groups().await?;
-    let asked = groups.iter().take(MAX_GROUPS).map(|group| {
+    let params = groups.iter().take(MAX_GROUPS).map(|group| {
         let kind = group.kind.as_deref().unwrap_or_default().to_lowercase();
         async move { GroupProgress::ask(client, &group.name, &kind).await.ok() }
     });
-    let reached: Vec<_> = futures_util::stream::iter(asked).buffered(AT_ONCE).collect().await;
+    let reached: Vec<_> = futures_util::stream::iter(params).buffered(AT_ONCE).collect().await;
     let there = existing(console, reached.iter().flatten().flat_map(GroupProgress::partitions));
     let ends = offsets(client, there.iter().cloned(), OffsetSpec::Latest).await?;
     let behind = groups.into_iter().enumerate().map(|(place, group)| {
@@ -77,7 +77,7 @@ async fn find(console: &Console, client: &Cluster, before: Option<&Lags>) -> Res
                 topics.map(|topic| (topic.clone(), None)).collect()
             }
         };
-        Behind { group, topics }
+        GroupLag { group, topics }
     });
     Ok(behind.collect())
 }

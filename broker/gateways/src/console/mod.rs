@@ -1,27 +1,27 @@
-//! The console: topics, groups, tables and the cluster in a browser, at `/console/` of the admin listener. It only reads.
+//! The read-only web console at `/console/` of the admin listener: topics, groups, tables and the cluster.
 //!
-//! Invariants: nothing but the [`pages`] is told before [`exposure`] has allowed it, and then only what a [`Visit`] may see. Until then
-//! the console has no thread and no connection; afterwards it works at a [`Desk`] of its own, where no probe waits for it.
+//! Invariants: only the static [`pages`] are served until [`exposure`] allows data, and then only what the caller of a [`ConsoleRequest`]
+//! may see. Until then the console has no thread and no connection; afterwards it runs in its own [`WorkerPool`], so that it delays no probe.
 //!
-//! [`survey`] and [`lag`] know the cluster as a whole, for all visitors; [`topics`], [`groups`], [`cluster`], [`records`] and [`tables`]
-//! answer one of them. [`decode`] makes text of bytes.
+//! [`snapshot`] and [`lag`] collect the cluster's state for all callers. [`topics`], [`groups`], [`cluster`], [`records`] and [`tables`] serve
+//! one caller. [`decode`] renders bytes as text.
 
-mod asked;
+mod cache;
 mod cluster;
 mod decode;
-mod desk;
+mod error;
 mod exposure;
 mod groups;
 mod history;
 mod lag;
 mod pages;
-mod recent;
+mod params;
 mod records;
-mod refusal;
-mod survey;
+mod request;
+mod snapshot;
 mod tables;
 mod topics;
-mod visit;
+mod worker_pool;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,13 +45,13 @@ use weir_registry::RegistryContext;
 use crate::Rights;
 use crate::http::Guard;
 use crate::service::TableService;
-use asked::Asked;
-use desk::Desk;
+use cache::Cached;
+use error::ConsoleError;
 use exposure::{Exposure, Mode};
 use history::History;
-use recent::Recent;
-use refusal::Refusal;
-use visit::Visit;
+use params::Params;
+use request::ConsoleRequest;
+use worker_pool::WorkerPool;
 
 const LOG_TARGET: &str = "broker::console";
 
@@ -74,9 +74,9 @@ pub struct Console {
     exposure: Exposure,
     admin: SocketAddr,
     node_id: i32,
-    desk: Desk,
-    survey: Recent<survey::Survey>,
-    lags: Recent<lag::Lags>,
+    worker_pool: WorkerPool,
+    snapshot: Cached<snapshot::Snapshot>,
+    lags: Cached<lag::Lags>,
     history: Mutex<History>,
 }
 
@@ -103,7 +103,7 @@ impl Console {
             is_admin_local: admin.ip().to_canonical().is_loopback(),
             is_listener_local: listeners.iter().any(|it| lends_login(it) && it.listen.is_loopback()),
             is_any_secured: listeners.iter().any(|it| it.protocol != Protocol::Plaintext),
-            has_rules: policy.is_some(),
+            has_acls: policy.is_some(),
             is_open_without_rules: policy.is_some_and(|it| it.is_open_without_rules),
         };
         if exposure.mode == Mode::On && !exposure.is_admin_local && config.admin_security.is_none() {
@@ -118,9 +118,9 @@ impl Console {
             exposure,
             admin,
             node_id: config.node_id,
-            desk: Desk::default(),
-            survey: Recent::default(),
-            lags: Recent::default(),
+            worker_pool: WorkerPool::default(),
+            snapshot: Cached::default(),
+            lags: Cached::default(),
             history: Mutex::default(),
         })
     }
@@ -140,44 +140,51 @@ impl Console {
             .with_state(self.clone())
     }
 
-    async fn answer(self: Arc<Self>, request: Parts) -> Result<Response, Refusal> {
-        self.guard.check_host(&request.headers).map_err(Refusal::forbidden)?;
+    async fn answer(self: Arc<Self>, request: Parts) -> Result<Response, ConsoleError> {
+        self.guard
+            .check_host(&request.headers)
+            .map_err(ConsoleError::forbidden)?;
         let path = request.uri.path();
         let Some(what) = path.strip_prefix(API) else {
             return pages::get(path.strip_prefix(PAGES).unwrap_or(path));
         };
         check_origin(&request.headers)?;
-        let visitor = self
-            .visitor(&request)
-            .ok_or_else(|| Refusal::forbidden("nobody knows who asks"))?;
-        let closed = self.exposure.check(visitor.has_logged_in(), is_by_proxy(&request));
+        let caller = self
+            .caller(&request)
+            .ok_or_else(|| ConsoleError::forbidden("nobody knows who asks"))?;
+        let closed = self.exposure.check(caller.has_logged_in(), is_by_proxy(&request));
         let access = self.context.access();
         let session = json!({
             "node": self.node_id,
-            "sees_cluster": access.may(visitor.info(), Operation::Describe, ResourceType::Cluster, CLUSTER),
-            "user": visitor.has_logged_in().then(|| visitor.info().identity().principal.to_string()),
+            "sees_cluster": access.may(caller.info(), Operation::Describe, ResourceType::Cluster, CLUSTER),
+            "user": caller.has_logged_in().then(|| caller.info().identity().principal.to_string()),
             "closed": closed.err().map(|closed| json!({ "why": closed.why, "how": closed.how })),
         });
         let text = match (what, closed) {
             ("session", _) => session.to_string().into(),
-            (_, Err(closed)) => return Err(Refusal::forbidden(format!("the console shows no data: {}", closed.why))),
+            (_, Err(closed)) => {
+                return Err(ConsoleError::forbidden(format!(
+                    "the console shows no data: {}",
+                    closed.why
+                )));
+            }
             (_, Ok(())) => {
-                let (what, asked) = (what.to_owned(), Asked::read(request.uri.query()));
+                let (what, params) = (what.to_owned(), Params::read(request.uri.query()));
                 let reads = matches!(what.as_str(), "records" | "record" | "rows");
                 let work = async move |console| {
-                    let visit = Visit::begin(console, visitor).await?;
-                    let answer = dispatch(&visit, &what, &asked).await;
-                    visit.end(answer)
+                    let request = ConsoleRequest::begin(console, caller).await?;
+                    let answer = dispatch(&request, &what, &params).await;
+                    request.end(answer)
                 };
-                self.desk.run(&self, reads, work).await?
+                self.worker_pool.run(&self, reads, work).await?
             }
         };
         Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
     }
 
-    fn visitor(&self, request: &Parts) -> Option<Visitor> {
-        if let Some(visitor) = request.extensions.get::<Visitor>() {
-            return Some(visitor.clone());
+    fn caller(&self, request: &Parts) -> Option<Visitor> {
+        if let Some(caller) = request.extensions.get::<Visitor>() {
+            return Some(caller.clone());
         }
         let ConnectInfo(peer) = request.extensions.get::<ConnectInfo<SocketAddr>>()?;
         let info = ConnectionInfo::new(0, *peer, self.admin, OPEN_LISTENER.into());
@@ -189,28 +196,28 @@ impl Console {
 async fn answer(State(console): State<Arc<Console>>, request: Request) -> Response {
     let (request, _) = request.into_parts();
     let answer = console.answer(request).await;
-    pages::sealed(answer.unwrap_or_else(Refusal::into_response))
+    pages::sealed(answer.unwrap_or_else(ConsoleError::into_response))
 }
 
-async fn dispatch(visit: &Visit, what: &str, asked: &Asked) -> Result<Value, Refusal> {
+async fn dispatch(request: &ConsoleRequest, what: &str, params: &Params) -> Result<Value, ConsoleError> {
     match what {
-        "cluster" => cluster::get(visit).await,
-        "topics" => topics::list(visit, asked).await,
-        "topic" => topics::get(visit, asked).await,
-        "groups" => groups::list(visit, asked).await,
-        "group" => groups::get(visit, asked).await,
-        "records" => records::page(visit, asked).await,
-        "record" => records::one(visit, asked).await,
-        "rows" => tables::rows(visit, asked).await,
-        _ => Err(Refusal::new(StatusCode::NOT_FOUND, "the console has nothing here")),
+        "cluster" => cluster::get(request).await,
+        "topics" => topics::list(request, params).await,
+        "topic" => topics::get(request, params).await,
+        "groups" => groups::list(request, params).await,
+        "group" => groups::get(request, params).await,
+        "records" => records::page(request, params).await,
+        "record" => records::one(request, params).await,
+        "rows" => tables::rows(request, params).await,
+        _ => Err(ConsoleError::new(StatusCode::NOT_FOUND, "the console has nothing here")),
     }
 }
 
 /// Only the console's own pages may ask. They send no origin, for they only get.
-fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
+fn check_origin(headers: &HeaderMap) -> Result<(), ConsoleError> {
     let site = headers.get("sec-fetch-site");
     match headers.contains_key(header::ORIGIN) || site.is_some_and(|site| site != "same-origin" && site != "none") {
-        true => Err(Refusal::forbidden("other web pages may not ask the console")),
+        true => Err(ConsoleError::forbidden("other web pages may not ask the console")),
         false => Ok(()),
     }
 }

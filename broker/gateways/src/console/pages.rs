@@ -3,7 +3,7 @@
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::refusal::Refusal;
+use super::error::ConsoleError;
 
 /// Nothing comes from elsewhere or goes there, nothing runs that stands in a page, and no text can be made markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -48,9 +48,10 @@ const FILES: &[(&str, &str)] = files![
 ];
 
 /// The file of this name; without one the first.
-pub(super) fn get(name: &str) -> Result<Response, Refusal> {
+pub(super) fn get(name: &str) -> Result<Response, ConsoleError> {
     let file = FILES.iter().find(|(own, _)| *own == name || name.is_empty());
-    let (name, text) = file.ok_or_else(|| Refusal::missing("the console has nothing here: it begins at /console/"))?;
+    let (name, text) =
+        file.ok_or_else(|| ConsoleError::missing("the console has nothing here: it begins at /console/"))?;
     let kind = match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",

@@ -6,24 +6,24 @@ use client::admin::{ConfigEntry, OffsetSpec, Resource, ResourceKind};
 use serde_json::{Value, json};
 use weir_network::authorization::{Operation, ResourceType};
 
-use super::asked::Asked;
-use super::refusal::Refusal;
-use super::survey::{self, Summary, offsets, partitions};
-use super::visit::Visit;
+use super::error::ConsoleError;
+use super::params::Params;
+use super::request::ConsoleRequest;
+use super::snapshot::{self, Summary, offsets, partitions};
 
 /// Sizes are what disks say, and so for who may describe the cluster.
-pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
-    let survey = survey::get(&visit.console, &visit.client).await?;
-    let (sees_cluster, is_wanted) = (visit.sees_cluster(), asked.filter());
+pub(super) async fn list(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let snapshot = snapshot::get(&request.console, &request.client).await?;
+    let (sees_cluster, is_wanted) = (request.sees_cluster(), params.filter());
     let bytes = |it: &Summary| it.bytes.filter(|_| sees_cluster);
     let is_listed = |it: &&Summary| {
-        (asked.has("internal") || !it.is_internal)
+        (params.has("internal") || !it.is_internal)
             && is_wanted(&it.name)
-            && (!asked.has("tables") || visit.is_table(&it.name))
-            && visit.sees_topic(&it.name)
+            && (!params.has("tables") || request.is_table(&it.name))
+            && request.sees_topic(&it.name)
     };
-    let mut topics: Vec<_> = survey.topics.iter().filter(is_listed).collect();
-    match asked.text("sort") {
+    let mut topics: Vec<_> = snapshot.topics.iter().filter(is_listed).collect();
+    match params.text("sort") {
         Some("partitions") => topics.sort_by_key(|it| Reverse(it.partitions)),
         Some("records") => topics.sort_by_key(|it| Reverse(it.records)),
         Some("rate") => topics.sort_by_key(|it| Reverse((it.per_second.unwrap_or(0.0).ceil() as u64, it.records))),
@@ -31,11 +31,11 @@ pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
         Some("state") => topics.sort_by_key(|it| Reverse(it.impaired)),
         _ => {}
     }
-    let mut page = asked.page(&topics, |it| {
+    let mut page = params.page(&topics, |it| {
         json!({
             "name": it.name,
             "is_internal": it.is_internal,
-            "is_table": visit.is_table(&it.name),
+            "is_table": request.is_table(&it.name),
             "partitions": it.partitions,
             "replicas": it.replicas,
             "impaired": it.impaired,
@@ -48,17 +48,17 @@ pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
     Ok(page)
 }
 
-pub(super) async fn get(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
-    let (name, client) = (asked.name()?, &visit.client);
-    visit.topic(Operation::Describe, name).await?;
+pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let (name, client) = (params.name()?, &request.client);
+    request.topic(Operation::Describe, name).await?;
     let topic = client.topic(name).await?;
     let begins = offsets(client, partitions(&topic), OffsetSpec::Earliest).await?;
     let ends = offsets(client, partitions(&topic), OffsetSpec::Latest).await?;
-    let survey = match visit.sees_cluster() {
-        true => survey::get(&visit.console, client).await.ok(),
+    let snapshot = match request.sees_cluster() {
+        true => snapshot::get(&request.console, client).await.ok(),
         false => None,
     };
-    let disks = survey.as_ref().map(|it| &it.facts.disks);
+    let disks = snapshot.as_ref().map(|it| &it.facts.disks);
     let partitions = topic.partitions.iter().map(|it| {
         let key = (name.to_owned(), it.index);
         json!({
@@ -72,19 +72,19 @@ pub(super) async fn get(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> 
             "trouble": disks.and_then(|disks| disks.troubles.get(&key)).map(|it| format!("{}: {}", it.kind, it.reason)),
         })
     });
-    let settings = match asked.has("settings") {
-        true => Some(settings(visit, name).await?),
+    let settings = match params.has("settings") {
+        true => Some(settings(request, name).await?),
         false => None,
     };
     Ok(json!({
-        "is_table": visit.is_table(name),
+        "is_table": request.is_table(name),
         "partitions": partitions.collect::<Vec<_>>(),
         "settings": settings,
     }))
 }
 
-async fn settings(visit: &Visit, name: &str) -> Result<Vec<Value>, Refusal> {
-    visit.needs(Operation::DescribeConfigs, ResourceType::Topic, name)?;
+async fn settings(request: &ConsoleRequest, name: &str) -> Result<Vec<Value>, ConsoleError> {
+    request.needs(Operation::DescribeConfigs, ResourceType::Topic, name)?;
     let resource = Resource {
         kind: ResourceKind::Topic,
         name: name.to_owned(),
@@ -93,7 +93,7 @@ async fn settings(visit: &Visit, name: &str) -> Result<Vec<Value>, Refusal> {
         let is_set = it.source.is_set(ResourceKind::Topic);
         json!({ "name": it.name, "value": it.value, "is_set": is_set, "about": it.documentation })
     };
-    Ok(visit
+    Ok(request
         .client
         .configs(&resource, true)
         .await?

@@ -7,7 +7,7 @@ use weir_network::authentication::Visitor;
 use weir_network::connection::Control;
 
 use super::Channel;
-use super::response::Outlet;
+use super::response::MessageSender;
 use crate::http::Login;
 use crate::service::{Outcome, ReplyStream, RequestContext, idempotency, offload, unexpected_reply, wait_for_memory};
 
@@ -15,11 +15,11 @@ use crate::service::{Outcome, ReplyStream, RequestContext, idempotency, offload,
 const CLIENT_ID: &str = "grpc";
 
 impl Channel {
-    pub(super) async fn call(&self, request: Request<Incoming>, outlet: &mut Outlet) -> Result<(), Status> {
+    pub(super) async fn call(&self, request: Request<Incoming>, sender: &mut MessageSender) -> Result<(), Status> {
         let ((head, body), client) = (request.into_parts(), &self.client);
         let caller = self.login.lock().await.visitor(&head.headers).await;
         let caller = caller.ok_or_else(|| failed(Code::Unauthenticated, "unauthorized", Login::ASKED))?;
-        self.known.set();
+        self.login_state.set();
         let method = grpc::Method::of(head.uri.path())?;
         self.throttle(&caller).await;
         let read = client.body(&head.headers, body, grpc::MAX_BYTES).await;
@@ -50,13 +50,13 @@ impl Channel {
             drop((request, reservation.take()));
             let (encoder, reply) = match (answer, outcome) {
                 (Answer::Whole(encoder), Outcome::Reply(reply)) => (encoder, reply),
-                (Answer::Lines(lines), Outcome::Stream(stream)) => return self.stream(stream, lines, outlet).await,
+                (Answer::Lines(lines), Outcome::Stream(stream)) => return self.stream(stream, lines, sender).await,
                 _ => return Err(status(unexpected_reply())),
             };
             let (messages, page) = offload(reply.size(), move || encoder.encode(reply))
                 .await
                 .map_err(status)??;
-            outlet.send(messages, client).await?;
+            sender.send(messages, client).await?;
             let Some(page) = page else { return Ok(()) };
             self.throttle(&caller).await;
             if *client.closing.borrow() {
@@ -88,7 +88,12 @@ impl Channel {
         }
     }
 
-    async fn stream(&self, mut stream: Box<ReplyStream>, lines: Lines, outlet: &mut Outlet) -> Result<(), Status> {
+    async fn stream(
+        &self,
+        mut stream: Box<ReplyStream>,
+        lines: Lines,
+        sender: &mut MessageSender,
+    ) -> Result<(), Status> {
         loop {
             let chunk = tokio::select! {
                 biased;
@@ -98,7 +103,7 @@ impl Channel {
             let Some((messages, result)) = chunk else {
                 return lines.end();
             };
-            outlet.send(messages, &self.client).await?;
+            sender.send(messages, &self.client).await?;
             result?;
         }
     }

@@ -24,7 +24,7 @@ use weir_network::connection::{Control, Order};
 
 use crate::http::{ClientConnection, Login};
 use crate::service::TableService;
-use pre_auth::{Known, Rationed};
+use pre_auth::{LoginState, PreAuthStream};
 
 const LOG_TARGET: &str = "broker::doors::http::grpc";
 
@@ -38,7 +38,7 @@ const HEAD_BYTES: u32 = 32 << 10;
 /// A connection is closed that gives up more calls than this within so long: each may have cost more than it did the client.
 const MAX_RESETS: (u32, Duration) = (2_000, Duration::from_secs(10));
 /// How long a client without calls has to take note that its connection ends.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_GRACE: Duration = Duration::from_secs(1);
 
 /// The gRPC gateway.
 pub struct Grpc(pub(crate) Arc<TableService>);
@@ -49,7 +49,7 @@ struct Channel {
     client: ClientConnection,
     /// One call at a time is checked: the others then find its password known.
     login: tokio::sync::Mutex<Login>,
-    known: Arc<Known>,
+    login_state: Arc<LoginState>,
     /// How many calls are not answered to their end.
     calls: watch::Sender<usize>,
     /// How many were given up, and since when that is counted.
@@ -69,7 +69,7 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
         service,
         client: ClientConnection::new(&stream),
         login: Login::new(stream.guest.clone()).into(),
-        known: Known::new(!stream.guest.asks_for_login()),
+        login_state: LoginState::new(!stream.guest.asks_for_login()),
         calls: watch::Sender::new(0),
         resets: Mutex::new((0, Instant::now())),
         resets_too_many: Notify::new(),
@@ -81,7 +81,7 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
             async move { Ok::<_, Infallible>(response::respond(channel, request).await) }
         }
     });
-    let stream = TokioIo::new(Rationed::new(stream, channel.known.clone()));
+    let stream = TokioIo::new(PreAuthStream::new(stream, channel.login_state.clone()));
     let connection = http2::Builder::new(TokioExecutor::new())
         .max_concurrent_streams(MAX_CALLS)
         .max_pending_accept_reset_streams(2 * MAX_CALLS as usize)
@@ -109,7 +109,7 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
     tokio::select! {
         _ = connection => {}
         () = ordered(&control, |order| matches!(order, Order::Abort)) => {}
-        () = channel.without_calls(Some(FAREWELL)) => {}
+        () = channel.without_calls(Some(CLOSE_GRACE)) => {}
     }
 }
 

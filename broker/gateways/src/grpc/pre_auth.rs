@@ -1,4 +1,4 @@
-//! What is read of a connection before anybody has logged in on it. HTTP/2 keeps all that its calls send while the first is checked.
+//! Limits what is read from a connection before its first login. HTTP/2 buffers whatever calls send while the first is authenticated.
 
 use std::io;
 use std::pin::Pin;
@@ -11,18 +11,18 @@ use futures_util::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use weir_network::connection::handover::HandedOver;
 
-/// So much is read of a stranger. The rest waits for the login, or until a stranger's time is over.
-const RATION: usize = 128 << 10;
+/// The rest waits until a login succeeds or the unauthenticated connection times out.
+const PRE_AUTH_BYTES: usize = 128 << 10;
 
-/// Whether somebody has logged in, or need not.
-pub(super) struct Known {
+/// Whether a login has succeeded, or none is required.
+pub(super) struct LoginState {
     is: AtomicBool,
     reader: AtomicWaker,
 }
 
-impl Known {
+impl LoginState {
     pub(super) fn new(is: bool) -> Arc<Self> {
-        Arc::new(Known {
+        Arc::new(LoginState {
             is: is.into(),
             reader: AtomicWaker::new(),
         })
@@ -35,28 +35,28 @@ impl Known {
     }
 }
 
-/// A connection of which a stranger's ration is read.
-pub(super) struct Rationed {
+/// A connection that stops reading after [`PRE_AUTH_BYTES`] until a login succeeds.
+pub(super) struct PreAuthStream {
     stream: HandedOver,
-    known: Arc<Known>,
+    login_state: Arc<LoginState>,
     left: usize,
 }
 
-impl Rationed {
-    pub(super) fn new(stream: HandedOver, known: Arc<Known>) -> Self {
-        Rationed {
+impl PreAuthStream {
+    pub(super) fn new(stream: HandedOver, login_state: Arc<LoginState>) -> Self {
+        PreAuthStream {
             stream,
-            known,
-            left: RATION,
+            login_state,
+            left: PRE_AUTH_BYTES,
         }
     }
 }
 
-impl AsyncRead for Rationed {
+impl AsyncRead for PreAuthStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.left == 0 && !self.known.is.load(SeqCst) {
-            self.known.reader.register(cx.waker());
-            if !self.known.is.load(SeqCst) {
+        if self.left == 0 && !self.login_state.is.load(SeqCst) {
+            self.login_state.reader.register(cx.waker());
+            if !self.login_state.is.load(SeqCst) {
                 return Poll::Pending;
             }
         }
@@ -67,7 +67,7 @@ impl AsyncRead for Rationed {
     }
 }
 
-impl AsyncWrite for Rationed {
+impl AsyncWrite for PreAuthStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

@@ -29,14 +29,14 @@ pub(super) async fn respond(channel: Arc<Channel>, request: Request<Incoming>) -
         let message = "this port uses HTTP/2 only for gRPC (see `weir proto`): use HTTP/1.1 for /kv";
         return error_response(ApiError::new(415, "invalid", message));
     }
-    let mut answer = Answer::begin(channel, request);
-    answer.first = answer.pieces.recv().await;
+    let mut body = ResponseBody::begin(channel, request);
+    body.first = body.pieces.recv().await;
     let mut response = Response::new(Body::empty());
-    match answer.first {
-        Some(_) => *response.body_mut() = Body::new(answer),
+    match body.first {
+        Some(_) => *response.body_mut() = Body::new(body),
         // A status alone stands in the head: then a client knows that nothing was answered.
         None => {
-            let status = std::future::poll_fn(|cx| answer.poll_status(cx)).await;
+            let status = std::future::poll_fn(|cx| body.poll_status(cx)).await;
             *response.headers_mut() = status.unwrap_or_default();
         }
     }
@@ -46,14 +46,14 @@ pub(super) async fn respond(channel: Arc<Channel>, request: Request<Incoming>) -
     response
 }
 
-/// Where a call puts its messages.
-pub(super) struct Outlet {
+/// Passes a call's messages to its response body.
+pub(super) struct MessageSender {
     pieces: mpsc::Sender<Bytes>,
     /// A part of a message is sent, and the rest is not.
     is_cut: bool,
 }
 
-impl Outlet {
+impl MessageSender {
     /// Sends messages, which are counted until the client has taken them.
     pub(super) async fn send(&mut self, messages: Messages, client: &ClientConnection) -> Result<(), Status> {
         let _share = client.charge(messages.bytes());
@@ -75,7 +75,7 @@ impl Outlet {
 }
 
 /// The messages of a call, and its status behind them. The call ends when this is dropped.
-struct Answer {
+struct ResponseBody {
     channel: Arc<Channel>,
     first: Option<Bytes>,
     pieces: mpsc::Receiver<Bytes>,
@@ -83,20 +83,20 @@ struct Answer {
     call: Option<JoinHandle<Option<Status>>>,
 }
 
-impl Answer {
+impl ResponseBody {
     fn begin(channel: Arc<Channel>, request: Request<Incoming>) -> Self {
         channel.calls.send_modify(|calls| *calls += 1);
         let (send, pieces) = mpsc::channel(1);
-        let mut outlet = Outlet {
+        let mut sender = MessageSender {
             pieces: send,
             is_cut: false,
         };
         let shared = channel.clone();
         let call = tokio::spawn(async move {
-            let ended = shared.call(request, &mut outlet).await;
-            (!outlet.is_cut).then(|| ended.err().unwrap_or_else(|| Status::ok("")))
+            let ended = shared.call(request, &mut sender).await;
+            (!sender.is_cut).then(|| ended.err().unwrap_or_else(|| Status::ok("")))
         });
-        Answer {
+        ResponseBody {
             channel,
             first: None,
             pieces,
@@ -124,7 +124,7 @@ impl Answer {
     }
 }
 
-impl HttpBody for Answer {
+impl HttpBody for ResponseBody {
     type Data = Bytes;
     type Error = io::Error;
 
@@ -146,7 +146,7 @@ impl HttpBody for Answer {
     }
 }
 
-impl Drop for Answer {
+impl Drop for ResponseBody {
     fn drop(&mut self) {
         if let Some(call) = &self.call {
             call.abort();

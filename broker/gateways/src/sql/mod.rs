@@ -1,17 +1,17 @@
 //! SQL queries, for the HTTP and PostgreSQL gateways. Without the feature `sql`, every query fails with advice.
 
-#[cfg(not(feature = "sql"))]
-mod absent;
 #[cfg(feature = "sql")]
-mod by_schema;
+mod engine;
+#[cfg(not(feature = "sql"))]
+mod not_built;
 #[cfg(feature = "sql")]
 mod rows;
 #[cfg(feature = "sql")]
-mod served;
+mod schema_decoder;
 #[cfg(feature = "sql")]
 mod source;
 
-#[cfg(not(feature = "sql"))]
-pub use absent::Sql;
 #[cfg(feature = "sql")]
-pub use served::Sql;
+pub use engine::Sql;
+#[cfg(not(feature = "sql"))]
+pub use not_built::Sql;

@@ -1,6 +1,6 @@
-//! The topics, as one visitor may see them.
+//! The topics as the SQL engine sees them for one caller.
 //!
-//! Invariant: all that a query gets passes [`Seen::read`], and is given only while its visitor may read the topic.
+//! Invariant: all data passes through [`CallerCatalog::read`], and only while the caller may read the topic.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -22,40 +22,40 @@ use weir_network::internal_client::Inside;
 use weir_network::quotas::Toll;
 use weir_registry::Registry;
 
-use super::by_schema::BySchema;
 use super::rows;
+use super::schema_decoder::SchemaDecoder;
 use crate::Rights;
 use crate::rights::Need;
 use crate::service::TableService;
 
 /// So long a partition without a leader is waited for.
-const PATIENCE: Duration = Duration::from_secs(20);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Of a fetch, of which some wait to be decoded.
 const FETCH_BYTES: i32 = 1 << 20;
 
 /// All topics.
 #[derive(Clone)]
-pub(super) struct Topics {
+pub(super) struct Catalog {
     pub(super) service: Arc<TableService>,
     pub(super) inside: Arc<Inside>,
     pub(super) registry: Arc<Registry>,
 }
 
-/// Those of one visitor.
-pub(super) struct Seen {
-    all: Topics,
-    visitor: Visitor,
+/// The topics of one caller.
+pub(super) struct CallerCatalog {
+    all: Catalog,
+    caller: Visitor,
     /// Of a connection that pays for each query here.
-    toll: Option<(Arc<Toll>, Arc<Control>)>,
+    throttle: Option<(Arc<Toll>, Arc<Control>)>,
     kafka: OnceCell<Arc<client::Cluster>>,
 }
 
-impl Seen {
-    pub(super) fn new(all: Topics, visitor: Visitor, toll: Option<(Arc<Toll>, Arc<Control>)>) -> Self {
-        Seen {
+impl CallerCatalog {
+    pub(super) fn new(all: Catalog, caller: Visitor, throttle: Option<(Arc<Toll>, Arc<Control>)>) -> Self {
+        CallerCatalog {
             all,
-            visitor,
-            toll,
+            caller,
+            throttle,
             kafka: OnceCell::new(),
         }
     }
@@ -64,7 +64,7 @@ impl Seen {
         self.all
             .service
             .rights
-            .of_table(&self.visitor, Need::Describe, name, false)
+            .of_table(&self.caller, Need::Describe, name, false)
             .is_ok()
     }
 
@@ -86,7 +86,7 @@ impl Seen {
     async fn kafka(&self) -> Result<Arc<client::Cluster>> {
         let connected = self
             .kafka
-            .get_or_try_init(|| self.all.inside.kafka("weir-sql", PATIENCE));
+            .get_or_try_init(|| self.all.inside.kafka("weir-sql", LEADER_TIMEOUT));
         connected.await.cloned().map_err(unavailable)
     }
 
@@ -105,23 +105,23 @@ impl Seen {
             offsets.into_iter().map(position).collect(),
             options,
         );
-        let values = BySchema::new(self.all.registry.clone());
+        let values = SchemaDecoder::new(self.all.registry.clone());
         Ok(stream::try_unfold((consumer, values), next_records).boxed())
     }
 }
 
 #[async_trait]
-impl Source for Seen {
+impl Source for CallerCatalog {
     fn user(&self) -> String {
-        let principal = self.visitor.info().identity().principal.to_string();
+        let principal = self.caller.info().identity().principal.to_string();
         principal.strip_prefix("User:").unwrap_or(&principal).to_owned()
     }
 
     async fn admit(&self) -> Result<()> {
-        if let Some((toll, control)) = &self.toll {
-            toll.pay(self.visitor.info().identity(), "postgres", control).await;
+        if let Some((throttle, control)) = &self.throttle {
+            throttle.pay(self.caller.info().identity(), "postgres", control).await;
         }
-        match self.visitor.holds() {
+        match self.caller.holds() {
             true => Ok(()),
             false => Err(Fault::Protocol.because("the login has expired (connections.max.reauth.ms): reconnect")),
         }
@@ -149,7 +149,7 @@ impl Source for Seen {
     }
 
     fn may_read(&self, name: &str, audits: bool) -> Result<()> {
-        may_read(&self.all.service.rights, &self.visitor, name, audits)
+        may_read(&self.all.service.rights, &self.caller, name, audits)
     }
 
     async fn offsets(&self, topic: &Topic, at: At) -> Result<Vec<i64>> {
@@ -175,22 +175,22 @@ impl Source for Seen {
     }
 
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
-        let (service, visitor, name) = (self.all.service.clone(), self.visitor.clone(), topic.name.clone());
+        let (service, caller, name) = (self.all.service.clone(), self.caller.clone(), topic.name.clone());
         let records = match wanted {
-            Wanted::Rows(find) => return rows::read(service, visitor, name, *find).await,
+            Wanted::Rows(find) => return rows::read(service, caller, name, *find).await,
             Wanted::Records(offsets) => self.records(&name, offsets).await?,
         };
-        let allowed = records.map(move |chunk| may_read(&service.rights, &visitor, &name, true).and(chunk));
+        let allowed = records.map(move |chunk| may_read(&service.rights, &caller, &name, true).and(chunk));
         Ok(allowed.boxed())
     }
 }
 
-fn may_read(rights: &Rights, visitor: &Visitor, name: &str, audits: bool) -> Result<()> {
-    let allowed = rights.of_table(visitor, Need::Read, name, audits);
+fn may_read(rights: &Rights, caller: &Visitor, name: &str, audits: bool) -> Result<()> {
+    let allowed = rights.of_table(caller, Need::Read, name, audits);
     allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))
 }
 
-type Reading = (Consumer, BySchema);
+type Reading = (Consumer, SchemaDecoder);
 
 async fn next_records((mut consumer, mut values): Reading) -> Result<Option<(Vec<Record>, Reading)>> {
     let Some(chunk) = consumer.next().await.map_err(unavailable)? else {

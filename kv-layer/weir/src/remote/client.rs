@@ -16,11 +16,11 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::address::{self, Address};
-use super::pool::{GivenTo, Pool, Question};
+use super::pool::{GivenTo, HttpRequest, Pool};
 use crate::given::Given;
 
 /// For a request and its whole answer: more than a server takes, so that its own words come first.
-const TIME_ALLOWED: Duration = Duration::from_secs(40);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// What all tables of a database share.
 #[derive(Debug)]
@@ -104,7 +104,7 @@ impl Client {
     async fn run<T: Send + 'static>(&self, work: Pin<Box<dyn Future<Output = Result<T>> + Send>>) -> Result<T> {
         let (tell, told) = oneshot::channel();
         self.spawn(async move {
-            let done = timeout(TIME_ALLOWED, work).await;
+            let done = timeout(REQUEST_TIMEOUT, work).await;
             let _ = tell.send(done.unwrap_or(Err(Error::Timeout)));
         });
         told.await
@@ -112,14 +112,14 @@ impl Client {
     }
 
     /// Sends a request, and gives what is answered; `None` where there is no such table.
-    pub(super) async fn post(&self, question: Question) -> Result<Option<Bytes>> {
+    pub(super) async fn post(&self, question: HttpRequest) -> Result<Option<Bytes>> {
         let pool = self.pool.clone();
         let (status, body) = self.run(Box::pin(async move { pool.ask(&question).await })).await?;
         accepted(status, body)
     }
 
     /// The same for one that writes rows: it is repeated where its answer is lost, and counts once.
-    pub(super) async fn write(&self, question: Question) -> Result<Option<Bytes>> {
+    pub(super) async fn write(&self, question: HttpRequest) -> Result<Option<Bytes>> {
         let pool = self.pool.clone();
         let (status, body) = self.run(Box::pin(async move { pool.write(question).await })).await?;
         accepted(status, body)

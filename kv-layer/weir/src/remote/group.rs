@@ -4,7 +4,7 @@ use model::{Result, WatchPlace};
 use serde::Deserialize;
 
 use super::Table;
-use super::form::{Asked, read};
+use super::json::{TableBody, read};
 
 #[derive(Deserialize)]
 struct Confirmed {
@@ -13,9 +13,9 @@ struct Confirmed {
 
 impl Table {
     pub(crate) async fn confirmed(&self, group: &str) -> Result<Option<WatchPlace>> {
-        let asked = Asked {
+        let asked = TableBody {
             group: Some(group),
-            ..Asked::default()
+            ..TableBody::default()
         };
         let Some(text) = self.ask(asked).await? else {
             return Ok(None);
@@ -25,10 +25,10 @@ impl Table {
     }
 
     pub(crate) async fn confirm(&self, group: &str, place: &WatchPlace) -> Result<()> {
-        let asked = Asked {
+        let asked = TableBody {
             group: Some(group),
             confirm: Some(place.to_string()),
-            ..Asked::default()
+            ..TableBody::default()
         };
         self.ask(asked).await?.map(drop).ok_or_else(|| self.no_topic())
     }

@@ -1,16 +1,16 @@
-//! The side that asks a broker for its rows, over HTTP.
+//! The client of a broker's HTTP API.
 //!
-//! [`pool`] has the connections, [`client`] the thread that they live on, and [`form`] says how requests and answers are written.
+//! [`pool`] has the connections, [`client`] the thread that drives them, and [`json`](mod@json) the request and response bodies.
 
 mod address;
+mod aggregate;
 mod client;
-mod form;
 mod group;
+mod json;
 mod pool;
-mod repeat;
+mod retry;
 mod rows;
 mod search;
-mod summary;
 mod watch;
 
 use std::sync::Arc;
@@ -20,9 +20,11 @@ use model::{Commit, End, Entry, Error, Index, JsonRow, KeyFormat, KvRow, Precond
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 pub(crate) use client::Client;
-use form::{Asked, Defined, Done, Dropped, Got, Read, Together, Write, Written, read, unreadable};
 use hyper::Method;
-use pool::{GivenTo, Question};
+use json::{
+    BatchResponse, CommitBody, Defined, Dropped, GetResponse, Read, TableBody, Write, WriteResult, read, unreadable,
+};
+use pool::{GivenTo, HttpRequest};
 pub(crate) use rows::Rows;
 pub(crate) use search::Matches;
 pub(crate) use watch::Watch;
@@ -78,8 +80,8 @@ impl Table {
     }
 
     /// The request, with what the table is where it is made by this.
-    fn question(&self, asked: Asked<'_>) -> Result<Question> {
-        let asked = Asked {
+    fn question(&self, asked: TableBody<'_>) -> Result<HttpRequest> {
+        let asked = TableBody {
             values: self.values.to_string(),
             keys: &self.keys,
             indexes: &self.indexes,
@@ -92,7 +94,7 @@ impl Table {
             ..asked
         };
         let body = serde_json::to_vec(&asked).map_err(|error| Error::invalid(error.to_string()))?;
-        Ok(Question {
+        Ok(HttpRequest {
             method: Method::POST,
             path: self.path(),
             body: body.into(),
@@ -103,7 +105,7 @@ impl Table {
     }
 
     /// `None` where there is no such table.
-    async fn ask(&self, asked: Asked<'_>) -> Result<Option<Bytes>> {
+    async fn ask(&self, asked: TableBody<'_>) -> Result<Option<Bytes>> {
         self.client.post(self.question(asked)?).await
     }
 
@@ -117,14 +119,14 @@ impl Table {
         let mut rows = Vec::with_capacity(keys.len());
         while rows.len() < keys.len() {
             let rest = &keys[rows.len()..];
-            let asked = Asked {
+            let asked = TableBody {
                 get: Some(rest.iter().take(MAX_ROWS).map(|key| (*key).into()).collect()),
                 written,
-                ..Asked::default()
+                ..TableBody::default()
             };
             let text = self.ask(asked).await?.ok_or_else(|| unreadable("no rows"))?;
             // Where they are large there are fewer than were asked for.
-            let got: Got<'_> = read(&text)?;
+            let got: GetResponse<'_> = read(&text)?;
             if got.rows.is_empty() || got.rows.len() > rest.len() {
                 return Err(unreadable("other rows than were asked for"));
             }
@@ -172,22 +174,22 @@ impl Table {
         Ok(self.fetch(&[key], true, entry).await?.pop().flatten())
     }
 
-    async fn write_many(&self, writes: Vec<Write<'_>>) -> Result<Vec<Result<Done>>> {
+    async fn write_many(&self, writes: Vec<Write<'_>>) -> Result<Vec<Result<WriteResult>>> {
         let count = writes.len();
-        let asked = Asked {
+        let asked = TableBody {
             writes: Some(writes),
-            ..Asked::default()
+            ..TableBody::default()
         };
         let text = self.client.write(self.question(asked)?).await?;
         let text = text.ok_or_else(|| unreadable("no results"))?;
-        let results: Vec<_> = read::<Written>(&text)?.results().collect();
+        let results: Vec<_> = read::<BatchResponse>(&text)?.results().collect();
         match results.len() == count {
             true => Ok(results),
             false => Err(unreadable("other results than there were writes")),
         }
     }
 
-    async fn write(&self, write: Write<'_>) -> Result<Done> {
+    async fn write(&self, write: Write<'_>) -> Result<WriteResult> {
         let mut results = self.write_many(vec![write]).await?;
         results.pop().unwrap_or_else(|| Err(unreadable("no result")))
     }
@@ -265,9 +267,9 @@ impl Table {
 
     /// Gives the topic other settings.
     pub(crate) async fn alter(&self, settings: &[(&str, &str)]) -> Result<()> {
-        let asked = Asked {
+        let asked = TableBody {
             settings: Some(settings.iter().copied().collect()),
-            ..Asked::default()
+            ..TableBody::default()
         };
         self.ask(asked).await?.map(drop).ok_or_else(|| self.no_topic())
     }
@@ -279,9 +281,9 @@ impl Table {
 
     /// Takes an index away; whether the topic had it.
     pub(crate) async fn drop_index(&self, index: &Index) -> Result<bool> {
-        let asked = Asked {
+        let asked = TableBody {
             drop_index: Some(index.to_string()),
-            ..Asked::default()
+            ..TableBody::default()
         };
         let text = self.ask(asked).await?.ok_or_else(|| self.no_topic())?;
         Ok(read::<Dropped>(&text)?.dropped)
@@ -298,7 +300,7 @@ impl Table {
         if let Some(values) = self.client.known(&self.topic).filter(|_| is_given) {
             return Ok(values);
         }
-        let text = self.ask(Asked::default()).await?;
+        let text = self.ask(TableBody::default()).await?;
         let defined: Defined = read(&text.ok_or_else(|| unreadable("no table"))?)?;
         let values = defined.values.parse()?;
         self.client.remember(&self.topic, values);
@@ -307,7 +309,7 @@ impl Table {
 
     /// Does all that is said of several tables of one server, or nothing.
     pub(crate) async fn commit_all(commits: Vec<(Table, Commit)>) -> Result<()> {
-        let mut together = Together::default();
+        let mut together = CommitBody::default();
         let Some((Table { client, .. }, _)) = commits.first() else {
             return Ok(());
         };
@@ -341,7 +343,7 @@ impl Table {
         }
         let body = serde_json::to_vec(&together).map_err(|error| Error::invalid(error.to_string()))?;
         let only_reads = together.writes.is_empty();
-        let question = Question {
+        let question = HttpRequest {
             method: Method::POST,
             path: "/kv".to_owned(),
             body: body.into(),

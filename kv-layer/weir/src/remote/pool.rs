@@ -1,7 +1,7 @@
 //! Connections to the servers: each carries one request at a time, and is kept for the next.
 //!
 //! A request is sent again only where that cannot do anything twice: if it surely did not reach a server, or only reads.
-//! Writes of rows are repeated with an id, by [`repeat`](super::repeat).
+//! Writes of rows are repeated with an id, by [`retry`](super::retry).
 
 use std::error::Error as StdError;
 use std::net::IpAddr;
@@ -26,7 +26,7 @@ use tokio::time::{sleep, timeout};
 
 use super::address::Address;
 use super::client::accepted;
-use super::repeat::{Lanes, Try};
+use super::retry::{Attempt, IdempotencyKeys};
 
 /// Requests that are under way at the same time; others wait for their turn.
 pub(super) const MAX_CONNECTIONS: usize = 64;
@@ -42,7 +42,7 @@ pub(super) const LAST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A request.
 #[derive(Debug, Clone)]
-pub(super) struct Question {
+pub(super) struct HttpRequest {
     pub(super) method: Method,
     /// With what stands behind `?`.
     pub(super) path: String,
@@ -52,7 +52,7 @@ pub(super) struct Question {
     /// Remembers which topic has had its indexes by this.
     pub(super) given: Option<Arc<GivenTo>>,
     /// By this the server knows its repeats.
-    pub(super) id: Option<Try>,
+    pub(super) id: Option<Attempt>,
 }
 
 /// The topic, by its id, that has had its indexes from here.
@@ -82,7 +82,7 @@ pub(super) struct Pool {
     reached: AtomicUsize,
     idle: Mutex<Vec<Idle>>,
     turns: Semaphore,
-    pub(super) lanes: Lanes,
+    pub(super) idempotency: IdempotencyKeys,
 }
 
 type Sender = SendRequest<Full<Bytes>>;
@@ -102,8 +102,8 @@ struct Connection {
     driver: JoinHandle<hyper::Result<()>>,
 }
 
-/// The head of an answer whose rest is still to come.
-struct Begun {
+/// A response whose body has not been read yet.
+struct PendingResponse {
     response: Response<Incoming>,
     connection: Connection,
 }
@@ -123,7 +123,7 @@ impl Pool {
             reached: AtomicUsize::new(0),
             idle: Mutex::default(),
             turns: Semaphore::new(MAX_CONNECTIONS),
-            lanes: Lanes::new(),
+            idempotency: IdempotencyKeys::new(),
         }
     }
 
@@ -136,7 +136,7 @@ impl Pool {
             })
         })?;
         let address = &self.addresses[connection.to];
-        let question = Question {
+        let question = HttpRequest {
             method: Method::GET,
             path: "/kv".to_owned(),
             body: Bytes::new(),
@@ -177,11 +177,11 @@ impl Pool {
     }
 
     /// The whole answer, with its status.
-    pub(super) async fn ask(&self, question: &Question) -> Result<(StatusCode, Bytes)> {
+    pub(super) async fn ask(&self, question: &HttpRequest) -> Result<(StatusCode, Bytes)> {
         let turn = self.turns.acquire().await.ok();
         let begun = Instant::now();
         loop {
-            let Begun { response, connection } = self.begin(question).await?;
+            let PendingResponse { response, connection } = self.begin(question).await?;
             let status = response.status();
             match response.into_body().collect().await {
                 Ok(body) => {
@@ -196,11 +196,11 @@ impl Pool {
     }
 
     /// An answer that is read bit by bit, on a connection of its own.
-    pub(super) async fn listen(&self, question: &Question) -> Result<Response<Incoming>> {
+    pub(super) async fn listen(&self, question: &HttpRequest) -> Result<Response<Incoming>> {
         Ok(self.begin(question).await?.response)
     }
 
-    async fn begin(&self, question: &Question) -> Result<Begun> {
+    async fn begin(&self, question: &HttpRequest) -> Result<PendingResponse> {
         let (begun, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
             match self.send(question).await {
@@ -220,7 +220,7 @@ impl Pool {
     }
 
     /// Sends it once: on a connection that is there, if one still takes it, else on a new one.
-    async fn send(&self, question: &Question) -> Result<Begun, Failure> {
+    async fn send(&self, question: &HttpRequest) -> Result<PendingResponse, Failure> {
         while let Some(connection) = self.idle() {
             match self.send_on(connection, question).await {
                 Err(Failure { was_sent: false, .. }) => {}
@@ -234,7 +234,7 @@ impl Pool {
         self.send_on(connection, question).await
     }
 
-    async fn send_on(&self, mut connection: Connection, question: &Question) -> Result<Begun, Failure> {
+    async fn send_on(&self, mut connection: Connection, question: &HttpRequest) -> Result<PendingResponse, Failure> {
         let address = &self.addresses[connection.to];
         let failure = |was_sent, reason: String| Failure { was_sent, reason };
         let mut request = Request::builder();
@@ -257,8 +257,8 @@ impl Pool {
         }
         match connection.sender.try_send_request(request).await {
             Ok(response) => {
-                self.lanes.note(response.status(), response.headers());
-                Ok(Begun { response, connection })
+                self.idempotency.note(response.status(), response.headers());
+                Ok(PendingResponse { response, connection })
             }
             Err(mut error) => {
                 let was_sent = error.take_message().is_none();
@@ -328,7 +328,7 @@ impl Pool {
         idle.push(Idle { connection, since });
     }
 
-    fn unanswered(&self, question: &Question, reason: &str) -> Error {
+    fn unanswered(&self, question: &HttpRequest, reason: &str) -> Error {
         Error::Unavailable(match question.only_reads {
             true => reason.to_owned(),
             false => format!("{reason}: the write may have been done, so look before you repeat it"),

@@ -15,11 +15,11 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::client::{Client, accepted};
-use super::form::{self, unreadable};
-use super::pool::{Pool, Question};
+use super::json::{self, unreadable};
+use super::pool::{HttpRequest, Pool};
 
 /// Between two parts of an answer.
-const PATIENCE: Duration = Duration::from_secs(40);
+const READ_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Rows of a table.
 pub(crate) struct Rows {
@@ -101,7 +101,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Sends the rows of an answer that has one in each line.
-pub(super) async fn lines(pool: Arc<Pool>, question: Question, reader: Reader) -> Result<()> {
+pub(super) async fn lines(pool: Arc<Pool>, question: HttpRequest, reader: Reader) -> Result<()> {
     let response = pool.listen(&question).await?;
     let (status, mut body) = (response.status(), response.into_body());
     if !status.is_success() {
@@ -109,7 +109,7 @@ pub(super) async fn lines(pool: Arc<Pool>, question: Question, reader: Reader) -
         return accepted(status, told.to_bytes()).map(drop);
     }
     let mut text = BytesMut::new();
-    while let Some(frame) = timeout(PATIENCE, body.frame()).await.map_err(|_| Error::Timeout)? {
+    while let Some(frame) = timeout(READ_TIMEOUT, body.frame()).await.map_err(|_| Error::Timeout)? {
         let piece = frame.map_err(broken)?.into_data().unwrap_or_default();
         // No line ends in what is there already.
         let end = piece.iter().rposition(|byte| *byte == b'\n');
@@ -129,7 +129,7 @@ fn read_lines(lines: &Bytes) -> Result<Vec<KvRow>> {
     let read = lines_of.map(|line| match JsonRow::parse(line) {
         Ok(row) => row.row(),
         // The last line may say why there are no more.
-        Err(unreadable) => Err(form::read::<Map<String, Value>>(line)
+        Err(unreadable) => Err(json::read::<Map<String, Value>>(line)
             .ok()
             .and_then(|told| Error::from_json(&told))
             .unwrap_or(unreadable)),
@@ -142,8 +142,8 @@ fn broken(error: hyper::Error) -> Error {
 }
 
 /// A whole answer; `None` where there is no such table.
-pub(super) async fn whole(pool: &Pool, question: &Question) -> Result<Option<Bytes>> {
-    let answer = timeout(PATIENCE, pool.ask(question)).await;
+pub(super) async fn whole(pool: &Pool, question: &HttpRequest) -> Result<Option<Bytes>> {
+    let answer = timeout(READ_TIMEOUT, pool.ask(question)).await;
     let (status, body) = answer.unwrap_or(Err(Error::Timeout))?;
     accepted(status, body)
 }

@@ -5,10 +5,10 @@ use model::{Cursor, Error, Find, Index, KvRow, Order, Page, Result, Revision, Se
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::form::{self, Asked, read, unreadable};
+use super::aggregate::too_old;
+use super::json::{self, TableBody, read, unreadable};
 use super::rows::{self, Rows};
-use super::summary::too_old;
-use super::{Table, form::Key};
+use super::{Table, json::Key};
 
 /// The most rows of a page.
 const MAX_ROWS: usize = 10_000;
@@ -70,9 +70,9 @@ fn selected(shape: &impl Shape) -> Option<(&'static str, Value)> {
 impl Table {
     pub(super) async fn search(&self, words: Map<String, Value>) -> Result<Option<Bytes>> {
         let find = Some(words);
-        self.ask(Asked {
+        self.ask(TableBody {
             find,
-            ..Asked::default()
+            ..TableBody::default()
         })
         .await
         .map_err(too_old)
@@ -82,9 +82,9 @@ impl Table {
     async fn all(&self, find: &Find, mut more: Vec<(&str, Value)>) -> Result<Rows> {
         more.push(("all", json!(true)));
         let find = Some(words(find, &more)?);
-        let question = self.question(Asked {
+        let question = self.question(TableBody {
             find,
-            ..Asked::default()
+            ..TableBody::default()
         })?;
         Rows::of(&self.client, |pool, reader| rows::lines(pool, question, reader))
             .begin()
@@ -142,7 +142,7 @@ impl Table {
             let Some(text) = self.search(words(find, &more)?).await? else {
                 return Ok((Page::new(found, None), seen));
             };
-            let page: form::Page<'_> = read(&text)?;
+            let page: json::Page<'_> = read(&text)?;
             if asks && seen.is_none() {
                 seen = Some(page.seen()?);
             }
@@ -209,14 +209,14 @@ impl Table {
                 let mut more = vec![("limit", json!(super::MAX_ROWS))];
                 more.extend(after.take().map(|after| ("after", json!(after))));
                 let find = Some(words(&find, &more)?);
-                let question = table.question(Asked {
+                let question = table.question(TableBody {
                     find,
-                    ..Asked::default()
+                    ..TableBody::default()
                 })?;
                 let Some(text) = rows::whole(&pool, &question).await? else {
                     return Ok(());
                 };
-                let page: form::Page<'_> = read(&text)?;
+                let page: json::Page<'_> = read(&text)?;
                 let rows = page.rows.iter().map(|row| row.row()).collect();
                 after = page.next;
                 if reader.send(rows).await.is_err() || after.is_none() {

@@ -12,10 +12,10 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::Table;
+use super::aggregate::too_old;
 use super::client::{Client, accepted};
-use super::form::Asked;
-use super::pool::{Pool, Question};
-use super::summary::too_old;
+use super::json::TableBody;
+use super::pool::{HttpRequest, Pool};
 
 /// A server that says nothing for so long is gone: it would tell that it is there.
 const SILENCE: Duration = Duration::from_secs(45);
@@ -38,7 +38,7 @@ pub(crate) struct Watch {
 impl Table {
     pub(crate) async fn watch(&self, from: &From, prefix: &[u8], only: Option<&Find>) -> Result<Watch> {
         // It is made if it does not exist.
-        self.ask(Asked::default()).await?;
+        self.ask(TableBody::default()).await?;
         let (tell, told) = mpsc::channel(WAITING);
         let prefix = percent_encode(prefix, NON_ALPHANUMERIC);
         let listener = Listener {
@@ -140,7 +140,7 @@ impl Listener {
             From::Place(place) => format!("&from={place}"),
             From::Revision(revision) => format!("&from={revision}"),
         };
-        let question = Question {
+        let question = HttpRequest {
             method: Method::GET,
             path: format!("{}{from}", self.path),
             body: Bytes::new(),

@@ -4,8 +4,8 @@
 //! gets each record once. So a search is as many requests as its page cares to send, and a tail is one for the newest records above the
 //! ends that the last one has told. Only what transactions have committed is shown.
 
-mod found;
-mod lane;
+mod filter;
+mod partition_reader;
 
 use std::time::{Duration, Instant};
 
@@ -13,12 +13,12 @@ use client::admin::OffsetSpec;
 use serde_json::{Value, json};
 use weir_network::authorization::{Operation, ResourceType};
 
-use super::asked::Asked;
-use super::refusal::Refusal;
-use super::survey::{Offsets, offsets};
-use super::visit::Visit;
-use found::{Found, Sieve};
-use lane::{Budget, Lane};
+use super::error::ConsoleError;
+use super::params::Params;
+use super::request::ConsoleRequest;
+use super::snapshot::{Offsets, offsets};
+use filter::{MatchedRecord, RecordFilter};
+use partition_reader::{Budget, PartitionReader};
 
 /// Records of a page.
 const PAGE: usize = 50;
@@ -47,19 +47,19 @@ impl Cursor {
     }
 }
 
-pub(super) async fn page(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
-    let name = asked.name()?;
-    let partitions = partitions(visit, asked).await?;
-    let sieve = Sieve::for_list(asked.text("search"))?;
-    let most = visit.allowance()?.min(MAX_READ);
-    let (begins, mut ends) = bounds(visit, name, &partitions).await?;
-    let (cursor, above) = (Cursor::read(asked.text("cursor")), Cursor::read(asked.text("above")));
-    let (time, offset) = (asked.number::<i64>("time")?, asked.number::<i64>("offset")?);
+pub(super) async fn page(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let name = params.name()?;
+    let partitions = partitions(request, params).await?;
+    let filter = RecordFilter::for_list(params.text("search"))?;
+    let most = request.allowance()?.min(MAX_READ);
+    let (begins, mut ends) = bounds(request, name, &partitions).await?;
+    let (cursor, above) = (Cursor::read(params.text("cursor")), Cursor::read(params.text("above")));
+    let (time, offset) = (params.number::<i64>("time")?, params.number::<i64>("offset")?);
     let is_forward = time.is_some() || offset.is_some();
     let mut at_time = Offsets::new();
     if let Some(time) = time.filter(|_| cursor.is_none()) {
-        let asked: Vec<_> = ends.keys().map(|it| (it.clone(), OffsetSpec::Time(time))).collect();
-        for (partition, offset) in visit.client.offsets_at_hand(&asked).await? {
+        let params: Vec<_> = ends.keys().map(|it| (it.clone(), OffsetSpec::Time(time))).collect();
+        for (partition, offset) in request.client.offsets_at_hand(&params).await? {
             match offset {
                 Ok(offset) => at_time.extend(offset.map(|offset| (partition, offset))),
                 // It is listed as missing, not as having no record after that time.
@@ -67,7 +67,7 @@ pub(super) async fn page(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
             }
         }
     }
-    let (mut lanes, mut missing) = (Vec::new(), Vec::new());
+    let (mut readers, mut missing) = (Vec::new(), Vec::new());
     let kept = |cursor: &Option<Cursor>| {
         let each = (0..partitions.len()).map(|place| cursor.as_ref()?.get(place));
         Cursor(each.collect())
@@ -92,15 +92,15 @@ pub(super) async fn page(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
             false => within(newest.get(place).unwrap_or(begin))..within(next.get(place).unwrap_or(end)),
         };
         newest.0[place] = Some(end);
-        lanes.push((place, Lane::new(partition, left, is_forward)));
+        readers.push((place, PartitionReader::new(partition, left, is_forward)));
     }
-    let before: i64 = lanes.iter().map(|(_, lane)| lane.left()).sum();
+    let before: i64 = readers.iter().map(|(_, reader)| reader.left()).sum();
     let mut budget = Budget::new(Instant::now() + READS_FOR, most);
-    let records = merge(visit, &mut lanes, &sieve, &mut budget).await?;
-    visit.needs(Operation::Read, ResourceType::Topic, name)?;
-    let left: i64 = lanes.iter().map(|(_, lane)| lane.left()).sum();
-    for (place, lane) in &lanes {
-        next.0[*place] = Some(lane.position());
+    let records = merge(request, &mut readers, &filter, &mut budget).await?;
+    request.needs(Operation::Read, ResourceType::Topic, name)?;
+    let left: i64 = readers.iter().map(|(_, reader)| reader.left()).sum();
+    for (place, reader) in &readers {
+        next.0[*place] = Some(reader.position());
     }
     Ok(json!({
         "records": records,
@@ -113,39 +113,41 @@ pub(super) async fn page(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
 }
 
 /// One record, with all of it that can be shown.
-pub(super) async fn one(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
-    let (name, partitions) = (asked.name()?, partitions(visit, asked).await?);
-    let (&[index], Some(offset)) = (&partitions[..], asked.number::<i64>("offset")?) else {
-        return Err(Refusal::invalid("a record is named by its partition and its offset"));
+pub(super) async fn one(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
+    let (name, partitions) = (params.name()?, partitions(request, params).await?);
+    let (&[index], Some(offset)) = (&partitions[..], params.number::<i64>("offset")?) else {
+        return Err(ConsoleError::invalid(
+            "a record is named by its partition and its offset",
+        ));
     };
-    visit.allowance()?;
+    request.allowance()?;
     let partition = (name.to_owned(), index);
-    let (begins, ends) = bounds(visit, name, &partitions).await?;
+    let (begins, ends) = bounds(request, name, &partitions).await?;
     let bounds = begins.get(&partition).zip(ends.get(&partition));
     let (&begin, &end) =
-        bounds.ok_or_else(|| Refusal::unavailable(format!("{name}-{index} has no leader that answers")))?;
-    let mut lane = Lane::new(partition, offset.max(begin)..offset.saturating_add(1).min(end), true);
-    if lane.wants_more() {
+        bounds.ok_or_else(|| ConsoleError::unavailable(format!("{name}-{index} has no leader that answers")))?;
+    let mut reader = PartitionReader::new(partition, offset.max(begin)..offset.saturating_add(1).min(end), true);
+    if reader.wants_more() {
         let mut budget = Budget::new(Instant::now() + READS_FOR, MAX_READ);
-        lane.read(visit, &Sieve::for_one(), &mut budget).await?;
+        reader.read(request, &RecordFilter::for_one(), &mut budget).await?;
     }
     let gone = || {
-        Refusal::missing(format!(
+        ConsoleError::missing(format!(
             "{name}-{index} has no record at offset {offset}: it was deleted, compacted or aborted, or is not written yet"
         ))
     };
-    lane.take().map(|found| json!(found)).ok_or_else(gone)
+    reader.take().map(|found| json!(found)).ok_or_else(gone)
 }
 
 /// The partitions that are asked for, of a topic that the visitor may read.
-async fn partitions(visit: &Visit, asked: &Asked) -> Result<Vec<i32>, Refusal> {
-    let count = visit.topic(Operation::Read, asked.name()?).await?.partitions.len();
-    match asked.number::<usize>("partition")? {
+async fn partitions(request: &ConsoleRequest, params: &Params) -> Result<Vec<i32>, ConsoleError> {
+    let count = request.topic(Operation::Read, params.name()?).await?.partitions.len();
+    match params.number::<usize>("partition")? {
         Some(index) if index < count => Ok(vec![index as i32]),
-        Some(index) => Err(Refusal::invalid(format!(
+        Some(index) => Err(ConsoleError::invalid(format!(
             "there is no partition {index}: the topic has {count}, from 0 on"
         ))),
-        None if count > MAX_PARTITIONS => Err(Refusal::invalid(format!(
+        None if count > MAX_PARTITIONS => Err(ConsoleError::invalid(format!(
             "the topic has {count} partitions, and {MAX_PARTITIONS} can be read together: choose one"
         ))),
         None => Ok((0..count as i32).collect()),
@@ -153,33 +155,33 @@ async fn partitions(visit: &Visit, asked: &Asked) -> Result<Vec<i32>, Refusal> {
 }
 
 /// Where those partitions begin that answer now, and where what is committed ends.
-async fn bounds(visit: &Visit, topic: &str, partitions: &[i32]) -> Result<(Offsets, Offsets), Refusal> {
+async fn bounds(request: &ConsoleRequest, topic: &str, partitions: &[i32]) -> Result<(Offsets, Offsets), ConsoleError> {
     let all = partitions.iter().map(|index| (topic.to_owned(), *index));
-    let begins = offsets(&visit.client, all, OffsetSpec::Earliest).await?;
-    let asked: Vec<_> = begins.keys().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
-    let ends = visit.client.offsets(&asked, true).await?.into_iter();
+    let begins = offsets(&request.client, all, OffsetSpec::Earliest).await?;
+    let params: Vec<_> = begins.keys().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
+    let ends = request.client.offsets(&params, true).await?.into_iter();
     Ok((begins, ends.filter_map(|(it, end)| Some((it, end?))).collect()))
 }
 
 /// Takes from the partition whose turn it is by time, and reads on in it where it has nothing at hand. When the budget is spent, what was
 /// found is given though others may have something before it: else it would be looked for again and again.
 async fn merge(
-    visit: &Visit,
-    lanes: &mut [(usize, Lane)],
-    sieve: &Sieve,
+    request: &ConsoleRequest,
+    readers: &mut [(usize, PartitionReader)],
+    filter: &RecordFilter,
     budget: &mut Budget,
-) -> Result<Vec<Found>, Refusal> {
+) -> Result<Vec<MatchedRecord>, ConsoleError> {
     let mut page = Vec::new();
     while page.len() < PAGE {
         let may_read = !budget.is_spent();
-        let each = lanes.iter_mut().map(|(_, lane)| lane);
-        let open = each.filter(|lane| lane.has_found() || (may_read && lane.wants_more()));
-        let Some(lane) = open.min_by_key(|lane| lane.turn()) else {
+        let each = readers.iter_mut().map(|(_, reader)| reader);
+        let open = each.filter(|reader| reader.has_found() || (may_read && reader.wants_more()));
+        let Some(reader) = open.min_by_key(|reader| reader.turn()) else {
             break;
         };
-        match lane.take() {
+        match reader.take() {
             Some(found) => page.push(found),
-            None => lane.read(visit, sieve, budget).await?,
+            None => reader.read(request, filter, budget).await?,
         }
     }
     Ok(page)

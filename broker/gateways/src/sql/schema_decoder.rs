@@ -1,6 +1,6 @@
-//! Values with a schema, as JSON: so their fields are columns.
+//! Decodes values that have a registered schema to JSON, so that their fields are columns.
 //!
-//! Invariant: no value stays unread because the registry is away, for its fields would be missing from sums without a word.
+//! Invariant: a scan fails if the registry is unavailable. Skipping such values would silently leave them out of aggregates.
 
 use std::sync::Arc;
 
@@ -10,15 +10,15 @@ use weir_registry::Registry;
 use super::source::unavailable;
 
 /// Reads the values of one scan.
-pub(super) struct BySchema {
+pub(super) struct SchemaDecoder {
     registry: Arc<Registry>,
     /// Whether all that was registered before the scan began is known here.
     knows_all: bool,
 }
 
-impl BySchema {
+impl SchemaDecoder {
     pub(super) fn new(registry: Arc<Registry>) -> Self {
-        BySchema {
+        SchemaDecoder {
             registry,
             knows_all: false,
         }

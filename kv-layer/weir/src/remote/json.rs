@@ -1,4 +1,4 @@
-//! Requests and answers as the broker's HTTP door writes them.
+//! The JSON bodies of the HTTP API.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,9 +16,9 @@ const NEVER: f64 = 1e12;
 /// The server takes no time of nothing.
 const AT_ONCE: f64 = 1e-9;
 
-/// What is asked of a table: one of `get`, `writes` and `find`, or only that it is there.
+/// The body of `POST /kv/TABLE`. Without an operation, it creates the table.
 #[derive(Default, Serialize)]
-pub(super) struct Asked<'a> {
+pub(super) struct TableBody<'a> {
     pub(super) values: String,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(super) keys: &'a str,
@@ -47,9 +47,9 @@ pub(super) struct Asked<'a> {
     pub(super) drop_index: Option<String>,
 }
 
-/// Several rows of any tables that are written together, or not at all.
+/// The body of `POST /kv`: a transaction.
 #[derive(Default, Serialize)]
-pub(super) struct Together<'a> {
+pub(super) struct CommitBody<'a> {
     pub(super) reads: Vec<Read<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) searches: Vec<Map<String, Value>>,
@@ -195,7 +195,7 @@ fn since_1970(time: SystemTime) -> Duration {
 
 /// Rows by their keys.
 #[derive(Deserialize)]
-pub(super) struct Got<'a> {
+pub(super) struct GetResponse<'a> {
     #[serde(borrow)]
     pub(super) rows: Vec<Option<JsonRow<'a>>>,
 }
@@ -235,15 +235,15 @@ pub(super) struct Dropped {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Written {
+pub(super) struct BatchResponse {
     results: Vec<Map<String, Value>>,
 }
 
-/// What became of a write: the row's revision, and what its number is now if it was added to.
-pub(super) type Done = (Option<Revision>, Option<i64>);
+/// The row's revision, and the new value of a counter.
+pub(super) type WriteResult = (Option<Revision>, Option<i64>);
 
-impl Written {
-    pub(super) fn results(self) -> impl Iterator<Item = Result<Done>> {
+impl BatchResponse {
+    pub(super) fn results(self) -> impl Iterator<Item = Result<WriteResult>> {
         self.results.into_iter().map(|result| {
             if result.contains_key("error") {
                 let error = Error::from_json(&result);

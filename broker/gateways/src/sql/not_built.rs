@@ -1,4 +1,4 @@
-//! What a broker says that was built without the engine.
+//! The stand-in for a broker that was built without the SQL engine.
 
 use std::sync::Arc;
 

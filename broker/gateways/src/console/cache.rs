@@ -1,4 +1,4 @@
-//! What is found out once for all who ask at about the same time.
+//! A value that is computed once for all requests that arrive at about the same time.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,16 +15,16 @@ const HOLDS_AT_MOST: Duration = Duration::from_secs(10);
 
 type Found<T> = Result<Arc<T>, ClientError>;
 
-/// The last answer, and until when it holds.
-pub(super) struct Recent<T>(Mutex<Option<(Found<T>, Instant)>>);
+/// The last result, and when it expires.
+pub(super) struct Cached<T>(Mutex<Option<(Found<T>, Instant)>>);
 
-impl<T> Default for Recent<T> {
+impl<T> Default for Cached<T> {
     fn default() -> Self {
-        Recent(Mutex::new(None))
+        Cached(Mutex::new(None))
     }
 }
 
-impl<T> Recent<T> {
+impl<T> Cached<T> {
     /// The last answer if it holds, else that of `find`, which is given the one before.
     pub(super) async fn get(&self, find: impl AsyncFnOnce(Option<Arc<T>>) -> Result<T, ClientError>) -> Found<T> {
         let mut last = self.0.lock().await;

@@ -1,4 +1,4 @@
-//! Why a page gets no answer, in words for who looks at it.
+//! Errors, worded for the user of the console.
 
 use std::time::Duration;
 
@@ -10,18 +10,18 @@ use table_api::ApiError;
 
 const LOG_TARGET: &str = "broker::console::refusal";
 
-/// Why a request was not answered.
+/// Why a request failed.
 #[derive(Debug, Clone)]
-pub(super) struct Refusal {
+pub(super) struct ConsoleError {
     pub(super) status: StatusCode,
     message: String,
     /// When it is worth asking again.
     wait: Option<Duration>,
 }
 
-impl Refusal {
+impl ConsoleError {
     pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Refusal {
+        ConsoleError {
             status,
             message: message.into(),
             wait: None,
@@ -29,28 +29,28 @@ impl Refusal {
     }
 
     pub(super) fn invalid(message: impl Into<String>) -> Self {
-        Refusal::new(StatusCode::BAD_REQUEST, message)
+        ConsoleError::new(StatusCode::BAD_REQUEST, message)
     }
 
     pub(super) fn forbidden(message: impl Into<String>) -> Self {
-        Refusal::new(StatusCode::FORBIDDEN, message)
+        ConsoleError::new(StatusCode::FORBIDDEN, message)
     }
 
     pub(super) fn missing(message: impl Into<String>) -> Self {
-        Refusal::new(StatusCode::NOT_FOUND, message)
+        ConsoleError::new(StatusCode::NOT_FOUND, message)
     }
 
     pub(super) fn unavailable(message: impl Into<String>) -> Self {
-        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message)
+        ConsoleError::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
     pub(super) fn over_quota(wait: Duration) -> Self {
         let seconds = wait.as_secs() + 1;
         let message =
             format!("you have read more than your quota allows (consumer_byte_rate): it goes on in {seconds} s");
-        Refusal {
+        ConsoleError {
             wait: Some(wait),
-            ..Refusal::new(StatusCode::TOO_MANY_REQUESTS, message)
+            ..ConsoleError::new(StatusCode::TOO_MANY_REQUESTS, message)
         }
     }
 
@@ -61,15 +61,15 @@ impl Refusal {
     }
 }
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for ConsoleError {
     fn from(error: ApiError) -> Self {
         let status = StatusCode::from_u16(error.status).unwrap_or(StatusCode::BAD_GATEWAY);
-        Refusal::new(status, error.field("message"))
+        ConsoleError::new(status, error.field("message"))
     }
 }
 
 /// What it was about is left out: a question for all visitors can fail on a topic or group that is not this one's to see.
-impl From<ClientError> for Refusal {
+impl From<ClientError> for ConsoleError {
     fn from(problem: ClientError) -> Self {
         tracing::debug!(target: LOG_TARGET, %problem, "the console got no answer");
         let reason = match &problem {
@@ -78,12 +78,12 @@ impl From<ClientError> for Refusal {
             | ClientError::Lost { .. }
             | ClientError::TimedOut { .. } => problem.to_string(),
             ClientError::Refused { code, .. } if *code == ErrorCode::GROUP_ID_NOT_FOUND => {
-                return Refusal::missing("there is no such group: it may have been deleted, or have expired");
+                return ConsoleError::missing("there is no such group: it may have been deleted, or have expired");
             }
             ClientError::Refused { code, .. } => format!("a node says {code}"),
             ClientError::NoLeader { .. } => "a partition has no leader".to_owned(),
             _ => "a partition cannot be read".to_owned(),
         };
-        Refusal::unavailable(format!("the cluster gives no answer for now: {reason}"))
+        ConsoleError::unavailable(format!("the cluster gives no answer for now: {reason}"))
     }
 }

@@ -1,4 +1,4 @@
-//! The engine, with the topics as each visitor may see them.
+//! Runs queries over the topics that the caller may see.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use weir_network::connection::handover::HandedOver;
 use weir_network::internal_client::Inside;
 use weir_registry::Registry;
 
-use super::source::{Seen, Topics};
+use super::source::{CallerCatalog, Catalog};
 use crate::Rights;
 use crate::service::TableService;
 
 /// Answers queries.
 pub struct Sql {
     engine: Engine,
-    topics: Topics,
+    topics: Catalog,
 }
 
 impl Sql {
@@ -37,7 +37,7 @@ impl Sql {
             memory_bytes: config.sql_memory_bytes,
             time: Duration::from_millis(config.sql_timeout_ms),
         });
-        let topics = Topics {
+        let topics = Catalog {
             service: Arc::new(TableService::new(tables, rights, false, inside.clone())),
             inside,
             registry,
@@ -46,8 +46,8 @@ impl Sql {
     }
 
     /// Answers one query as JSON.
-    pub(crate) async fn json(&self, visitor: Visitor, query: &str) -> Result<Vec<u8>, ApiError> {
-        let source = Seen::new(self.topics.clone(), visitor, None);
+    pub(crate) async fn json(&self, caller: Visitor, query: &str) -> Result<Vec<u8>, ApiError> {
+        let source = CallerCatalog::new(self.topics.clone(), caller, None);
         self.engine.json(Arc::new(source), query).await.map_err(|error| {
             let (status, word) = match error.fault {
                 Fault::NoTopic => (404, "not_found"),
@@ -67,11 +67,11 @@ impl Sql {
     pub(crate) async fn converse(
         &self,
         stream: HandedOver,
-        visitor: Visitor,
+        caller: Visitor,
         settings: &[(String, String)],
         control: Arc<Control>,
     ) {
-        let source = Seen::new(self.topics.clone(), visitor, Some((stream.toll.clone(), control)));
+        let source = CallerCatalog::new(self.topics.clone(), caller, Some((stream.toll.clone(), control)));
         let idle = stream.limits.idle_timeout;
         sql::postgres::serve(&self.engine, stream, Arc::new(source), settings, idle).await;
     }

@@ -1,7 +1,7 @@
-//! One request of somebody: what they may see, and what it costs them.
+//! One request: what its caller may see, and the caller's quota.
 //!
-//! Invariant: the client has a node's rights, so each name that it tells of is held against the rules here before it is shown. Nothing
-//! is remembered of that: a tail is many requests, and each is judged by the rules of its moment.
+//! Invariant: the Kafka client has a node's permissions, so every name that it returns is checked against the ACLs here before it is
+//! shown. Decisions are not cached: a tail is many requests, each checked against the current ACLs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,34 +16,34 @@ use weir_network::authorization::{CLUSTER, Operation, ResourceType};
 use weir_network::quotas::Client;
 
 use super::Console;
-use super::refusal::Refusal;
+use super::error::ConsoleError;
 
-/// What the audit log calls this door.
-const DOOR: &str = "Console";
-/// Quotas are those of the other door for HTTP.
+/// What the audit log calls the console.
+const AUDIT_NAME: &str = "Console";
+/// Quotas are those of the HTTP gateway.
 const CLIENT_ID: &str = "http";
 
-/// A request that is being answered.
-pub(super) struct Visit {
+/// A request in progress.
+pub(super) struct ConsoleRequest {
     pub(super) console: Arc<Console>,
     pub(super) client: Arc<Cluster>,
-    pub(super) visitor: Visitor,
+    pub(super) caller: Visitor,
     /// Where the visitor has quotas.
     payer: Option<Client>,
 }
 
-impl Visit {
-    pub(super) async fn begin(console: Arc<Console>, visitor: Visitor) -> Result<Self, Refusal> {
-        Ok(Visit {
+impl ConsoleRequest {
+    pub(super) async fn begin(console: Arc<Console>, caller: Visitor) -> Result<Self, ConsoleError> {
+        Ok(ConsoleRequest {
             client: console.client().await?,
-            payer: console.context.quotas().of(visitor.info().identity(), CLIENT_ID),
+            payer: console.context.quotas().of(caller.info().identity(), CLIENT_ID),
             console,
-            visitor,
+            caller,
         })
     }
 
     /// The text of an answer.
-    pub(super) fn end(self, answer: Result<Value, Refusal>) -> Result<String, Refusal> {
+    pub(super) fn end(self, answer: Result<Value, ConsoleError>) -> Result<String, ConsoleError> {
         if !answer
             .as_ref()
             .is_err_and(|it| it.status == StatusCode::SERVICE_UNAVAILABLE)
@@ -58,7 +58,7 @@ impl Visit {
         self.console
             .context
             .access()
-            .may(self.visitor.info(), operation, kind, name)
+            .may(self.caller.info(), operation, kind, name)
     }
 
     pub(super) fn sees_topic(&self, name: &str) -> bool {
@@ -70,20 +70,20 @@ impl Visit {
     }
 
     /// Refuses what the visitor has asked for and may not do, and tells the audit log.
-    pub(super) fn needs(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), Refusal> {
-        let info = self.visitor.info();
-        if (self.console.context.access()).allows_in(Some(DOOR), info, (operation, kind), name) {
+    pub(super) fn needs(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ConsoleError> {
+        let info = self.caller.info();
+        if (self.console.context.access()).allows_in(Some(AUDIT_NAME), info, (operation, kind), name) {
             return Ok(());
         }
         let what = format!("{} the {kind}", operation.name()).to_lowercase();
-        Err(Refusal::forbidden(format!(
+        Err(ConsoleError::forbidden(format!(
             "{} is not allowed to {what} '{name}': `weir acl check` says which rule decides",
             info.identity().principal
         )))
     }
 
     /// A topic that the visitor has named. Whether it exists is only told to who may do this with it.
-    pub(super) async fn topic(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, Refusal> {
+    pub(super) async fn topic(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, ConsoleError> {
         self.needs(operation, ResourceType::Topic, name)?;
         let context = &self.console.context;
         if context.node().image().topic(name).is_none()
@@ -91,20 +91,20 @@ impl Visit {
         {
             // It may have been created through another node.
             let confirmed = tables.know_newest().await;
-            confirmed.map_err(|error| Refusal::unavailable(error.to_string()))?;
+            confirmed.map_err(|error| ConsoleError::unavailable(error.to_string()))?;
         }
         let topic = context.node().image().topic(name).cloned();
-        topic.ok_or_else(|| Refusal::missing(format!("there is no topic '{name}'")))
+        topic.ok_or_else(|| ConsoleError::missing(format!("there is no topic '{name}'")))
     }
 
     /// How many bytes the visitor may read now at once, unless they have read too much lately.
-    pub(super) fn allowance(&self) -> Result<usize, Refusal> {
+    pub(super) fn allowance(&self) -> Result<usize, ConsoleError> {
         let Some(payer) = &self.payer else {
             return Ok(usize::MAX);
         };
         match payer.charge(Kind::Consume, 0.0) {
             0 => Ok(usize::try_from(payer.most_read()).unwrap_or(usize::MAX)),
-            pause_ms => Err(Refusal::over_quota(Duration::from_millis(pause_ms))),
+            pause_ms => Err(ConsoleError::over_quota(Duration::from_millis(pause_ms))),
         }
     }
 

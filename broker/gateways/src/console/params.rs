@@ -1,4 +1,4 @@
-//! What a page asks: the words behind `?`, and which part of a list it wants.
+//! The query parameters of a console request, and paging through lists.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -6,15 +6,15 @@ use std::str::FromStr;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use super::refusal::Refusal;
+use super::error::ConsoleError;
 
 /// Rows on one page of a list.
 const LISTED: usize = 100;
 
-/// The words of a request. One without a value is not there.
-pub(super) struct Asked(BTreeMap<String, String>);
+/// Query parameters. One without a value counts as absent.
+pub(super) struct Params(BTreeMap<String, String>);
 
-impl Asked {
+impl Params {
     pub(super) fn read(query: Option<&str>) -> Self {
         let decode = |text: &str| {
             percent_decode_str(&text.replace('+', " "))
@@ -23,7 +23,7 @@ impl Asked {
         };
         let words = query.unwrap_or_default().split('&').filter_map(|it| it.split_once('='));
         let words = words.filter(|(_, value)| !value.is_empty());
-        Asked(words.map(|(name, value)| (decode(name), decode(value))).collect())
+        Params(words.map(|(name, value)| (decode(name), decode(value))).collect())
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
@@ -35,13 +35,14 @@ impl Asked {
     }
 
     /// The topic or group that it is about.
-    pub(super) fn name(&self) -> Result<&str, Refusal> {
-        self.text("name").ok_or_else(|| Refusal::invalid("a name is missing"))
+    pub(super) fn name(&self) -> Result<&str, ConsoleError> {
+        self.text("name")
+            .ok_or_else(|| ConsoleError::invalid("a name is missing"))
     }
 
-    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ConsoleError> {
         let read = |text: &str| {
-            let wrong = |_| Refusal::invalid(format!("the {name} is a whole number from 0 on, not '{text}'"));
+            let wrong = |_| ConsoleError::invalid(format!("the {name} is a whole number from 0 on, not '{text}'"));
             text.trim().parse().map_err(wrong)
         };
         self.text(name).map(read).transpose()
@@ -57,7 +58,7 @@ impl Asked {
     }
 
     /// One page of a list, or its last where it has fewer.
-    pub(super) fn page<T>(&self, all: &[T], row: impl FnMut(&T) -> Value) -> Result<Value, Refusal> {
+    pub(super) fn page<T>(&self, all: &[T], row: impl FnMut(&T) -> Value) -> Result<Value, ConsoleError> {
         let pages = all.len().div_ceil(LISTED).max(1);
         let page = self.number::<usize>("page")?.unwrap_or(1).clamp(1, pages);
         let rows: Vec<_> = all.iter().skip((page - 1) * LISTED).take(LISTED).map(row).collect();

@@ -1,6 +1,7 @@
-//! One partition as a page reads it, forward or backward, in windows of offsets.
+//! Reads one partition for a page, forward or backward, in windows of offsets.
 //!
-//! A log can only be read forward, so a window counts only when it was read to its end. Windows begin small and grow while they are cheap.
+//! A log can only be read forward, so a window counts only after it has been read to its end. Windows start small and grow while they
+//! are cheap.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -10,9 +11,9 @@ use client::admin::TopicPartition;
 use client::consume::{Consumer, FetchOptions, Position};
 
 use super::PAGE;
-use super::found::{Found, Sieve, size};
-use crate::console::refusal::Refusal;
-use crate::console::visit::Visit;
+use super::filter::{MatchedRecord, RecordFilter, size};
+use crate::console::error::ConsoleError;
+use crate::console::request::ConsoleRequest;
 
 /// Offsets of the first window.
 const FIRST_WINDOW: i64 = 8;
@@ -47,20 +48,20 @@ impl Budget {
 }
 
 /// A partition that is being read.
-pub(super) struct Lane {
+pub(super) struct PartitionReader {
     partition: TopicPartition,
     is_forward: bool,
     unread: Range<i64>,
     window: i64,
     /// What is read and not taken, the next first.
-    found: VecDeque<Found>,
+    found: VecDeque<MatchedRecord>,
     /// The time of the record that was read last, in the direction of the reading.
     reached: Option<i64>,
 }
 
-impl Lane {
+impl PartitionReader {
     pub(super) fn new(partition: TopicPartition, unread: Range<i64>, is_forward: bool) -> Self {
-        Lane {
+        PartitionReader {
             partition,
             is_forward,
             unread,
@@ -78,7 +79,7 @@ impl Lane {
         !self.unread.is_empty()
     }
 
-    pub(super) fn take(&mut self) -> Option<Found> {
+    pub(super) fn take(&mut self) -> Option<MatchedRecord> {
         self.found.pop_front()
     }
 
@@ -107,22 +108,27 @@ impl Lane {
     }
 
     /// Reads the next window, when all that was found is taken. Nothing changes if the budget ends before it does.
-    pub(super) async fn read(&mut self, visit: &Visit, sieve: &Sieve, budget: &mut Budget) -> Result<(), Refusal> {
+    pub(super) async fn read(
+        &mut self,
+        request: &ConsoleRequest,
+        filter: &RecordFilter,
+        budget: &mut Budget,
+    ) -> Result<(), ConsoleError> {
         let Range { start, end } = self.unread;
-        if sieve.is_search() {
+        if filter.is_search() {
             self.window = self.window.max(SEARCHED);
         }
         let mut window = match self.is_forward {
             true => start..end.min(start.saturating_add(self.window)),
             false => start.max(end - self.window)..end,
         };
-        let (begun, mut consumer) = (Instant::now(), self.consumer(visit, &window));
-        let (mut found, mut times, mut bytes) = (VecDeque::<Found>::new(), None, 0);
+        let (begun, mut consumer) = (Instant::now(), self.consumer(request, &window));
+        let (mut found, mut times, mut bytes) = (VecDeque::<MatchedRecord>::new(), None, 0);
         // The visitor may read this topic, so they may hear what is wrong with it.
-        let failed = |problem: client::ClientError| Refusal::unavailable(problem.to_string());
+        let failed = |problem: client::ClientError| ConsoleError::unavailable(problem.to_string());
         while let Some(chunk) = consumer.next().await.map_err(failed)? {
             let read: usize = chunk.decoded.records.iter().map(|(record, _)| size(record)).sum();
-            visit.has_read(read);
+            request.has_read(read);
             bytes += read;
             for (record, _) in &chunk.decoded.records {
                 times.get_or_insert((record.timestamp, 0)).1 = record.timestamp;
@@ -131,7 +137,7 @@ impl Lane {
                     window.end = window.end.min(record.offset);
                     break;
                 }
-                found.extend(sieve.sift(visit, self.partition.1, record).await);
+                found.extend(filter.sift(request, self.partition.1, record).await);
                 if found.len() > PAGE
                     && let Some(oldest) = found.pop_front()
                 {
@@ -156,7 +162,7 @@ impl Lane {
         Ok(())
     }
 
-    fn consumer(&self, visit: &Visit, window: &Range<i64>) -> Consumer {
+    fn consumer(&self, request: &ConsoleRequest, window: &Range<i64>) -> Consumer {
         let (each, bounds) = FETCHED;
         let bytes = (window.end - window.start).saturating_mul(each);
         let bytes = bytes.clamp(bounds.start, bounds.end) as i32;
@@ -170,6 +176,6 @@ impl Lane {
             end: Some(window.end),
         };
         let positions = BTreeMap::from([(self.partition.clone(), position)]);
-        Consumer::start(visit.client.clone(), positions, options)
+        Consumer::start(request.client.clone(), positions, options)
     }
 }

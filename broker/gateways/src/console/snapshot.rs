@@ -1,4 +1,4 @@
-//! The cluster and its topics as they stand, for all visitors.
+//! The current state of the cluster and its topics, shared by all callers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::http::standing_as_json;
 const COMPARABLE: Duration = Duration::from_secs(60);
 
 /// What is known of the cluster.
-pub(super) struct Survey {
+pub(super) struct Snapshot {
     pub(super) facts: Facts,
     pub(super) findings: Vec<Finding>,
     /// As this node knows it, also where it is alone.
@@ -50,8 +50,8 @@ pub(super) async fn offsets(
     partitions: impl IntoIterator<Item = TopicPartition>,
     spec: OffsetSpec,
 ) -> Result<Offsets, ClientError> {
-    let asked: Vec<_> = partitions.into_iter().map(|it| (it, spec)).collect();
-    let found = client.offsets_at_hand(&asked).await?.into_iter();
+    let params: Vec<_> = partitions.into_iter().map(|it| (it, spec)).collect();
+    let found = client.offsets_at_hand(&params).await?.into_iter();
     Ok(found.filter_map(|(it, offset)| Some((it, offset.ok()??))).collect())
 }
 
@@ -61,14 +61,14 @@ pub(super) fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> 
 }
 
 /// A recent survey.
-pub(super) async fn get(console: &Console, client: &Cluster) -> Result<Arc<Survey>, ClientError> {
+pub(super) async fn get(console: &Console, client: &Cluster) -> Result<Arc<Snapshot>, ClientError> {
     console
-        .survey
+        .snapshot
         .get(async |before| take(console, client, before).await)
         .await
 }
 
-async fn take(console: &Console, client: &Cluster, before: Option<Arc<Survey>>) -> Result<Survey, ClientError> {
+async fn take(console: &Console, client: &Cluster, before: Option<Arc<Snapshot>>) -> Result<Snapshot, ClientError> {
     let mut facts = facts_of(client).await?;
     let all = || facts.topics.iter().flat_map(partitions);
     let begins = offsets(client, all(), OffsetSpec::Earliest).await?;
@@ -116,7 +116,7 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Survey>>) 
         finding.detail = format!("it does not answer node {}", console.node_id);
         finding.step = "look whether it runs, and at the network between the nodes".to_owned();
     }
-    Ok(Survey {
+    Ok(Snapshot {
         findings,
         status: facts.status.take().or(beside),
         facts,

@@ -1,4 +1,4 @@
-//! Which records a page wants, and what it gets of each.
+//! Selects the records of a page, and what it shows of each.
 
 use std::borrow::Cow;
 
@@ -7,9 +7,9 @@ use regex::bytes::{Regex, RegexBuilder};
 use serde::Serialize;
 use storage::record_batch::Record;
 
-use crate::console::decode::{Decoded, MAX_SHOWN, Shown, decode, show};
-use crate::console::refusal::Refusal;
-use crate::console::visit::Visit;
+use crate::console::decode::{Decoded, MAX_SHOWN, Rendered, decode, show};
+use crate::console::error::ConsoleError;
+use crate::console::request::ConsoleRequest;
 
 /// Bytes of text that a list has of a key or a value.
 const PREVIEW: usize = 1 << 10;
@@ -24,26 +24,26 @@ const OVERHEAD: usize = 32;
 
 /// A record, as a page gets it. It shares no memory with its batch.
 #[derive(Debug, Serialize)]
-pub(super) struct Found {
+pub(super) struct MatchedRecord {
     partition: i32,
     pub(super) offset: i64,
     pub(super) timestamp: i64,
-    key: Option<Shown>,
-    value: Option<Shown>,
+    key: Option<Rendered>,
+    value: Option<Rendered>,
     header_count: usize,
     /// A list has none.
-    headers: Vec<(Shown, Option<Shown>)>,
+    headers: Vec<(Rendered, Option<Rendered>)>,
 }
 
 /// Lets records through.
-pub(super) struct Sieve {
+pub(super) struct RecordFilter {
     sought: Option<Regex>,
     is_whole: bool,
 }
 
-impl Sieve {
+impl RecordFilter {
     /// For previews of the records that have a text, in any case; without one, of all.
-    pub(super) fn for_list(sought: Option<&str>) -> Result<Self, Refusal> {
+    pub(super) fn for_list(sought: Option<&str>) -> Result<Self, ConsoleError> {
         let read = |text: &str| {
             let build = || {
                 RegexBuilder::new(&regex::escape(text))
@@ -52,9 +52,9 @@ impl Sieve {
                     .ok()
             };
             let regex = (text.len() <= MAX_SOUGHT).then(build).flatten();
-            regex.ok_or_else(|| Refusal::invalid(format!("a search has {MAX_SOUGHT} bytes at most")))
+            regex.ok_or_else(|| ConsoleError::invalid(format!("a search has {MAX_SOUGHT} bytes at most")))
         };
-        Ok(Sieve {
+        Ok(RecordFilter {
             sought: sought.map(read).transpose()?,
             is_whole: false,
         })
@@ -62,7 +62,7 @@ impl Sieve {
 
     /// For all that can be shown of a record.
     pub(super) fn for_one() -> Self {
-        Sieve {
+        RecordFilter {
             sought: None,
             is_whole: true,
         }
@@ -74,8 +74,16 @@ impl Sieve {
     }
 
     /// A search looks at key and value as they are shown, and at all bytes as they are: words within binary values are found, too.
-    pub(super) async fn sift(&self, visit: &Visit, partition: i32, record: &Record) -> Option<Found> {
-        let (key, value) = (decoded(visit, &record.key).await, decoded(visit, &record.value).await);
+    pub(super) async fn sift(
+        &self,
+        request: &ConsoleRequest,
+        partition: i32,
+        record: &Record,
+    ) -> Option<MatchedRecord> {
+        let (key, value) = (
+            decoded(request, &record.key).await,
+            decoded(request, &record.value).await,
+        );
         if let Some(sought) = &self.sought {
             // Text that is borrowed is among the bytes.
             let texts = key.iter().chain(&value).map(|(it, _)| &it.text);
@@ -91,11 +99,11 @@ impl Sieve {
         };
         let mut headers = Vec::new();
         for header in record.headers.iter().take(most_headers) {
-            let value = decoded(visit, &header.value).await;
+            let value = decoded(request, &header.value).await;
             let value = value.map(|(it, bytes)| it.shown(bytes, OF_HEADER));
-            headers.push((show(visit, &header.key, OF_HEADER).await, value));
+            headers.push((show(request, &header.key, OF_HEADER).await, value));
         }
-        Some(Found {
+        Some(MatchedRecord {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
@@ -108,9 +116,9 @@ impl Sieve {
 }
 
 /// What is not null, decoded, and of how many bytes.
-async fn decoded<'a>(visit: &Visit, bytes: &'a Option<Bytes>) -> Option<(Decoded<'a>, usize)> {
+async fn decoded<'a>(request: &ConsoleRequest, bytes: &'a Option<Bytes>) -> Option<(Decoded<'a>, usize)> {
     let bytes = bytes.as_ref()?;
-    Some((decode(visit, bytes).await, bytes.len()))
+    Some((decode(request, bytes).await, bytes.len()))
 }
 
 fn parts(record: &Record) -> impl Iterator<Item = &[u8]> {

@@ -1,7 +1,7 @@
-//! Writes whose answer was lost are sent again, with an id by which the server does them once.
+//! Retries writes whose response was lost, with an idempotency key so that the broker applies them once.
 //!
-//! Each write that is under way has a lane: a random name, and a number that counts the lane's requests. A server remembers only the
-//! latest request of each name, so it keeps as much for a program that writes all day as for one that writes once.
+//! Each write in flight has a key: a random name, reused with an increasing sequence number. A broker remembers only the latest request of
+//! each name, so a program that writes all day costs it no more memory than one that writes once.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,44 +16,44 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::client::accepted;
-use super::pool::{FIRST_PAUSE, LAST_PAUSE, MAX_CONNECTIONS, Pool, Question};
+use super::pool::{FIRST_PAUSE, HttpRequest, LAST_PAUSE, MAX_CONNECTIONS, Pool};
 
 /// So long after its first try a write is sent again at most.
-const REPEATED_FOR: Duration = Duration::from_secs(25);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(25);
 /// What errors say after which a write may be there.
-const OF_DOUBT: [&str; 2] = ["may have been done", "has happened"];
+const UNKNOWN_OUTCOME: [&str; 2] = ["may have been done", "has happened"];
 
-/// The lanes of a client.
+/// A client's pool of keys.
 #[derive(Debug)]
-pub(super) struct Lanes {
+pub(super) struct IdempotencyKeys {
     /// Whether the server has said in its last answer that ids count. One of an earlier release would do a repeat twice.
     are_known: AtomicBool,
-    free: Mutex<Vec<Try>>,
+    free: Mutex<Vec<Attempt>>,
     turns: Semaphore,
 }
 
-/// One try of a request.
+/// One attempt of a request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Try {
-    lane: Uuid,
+pub(super) struct Attempt {
+    key: Uuid,
     sequence: u64,
     /// Since the first one, which alone has 0.
     age_ms: u64,
 }
 
-impl Try {
+impl Attempt {
     /// Has a request say so.
     pub(super) fn sign(&self, request: Builder) -> Builder {
         request
-            .header("idempotency-key", self.lane.to_string())
+            .header("idempotency-key", self.key.to_string())
             .header("weir-sequence", self.sequence)
             .header("weir-age-ms", self.age_ms)
     }
 }
 
-impl Lanes {
+impl IdempotencyKeys {
     pub(super) fn new() -> Self {
-        Lanes {
+        IdempotencyKeys {
             are_known: AtomicBool::new(false),
             free: Mutex::default(),
             turns: Semaphore::new(MAX_CONNECTIONS),
@@ -69,31 +69,31 @@ impl Lanes {
         }
     }
 
-    fn free(&self) -> MutexGuard<'_, Vec<Try>> {
+    fn free(&self) -> MutexGuard<'_, Vec<Attempt>> {
         self.free.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Pool {
     /// The whole answer to a request that writes rows, with its status.
-    pub(super) async fn write(&self, question: Question) -> Result<(StatusCode, Bytes)> {
-        if !self.lanes.are_known.load(Ordering::Relaxed) {
+    pub(super) async fn write(&self, question: HttpRequest) -> Result<(StatusCode, Bytes)> {
+        if !self.idempotency.are_known.load(Ordering::Relaxed) {
             return self.ask(&question).await;
         }
-        let _turn = self.lanes.turns.acquire().await.ok();
-        let before = self.lanes.free().pop();
-        let first = Try {
-            lane: before.map_or_else(Uuid::new_v4, |before| before.lane),
+        let _turn = self.idempotency.turns.acquire().await.ok();
+        let before = self.idempotency.free().pop();
+        let first = Attempt {
+            key: before.map_or_else(Uuid::new_v4, |before| before.key),
             sequence: before.map_or(1, |before| before.sequence + 1),
             age_ms: 0,
         };
-        let answer = self.insist(question, first).await;
-        self.lanes.free().push(first);
+        let answer = self.retry(question, first).await;
+        self.idempotency.free().push(first);
         answer
     }
 
     /// Tries until it is known what has become of the write, or the time is over.
-    async fn insist(&self, mut question: Question, mut next: Try) -> Result<(StatusCode, Bytes)> {
+    async fn retry(&self, mut question: HttpRequest, mut next: Attempt) -> Result<(StatusCode, Bytes)> {
         let (begun, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
             question.id = Some(next);
@@ -109,7 +109,7 @@ impl Pool {
                 }
                 Err(error) => return Err(error),
             };
-            if !is_reached || begun.elapsed() + pause > REPEATED_FOR {
+            if !is_reached || begun.elapsed() + pause > RETRY_TIMEOUT {
                 return Err(Error::Unavailable(match says_doubt(reason.as_bytes()) {
                     true => reason,
                     false => format!(
@@ -146,7 +146,7 @@ fn reason_of(status: StatusCode, body: Bytes) -> String {
 }
 
 fn says_doubt(text: &[u8]) -> bool {
-    OF_DOUBT.iter().any(|words| has(text, words))
+    UNKNOWN_OUTCOME.iter().any(|words| has(text, words))
 }
 
 fn has(text: &[u8], words: &str) -> bool {

@@ -1,4 +1,4 @@
-//! Summaries and samples: the broker looks at the rows, and sends what comes of them.
+//! Aggregates and samples, which the broker computes.
 
 use model::{AsStored, Column, Error, Find, Groups, JsonRow, KvRow, Measure, Result, Summary};
 use serde::Deserialize;
@@ -6,11 +6,11 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::Table;
-use super::form::{self, read};
+use super::json::{self, read};
 use super::search::{limited, words};
 
 #[derive(Deserialize)]
-struct Summed<'a> {
+struct SummaryResponse<'a> {
     #[serde(borrow)]
     groups: &'a RawValue,
 }
@@ -48,7 +48,7 @@ impl Table {
             _ => self.search(words(find, &more)?).await?,
         };
         match text {
-            Some(text) => Ok(read::<Summed<'_>>(&text)?.groups.get().to_owned()),
+            Some(text) => Ok(read::<SummaryResponse<'_>>(&text)?.groups.get().to_owned()),
             None => Groups::new(summary).into_json(),
         }
     }
@@ -62,6 +62,6 @@ impl Table {
         let Some(text) = self.search(words(find, &more)?).await? else {
             return Ok(Vec::new());
         };
-        read::<form::Page<'_>>(&text)?.rows.iter().map(JsonRow::row).collect()
+        read::<json::Page<'_>>(&text)?.rows.iter().map(JsonRow::row).collect()
     }
 }
