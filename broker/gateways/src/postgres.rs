@@ -24,7 +24,7 @@ const MAX_OPENINGS: usize = 3;
 /// What asks for the password as it is: the users are Kafka's, whose passwords are not kept in PostgreSQL's forms.
 const PASSWORD: [u8; 4] = [0, 0, 0, 3];
 
-/// The door.
+/// The PostgreSQL gateway.
 pub struct Postgres(pub Arc<Sql>);
 
 impl Door for Postgres {
@@ -35,10 +35,10 @@ impl Door for Postgres {
                 Ok(Ok(Some((visitor, settings)))) => sql.converse(stream, visitor, &settings, control).await,
                 Ok(Ok(None)) => _ = stream.shutdown().await,
                 Ok(Err(error)) => {
-                    tracing::debug!(target: LOG_TARGET, %error, "connection of PostgreSQL's protocol ended")
+                    tracing::debug!(target: LOG_TARGET, %error, "PostgreSQL connection ended")
                 }
                 Err(_) => {
-                    tracing::debug!(target: LOG_TARGET, "a client of PostgreSQL's protocol has not begun in time")
+                    tracing::debug!(target: LOG_TARGET, "PostgreSQL client did not complete its startup in time")
                 }
             }
         };
@@ -90,7 +90,7 @@ async fn let_in(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Visito
             refuse(
                 stream,
                 "28P01",
-                "password authentication failed: name or password are wrong",
+                "password authentication failed: wrong user name or password",
             )
             .await?;
         }
@@ -99,7 +99,7 @@ async fn let_in(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Visito
     refuse(
         stream,
         "08P01",
-        "this is not how version 3 of PostgreSQL's protocol begins",
+        "invalid startup message: expected version 3 of the PostgreSQL protocol",
     )
     .await?;
     Ok(None)
@@ -123,7 +123,7 @@ async fn sized(stream: &mut HandedOver) -> io::Result<Vec<u8>> {
     let length = stream.read_u32().await?;
     if !(4..=postgres::MAX_BYTES).contains(&(length as usize)) {
         return Err(io::Error::other(format!(
-            "a message of {length} bytes before the login"
+            "invalid message length before authentication: {length} bytes"
         )));
     }
     let mut message = length.to_be_bytes().to_vec();

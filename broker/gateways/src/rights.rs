@@ -35,12 +35,11 @@ pub(super) const TO_CHANGE: &[Need] = &[Need::Read, Need::Write, Need::Create];
 /// What the audit log calls the making of a table.
 pub(super) const CREATE_TABLE: &str = "CreateTable";
 /// What a client is told that makes tables too fast.
-pub(super) const TOO_MANY_MADE: &str =
-    "topics are made faster than the quota controller_mutation_rate allows: try again later";
+pub(super) const TOO_MANY_MADE: &str = "topic creation exceeds the quota controller_mutation_rate: try again later";
 
 /// No rule allows it.
 #[derive(Debug, thiserror::Error)]
-#[error("{principal} is not allowed to {operation} {resource}: `weir acl check` says which rule decides")]
+#[error("{principal} is not allowed to {operation} {resource}: `weir acl check` shows which ACL applies")]
 pub struct Denied {
     principal: String,
     operation: &'static str,

@@ -44,7 +44,7 @@ impl axum::serve::Listener for SniffingListener {
                 Err(error) => {
                     let said = self.repeats.lock().say(None, &error.to_string(), Instant::now());
                     if let Some(repeated) = said {
-                        tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot accept admin connections, trying again");
+                        tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot accept admin connections; retrying");
                     }
                     tokio::time::sleep(ACCEPT_BACK_OFF).await;
                 }

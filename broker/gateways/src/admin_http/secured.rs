@@ -80,7 +80,7 @@ async fn answer(
 ) -> Result<Response, Infallible> {
     let is_probe = PROBES.contains(&request.uri().path());
     let refusal = match login {
-        None => (StatusCode::BAD_REQUEST, "This port speaks TLS: use https://.\n").into_response(),
+        None => (StatusCode::BAD_REQUEST, "This port uses TLS: use https://.\n").into_response(),
         Some(login) => match login.visitor(request.headers()).await {
             None => Login::challenge((StatusCode::UNAUTHORIZED, format!("{}\n", Login::ASKED)).into_response()),
             Some(visitor)

@@ -46,8 +46,7 @@ impl ConsoleError {
 
     pub(super) fn over_quota(wait: Duration) -> Self {
         let seconds = wait.as_secs() + 1;
-        let message =
-            format!("you have read more than your quota allows (consumer_byte_rate): it goes on in {seconds} s");
+        let message = format!("you have exceeded your quota (consumer_byte_rate): reading resumes in {seconds} s");
         ConsoleError {
             wait: Some(wait),
             ..ConsoleError::new(StatusCode::TOO_MANY_REQUESTS, message)
@@ -71,19 +70,19 @@ impl From<ApiError> for ConsoleError {
 /// What it was about is left out: a question for all visitors can fail on a topic or group that is not this one's to see.
 impl From<ClientError> for ConsoleError {
     fn from(problem: ClientError) -> Self {
-        tracing::debug!(target: LOG_TARGET, %problem, "the console got no answer");
+        tracing::debug!(target: LOG_TARGET, %problem, "console request failed");
         let reason = match &problem {
             ClientError::Connect { .. }
             | ClientError::NoBroker { .. }
             | ClientError::Lost { .. }
             | ClientError::TimedOut { .. } => problem.to_string(),
             ClientError::Refused { code, .. } if *code == ErrorCode::GROUP_ID_NOT_FOUND => {
-                return ConsoleError::missing("there is no such group: it may have been deleted, or have expired");
+                return ConsoleError::missing("the group does not exist: it may have been deleted or have expired");
             }
-            ClientError::Refused { code, .. } => format!("a node says {code}"),
+            ClientError::Refused { code, .. } => format!("a node returned {code}"),
             ClientError::NoLeader { .. } => "a partition has no leader".to_owned(),
             _ => "a partition cannot be read".to_owned(),
         };
-        ConsoleError::unavailable(format!("the cluster gives no answer for now: {reason}"))
+        ConsoleError::unavailable(format!("the cluster is unavailable: {reason}"))
     }
 }

@@ -49,35 +49,35 @@ pub(super) struct Denial {
 }
 
 const OFF: Denial = Denial {
-    why: "it is switched off",
+    why: "it is disabled",
     how: "Set `weir.console=auto`.",
 };
 const NO_HTTP: Denial = Denial {
-    why: "this broker gives no records over HTTP (weir.doors)",
-    how: "Add http to `weir.doors`, or set `weir.console=on` to open the console alone.",
+    why: "this broker does not serve records over HTTP (weir.doors)",
+    how: "Add http to `weir.doors`, or set `weir.console=on` to enable only the console.",
 };
 const NO_LOGIN: Denial = Denial {
-    why: "clients have TLS, logins or access rules to pass, and the admin port asks for no login",
-    how: "Give it the login of a listener that asks who comes: `weir.admin.listener.name=NAME`. With `weir.console=on` everybody who \
-          reaches this port sees what User:ANONYMOUS may see, which is everything where there are no access rules.",
+    why: "clients need TLS, authentication or ACLs, but the admin port requires no authentication",
+    how: "Use the authentication of a client listener: `weir.admin.listener.name=NAME`. With `weir.console=on`, anyone who can reach \
+          this port sees what User:ANONYMOUS may see, which without ACLs is everything.",
 };
 const REACHED: Denial = Denial {
-    why: "other machines can reach the admin port, and it asks for no login",
-    how: "If everybody who reaches this port may read all records, set `weir.console=on` (in a container `KAFKA_WEIR_CONSOLE=on`). If \
-          not, give the broker logins and access rules: docs/security/overview.md.",
+    why: "other machines can reach the admin port, and it requires no authentication",
+    how: "If everyone who can reach this port may read all records, set `weir.console=on` (in a container, `KAFKA_WEIR_CONSOLE=on`). \
+          Otherwise configure authentication and ACLs: docs/security/overview.md.",
 };
 const BY_PROXY: Denial = Denial {
-    why: "this request has come by a proxy or by another name than localhost, and the admin port asks for no login",
-    how: "Open it as localhost, also through a tunnel of SSH. If everybody who comes this way may read all records, set \
+    why: "this request came through a proxy or used a host name other than localhost, and the admin port requires no authentication",
+    how: "Open it as localhost, for example through an SSH tunnel. If everyone who comes this way may read all records, set \
           `weir.console=on`.",
 };
 const WIDER: Denial = Denial {
-    why: "other machines can reach the admin port, and not the listener whose login it has",
-    how: "If its users may read records from there, set `weir.console=on`.",
+    why: "other machines can reach the admin port, but not the listener whose authentication it uses",
+    how: "If that listener's users may read records from other machines, set `weir.console=on`.",
 };
 const NO_RULES: Denial = Denial {
-    why: "every login could read records here, also one that was only given out for metrics",
-    how: "Switch on access rules (`authorizer.class.name`, without `allow.everyone.if.no.acl.found`), or set `weir.console=on`.",
+    why: "every authenticated user could read records here, even one that was created only for metrics",
+    how: "Enable ACLs (`authorizer.class.name`, without `allow.everyone.if.no.acl.found`), or set `weir.console=on`.",
 };
 
 impl Exposure {

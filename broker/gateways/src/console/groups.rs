@@ -64,7 +64,7 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
     // Who looks for a coordinator has its topic made, and the console makes nothing.
     let is_listed = lag::get(console, client).await?.iter().any(|it| it.group.name == name);
     if !is_listed {
-        return Err(ConsoleError::missing(format!("there is no group '{name}'")));
+        return Err(ConsoleError::missing(format!("group '{name}' does not exist")));
     }
     let mut group = client.group(name).await?;
     let is_seen = |it: &GroupMember| it.partitions.iter().all(|(topic, _)| request.sees_topic(topic));

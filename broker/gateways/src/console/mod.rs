@@ -107,7 +107,7 @@ impl Console {
             is_open_without_rules: policy.is_some_and(|it| it.is_open_without_rules),
         };
         if exposure.mode == Mode::On && !exposure.is_admin_local && config.admin_security.is_none() {
-            tracing::warn!(target: LOG_TARGET, "weir.console=on: whoever reaches {admin} reads records there as User:ANONYMOUS");
+            tracing::warn!(target: LOG_TARGET, "weir.console=on: anyone who can reach {admin} can read records as User:ANONYMOUS");
         }
         let service = |tables| TableService::new(tables, Arc::new(Rights::new(&context)), false, inside.clone());
         Arc::new(Console {
@@ -151,7 +151,7 @@ impl Console {
         check_origin(&request.headers)?;
         let caller = self
             .caller(&request)
-            .ok_or_else(|| ConsoleError::forbidden("nobody knows who asks"))?;
+            .ok_or_else(|| ConsoleError::forbidden("cannot identify the caller"))?;
         let closed = self.exposure.check(caller.has_logged_in(), is_by_proxy(&request));
         let access = self.context.access();
         let session = json!({
@@ -209,7 +209,7 @@ async fn dispatch(request: &ConsoleRequest, what: &str, params: &Params) -> Resu
         "records" => records::page(request, params).await,
         "record" => records::one(request, params).await,
         "rows" => tables::rows(request, params).await,
-        _ => Err(ConsoleError::new(StatusCode::NOT_FOUND, "the console has nothing here")),
+        _ => Err(ConsoleError::new(StatusCode::NOT_FOUND, "unknown console API path")),
     }
 }
 
@@ -217,7 +217,9 @@ async fn dispatch(request: &ConsoleRequest, what: &str, params: &Params) -> Resu
 fn check_origin(headers: &HeaderMap) -> Result<(), ConsoleError> {
     let site = headers.get("sec-fetch-site");
     match headers.contains_key(header::ORIGIN) || site.is_some_and(|site| site != "same-origin" && site != "none") {
-        true => Err(ConsoleError::forbidden("other web pages may not ask the console")),
+        true => Err(ConsoleError::forbidden(
+            "cross-origin requests to the console are not allowed",
+        )),
         false => Ok(()),
     }
 }

@@ -50,8 +50,7 @@ const FILES: &[(&str, &str)] = files![
 /// The file of this name; without one the first.
 pub(super) fn get(name: &str) -> Result<Response, ConsoleError> {
     let file = FILES.iter().find(|(own, _)| *own == name || name.is_empty());
-    let (name, text) =
-        file.ok_or_else(|| ConsoleError::missing("the console has nothing here: it begins at /console/"))?;
+    let (name, text) = file.ok_or_else(|| ConsoleError::missing("page not found: the console is at /console/"))?;
     let kind = match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",

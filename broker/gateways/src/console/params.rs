@@ -37,12 +37,12 @@ impl Params {
     /// The topic or group that it is about.
     pub(super) fn name(&self) -> Result<&str, ConsoleError> {
         self.text("name")
-            .ok_or_else(|| ConsoleError::invalid("a name is missing"))
+            .ok_or_else(|| ConsoleError::invalid("the parameter 'name' is missing"))
     }
 
     pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ConsoleError> {
         let read = |text: &str| {
-            let wrong = |_| ConsoleError::invalid(format!("the {name} is a whole number from 0 on, not '{text}'"));
+            let wrong = |_| ConsoleError::invalid(format!("the {name} must be a non-negative integer, not '{text}'"));
             text.trim().parse().map_err(wrong)
         };
         self.text(name).map(read).transpose()

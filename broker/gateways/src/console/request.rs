@@ -77,7 +77,7 @@ impl ConsoleRequest {
         }
         let what = format!("{} the {kind}", operation.name()).to_lowercase();
         Err(ConsoleError::forbidden(format!(
-            "{} is not allowed to {what} '{name}': `weir acl check` says which rule decides",
+            "{} is not allowed to {what} '{name}': `weir acl check` shows which ACL applies",
             info.identity().principal
         )))
     }
@@ -94,7 +94,7 @@ impl ConsoleRequest {
             confirmed.map_err(|error| ConsoleError::unavailable(error.to_string()))?;
         }
         let topic = context.node().image().topic(name).cloned();
-        topic.ok_or_else(|| ConsoleError::missing(format!("there is no topic '{name}'")))
+        topic.ok_or_else(|| ConsoleError::missing(format!("topic '{name}' does not exist")))
     }
 
     /// How many bytes the visitor may read now at once, unless they have read too much lately.

@@ -113,8 +113,8 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Snapshot>>
     findings.sort();
     // Tools are told of advertised addresses, by which nodes do not reach each other.
     for finding in findings.iter_mut().filter(|it| it.kind == "broker_unreachable") {
-        finding.detail = format!("it does not answer node {}", console.node_id);
-        finding.step = "look whether it runs, and at the network between the nodes".to_owned();
+        finding.detail = format!("it does not respond to node {}", console.node_id);
+        finding.step = "check that it is running, and check the network between the nodes".to_owned();
     }
     Ok(Snapshot {
         findings,

@@ -79,7 +79,7 @@ impl WorkerPool {
         reads: bool,
         work: impl AsyncFnOnce(Arc<Console>) -> Result<String, ConsoleError> + Send + 'static,
     ) -> Result<Bytes, ConsoleError> {
-        let busy = || ConsoleError::unavailable("the console has too much to do: try again in a moment");
+        let busy = || ConsoleError::unavailable("the console is busy: try again in a moment");
         let _request = self.requests.try_acquire().map_err(|_| busy())?;
         let (runtime, console) = (self.opened(console)?, console.clone());
         let places = if reads { &self.readers } else { &self.others }.clone();
@@ -96,10 +96,11 @@ impl WorkerPool {
                 });
                 done.map(|done| answer.send(done))
             });
-            let failed = |_| ConsoleError::unavailable("the request could not be handled: see the broker's log");
+            let failed = |_| ConsoleError::unavailable("internal error: see the broker's log");
             answered.await.map_err(failed)?
         };
-        let late = |_| ConsoleError::unavailable(format!("there is no answer after {} s", REQUEST_TIMEOUT.as_secs()));
+        let late =
+            |_| ConsoleError::unavailable(format!("the request timed out after {} s", REQUEST_TIMEOUT.as_secs()));
         let text: String = timeout(REQUEST_TIMEOUT, done).await.map_err(late)??;
         let bytes = u32::try_from(text.len()).unwrap_or(u32::MAX);
         let _room = self.unsent.clone().try_acquire_many_owned(bytes).map_err(|_| busy())?;
@@ -112,7 +113,7 @@ impl WorkerPool {
         let runtime = match open.take() {
             Some((runtime, _)) => runtime,
             None => start(console.clone())
-                .map_err(|error| ConsoleError::unavailable(format!("the console gets no thread: {error}")))?,
+                .map_err(|error| ConsoleError::unavailable(format!("cannot start the console's thread: {error}")))?,
         };
         *open = Some((runtime.clone(), Instant::now()));
         self.visited.notify_waiters();

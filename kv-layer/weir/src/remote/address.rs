@@ -21,7 +21,9 @@ pub(super) fn settings(addresses: &str, mut properties: Properties) -> Result<Se
     }
     let settings = Settings::new(&properties).map_err(|error| Error::invalid(error.to_string()))?;
     match is_https && !settings.has_tls() {
-        true => Err(Error::invalid(format!("with {HTTPS} {PROTOCOL} is SSL or SASL_SSL"))),
+        true => Err(Error::invalid(format!(
+            "an {HTTPS} address requires {PROTOCOL}=SSL or SASL_SSL"
+        ))),
         false => Ok(settings),
     }
 }
@@ -40,7 +42,11 @@ impl Address {
     }
 
     fn read(text: &str) -> Result<Self> {
-        let wrong = || Error::invalid(format!("'{text}' is no address: write HOST:PORT, as in localhost:9092"));
+        let wrong = || {
+            Error::invalid(format!(
+                "invalid address '{text}': expected HOST:PORT, such as localhost:9092"
+            ))
+        };
         let text = text.strip_prefix(HTTPS).map_or(text, |rest| rest.trim_end_matches('/'));
         let (host, port) = match text.rsplit_once(':') {
             // An address of IPv6 without a port has colons, too.

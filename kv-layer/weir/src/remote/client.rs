@@ -47,7 +47,8 @@ impl Client {
     }
 
     fn start(pool: Pool) -> Result<Self> {
-        let failed = |error: std::io::Error| Error::Unavailable(format!("no thread for the network: {error}"));
+        let failed =
+            |error: std::io::Error| Error::Unavailable(format!("cannot start the client's network thread: {error}"));
         let runtime = runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
@@ -108,7 +109,7 @@ impl Client {
             let _ = tell.send(done.unwrap_or(Err(Error::Timeout)));
         });
         told.await
-            .unwrap_or_else(|_| Err(Error::Unavailable("the connection was closed here".to_owned())))
+            .unwrap_or_else(|_| Err(Error::Unavailable("the client has been closed".to_owned())))
     }
 
     /// Sends a request, and gives what is answered; `None` where there is no such table.
@@ -139,7 +140,7 @@ pub(super) fn accepted(status: StatusCode, body: Bytes) -> Result<Option<Bytes>>
         return Err(error);
     }
     let message = told.get("message").and_then(Value::as_str);
-    let message = message.map_or_else(|| format!("the server answers {status}"), str::to_owned);
+    let message = message.map_or_else(|| format!("the broker responded with {status}"), str::to_owned);
     Err(match status.is_client_error() {
         true => Error::invalid(message),
         false => Error::Unavailable(message),

@@ -247,7 +247,7 @@ impl BatchResponse {
         self.results.into_iter().map(|result| {
             if result.contains_key("error") {
                 let error = Error::from_json(&result);
-                return Err(error.unwrap_or_else(|| unreadable("an error that is not known")));
+                return Err(error.unwrap_or_else(|| unreadable("unknown error code")));
             }
             let revision = result.get("revision").and_then(Value::as_str);
             let revision = revision.map(str::parse::<Revision>).transpose().map_err(unreadable)?;
@@ -262,5 +262,5 @@ pub(super) fn read<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T> {
 }
 
 pub(super) fn unreadable(error: impl std::fmt::Display) -> Error {
-    Error::Unavailable(format!("the server's answer cannot be read: {error}"))
+    Error::Unavailable(format!("cannot parse the broker's response: {error}"))
 }

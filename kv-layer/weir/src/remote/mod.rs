@@ -128,7 +128,7 @@ impl Table {
             // Where they are large there are fewer than were asked for.
             let got: GetResponse<'_> = read(&text)?;
             if got.rows.is_empty() || got.rows.len() > rest.len() {
-                return Err(unreadable("other rows than were asked for"));
+                return Err(unreadable("wrong number of rows"));
             }
             for row in &got.rows {
                 rows.push(row.as_ref().map(decode).transpose()?);
@@ -185,7 +185,7 @@ impl Table {
         let results: Vec<_> = read::<BatchResponse>(&text)?.results().collect();
         match results.len() == count {
             true => Ok(results),
-            false => Err(unreadable("other results than there were writes")),
+            false => Err(unreadable("wrong number of results")),
         }
     }
 
@@ -290,7 +290,7 @@ impl Table {
     }
 
     pub(super) fn no_topic(&self) -> Error {
-        Error::invalid(format!("there is no topic '{}'", self.topic))
+        Error::invalid(format!("table '{}' does not exist", self.topic))
     }
 
     /// Tells what the table's values are, and makes it if it does not exist.

@@ -132,7 +132,7 @@ impl Pool {
         let connection = self.connect().await.map_err(|reason| {
             Error::Unavailable(match reason.contains("TLS") {
                 true => reason,
-                false => format!("{reason}: start one there (`weir serve`), or name another address"),
+                false => format!("{reason}: start a broker (`weir serve`), or use another address"),
             })
         })?;
         let address = &self.addresses[connection.to];
@@ -146,7 +146,7 @@ impl Pool {
         };
         let no_tables = || {
             Error::Unavailable(format!(
-                "{address} has no tables: Weir alone has, where its setting weir.doors has http"
+                "{address} does not serve tables: it must be a Weir broker whose weir.doors includes http"
             ))
         };
         let authorization = self.security.authorization(connection.server).await;
@@ -159,8 +159,10 @@ impl Pool {
         let status = answer.response.status();
         if status == StatusCode::UNAUTHORIZED {
             return Err(Error::invalid(match self.security.sasl() {
-                Some(_) => format!("{address} refuses the login: name, password or token are wrong"),
-                None => format!("{address} wants a login: give security.protocol and sasl.* to Weir::connect_with"),
+                Some(_) => format!("{address} rejected the login: wrong user name, password or token"),
+                None => format!(
+                    "{address} requires authentication: pass security.protocol and sasl.* to Weir::connect_with"
+                ),
             }));
         }
         let body = answer.response.into_body().collect().await.map_err(|_| no_tables())?;
@@ -170,7 +172,7 @@ impl Pool {
             Ok(_) if status == StatusCode::NOT_FOUND => Ok(()),
             Ok(_) => accepted(status, body).map(drop),
             Err(_) if !self.security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => Err(
-                Error::invalid(format!("{address} speaks TLS: write https:// before it")),
+                Error::invalid(format!("{address} uses TLS: prefix the address with https://")),
             ),
             Err(_) => Err(no_tables()),
         }
@@ -190,7 +192,7 @@ impl Pool {
                     return Ok((status, body.to_bytes()));
                 }
                 Err(_) if question.only_reads && begun.elapsed() < LOOKED_FOR => sleep(FIRST_PAUSE).await,
-                Err(error) => return Err(self.unanswered(question, &format!("the answer broke off: {error}"))),
+                Err(error) => return Err(self.unanswered(question, &format!("the response was interrupted: {error}"))),
             }
         }
     }
@@ -263,7 +265,7 @@ impl Pool {
             Err(mut error) => {
                 let was_sent = error.take_message().is_none();
                 let reason = self.in_words(error.into_error(), connection).await;
-                Err(failure(was_sent, format!("{address} gave no answer: {reason}")))
+                Err(failure(was_sent, format!("no response from {address}: {reason}")))
             }
         }
     }
@@ -283,7 +285,7 @@ impl Pool {
                 Err(_) => problems.push(format!("{address}: no connection within {} s", CONNECT_TIME.as_secs())),
             }
         }
-        Err(format!("no server can be reached: {}", problems.join("; ")))
+        Err(format!("cannot connect to any broker: {}", problems.join("; ")))
     }
 
     async fn connect_to(&self, to: usize) -> Result<Connection, Box<dyn StdError + Send + Sync>> {
@@ -310,7 +312,7 @@ impl Pool {
         match tls::refusal(&error) {
             Some(refusal) => refusal,
             None if error.is_parse() && !self.security.has_tls() => {
-                format!("{error}; if it speaks TLS, write https:// before it")
+                format!("{error}; if the broker uses TLS, prefix the address with https://")
             }
             None => error.to_string(),
         }
@@ -331,7 +333,7 @@ impl Pool {
     fn unanswered(&self, question: &HttpRequest, reason: &str) -> Error {
         Error::Unavailable(match question.only_reads {
             true => reason.to_owned(),
-            false => format!("{reason}: the write may have been done, so look before you repeat it"),
+            false => format!("{reason}: the write may have been done; check before you retry"),
         })
     }
 }

@@ -112,9 +112,9 @@ impl Pool {
             if !is_reached || begun.elapsed() + pause > RETRY_TIMEOUT {
                 return Err(Error::Unavailable(match says_doubt(reason.as_bytes()) {
                     true => reason,
-                    false => format!(
-                        "{reason}; an earlier try of the write may have been done, so look before you repeat it"
-                    ),
+                    false => {
+                        format!("{reason}; an earlier attempt of the write may have been done; check before you retry")
+                    }
                 }));
             }
             sleep(pause).await;
@@ -141,7 +141,7 @@ fn reason_of(status: StatusCode, body: Bytes) -> String {
     match accepted(status, body) {
         Err(Error::Unavailable(reason)) => reason,
         Err(error) => error.to_string(),
-        Ok(_) => "some of the rows are not served for now".to_owned(),
+        Ok(_) => "some of the rows are unavailable".to_owned(),
     }
 }
 

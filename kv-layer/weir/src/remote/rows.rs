@@ -138,7 +138,7 @@ fn read_lines(lines: &Bytes) -> Result<Vec<KvRow>> {
 }
 
 fn broken(error: hyper::Error) -> Error {
-    unreadable(format!("it broke off: {error}"))
+    unreadable(format!("it was interrupted: {error}"))
 }
 
 /// A whole answer; `None` where there is no such table.

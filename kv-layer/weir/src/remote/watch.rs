@@ -79,7 +79,7 @@ fn words(find: &Find) -> Option<String> {
 impl Watch {
     /// Waits for the next change, or for the word that there is none.
     pub(crate) async fn told(&mut self) -> Result<Option<Change>> {
-        let gone = || Error::Unavailable("the connection was closed here".to_owned());
+        let gone = || Error::Unavailable("the client has been closed".to_owned());
         let told = self.told.recv().await.unwrap_or_else(|| Err(gone()))?;
         self.place = told.place;
         Ok(told.change)
@@ -166,7 +166,7 @@ impl Listener {
         loop {
             let frame = match timeout(SILENCE, body.frame()).await {
                 Ok(Some(Ok(frame))) => frame,
-                Ok(_) => return Ended::Broken(Error::Unavailable("the server has closed the connection".to_owned())),
+                Ok(_) => return Ended::Broken(Error::Unavailable("the broker closed the connection".to_owned())),
                 Err(_) => return Ended::Broken(Error::Timeout),
             };
             *heard = Instant::now();

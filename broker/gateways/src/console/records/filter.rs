@@ -18,7 +18,7 @@ const MAX_HEADERS: usize = 200;
 /// Bytes of text that are shown of a header's name, and of its value.
 const OF_HEADER: usize = 8 << 10;
 /// Bytes of what is searched for.
-const MAX_SOUGHT: usize = 1 << 10;
+const MAX_SEARCH_BYTES: usize = 1 << 10;
 /// What a record counts for beside its bytes.
 const OVERHEAD: usize = 32;
 
@@ -51,8 +51,10 @@ impl RecordFilter {
                     .build()
                     .ok()
             };
-            let regex = (text.len() <= MAX_SOUGHT).then(build).flatten();
-            regex.ok_or_else(|| ConsoleError::invalid(format!("a search has {MAX_SOUGHT} bytes at most")))
+            let regex = (text.len() <= MAX_SEARCH_BYTES).then(build).flatten();
+            regex.ok_or_else(|| {
+                ConsoleError::invalid(format!("the search text can have at most {MAX_SEARCH_BYTES} bytes"))
+            })
         };
         Ok(RecordFilter {
             sought: sought.map(read).transpose()?,

@@ -116,16 +116,14 @@ pub(super) async fn page(request: &ConsoleRequest, params: &Params) -> Result<Va
 pub(super) async fn one(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
     let (name, partitions) = (params.name()?, partitions(request, params).await?);
     let (&[index], Some(offset)) = (&partitions[..], params.number::<i64>("offset")?) else {
-        return Err(ConsoleError::invalid(
-            "a record is named by its partition and its offset",
-        ));
+        return Err(ConsoleError::invalid("a record needs both a partition and an offset"));
     };
     request.allowance()?;
     let partition = (name.to_owned(), index);
     let (begins, ends) = bounds(request, name, &partitions).await?;
     let bounds = begins.get(&partition).zip(ends.get(&partition));
     let (&begin, &end) =
-        bounds.ok_or_else(|| ConsoleError::unavailable(format!("{name}-{index} has no leader that answers")))?;
+        bounds.ok_or_else(|| ConsoleError::unavailable(format!("{name}-{index} has no reachable leader")))?;
     let mut reader = PartitionReader::new(partition, offset.max(begin)..offset.saturating_add(1).min(end), true);
     if reader.wants_more() {
         let mut budget = Budget::new(Instant::now() + READS_FOR, MAX_READ);
@@ -133,7 +131,7 @@ pub(super) async fn one(request: &ConsoleRequest, params: &Params) -> Result<Val
     }
     let gone = || {
         ConsoleError::missing(format!(
-            "{name}-{index} has no record at offset {offset}: it was deleted, compacted or aborted, or is not written yet"
+            "{name}-{index} has no record at offset {offset}: it was deleted, compacted or aborted, or has not been written yet"
         ))
     };
     reader.take().map(|found| json!(found)).ok_or_else(gone)
@@ -145,10 +143,10 @@ async fn partitions(request: &ConsoleRequest, params: &Params) -> Result<Vec<i32
     match params.number::<usize>("partition")? {
         Some(index) if index < count => Ok(vec![index as i32]),
         Some(index) => Err(ConsoleError::invalid(format!(
-            "there is no partition {index}: the topic has {count}, from 0 on"
+            "partition {index} does not exist: the topic has {count}, numbered from 0"
         ))),
         None if count > MAX_PARTITIONS => Err(ConsoleError::invalid(format!(
-            "the topic has {count} partitions, and {MAX_PARTITIONS} can be read together: choose one"
+            "the topic has {count} partitions, and at most {MAX_PARTITIONS} can be read together: select one"
         ))),
         None => Ok((0..count as i32).collect()),
     }
