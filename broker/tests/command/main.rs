@@ -31,6 +31,7 @@ mod serve;
 #[path = "../../../kv-layer/weir/tests/shared/mod.rs"]
 mod shared;
 mod starter;
+mod table_service;
 mod table_settings;
 mod tables;
 mod tls;

@@ -17,7 +17,7 @@ async fn served() -> (Database, Vec<Weir>) {
 }
 
 /// The same where the first broker has this data directory, and tables have so many replicas.
-async fn served_from(data: tempfile::TempDir, replicas: u8) -> (Database, Vec<Weir>) {
+pub(crate) async fn served_from(data: tempfile::TempDir, replicas: u8) -> (Database, Vec<Weir>) {
     static CLUSTERS: AtomicU8 = AtomicU8::new(0);
     let cluster = CLUSTERS.fetch_add(1, Ordering::Relaxed);
     // Nobody else has any of these addresses.

@@ -143,7 +143,7 @@ impl Outcome {
 }
 
 pub(crate) fn unexpected_reply() -> ApiError {
-    ApiError::unavailable("the response of the node that has the rows does not match the request")
+    ApiError::unavailable("another node's response does not match the request; a write may have been done")
 }
 
 pub(crate) async fn wait_for_memory(memory: &Room) -> Result<()> {

@@ -3,6 +3,7 @@
 //! A request is forwarded at most one hop. A node that receives one and cannot serve it does nothing and responds 421. The first node
 //! then routes again until the timeout, because an election takes only moments.
 
+use std::fmt::Display;
 use std::slice;
 use std::time::{Duration, Instant};
 
@@ -146,15 +147,19 @@ impl TableService {
             return Ok(Ok(stream::outcome(source, context, &self.slots)));
         }
         let body = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await;
-        let body = body.map_err(|error| ForwardError {
+        let unreadable = |problem: &dyn Display| ForwardError {
             was_sent: status != 421,
-            reason: format!("the response of node {node} was interrupted: {error}"),
-        })?;
-        let decode = offload(body.len(), move || match status.is_success() {
-            true => Ok(Outcome::Reply(Reply::from_json(&body)?)),
-            false => Err(ApiError::from_json(status.as_u16(), &body)),
-        });
-        Ok(decode.await.and_then(|decoded| decoded))
+            reason: format!("cannot read the response of node {node}: {problem}"),
+        };
+        let body = body.map_err(|error| unreadable(&error))?;
+        if !status.is_success() {
+            return Ok(Err(ApiError::from_json(status.as_u16(), &body)));
+        }
+        let decoded = offload(body.len(), move || Reply::from_json(&body)).await;
+        let reply = decoded
+            .and_then(|reply| Ok(reply?))
+            .map_err(|error| unreadable(&error.reason()))?;
+        Ok(Ok(Outcome::Reply(reply)))
     }
 
     /// Waits until a node is silent and another serves in its place. A frozen node keeps its connections open, so a forwarded
