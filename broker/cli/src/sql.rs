@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::cluster_args::{ClusterArgs, block_on};
-use super::door::{Asked, Door};
 use super::error::ToolError;
+use super::http_client::{HttpClient, HttpRequest};
 use super::output::{Cell, Format, OutputArgs, Page, Report};
 
 const NUMBERS: [&str; 6] = ["smallint", "integer", "bigint", "real", "double precision", "numeric"];
@@ -17,10 +17,10 @@ const NUMBERS: [&str; 6] = ["smallint", "integer", "bigint", "real", "double pre
 /// Arguments of `weir sql`.
 #[derive(Debug, Args)]
 pub struct SqlArgs {
-    /// The query, as in "select city, count(*) from users group by city"; - reads it from standard input
+    /// SQL query, such as "select city, count(*) from users group by city"; - reads it from standard input
     #[arg(value_name = "QUERY")]
     query: String,
-    /// How the rows are printed
+    /// Output format
     #[arg(long, value_enum, default_value = "table", value_name = "FORMAT")]
     output: RowFormat,
     #[command(flatten)]
@@ -29,17 +29,17 @@ pub struct SqlArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum RowFormat {
-    /// Columns, for people
+    /// Human-readable columns
     Table,
-    /// One document, with "columns" and "rows"
+    /// One document with "columns" and "rows"
     Json,
-    /// A line with the names, and one for each row; NULL is an empty field without quotes
+    /// A header line, then one line per row; NULL is an empty unquoted field
     Csv,
 }
 
-/// An answer as the door gives it. Values stay as they are written, so that numbers keep all their digits.
+/// An answer as the HTTP API gives it. Values stay as they are written, so that numbers keep all their digits.
 #[derive(Serialize, Deserialize)]
-struct Answer<'a> {
+struct QueryResponse<'a> {
     columns: Vec<Column>,
     #[serde(borrow)]
     rows: Vec<Vec<&'a RawValue>>,
@@ -58,21 +58,21 @@ pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
         "-" => io::read_to_string(io::stdin()),
         query => Ok(query.to_owned()),
     };
-    let query = query.map_err(|problem| ToolError::Failed(format!("the query cannot be read: {problem}")))?;
-    block_on(async { ask(&Door::new(&args.cluster)?, query, args.output).await })
+    let query = query.map_err(|problem| ToolError::Failed(format!("cannot read the query: {problem}")))?;
+    block_on(async { ask(&HttpClient::new(&args.cluster)?, query, args.output).await })
 }
 
 /// Asks, and prints the answer.
-pub(super) async fn ask(door: &Door, query: String, output: RowFormat) -> Result<(), ToolError> {
-    let asked = Asked {
+pub(super) async fn ask(http: &HttpClient, query: String, output: RowFormat) -> Result<(), ToolError> {
+    let asked = HttpRequest {
         method: Method::POST,
         path: "/sql".to_owned(),
         body: query.into(),
-        ..Asked::default()
+        ..HttpRequest::default()
     };
-    let body = door.ask(asked).await?.body;
-    let unreadable = |problem| ToolError::Failed(format!("the answer cannot be read: {problem}"));
-    let answer = || serde_json::from_slice::<Answer<'_>>(&body).map_err(unreadable);
+    let body = http.ask(asked).await?.body;
+    let unreadable = |problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}"));
+    let answer = || serde_json::from_slice::<QueryResponse<'_>>(&body).map_err(unreadable);
     match output {
         RowFormat::Table => OutputArgs::of(Format::Table).show(&answer()?),
         RowFormat::Json => io::stdout().write_all(&body).map_err(ToolError::from_output),
@@ -80,7 +80,7 @@ pub(super) async fn ask(door: &Door, query: String, output: RowFormat) -> Result
     }
 }
 
-impl Answer<'_> {
+impl QueryResponse<'_> {
     fn write_csv(&self) -> io::Result<()> {
         let mut out = BufWriter::new(io::stdout().lock());
         let names: Vec<_> = self.columns.iter().map(|column| field(&column.name)).collect();
@@ -96,7 +96,7 @@ impl Answer<'_> {
     }
 }
 
-impl Report for Answer<'_> {
+impl Report for QueryResponse<'_> {
     fn draw(&self, page: &mut Page) {
         let head = |Column { name, kind }: &Column| match NUMBERS.contains(&kind.as_str()) {
             true => format!(">{name}"),

@@ -18,9 +18,12 @@ use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 
-/// A file or a folder, here or in an object store. It need not exist.
+// Released names.
+pub use self::{Location as Place, LocationError as PlaceError};
+
+/// A file or directory, local or in an object store. It need not exist.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct Location {
     /// What keeps it.
     pub store: Arc<dyn ObjectStore>,
     /// Where in that.
@@ -30,17 +33,15 @@ pub struct Place {
     name: String,
 }
 
-/// Why a name is no place.
+/// Why a path or URL cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum PlaceError {
+pub enum LocationError {
     /// An address of a kind that is not served.
-    #[error(
-        "{0}:// is not served: name a path, or s3://BUCKET/PATH (other stores that speak S3: set AWS_ENDPOINT_URL)"
-    )]
+    #[error("{0}:// is not supported: use a path or s3://BUCKET/PATH (for S3-compatible stores, set AWS_ENDPOINT_URL)")]
     Scheme(String),
     /// Nothing says who asks.
     #[error(
-        "there are no keys for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; for the role of an EC2 machine set \
+        "no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; to use an EC2 instance role, set \
          AWS_EC2_METADATA_DISABLED=false"
     )]
     NoKeys,
@@ -54,9 +55,9 @@ pub enum PlaceError {
     },
 }
 
-impl Place {
+impl Location {
     /// The place of this name. S3 goes by the variables `AWS_…` of the environment. Nothing is asked or made yet.
-    pub fn named(name: &str) -> Result<Self, PlaceError> {
+    pub fn named(name: &str) -> Result<Self, LocationError> {
         let text = |(key, value): (std::ffi::OsString, std::ffi::OsString)| {
             key.into_string().ok().zip(value.into_string().ok())
         };
@@ -64,8 +65,11 @@ impl Place {
     }
 
     /// The same with other variables.
-    pub fn named_with(name: &str, variables: impl IntoIterator<Item = (String, String)>) -> Result<Self, PlaceError> {
-        let unusable = |reason: &dyn fmt::Display| PlaceError::Unusable {
+    pub fn named_with(
+        name: &str,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, LocationError> {
+        let unusable = |reason: &dyn fmt::Display| LocationError::Unusable {
             name: name.to_owned(),
             reason: reason.to_string(),
         };
@@ -75,27 +79,27 @@ impl Place {
                 Some(("s3" | "s3a", rest)) => {
                     // No bucket has a colon or an @. Messages would show the keys, which can have a slash.
                     if rest.split('/').next().is_some_and(|it| it.contains([':', '@'])) && rest.contains('@') {
-                        return Err(PlaceError::Unusable {
-                            name: "an S3 address with a login".to_owned(),
+                        return Err(LocationError::Unusable {
+                            name: "an S3 URL with credentials".to_owned(),
                             reason: "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead".to_owned(),
                         });
                     }
                     let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
                     if bucket.is_empty() {
-                        return Err(unusable(&"it names no bucket: write s3://BUCKET/PATH"));
+                        return Err(unusable(&"the bucket is missing: use s3://BUCKET/PATH"));
                     }
                     let store = s3::builder(variables)?.with_bucket_name(bucket).build();
                     let store = store.map_err(|error| unusable(&error))?;
                     (Arc::new(store), Path::parse(path), None)
                 }
-                Some((scheme, _)) if scheme != "file" => return Err(PlaceError::Scheme(scheme.to_owned())),
+                Some((scheme, _)) if scheme != "file" => return Err(LocationError::Scheme(scheme.to_owned())),
                 address => {
                     let local = resolved(address.map_or(name, |(_, path)| path)).map_err(|error| unusable(&error))?;
                     let store = LocalFileSystem::new().with_fsync(true);
                     (Arc::new(store), Path::from_absolute_path(&local), Some(local))
                 }
             };
-        Ok(Place {
+        Ok(Location {
             store,
             path: path.map_err(|error| unusable(&error))?,
             local,
@@ -110,7 +114,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }

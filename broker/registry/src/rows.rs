@@ -16,13 +16,13 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::timeout;
 use weir_network::server::Workers;
 
-use super::known::Known;
+use super::cache::RegistryCache;
 use super::values::subject;
 use super::{Registry, TOPIC};
 
 /// So long a row waits for the registry's topic, which may be without a leader just after a start.
 const WAITED_FOR: Duration = Duration::from_secs(10);
-const NOT_AT_HAND: &str = "its schema is not known here: try again, or read the row by HTTP, which says more";
+const NOT_AT_HAND: &str = "its schema is not known on this node: try again, or read the row over HTTP for details";
 
 impl Schemas for Registry {
     fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes> {
@@ -36,7 +36,7 @@ impl Schemas for Registry {
     }
 
     fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, Unread> {
-        let by = |known: &Known| Values::new(&known.state, &self.parsed, value.len()).row_of(value);
+        let by = |known: &RegistryCache| Values::new(&known.state, &self.parsed, value.len()).row_of(value);
         let known = self.known.load_full();
         // An id keeps its meaning, so an old state serves while it is renewed.
         self.is_current(&known);
@@ -46,7 +46,7 @@ impl Schemas for Registry {
         };
         row.map(Bytes::from).map_err(|unfit| match unfit {
             Unfit::Unknown { .. } | Unfit::Unparsed(..) => Unread::NoSchema(format!(
-                "{unfit}. Import that schema with its id, or delete the row, or write it anew"
+                "{unfit}. Import that schema with its id, or delete or rewrite the row"
             )),
             unfit => Unread::Unfit(unfit.to_string()),
         })
@@ -101,14 +101,20 @@ impl Registry {
         let subject = subject(&row.topic);
         Err(Error::invalid(match unfit {
             Unfit::Misfit(..) => {
-                format!("{unfit}. That is the latest of {subject}: change the row, or register one that it fits")
+                format!(
+                    "{unfit}. That is the latest version of {subject}: change the row, or register a schema that it matches"
+                )
             }
             Unfit::NoVersion(_) => format!("{unfit} (kv.value=schema): register one there, or write with a serializer"),
             unfit => format!("{unfit}: write with a serializer"),
         }))
     }
 
-    async fn write_by(self: &Arc<Self>, known: Arc<Known>, row: &Unwritten) -> model::Result<Result<Vec<u8>, Unfit>> {
+    async fn write_by(
+        self: &Arc<Self>,
+        known: Arc<RegistryCache>,
+        row: &Unwritten,
+    ) -> model::Result<Result<Vec<u8>, Unfit>> {
         let value = row.by(Values::in_passing(&known.state, &self.parsed, row.bytes()));
         if value != Err(Unfit::TakesLonger) {
             return Ok(value);
@@ -120,7 +126,7 @@ impl Registry {
     }
 
     /// As [`Registry::fresh`], on any executor. Once it was waited for in vain, nobody waits until it answers again.
-    async fn wait(self: Arc<Self>) -> Result<Arc<Known>, String> {
+    async fn wait(self: Arc<Self>) -> Result<Arc<RegistryCache>, String> {
         if self.is_failing.load(Relaxed) && self.was_awaited_in_vain.load(Relaxed) {
             self.renew();
             return Err(away());
@@ -137,7 +143,7 @@ impl Registry {
 
     /// The same on the caller's thread. If that is one of the runtime's, another takes over what it has to do. A thread of
     /// connections does not wait: the registry's own connection may be among them.
-    fn wait_here(self: &Arc<Self>) -> Result<Arc<Known>, String> {
+    fn wait_here(self: &Arc<Self>) -> Result<Arc<RegistryCache>, String> {
         if Workers::is_this_thread() {
             self.renew();
             return Err(NOT_AT_HAND.to_owned());
@@ -153,5 +159,5 @@ impl Registry {
 }
 
 fn away() -> String {
-    format!("the schema registry's topic {TOPIC} does not answer: try again")
+    format!("the schema registry's topic {TOPIC} is unavailable: try again")
 }

@@ -17,7 +17,7 @@ use crate::catalog::{Catalog, functions};
 use crate::job::Job;
 use crate::read::{Relation, columns};
 use crate::statement::Query;
-use crate::{Fault, Result, Source, Topic, dialect, joins, memory, push};
+use crate::{Fault, Result, Source, Topic, dialect, join_cancellation, memory, pushdown};
 
 const DATABASE: &str = "weir";
 const INFORMATION_SCHEMA: &str = "information_schema";
@@ -75,17 +75,17 @@ impl Plan {
             .with_allow_copy(false)
             .with_allow_statements(false)
             .verify_plan(&logical);
-        checked.map_err(|_| Fault::ReadOnly.because("SQL only reads here, and this query would write"))?;
+        checked.map_err(|_| Fault::ReadOnly.because("the query would write, but SQL is read-only"))?;
         Ok(Plan { state, logical })
     }
 
     /// The steps that answer it, as long as `awaited` is there.
     pub(crate) async fn steps(&self, awaited: &Weak<()>) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimized = push::mark_tops(self.state.optimize(&self.logical)?)?;
-        let optimized = joins::watch(optimized, awaited)?;
+        let optimized = pushdown::mark_tops(self.state.optimize(&self.logical)?)?;
+        let optimized = join_cancellation::watch(optimized, awaited)?;
         let planner = self.state.query_planner();
         let steps = planner.create_physical_plan(&optimized, &self.state).await?;
-        Ok(memory::windows::count(joins::pause(steps)?)?)
+        Ok(memory::windows::count(join_cancellation::pause(steps)?)?)
     }
 }
 
@@ -104,18 +104,14 @@ fn context(job: &Job, catalog: &Arc<Catalog>) -> Result<SessionContext> {
         .into_iter()
         .for_each(|it| context.register_udf(it));
     context.add_analyzer_rule(Arc::new(NoWrapping));
-    memory::texts::count(&context);
+    memory::strings::count(&context);
     Ok(context)
 }
 
 /// The topic of a name: as it is written, else the only one in any case. Who may not read it is not told whether there is one.
 async fn open(source: &dyn Source, reference: &TableReference) -> Result<Topic> {
     let name = reference.table();
-    let missing = || {
-        Fault::NoTopic.because(format!(
-            "there is no table or topic '{reference}': SHOW TABLES lists them"
-        ))
-    };
+    let missing = || Fault::NoTopic.because(format!("table or topic '{reference}' does not exist; see SHOW TABLES"));
     if reference.schema() == Some(INFORMATION_SCHEMA) {
         return Err(missing());
     }

@@ -21,17 +21,17 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Where the broker runs.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct Environment {
     /// The machine's own name, or the container's.
     host_name: String,
     /// In a pod of Kubernetes, where others find it only by a name that has its service in it.
     is_pod: bool,
 }
 
-impl Place {
+impl Environment {
     /// Of this process.
     pub(super) fn here() -> Self {
-        Place {
+        Environment {
             host_name: weir_cli::host_name(),
             is_pod: std::env::var_os("KUBERNETES_SERVICE_HOST").is_some(),
         }
@@ -44,22 +44,22 @@ impl Place {
         }
         if host.len() == CONTAINER_NAME_LEN && host.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Some(
-                "that is the random name of this container, which nobody else knows: set --advertise (or \
-                 advertised.listeners) to the address that clients use, as localhost:9092 where that port is published"
+                "that is this container's random host name, which clients cannot resolve: set --advertise (or advertised.listeners) \
+                 to the address that clients use, such as localhost:9092 if that port is published"
                     .to_owned(),
             );
         }
         (self.is_pod && !host.contains('.')).then(|| {
             format!(
-                "other pods do not find a pod by its name alone: set --advertise (or advertised.listeners) to its name with \
-                 the service, as {host}.SERVICE:9092, or to the service"
+                "other pods cannot resolve a bare pod name: set --advertise (or advertised.listeners) to a qualified name such as \
+                 {host}.SERVICE:9092, or to the service"
             )
         })
     }
 }
 
 /// Warns of each address by which clients will not reach this cluster, in a line. `told`: each with the one that is listened on, and its protocol.
-pub(super) async fn warn(place: Place, told: Vec<(HostPort, SocketAddr, Protocol)>, cluster_id: &str) {
+pub(super) async fn warn(place: Environment, told: Vec<(HostPort, SocketAddr, Protocol)>, cluster_id: &str) {
     for (address, listens_on, protocol) in told {
         let is_ip = address.host.parse::<IpAddr>().is_ok();
         let mut doubt = place.doubt(&address.host);
@@ -71,7 +71,7 @@ pub(super) async fn warn(place: Place, told: Vec<(HostPort, SocketAddr, Protocol
             doubt = anothers(&address, cluster_id).await;
         }
         if let Some(why) = doubt {
-            tracing::warn!("clients are told to connect to {address}, and {why}");
+            tracing::warn!("the advertised address is {address}, but {why}");
         }
     }
 }
@@ -89,8 +89,8 @@ async fn anothers(address: &HostPort, cluster_id: &str) -> Option<String> {
     let other = cluster.metadata(Some(&[]), false).await.ok()?.cluster_id?;
     (*other != *cluster_id).then(|| {
         format!(
-            "a broker of another cluster ({}) answers there: they would write to that. Set --advertise (or \
-             advertised.listeners) to an address of this broker",
+            "it leads to a broker of another cluster ({}), to which clients would write. Set --advertise (or advertised.listeners) to \
+             an address of this broker",
             other.as_str()
         )
     })
@@ -99,7 +99,7 @@ async fn anothers(address: &HostPort, cluster_id: &str) -> Option<String> {
 fn unknown<T>(found: io::Result<T>) -> Option<String> {
     let error = found.err()?;
     Some(format!(
-        "that host is not found from here ({error}): check --advertise, or advertised.listeners"
+        "that host cannot be resolved from here ({error}): check --advertise or advertised.listeners"
     ))
 }
 
@@ -109,12 +109,12 @@ mod tests {
 
     fn doubt(host_name: &str, is_pod: bool, host: &str) -> String {
         let host_name = host_name.to_owned();
-        Place { host_name, is_pod }.doubt(host).unwrap_or_default()
+        Environment { host_name, is_pod }.doubt(host).unwrap_or_default()
     }
 
     #[test]
     fn a_name_that_only_this_machine_knows_is_doubted() {
-        assert!(doubt("0123456789ab", false, "0123456789ab").contains("random name of this container"));
+        assert!(doubt("0123456789ab", false, "0123456789ab").contains("this container's random host name"));
         assert!(doubt("broker-0", true, "broker-0").contains("broker-0.SERVICE:9092"));
         for (host_name, is_pod, host) in [
             ("broker-0", false, "broker-0"),
@@ -132,7 +132,7 @@ mod tests {
         let error = io::Error::other("Name or service not known");
         let said = unknown::<()>(Err(error)).unwrap();
         assert!(
-            said.contains("not found from here (Name or service not known): check --advertise"),
+            said.contains("cannot be resolved from here (Name or service not known): check --advertise"),
             "{said}"
         );
     }

@@ -7,9 +7,8 @@ use model::{Error, Result};
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchHeader, Record, Records, verify_crc};
 
-use super::unavailable;
-use crate::keydir::KeyHash;
-use crate::{Row, Table, stored};
+use super::Table;
+use crate::store::{KeyHash, Row, expiry_of, read_row, unavailable};
 
 /// How often a row is looked up again whose record went elsewhere meanwhile.
 const TRIES: usize = 16;
@@ -45,7 +44,7 @@ impl Table {
         while let Some(place) = self.keydir.find(hash) {
             let ends_ms = self.ends.of(hash, place.offset);
             // Its end may have gone with it, or been that of another record.
-            if self.keydir.find(hash).is_some_and(|now| now.offset == place.offset) {
+            if self.keydir.is_latest(hash, place.offset) {
                 return Ok(!self.has_ended(ends_ms));
             }
         }
@@ -103,9 +102,9 @@ impl Table {
         // Under the gate nothing is in the window that may not be written after all.
         let gate = self.gate.lock();
         if self.has_company() {
-            self.take_office_to_check().map_err(|_| self.led_elsewhere())?;
+            self.lead_for_checks().map_err(|_| self.led_elsewhere())?;
         }
-        let pending = self.window.lock().newest(hash).cloned();
+        let pending = self.pending.lock().newest(hash).cloned();
         drop(gate);
         let Some(pending) = pending else {
             return self.latest_of(hash, Some(key));
@@ -127,10 +126,10 @@ impl Table {
             return Ok(());
         }
         let is_there = || {
-            let window = self.window.lock();
-            hashes.iter().any(|hash| window.newest(*hash).is_some())
+            let pending = self.pending.lock();
+            hashes.iter().any(|hash| pending.newest(*hash).is_some())
         };
-        if !self.knows_window() || !self.has_all_unwatched() || is_there() {
+        if !self.knows_pending() || !self.has_all_unwatched() || is_there() {
             self.apply_to(end)?;
         }
         Ok(())
@@ -160,15 +159,10 @@ impl Table {
             };
             if let Some(bytes) = place.bytes
                 && let Some(Some(file)) = files.get(usize::from(bytes.file))
-                && let Some(row) = stored::read(&**file, bytes, is_meant)
+                && let Some(row) = read_row(&**file, bytes, place.offset, is_meant)
                 && self.files.is_same(&files)
             {
-                return Ok(Some(Row {
-                    key: row.key,
-                    value: row.value,
-                    offset: place.offset,
-                    ends_ms: row.ends_ms,
-                }));
+                return Ok(Some(row));
             }
             if let Some(record) = self.record_at(place.offset)?
                 && let (Some(key), Some(value)) = (&record.key, &record.value)
@@ -178,7 +172,7 @@ impl Table {
                     key: Bytes::copy_from_slice(key),
                     value: Bytes::copy_from_slice(value),
                     offset: place.offset,
-                    ends_ms: self.ends_of(&record),
+                    ends_ms: expiry_of(&record),
                 }));
             }
             self.go_after(hash, place.offset)?;
@@ -191,7 +185,7 @@ impl Table {
     fn go_after(&self, hash: KeyHash, offset: i64) -> Result<()> {
         self.apply_to(self.reader.high_watermark().offset)?;
         let _nothing_is_applied = self.applying.lock();
-        if self.keydir.find(hash).is_some_and(|place| place.offset == offset) && self.record_at(offset)?.is_none() {
+        if self.keydir.is_latest(hash, offset) && self.record_at(offset)?.is_none() {
             self.keydir.remove(hash);
             self.ends.note(hash, offset, None);
         }
@@ -200,7 +194,7 @@ impl Table {
 
     fn changes_too_fast(&self) -> Error {
         Error::Unavailable(format!(
-            "a row of {} cannot be found again: its log changes too fast",
+            "a row of {} moved too often during the read: retry",
             self.partition
         ))
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use super::Log;
 use super::aborts::Aborts;
-use super::batch_reader::Place;
+use super::batch_reader::BatchCursor;
 use super::error::LogError;
 use super::files::{CLEANED, INDEX, LOG, LogFiles, SNAPSHOT, TIME_INDEX, TXN_INDEX};
 use super::reader::LogPosition;
@@ -55,7 +55,7 @@ pub(crate) struct CleanedWriter {
     noted: u64,
     index: LiveIndex,
     index_interval: u64,
-    place: Place,
+    place: BatchCursor,
     aborted: Vec<Aborted>,
 }
 
@@ -81,7 +81,7 @@ impl CleanedWriter {
             noted: 0,
             index: LiveIndex::new(base_offset),
             index_interval,
-            place: Place::default(),
+            place: BatchCursor::default(),
             aborted: Vec::new(),
         }))
     }
@@ -187,7 +187,7 @@ fn discard(files: &LogFiles, base_offset: i64) {
     for suffix in IN_ORDER {
         let path = files.path(base_offset, &format!("{suffix}.{CLEANED}"));
         if let Err(error) = files.remove(&path) {
-            tracing::debug!(%error, "cannot remove what the cleaner began");
+            tracing::debug!(%error, "cannot remove the cleaner's unfinished files");
         }
     }
 }
@@ -295,11 +295,7 @@ impl Log {
                 mark.offset == end_offset,
                 "a segment above the high watermark was cleaned"
             );
-            mark = LogPosition {
-                offset: end_offset,
-                segment_base: end_offset,
-                position: 0,
-            };
+            mark = LogPosition::segment_start(end_offset);
         }
         self.publish(mark);
         self.swap_segments(segments);

@@ -37,7 +37,7 @@ pub struct OffsetEntry {
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum OffsetIndexError {
     /// The file's length is no multiple of the entry size.
-    #[error("offset index of segment {base_offset}: {len} bytes are no multiple of {ENTRY_SIZE}")]
+    #[error("offset index of segment {base_offset}: its size of {len} bytes is not a multiple of {ENTRY_SIZE}")]
     Length {
         /// The segment's base offset.
         base_offset: i64,
@@ -45,7 +45,7 @@ pub enum OffsetIndexError {
         len: usize,
     },
     /// An entry does not lie behind the one before it, or lies outside the segment.
-    #[error("offset index of segment {base_offset}: entry {slot} is offset {offset} at position {position}")]
+    #[error("offset index of segment {base_offset}: invalid entry {slot} (offset {offset}, position {position})")]
     Entry {
         /// The segment's base offset.
         base_offset: i64,
@@ -57,7 +57,7 @@ pub enum OffsetIndexError {
         position: u32,
     },
     /// The offset does not fit the file's 31 bits, or the position does not: the segment had to be rolled before.
-    #[error("offset index of segment {base_offset}: offset {offset} at position {position} does not fit")]
+    #[error("offset index of segment {base_offset}: offset {offset} at position {position} is out of range")]
     TooFar {
         /// The segment's base offset.
         base_offset: i64,
@@ -248,16 +248,7 @@ impl<'a> OffsetIndexView<'a> {
     }
 
     fn first_slot(&self, is_behind: impl Fn(OffsetEntry) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            if is_behind(self.entry(middle)) {
-                high = middle;
-            } else {
-                low = middle + 1;
-            }
-        }
-        low
+        partition_point(self.len(), |slot| is_behind(self.entry(slot)))
     }
 
     fn entry(&self, slot: usize) -> OffsetEntry {
@@ -271,8 +262,22 @@ impl<'a> OffsetIndexView<'a> {
 }
 
 /// The offset as the file holds it; `None` where it does not fit.
-fn relative(base_offset: i64, offset: i64) -> Option<i32> {
+pub(crate) fn relative(base_offset: i64, offset: i64) -> Option<i32> {
     i32::try_from(offset.checked_sub(base_offset)?)
         .ok()
         .filter(|relative| *relative >= 0)
+}
+
+/// The first of `len` slots that is past the point, by binary search; `len` if none is.
+pub(crate) fn partition_point(len: usize, is_past: impl Fn(usize) -> bool) -> usize {
+    let (mut low, mut high) = (0, len);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        if is_past(middle) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    low
 }

@@ -11,28 +11,27 @@ use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, is
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::stretch::Stretch;
-use super::{Wanted, decisions, retention, unique};
-use crate::manifest::{self, Chain, Others, Settings, began_after};
+use super::range::RestoreRange;
+use super::{Wanted, retention, table_transactions, unique};
+use crate::manifest::{self, Chain, ClusterState, Settings, began_after};
 use crate::{Error, Manifest, SIDE_BY_SIDE, Store, some_of};
 
 /// The topic of the schema registry.
 const REGISTRY: &str = "_schemas";
 
-const EARLIER: &str = "records from before the moment may be missing: they were deleted before a backup had them";
+const EARLIER: &str = "records from before that time may be missing: they were deleted before they were backed up";
 const ENDS_EARLY: &str =
-    "ends before the moment, where records were compacted away; transactions may be restored in part";
-const OLD_OFFSETS: &str = "offsets of groups were compacted away: some may be older than the moment, or missing";
-const CUT_BACK: &str = "as of the earlier backup, for the log was cut back before the later one";
-const DELETED: &str = "as of the earlier backup, for it was deleted before the later one";
-const NOT_YET: &str = "left out: not in the earlier backup, and the later one has no record from before the moment";
-const INHERITED: &str =
-    "defaults that came from the old broker's configuration, such as retention, are now set on the topic";
-const EXPIRED: &str = "has records older than its retention, which the broker deletes after its start; to keep them, start it with \
-                       --set log.retention.check.interval.ms=86400000 and raise retention.ms on the topic";
+    "truncated before that time, at records that were compacted away; transactions may be partially restored";
+const OLD_OFFSETS: &str = "group offsets were compacted away: some may be older than that time, or missing";
+const CUT_BACK: &str = "restored from the earlier backup, because the log was truncated before the later one";
+const DELETED: &str = "restored from the earlier backup, because it was deleted before the later one";
+const NOT_YET: &str = "skipped: not in the earlier backup, and the later one has no record from before that time";
+const INHERITED: &str = "defaults from the old broker's configuration, such as retention, are now topic settings";
+const EXPIRED: &str = "has records older than its retention, which the broker deletes after startup; to keep them, start it with --set \
+    log.retention.check.interval.ms=86400000 and raise retention.ms on the topic";
 const SHARED_VALUES: &str =
-    "two rows have the same value in a unique index; `weir kv stats` names them, and one of them has to be changed";
-const ONE_REPLICA: &str = "one replica instead of several: in a cluster, `weir cluster replicate` adds the others";
+    "two rows have the same value in a unique index; find them with `weir kv stats` and change one";
+const ONE_REPLICA: &str = "restored with one replica; in a cluster, add the others with `weir cluster replicate`";
 
 /// What a restore writes.
 #[derive(Debug, Default)]
@@ -40,7 +39,7 @@ pub(super) struct Plan {
     pub(super) backups: Vec<String>,
     pub(super) as_of_ms: i64,
     pub(super) topics: Vec<Topic>,
-    pub(super) others: Others,
+    pub(super) others: ClusterState,
     pub(super) producer_id: i64,
     pub(super) notes: Vec<String>,
 }
@@ -51,13 +50,13 @@ pub(super) struct Topic {
     pub(super) name: String,
     pub(super) id: Uuid,
     pub(super) settings: Settings,
-    pub(super) stretches: Vec<Stretch>,
+    pub(super) stretches: Vec<RestoreRange>,
     /// What is to be told, each with the partition or topic that it is true of.
     notes: Vec<(&'static str, String)>,
 }
 
-/// The backups around a moment; at least one.
-struct Around {
+/// The backups before and after a point in time; at least one.
+struct AdjacentBackups {
     earlier: Option<Manifest>,
     later: Option<Manifest>,
     until_ms: i64,
@@ -66,7 +65,7 @@ struct Around {
 impl Plan {
     /// Reads what it takes to know that, and sees to it that all files are there.
     pub(super) async fn of(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
-        let around = Around::of(store, wanted).await?;
+        let around = AdjacentBackups::of(store, wanted).await?;
         let both = || around.earlier.iter().chain(&around.later);
         let first = both().next().ok_or_else(|| Error::NoBackup(store.to_string()))?;
         let mut named: BTreeMap<&str, [Option<&manifest::Topic>; 2]> = BTreeMap::new();
@@ -113,7 +112,7 @@ impl Plan {
         // Each may move an end that the other relies on. A cut is never undone, so this ends.
         let shared = loop {
             if let Some((log, decided)) = decisions {
-                decisions::carry_out(store, log, (decided, around.until_ms), &mut topics).await?;
+                table_transactions::carry_out(store, log, (decided, around.until_ms), &mut topics).await?;
             }
             if let Some(shared) = unique::cut_conflicts(store, &mut topics, now_ms).await? {
                 break shared;
@@ -133,11 +132,10 @@ impl Plan {
         let mut notes: Vec<String> = notes.collect();
         match (&around.earlier, &around.later) {
             (_, None) if wanted.until_ms.is_some() => {
-                notes.push("no backup is later than that moment: this is the newest".into())
+                notes.push("there is no backup after that time, so the newest one was restored".into())
             }
-            (None, _) => {
-                notes.push("no backup is as old as that moment: topics and settings are those of the oldest".into())
-            }
+            (None, _) => notes
+                .push("there is no backup before that time, so topics and settings come from the oldest one".into()),
             _ => {}
         }
         Ok(Plan {
@@ -151,9 +149,9 @@ impl Plan {
     }
 }
 
-impl Around {
+impl AdjacentBackups {
     async fn of(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
-        let mut around = Around {
+        let mut around = AdjacentBackups {
             earlier: None,
             later: None,
             until_ms: i64::MAX,
@@ -187,7 +185,7 @@ impl Around {
             let same = earlier.filter(|earlier| earlier.id == later.id);
             let mut topic = self.between(store, same, later).await?;
             let had = same.map_or(0, |earlier| earlier.partitions.len());
-            let has_records = |it: &Stretch| it.pieces.first().is_some_and(|piece| piece.base < it.end);
+            let has_records = |it: &RestoreRange| it.pieces.first().is_some_and(|piece| piece.base < it.end);
             let has_grown = topic.stretches[had..].iter().any(has_records);
             for stretch in &mut topic.stretches {
                 stretch.end = stretch.end.min(stretch.reach);
@@ -223,7 +221,7 @@ impl Around {
             let mut empty = Chain::default();
             empty.begin_anew(chain.start);
             let topic_id = later.id;
-            (topic.stretches).push(Stretch::of(&later.name, GroupId { topic_id, partition }, &empty));
+            (topic.stretches).push(RestoreRange::of(&later.name, GroupId { topic_id, partition }, &empty));
         }
         let is_compacted = later.is_compacted || earlier.is_some_and(|earlier| earlier.is_compacted);
         let pairs = topic.stretches.iter_mut().zip(&later.partitions).enumerate();
@@ -259,7 +257,7 @@ impl Topic {
     fn of(topic: &manifest::Topic) -> Self {
         let (name, topic_id) = (&topic.name, topic.id);
         let chains = topic.partitions.iter().zip(0..);
-        let stretches = chains.map(|(chain, partition)| Stretch::of(name, GroupId { topic_id, partition }, chain));
+        let stretches = chains.map(|(chain, partition)| RestoreRange::of(name, GroupId { topic_id, partition }, chain));
         let (mut settings, mut notes) = (topic.settings.clone(), Vec::new());
         if !is_internal_topic(name) {
             settings.extend(topic.inherited.clone());

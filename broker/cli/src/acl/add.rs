@@ -4,25 +4,25 @@ use clap::Args;
 use security::Principal;
 use security::acl::{ALL, Permission, Rule};
 
-use super::AllShown;
-use super::words::{self, Operations, Resources};
+use super::AclList;
+use super::parse::{self, Operations, ResourcePattern};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::OutputArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct AddArgs {
-    /// A user's name, or * for everybody
-    #[arg(value_parser = words::user)]
+    /// User name, or * for all users
+    #[arg(value_parser = parse::user)]
     user: Principal,
-    /// Such as read, or read,write, or all
-    #[arg(value_parser = words::operations)]
+    /// Comma-separated operations, such as read, read,write or all
+    #[arg(value_parser = parse::operations)]
     operations: Operations,
-    /// Such as topic:orders, group:billing-* for all that begin so, transactional-id:* for all, or cluster
-    #[arg(required = true, value_name = "RESOURCE", value_parser = words::resources)]
-    resources: Vec<Resources>,
-    /// Only for clients at this address, or in a range as 10.0.0.0/8
-    #[arg(long, default_value = ALL, value_parser = words::host)]
+    /// Resources, such as topic:orders, group:billing-* (prefix), transactional-id:* (all) or cluster
+    #[arg(required = true, value_name = "RESOURCE", value_parser = parse::resources)]
+    resources: Vec<ResourcePattern>,
+    /// Apply only to clients at this IP address or in this range, such as 10.0.0.0/8
+    #[arg(long, default_value = ALL, value_parser = parse::host)]
     host: String,
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -44,5 +44,5 @@ pub(super) async fn run(args: &AddArgs, permission: Permission) -> Result<(), To
         }));
     }
     args.cluster.connect().await?.create_rules(&rules).await?;
-    args.output.show(&AllShown::of(&rules))
+    args.output.show(&AclList::of(&rules))
 }

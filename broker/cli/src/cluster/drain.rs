@@ -9,9 +9,9 @@ use serde::Serialize;
 use super::status::named;
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, counted};
 use client::ClientError;
-use client::admin::{ConfigChange, Resource, ResourceKind, Topic, TopicPartition};
+use client::admin::{ConfigChange, Resource, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
 use node::metadata::image::CORDONED;
 
@@ -22,13 +22,13 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
-    /// The id of the node
+    /// Node id
     #[arg(value_name = "NODE")]
     node: i32,
-    /// Only say which replicas would go where
+    /// Only show the planned reassignments
     #[arg(long)]
     dry_run: bool,
-    /// Let a drained node get new replicas again; nothing moves back
+    /// Allow new replicas on a drained node again; existing replicas do not move back
     #[arg(long, conflicts_with = "dry_run")]
     undo: bool,
     #[command(flatten)]
@@ -38,32 +38,29 @@ pub(super) struct DrainArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Drained {
+struct DrainReport {
     node: i32,
-    moved: Vec<Move>,
+    moved: Vec<Reassignment>,
     /// Partitions that no other node can take.
     stay: Vec<String>,
     #[serde(skip)]
     is_planned: bool,
 }
 
-/// A partition and its replicas from now on.
+/// A partition and its new replicas.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Move {
+struct Reassignment {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
 }
 
-impl Report for Drained {
+impl Report for DrainReport {
     fn draw(&self, page: &mut Page) {
         let id = self.node;
-        let count = match self.moved.len() {
-            1 => "1 partition".to_owned(),
-            count => format!("{count} partitions"),
-        };
+        let count = counted(self.moved.len() as u64, "partition");
         if self.is_planned {
-            let row = |it: &Move| {
+            let row = |it: &Reassignment| {
                 let replicas: Vec<String> = it.replicas.iter().map(i32::to_string).collect();
                 vec![
                     Cell::strong(format!("{}-{}", it.topic, it.partition)),
@@ -72,15 +69,15 @@ impl Report for Drained {
             };
             page.table(&["partition", "replicas"], self.moved.iter().map(row).collect());
         } else {
-            page.line(Cell::plain(format!("{count} of node {id} moved")));
+            page.line(Cell::plain(format!("moved {count} of node {id}")));
         }
         page.line(match &self.stay[..] {
-            [] if self.is_planned => Cell::good(format!("node {id} would hold nothing")),
+            [] if self.is_planned => Cell::good(format!("node {id} would have no replicas")),
             [] => Cell::good(format!(
-                "node {id} holds nothing: stop it, and `weir cluster replace {id}` takes it out of the cluster"
+                "node {id} has no replicas: stop it, then remove it from the cluster with `weir cluster replace {id}`"
             )),
             stay => Cell::bad(format!(
-                "{} on node {id}, since there are too few others: start more nodes, or lower the number of replicas",
+                "{} on node {id}, because there are too few other nodes: add nodes, or lower the replication factor",
                 match stay {
                     [one] => format!("{one} stays"),
                     all => format!("{} stay", named(all)),
@@ -91,19 +88,19 @@ impl Report for Drained {
 }
 
 #[derive(Debug, Serialize)]
-struct Undone {
+struct UndoReport {
     node: i32,
 }
 
-impl Report for Undone {
+impl Report for UndoReport {
     fn draw(&self, page: &mut Page) {
-        page.line(Cell::good(format!("node {} gets new replicas again", self.node)));
+        page.line(Cell::good(format!("node {} accepts new replicas again", self.node)));
     }
 }
 
 /// Which partitions of a node go where, and which stay. Of those that stay another replica leads. `tables`: topics whose partitions stay
 /// together.
-fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) -> (Vec<Move>, Vec<String>) {
+fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) -> (Vec<Reassignment>, Vec<String>) {
     let racks: BTreeMap<i32, Option<&str>> = nodes.iter().map(|it| (it.id, it.rack.as_deref())).collect();
     let partitions = || {
         topics
@@ -151,7 +148,7 @@ fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) 
             }
         }
         if replicas != partition.replicas {
-            moved.push(Move {
+            moved.push(Reassignment {
                 topic: topic.name.clone(),
                 partition: partition.index,
                 replicas,
@@ -179,14 +176,14 @@ async fn cordon(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result<(), C
         true => ConfigChange::Set(CORDONED.to_owned(), "*".to_owned()),
         false => ConfigChange::Unset(CORDONED.to_owned()),
     };
-    cluster.alter_configs(&broker(node), &[change], false).await
+    cluster.alter_configs(&Resource::broker(node), &[change], false).await
 }
 
 /// The nodes that take replicas: not those that were drained before.
 async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, ClientError> {
     let mut open = Vec::new();
     for node in nodes {
-        let settings = cluster.configs(&broker(node.id), false).await?;
+        let settings = cluster.configs(&Resource::broker(node.id), false).await?;
         let value = |name: &str| settings.iter().find(|it| it.name == name)?.value.as_deref();
         let count = value("log.dirs")
             .or(value("log.dir"))
@@ -198,13 +195,6 @@ async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, Cl
     Ok(open)
 }
 
-fn broker(node: i32) -> Resource {
-    Resource {
-        kind: ResourceKind::Broker,
-        name: node.to_string(),
-    }
-}
-
 pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
     block_on(async {
         let cluster = args.cluster.connect().await?;
@@ -214,14 +204,14 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
         if !nodes.iter().any(|node| node.id == args.node) && !topics.iter().any(has_replicas) {
             let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
             return Err(ToolError::Failed(format!(
-                "there is no node {}: the cluster has {}",
+                "node {} does not exist; the cluster has nodes {}",
                 args.node,
                 known.join(", ")
             )));
         }
         if args.undo {
             cordon(&cluster, args.node, false).await?;
-            return args.output.show(&Undone { node: args.node });
+            return args.output.show(&UndoReport { node: args.node });
         }
         // One that is away cannot be asked, and gets no replicas anyway.
         if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
@@ -267,13 +257,13 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
                 }
                 if left != std::mem::replace(&mut said, left) {
                     args.output.tell(&format!(
-                        "{left} partitions are on their way; they go on if you leave with Ctrl-C"
+                        "{left} partitions are being reassigned; Ctrl-C does not cancel the reassignment"
                     ));
                 }
                 tokio::time::sleep(PAUSE).await;
             }
         }
-        args.output.show(&Drained {
+        args.output.show(&DrainReport {
             node: args.node,
             moved,
             stay,

@@ -19,10 +19,10 @@ const LOOK_EACH: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(super) struct ReplicateArgs {
-    /// Only these topics [default: all but the brokers' own, which get theirs by themselves]
+    /// Topics to replicate [default: all except internal topics, which are replicated automatically]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// So many replicas each partition is to have, at least
+    /// Minimum number of replicas per partition
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: u16,
     #[command(flatten)]
@@ -32,17 +32,17 @@ pub(super) struct ReplicateArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Replicated {
+struct ReplicateReport {
     replication_factor: usize,
     /// Partitions that had fewer.
     partitions: usize,
 }
 
-impl Report for Replicated {
+impl Report for ReplicateReport {
     fn draw(&self, page: &mut Page) {
         page.facts([
             ("replicas", Cell::plain(self.replication_factor)),
-            ("partitions that had fewer", Cell::plain(self.partitions)),
+            ("partitions changed", Cell::plain(self.partitions)),
         ]);
     }
 }
@@ -57,7 +57,8 @@ pub(super) fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         if nodes.len() < wanted {
             let count = nodes.len();
             return Err(ToolError::Failed(format!(
-                "{wanted} replicas need as many brokers, and {count} run: start the others, or lower --replication-factor"
+                "replication factor {wanted} exceeds the number of running brokers ({count}): start more brokers, or lower \
+                 --replication-factor"
             )));
         }
         let mut held: BTreeMap<i32, usize> = BTreeMap::new();
@@ -80,7 +81,7 @@ pub(super) fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         }
         if !targets.is_empty() {
             args.output
-                .tell("waiting until the new replicas have everything; they go on if this is ended");
+                .tell("waiting for the new replicas to catch up; Ctrl-C does not cancel the reassignment");
         }
         loop {
             let moving = cluster.reassigned().await?;
@@ -89,7 +90,7 @@ pub(super) fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
             }
             tokio::time::sleep(LOOK_EACH).await;
         }
-        args.output.show(&Replicated {
+        args.output.show(&ReplicateReport {
             replication_factor: wanted,
             partitions: targets.len(),
         })

@@ -13,10 +13,10 @@ use client::admin::{ConfigSource, ResourceKind};
 pub(super) struct ListArgs {
     #[command(flatten)]
     resource: ResourceArgs,
-    /// All settings, those at their defaults too
+    /// Include settings that have their default value
     #[arg(long, short)]
     all: bool,
-    /// With what each setting means
+    /// Include the description of each setting
     #[arg(long)]
     docs: bool,
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct SettingEntry {
     name: String,
     /// Absent where it is a secret.
     value: Option<String>,
@@ -39,14 +39,14 @@ struct Listed {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct SettingList(Vec<SettingEntry>);
 
-impl Report for AllListed {
+impl Report for SettingList {
     fn draw(&self, page: &mut Page) {
         let has_docs = self.0.iter().any(|it| it.documentation.is_some());
-        let columns = ["setting", "value", "set by", "changes", "meaning"];
+        let columns = ["setting", "value", "source", "update", "description"];
         let columns = if has_docs { &columns[..] } else { &columns[..4] };
-        let row = |it: &Listed| {
+        let row = |it: &SettingEntry| {
             let mut cells = vec![
                 Cell::plain(&it.name),
                 if it.sensitive {
@@ -57,13 +57,13 @@ impl Report for AllListed {
                 match it.source {
                     "default" => Cell::dim(it.source),
                     // Protocol and JSON have one word for what a file, a flag and the environment say.
-                    "file" => Cell::plain("its start"),
+                    "file" => Cell::plain("startup"),
                     other => Cell::plain(other),
                 },
                 if it.read_only {
-                    Cell::dim("at a start")
+                    Cell::dim("on restart")
                 } else {
-                    Cell::plain("any time")
+                    Cell::plain("dynamic")
                 },
             ];
             if has_docs {
@@ -86,7 +86,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let listed = entries
         .into_iter()
         .filter(|entry| is_wanted(entry.source))
-        .map(|entry| Listed {
+        .map(|entry| SettingEntry {
             read_only: is_read_only(&resource, &entry),
             name: entry.name,
             value: entry.value.filter(|_| !entry.sensitive),
@@ -94,14 +94,14 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             sensitive: entry.sensitive,
             documentation: entry.documentation.filter(|_| args.docs),
         });
-    let listed = AllListed(listed.collect());
+    let listed = SettingList(listed.collect());
     if listed.0.is_empty() {
         args.output.tell(match resource.kind {
             ResourceKind::Broker if resource.name.is_empty() => {
-                "nothing is set for all brokers; see what holds for one with `weir config list --all --broker ID`"
+                "no cluster-wide defaults are set; see one broker's settings with `weir config list --all --broker ID`"
             }
-            _ if args.all => "there are no settings here",
-            _ => "nothing is set here; --all shows the defaults",
+            _ if args.all => "no settings",
+            _ => "no settings are overridden; --all includes the defaults",
         });
     }
     args.output.show(&listed)

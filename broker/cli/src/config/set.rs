@@ -8,10 +8,10 @@ use serde::Serialize;
 
 use super::impact::{self, PARTITIONER};
 use super::{ResourceArgs, explain_config, no_setting};
-use crate::assignment::NameValue;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::error::ToolError;
+use crate::name_value::NameValue;
 use crate::output::{Cell, OutputArgs, Page, Report, is_interactive};
 use client::Cluster;
 use client::admin::{ConfigChange, Resource, ResourceKind};
@@ -19,7 +19,7 @@ use model::KeyPartitioner;
 
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
-    /// Settings and their values
+    /// Settings to change
     #[arg(value_name = "NAME=VALUE")]
     values: Vec<NameValue>,
     #[command(flatten)]
@@ -38,19 +38,19 @@ pub(crate) struct ChangeArgs {
     /// Set a value; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<NameValue>,
-    /// Go back to the default; may be repeated
+    /// Revert a setting to its default; may be repeated
     #[arg(long, value_name = "NAME")]
     unset: Vec<String>,
-    /// Add to a list; may be repeated
+    /// Add an item to a list setting; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     append: Vec<NameValue>,
-    /// Take from a list; may be repeated
+    /// Remove an item from a list setting; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     subtract: Vec<NameValue>,
-    /// Only say whether it could be changed
+    /// Only validate the change
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask, even if the change deletes or hides records
+    /// Do not ask for confirmation, even if the change deletes or hides records
     #[arg(long, short)]
     yes: bool,
 }
@@ -72,7 +72,7 @@ impl ChangeArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Changed {
+struct ChangeReport {
     of: String,
     dry_run: bool,
     changes: Vec<Change>,
@@ -85,9 +85,9 @@ struct Change {
     value: Option<String>,
 }
 
-impl Report for Changed {
+impl Report for ChangeReport {
     fn draw(&self, page: &mut Page) {
-        let does = if self.dry_run { "could be changed" } else { "changed" };
+        let does = if self.dry_run { "would be changed" } else { "changed" };
         page.line(Cell::good(format!("{} {does}", self.of)));
         let row = |it: &Change| {
             vec![
@@ -151,7 +151,7 @@ async fn carry_out(
     output: &OutputArgs,
 ) -> Result<(), ToolError> {
     if changes.is_empty() {
-        let message = "nothing to change: give --set NAME=VALUE, --unset NAME, --append or --subtract";
+        let message = "nothing to change: pass --set NAME=VALUE, --unset NAME, --append or --subtract";
         return Err(ToolError::Usage(message.to_owned()));
     }
     check_unset(cluster, resource, &changes).await?;
@@ -182,7 +182,7 @@ async fn carry_out(
             value: value.map(|value| if is_secret { "(hidden)".to_owned() } else { value }),
         }
     };
-    output.show(&Changed {
+    output.show(&ChangeReport {
         of: resource.to_string(),
         dry_run: args.dry_run,
         changes: changes.into_iter().map(change).collect(),
@@ -213,7 +213,7 @@ async fn review(
     if let Some(partitioner) = impact.partitioner {
         changes.push(ConfigChange::Set(PARTITIONER.to_owned(), partitioner.to_string()));
         warn(&format!(
-            "the keys of {resource} are partitioned as {} do it, so the table gets {PARTITIONER}={partitioner}\n  every producer must {}",
+            "the keys of {resource} are partitioned the way {} do it, so the table gets {PARTITIONER}={partitioner}\n  every producer must {}",
             partitioner.clients(),
             partitioner.producer_advice()
         ));

@@ -1,12 +1,12 @@
 //! `weir doctor`: what to change of a cluster and of the machine that one of its brokers runs on, worst first.
 //!
-//! [`look`] gathers [`facts`], and changes nothing; [`judge`] is pure. What could not be looked at is said, for no finding is not
+//! [`collect`] gathers [`facts`], and changes nothing; [`checks`] is pure. What could not be looked at is said, for no finding is not
 //! the same as nothing wrong.
 
+mod checks;
+pub(super) mod collect;
 pub(super) mod facts;
-mod judge;
 mod listeners;
-pub(super) mod look;
 
 use std::path::PathBuf;
 
@@ -16,29 +16,29 @@ use serde::Serialize;
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report};
+use checks::{Finding, Severity};
 use facts::Facts;
-use judge::{Finding, Severity};
 use weir_config::HostPort;
 
 /// Arguments of `weir doctor`.
 #[derive(Debug, Args)]
 pub struct DoctorArgs {
     #[command(flatten)]
-    patient: PatientArgs,
+    target: TargetArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
 
-/// What is looked at.
+/// What to inspect.
 #[derive(Debug, Args)]
-pub(super) struct PatientArgs {
-    /// A data directory on this machine [default: those that the brokers name, where they are here]
+pub(super) struct TargetArgs {
+    /// Data directory on this host [default: the brokers' directories, if they are on this host]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The admin port of the broker of that directory [default: its weir.admin.listen]
+    /// Admin address of that directory's broker [default: its weir.admin.listen]
     #[arg(long, value_name = "HOST:PORT")]
     admin: Option<HostPort>,
-    /// Ask no broker: for one that does not start, or before there is one
+    /// Check only this host and contact no broker; use it if the broker does not start, or before the first start
     #[arg(long, requires = "data_dir")]
     host_only: bool,
     #[command(flatten)]
@@ -57,10 +57,10 @@ pub(super) struct Diagnosis {
 
 impl Diagnosis {
     pub(super) fn of(facts: &Facts) -> Self {
-        let findings = judge::judge(facts);
+        let findings = checks::judge(facts);
         let brokers = facts.brokers.iter().map(|it| format!("broker {}", it.id));
         let hosts = facts.hosts.iter().map(|host| match &host.syncs {
-            Some(Ok(syncs)) => format!("{} (a sync takes {:.1} ms)", host.data_dir.display(), syncs.median_ms),
+            Some(Ok(syncs)) => format!("{} (fsync takes {:.1} ms)", host.data_dir.display(), syncs.median_ms),
             _ => host.data_dir.display().to_string(),
         });
         Diagnosis {
@@ -75,7 +75,7 @@ impl Diagnosis {
 impl Report for Diagnosis {
     fn draw(&self, page: &mut Page) {
         if self.findings.is_empty() {
-            page.line(Cell::good("nothing to change"));
+            page.line(Cell::good("no findings"));
         }
         for finding in &self.findings {
             let text = format!("{}: {}", finding.subject, finding.detail);
@@ -87,10 +87,10 @@ impl Report for Diagnosis {
             page.line(Cell::plain(format!("         {}", finding.step)));
         }
         if !self.looked_at.is_empty() {
-            page.line(Cell::dim(format!("looked at {}", self.looked_at.join(", "))));
+            page.line(Cell::dim(format!("checked {}", self.looked_at.join(", "))));
         }
         for unseen in &self.not_looked_at {
-            page.line(Cell::dim(format!("not looked at {unseen}")));
+            page.line(Cell::dim(format!("not checked: {unseen}")));
         }
     }
 }
@@ -98,11 +98,8 @@ impl Report for Diagnosis {
 /// Runs `weir doctor`.
 pub(super) fn run(args: &DoctorArgs) -> Result<(), ToolError> {
     block_on(async {
-        let diagnosis = Diagnosis::of(&look::look(&args.patient).await?.0);
+        let diagnosis = Diagnosis::of(&collect::look(&args.target).await?.0);
         args.output.show(&diagnosis)?;
-        match diagnosis.healthy {
-            true => Ok(()),
-            false => Err(ToolError::Reported),
-        }
+        ToolError::reported_if(!diagnosis.healthy)
     })
 }

@@ -5,23 +5,23 @@ use model::{Condition, FieldPath, Index, Test, Words};
 use serde::Deserialize;
 
 use super::scan::{self, ScanArgs};
-use crate::door::{self, Asked, Door};
 use crate::error::ToolError;
+use crate::http_client::{self, HttpClient, HttpRequest};
 
 #[derive(Debug, Args)]
 pub(super) struct FindArgs {
     #[command(flatten)]
     rows: ScanArgs,
-    /// The words; a row has all of them in one field
+    /// Words to search for; a row matches if one field contains all of them
     #[arg(required = true)]
     words: Vec<String>,
-    /// Look in this field, instead of those that have a text index; can be repeated
+    /// Search this field instead of the fields with a text index; may be repeated
     #[arg(long = "in", value_name = "FIELD")]
     fields: Vec<FieldPath>,
 }
 
 #[derive(Deserialize)]
-struct Known {
+struct IndexList {
     indexes: Vec<String>,
 }
 
@@ -36,7 +36,7 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
     let has_words = |field| Condition::test(field, Test::Matches(words.clone()));
     let Some(in_any) = fields.into_iter().map(has_words).reduce(|one, other| one | other) else {
         return Err(ToolError::Failed(format!(
-            "{0} has no text index\n  add one with `weir kv add-index {0} FIELD:text`, or name a field with --in",
+            "{0} has no text index\n  add one with `weir kv add-index {0} FIELD:text`, or select a field with --in",
             args.rows.table.table
         )));
     };
@@ -45,11 +45,8 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
 
 /// The fields that have a text index.
 async fn indexed(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {
-    let asked = Asked {
-        path: format!("{}?stats", door::table(&args.table.table)),
-        ..Asked::default()
-    };
-    let known: Known = scan::read(&Door::new(&args.cluster)?.ask(asked).await?.body)?;
+    let asked = HttpRequest::get(format!("{}?stats", http_client::table(&args.table.table)));
+    let known: IndexList = scan::read(&HttpClient::new(&args.cluster)?.ask(asked).await?.body)?;
     let indexes = known.indexes.iter().filter_map(|index| index.parse::<Index>().ok());
     let indexes = indexes.filter(Index::is_text);
     Ok(indexes.flat_map(|index| index.fields().to_vec()).collect())

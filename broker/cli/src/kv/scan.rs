@@ -8,17 +8,17 @@ use serde_json::value::RawValue;
 
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
-use crate::door::{self, Asked, Door, escaped};
 use crate::error::ToolError;
+use crate::http_client::{self, HttpClient, HttpRequest, escaped};
 
 #[derive(Debug, Args)]
 pub(super) struct ScanArgs {
     #[command(flatten)]
     pub(super) table: TableArgs,
-    /// Only rows whose keys begin so
+    /// Only rows whose key starts with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Only rows that meet a condition, as in "city = 'Oslo' and age >= 18"
+    /// Only rows that match a condition, such as "city = 'Oslo' and age >= 18"
     #[arg(
         long = "where",
         value_name = "CONDITION",
@@ -26,40 +26,40 @@ pub(super) struct ScanArgs {
         hide_default_value = true
     )]
     pub(super) condition: String,
-    /// Sort by fields, as in "age desc, name"; without it by the keys, or for words the best first
+    /// Sort by fields, such as "age desc, name" [default: by key; by relevance in a text search]
     #[arg(long, value_name = "FIELDS", default_value = "", hide_default_value = true)]
     order: String,
-    /// At most so many rows
+    /// Maximum number of rows
     #[arg(long, short = 'n', value_name = "N")]
     limit: Option<u64>,
-    /// Read all rows of a large table where no index helps
+    /// Allow a full scan of a large table if no index applies
     #[arg(long)]
     scan: bool,
-    /// Print how many rows there are, and none of them
+    /// Print only the number of rows
     #[arg(long, conflicts_with = "order")]
     count: bool,
-    /// Say how the rows are found, and print none
+    /// Print the query plan instead of the rows
     #[arg(long)]
     explain: bool,
-    /// How rows are printed
+    /// Output format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: RowFormat,
     #[command(flatten)]
-    reading: super::reading::ReadingArgs,
+    reading: super::read_options::ReadOptionArgs,
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum RowFormat {
-    /// Key and value, with a tab between them
+    /// Key and value, separated by a tab
     #[value(alias = "table")]
     Text,
-    /// One object a line, with the row's revision
+    /// One object per line, including the row's revision
     Json,
 }
 
-/// A page as the door gives it.
+/// A page as the HTTP API gives it.
 #[derive(Deserialize)]
 struct Page<'a> {
     #[serde(borrow)]
@@ -75,23 +75,23 @@ struct Row<'a> {
 }
 
 #[derive(Deserialize)]
-struct Explained {
+struct ExplainResponse {
     explain: String,
 }
 
 #[derive(Deserialize)]
-struct Counted {
+struct CountResponse {
     count: u64,
 }
 
 #[derive(Deserialize)]
-struct Warned {
+struct WarningResponse {
     warning: Option<String>,
 }
 
 /// Prints the broker's warning that a search cannot match, if its answer has one.
 pub(super) fn warn(answer: &[u8]) -> Result<(), ToolError> {
-    if let Some(warning) = read::<Warned>(answer)?.warning {
+    if let Some(warning) = read::<WarningResponse>(answer)?.warning {
         eprintln!("warning: {warning}");
     }
     Ok(())
@@ -103,19 +103,19 @@ pub(super) async fn run(args: &ScanArgs) -> Result<(), ToolError> {
 
 /// Prints the rows that meet this condition, as the other arguments say.
 pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolError> {
-    let door = Door::new(&args.cluster)?;
+    let http = HttpClient::new(&args.cluster)?;
     let mut stdout = BufWriter::new(std::io::stdout().lock());
     let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None);
     while left > 0 {
-        let answer = door.ask(args.page(condition, left, after.as_deref())).await?;
+        let answer = http.ask(args.page(condition, left, after.as_deref())).await?;
         warn(&answer.body)?;
         if args.explain {
-            let said: Explained = read(&answer.body)?;
+            let said: ExplainResponse = read(&answer.body)?;
             let said = writeln!(stdout, "{}", said.explain).and_then(|()| stdout.flush());
             return said.map_err(ToolError::from_output);
         }
         if args.count {
-            let counted: Counted = read(&answer.body)?;
+            let counted: CountResponse = read(&answer.body)?;
             writeln!(stdout, "{}", counted.count).map_err(ToolError::from_output)?;
             break;
         }
@@ -133,7 +133,7 @@ pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolEr
 }
 
 impl ScanArgs {
-    fn page(&self, condition: &str, left: u64, after: Option<&str>) -> Asked {
+    fn page(&self, condition: &str, left: u64, after: Option<&str>) -> HttpRequest {
         let most = if self.count { u32::MAX.into() } else { 1_000 };
         let mut words = vec![format!("limit={}", left.min(most))];
         let given = [
@@ -151,10 +151,7 @@ impl ScanArgs {
                 .filter(|(_, said)| *said)
                 .map(|(name, _)| name.to_owned()),
         );
-        Asked {
-            path: format!("{}?{}", door::table(&self.table.table), words.join("&")),
-            ..Asked::default()
-        }
+        HttpRequest::get(format!("{}?{}", http_client::table(&self.table.table), words.join("&")))
     }
 
     fn print(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {
@@ -185,5 +182,6 @@ fn shown(key: &str) -> String {
 }
 
 pub(super) fn read<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ToolError> {
-    serde_json::from_slice(json).map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))
+    serde_json::from_slice(json)
+        .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
 }

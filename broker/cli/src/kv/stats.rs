@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
-use crate::door::{self, Asked, Door};
 use crate::error::ToolError;
+use crate::http_client::{self, HttpClient, HttpRequest};
 use crate::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
 /// So long it is waited for an index that is built.
@@ -28,7 +28,7 @@ pub(super) struct StatsArgs {
     output: OutputArgs,
 }
 
-/// As the door says it.
+/// As the HTTP API says it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Stats {
     pub(crate) rows: u64,
@@ -62,7 +62,7 @@ impl Report for Stats {
         };
         let mut rows = vec![
             vec![Cell::plain("rows"), Cell::plain(self.rows.to_string())],
-            vec![Cell::plain("no rows"), Cell::plain(format!("{} records", self.invalid))],
+            vec![Cell::plain("invalid"), Cell::plain(format!("{} records", self.invalid))],
             vec![Cell::plain("values"), Cell::plain(&self.values)],
             vec![Cell::plain("indexes"), Cell::plain(indexes)],
             vec![Cell::plain("on disk"), Cell::plain(human_bytes(self.bytes))],
@@ -101,13 +101,10 @@ impl Stats {
     }
 
     pub(crate) async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
-        let asked = Asked {
-            path: format!("{}?stats", door::table(table)),
-            ..Asked::default()
-        };
-        let answer = Door::new(cluster)?.ask(asked).await?;
+        let asked = HttpRequest::get(format!("{}?stats", http_client::table(table)));
+        let answer = HttpClient::new(cluster)?.ask(asked).await?;
         serde_json::from_slice(&answer.body)
-            .map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))
+            .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
     }
 }
 

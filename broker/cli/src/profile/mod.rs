@@ -23,31 +23,31 @@ pub struct ProfileArgs {
 
 #[derive(Debug, Subcommand)]
 enum ProfileCommand {
-    /// Give a cluster a name
+    /// Add a profile for a cluster
     Add(AddArgs),
-    /// List the profiles
+    /// List profiles
     List(ListArgs),
-    /// Take this cluster where none is named
+    /// Set the default profile
     Use(UseArgs),
-    /// Forget a profile
+    /// Remove a profile
     Remove(RemoveArgs),
 }
 
 #[derive(Debug, Args)]
 struct AddArgs {
-    /// The name
+    /// Profile name
     #[arg(value_name = "NAME")]
     name: String,
-    /// Brokers of the cluster to ask first; one is enough
+    /// Bootstrap brokers of the cluster; one is enough
     #[arg(long, short = 'b', required = true, value_delimiter = ',', value_name = "HOST:PORT", value_parser = address)]
     bootstrap_server: Vec<HostPort>,
-    /// How long anything may take there
+    /// Timeout for each operation
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86400))]
     timeout: Option<u64>,
-    /// A Kafka client's properties, for TLS and the login there; the profile keeps the file's name alone
+    /// Kafka client properties file for TLS and SASL; the profile stores only its path
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Put it in the place of a profile of that name
+    /// Replace an existing profile of the same name
     #[arg(long)]
     replace: bool,
 }
@@ -61,23 +61,23 @@ struct ListArgs {
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("which").required(true).args(["name", "none"])))]
 struct UseArgs {
-    /// The profile
+    /// Profile name
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// None: 127.0.0.1:9092 again
+    /// Clear the default profile, and use 127.0.0.1:9092 again
     #[arg(long)]
     none: bool,
 }
 
 #[derive(Debug, Args)]
 struct RemoveArgs {
-    /// The profile
+    /// Profile name
     #[arg(value_name = "NAME")]
     name: String,
 }
 
 #[derive(Debug, Serialize)]
-struct Listed {
+struct ProfileEntry {
     name: String,
     bootstrap_server: Vec<String>,
     timeout: Option<u64>,
@@ -88,11 +88,11 @@ struct Listed {
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct AllListed(Vec<Listed>);
+struct ProfileList(Vec<ProfileEntry>);
 
-impl Report for AllListed {
+impl Report for ProfileList {
     fn draw(&self, page: &mut Page) {
-        let row = |it: &Listed| {
+        let row = |it: &ProfileEntry| {
             vec![
                 Cell::strong(&it.name),
                 Cell::plain(it.bootstrap_server.join(",")),
@@ -134,11 +134,11 @@ pub(super) fn run(args: &ProfileArgs) -> Result<(), ToolError> {
 
 fn add(all: &mut Profiles, args: &AddArgs) -> Result<(), ToolError> {
     if args.name.is_empty() {
-        return Err(ToolError::Usage("a profile needs a name".to_owned()));
+        return Err(ToolError::Usage("the profile name must not be empty".to_owned()));
     }
     if all.profiles.contains_key(&args.name) && !args.replace {
         return Err(ToolError::Failed(format!(
-            "there is a profile {} already\n  take another name, or add --replace",
+            "profile {} already exists\n  choose another name, or add --replace",
             args.name
         )));
     }
@@ -157,16 +157,16 @@ fn add(all: &mut Profiles, args: &AddArgs) -> Result<(), ToolError> {
 
 fn list(all: Profiles, output: &OutputArgs) -> Result<(), ToolError> {
     let Profiles { current, profiles } = all;
-    let listed = profiles.into_iter().map(|(name, profile)| Listed {
+    let listed = profiles.into_iter().map(|(name, profile)| ProfileEntry {
         current: current.as_ref() == Some(&name),
         name,
         bootstrap_server: profile.bootstrap_server,
         timeout: profile.timeout,
         command_config: profile.command_config,
     });
-    let listed = AllListed(listed.collect());
+    let listed = ProfileList(listed.collect());
     if listed.0.is_empty() {
-        output.tell("no profiles; make one with `weir profile add NAME --bootstrap-server HOST:PORT`");
+        output.tell("no profiles; create one with `weir profile add NAME --bootstrap-server HOST:PORT`");
     }
     output.show(&listed)
 }

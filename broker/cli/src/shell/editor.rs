@@ -13,12 +13,12 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Helper};
 use tokio::runtime::Handle;
 
-use super::carry_out::{page, tables};
+use super::execute::{page, tables};
 use super::show;
 use super::statement::{self, SQL};
 use crate::cluster_args::ClusterArgs;
-use crate::door::Door;
 use crate::error::ToolError;
+use crate::http_client::HttpClient;
 
 /// So many statements are remembered.
 const HISTORY: usize = 1_000;
@@ -68,7 +68,7 @@ impl Editor {
             .and_then(|_| Ok(folder?))
             .and_then(|()| self.editor.append_history(file))
         {
-            eprintln!("weir: the history is not kept in {}: {problem}", file.display());
+            eprintln!("weir: cannot save the history in {}: {problem}", file.display());
             self.history = None;
         }
     }
@@ -102,7 +102,7 @@ impl Completion {
             }
             [command] if !statement::is_sql(command) => tables(&self.cluster).await?,
             [command, table] if is_one_of(command, &["GET", "PUT", "DELETE", "DEL"]) => {
-                let page = page(&Door::new(&self.cluster)?, table, begin, MAX_KEYS, None).await?;
+                let page = page(&HttpClient::new(&self.cluster)?, table, begin, MAX_KEYS, None).await?;
                 let mut keys: Vec<_> = page.rows.iter().map(|row| show::word(&row.key)).collect();
                 // What the first ones have in common may not be true of all: then what was typed stays as it is.
                 keys.extend((page.rows.len() as u64 == MAX_KEYS).then(|| format!("{begin}…")));

@@ -24,15 +24,12 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::describe_log_dirs;
 
 use super::Context;
-use super::answer_budget::check_names;
+use super::response_budget::check_names;
 
 const LOG_TARGET: &str = "broker::api::describe_log_dirs";
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body = match describe_log_dirs::decode(&request.body, request.header.api_version) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body = or_close!(describe_log_dirs::decode(&request.body, request.header.api_version));
     // Whoever asks may do so because the disk does not answer.
     let context = context.clone();
     Outcome::large(move || answer(&context, &request, &body))
@@ -45,9 +42,7 @@ fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -
         .flatten()
         .map(|topic| 1 + topic.partitions.len())
         .sum();
-    if let Err(close) = check_names(&context.limits, named) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, named));
     let mut asked: Option<BTreeMap<&str, BTreeSet<i32>>> = None;
     for topic in body.topics.iter().flatten() {
         let partitions = asked.get_or_insert_default().entry(topic.topic.as_str()).or_default();
@@ -80,7 +75,7 @@ fn table_problems(tables: &Tables) -> Vec<TableProblem> {
     let memory = tables.memory();
     let full = memory.is_full().then(|| {
         let (used, bound) = (memory.used(), memory.bound());
-        let reason = format!("tables take no new keys: they use {used} bytes of weir.tables.memory.bytes={bound}");
+        let reason = format!("tables reject new keys: they use {used} bytes of weir.tables.memory.bytes={bound}");
         TableProblem::new(None, reason)
     });
     let closed = tables.closed().into_iter();
@@ -88,7 +83,7 @@ fn table_problems(tables: &Tables) -> Vec<TableProblem> {
     let skipped = tables.skipped().into_iter();
     let misplaced = skipped.filter(|((_, reason), keys)| *reason == model::SkipReason::WrongPartition && *keys > 0);
     let misplaced = misplaced.map(|((topic, _), keys)| {
-        let reason = format!("reads do not see {keys} keys that were written to the wrong partition");
+        let reason = format!("{keys} keys were written to the wrong partition and are invisible to reads");
         TableProblem::new(Some((topic.to_string(), TableProblem::MISPLACED_KEYS)), reason)
     });
     full.into_iter().chain(closed).chain(misplaced).collect()
@@ -110,7 +105,7 @@ fn describe(node: &Node, dir: &LogDir, content: Content) -> DescribeLogDirsResul
         Ok(space) => space,
         Err(_) if dir.why_offline().is_some() => return result.with_error_code(failed).with_topics(topics.collect()),
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot look at the data directory");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot inspect the data directory");
             return result.with_error_code(failed);
         }
     };

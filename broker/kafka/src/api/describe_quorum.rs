@@ -14,18 +14,13 @@ use node::peers::QuorumMember;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
+use super::response_budget::check_names;
 use super::{Context, answer};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeQuorumRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: DescribeQuorumRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    if let Err(close) = check_names(&context.limits, count) {
-        return close;
-    }
+    or_close!(check_names(&context.limits, count));
     let is_metadata = matches!(
         body.topics.as_slice(),
         [topic] if *topic.topic_name == *METADATA_TOPIC && matches!(topic.partitions.as_slice(), [one] if one.partition_index == 0)
@@ -56,7 +51,7 @@ fn describe(context: &Context, listener: &str) -> DescribeQuorumResponse {
         let data = refused(
             0,
             ResponseError::NotLeaderOrFollower,
-            "This node does not lead the metadata.",
+            "This node is not the leader of the metadata quorum.",
         );
         return response(vec![topic(TopicName(METADATA_TOPIC.into()), vec![data])]);
     };
@@ -102,7 +97,7 @@ fn nothing_of(body: &DescribeQuorumRequest) -> DescribeQuorumResponse {
             refused(
                 asked.partition_index,
                 error,
-                "It has no quorum: this server does not host this topic-partition.",
+                "Not the metadata partition: this server does not host this topic-partition.",
             )
         });
         topic(asked.topic_name.clone(), refused.collect())

@@ -18,7 +18,7 @@ use weir_coordinator::transaction::{Ask, Producer};
 use weir_network::connection::{Outcome, Request};
 use weir_network::peers::Forwarded;
 
-use super::changes::{DEFAULT_TIMEOUT, committed};
+use super::metadata_change::{DEFAULT_TIMEOUT, committed};
 use super::transactions::remote::Question;
 use super::{Context, answer, transactions};
 use crate::controller::decide::{
@@ -35,15 +35,12 @@ const FENCED_VERSION: i16 = 4;
 const SIZE_BYTES: usize = 4;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: InitProducerIdRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    let gate = context.gate(&request);
+    let body: InitProducerIdRequest = or_close!(request.decode());
+    let authorizer = context.authorizer(&request);
     let allowed = match &body.transactional_id {
-        Some(id) => gate.transactional_id(id),
-        None if gate.has_some_topic() => Ok(()),
-        None => gate.cluster(),
+        Some(id) => authorizer.transactional_id(id),
+        None if authorizer.has_some_topic() => Ok(()),
+        None => authorizer.cluster(),
     };
     if let Err(error) = allowed {
         return respond(&request, Err(error));
@@ -203,7 +200,7 @@ fn append_block(context: &Context, remembered: &BTreeSet<i64>) -> Result<(Produc
     });
     let proposal = proposal.map_err(|error| {
         if let Some(repeated) = context.node.may_say("producer ids", &error) {
-            tracing::warn!(target: LOG_TARGET, %error, repeated, "no producer ids could be allocated");
+            tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot allocate producer IDs");
         }
         match errors::of_metadata(&error) {
             // Clients ask again for this one, and end at the other.

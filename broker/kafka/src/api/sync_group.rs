@@ -11,22 +11,19 @@ use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::group_answer::{check_group_id, respond_detached};
+use super::group_response::{check_group_id, respond_detached};
 
 /// The version from which on type and name of the protocol are mandatory.
 const NAMED_PROTOCOL_VERSION: i16 = 5;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: SyncGroupRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+    let body: SyncGroupRequest = or_close!(request.decode());
     let is_named = body.protocol_type.is_some() && body.protocol_name.is_some();
     let answer = if request.header.api_version >= NAMED_PROTOCOL_VERSION && !is_named {
         Err(ResponseError::InconsistentGroupProtocol)
     } else {
         context
-            .gate(&request)
+            .authorizer(&request)
             .group(&body.group_id)
             .and_then(|()| check_group_id(&body.group_id))
             .and_then(|()| context.coordinators.find(&body.group_id))

@@ -12,21 +12,16 @@ use kafka_protocol::messages::{
 use security::sasl::{Hash, USUAL_ITERATIONS};
 use weir_network::connection::{Outcome, Request};
 
-use super::answer_budget::check_names;
-use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::metadata_change::{DEFAULT_TIMEOUT, propose};
+use super::response_budget::check_names;
 use super::transactions::remote::{Question, ask_here};
 use super::{Context, answer};
 use crate::controller::decide::{ApiError, add_first_user, alter_users};
 use crate::controller::describe::describe_users;
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DescribeUserScramCredentialsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.users.as_ref().map_or(0, Vec::len)) {
-        return close;
-    }
+    let body: DescribeUserScramCredentialsRequest = or_close!(request.decode());
+    or_close!(check_names(&context.limits, body.users.as_ref().map_or(0, Vec::len)));
     let context = context.clone();
     Outcome::large(move || {
         let response = describe_users(&context.node.image(), &body);
@@ -36,13 +31,11 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: AlterUserScramCredentialsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.deletions.len() + body.upsertions.len()) {
-        return close;
-    }
+    let body: AlterUserScramCredentialsRequest = or_close!(request.decode());
+    or_close!(check_names(
+        &context.limits,
+        body.deletions.len() + body.upsertions.len()
+    ));
     let config = context.config.load_full();
     let change = propose(context, &request, |decide| {
         match request.connection.identity().is_node() {
@@ -74,7 +67,7 @@ impl Context {
         let Some(result) = response.and_then(|mut response| response.results.pop()) else {
             return Err(ApiError::new(
                 ResponseError::NotController,
-                "The controller does not answer.",
+                "The controller did not respond.",
             ));
         };
         let message = result.error_message.map(|message| message.to_string());

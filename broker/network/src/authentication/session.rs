@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use security::sasl::{Exchange, Login, Refusal, Step};
 use weir_wire::{RequestHeader, Response};
 
-use super::{Guest, Logins, now_ms};
+use super::{IncomingConnection, Logins, now_ms};
 use crate::connection::{Outcome, Request};
 
 /// Of a SaslAuthenticate, which has one: a stranger's tagged fields would keep the connection's thread busy.
@@ -29,7 +29,7 @@ const ILLEGAL_STATE: i16 = ResponseError::IllegalSaslState.code();
 
 /// The login of one connection.
 pub struct Session {
-    guest: Guest,
+    guest: IncomingConnection,
     state: Mutex<State>,
 }
 
@@ -56,8 +56,8 @@ enum Stage {
     Failed,
 }
 
-/// What a message of the mechanism is answered.
-pub struct Stepped {
+/// The response to one message of a SASL mechanism.
+pub struct SaslStep {
     /// The mechanism's next one.
     pub reply: Vec<u8>,
     /// How long the login holds, if this was its last step and that is not for ever.
@@ -66,7 +66,7 @@ pub struct Stepped {
 
 impl Session {
     /// That of a new connection, where the listener has SASL.
-    pub fn of(guest: &Guest) -> Option<Arc<Self>> {
+    pub fn of(guest: &IncomingConnection) -> Option<Arc<Self>> {
         guest.asks_for_login().then(|| {
             Arc::new(Session {
                 guest: guest.clone(),
@@ -124,14 +124,17 @@ impl Session {
             Stage::LoggedIn if is_step => {
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ILLEGAL_STATE)
-                    .with_error_message(Some(StrBytes::from_static_str("This connection is logged in already.")));
+                    .with_error_message(Some(StrBytes::from_static_str(
+                        "This connection is already authenticated.",
+                    )));
                 failure(&request.header, &response)
             }
             Stage::LoggedIn => return None,
             Stage::New if is_handshake => self.begin(&mut state, request),
             Stage::New => {
                 let reason = format!(
-                    "{} came before the login: set security.protocol=SASL_SSL or SASL_PLAINTEXT in the client, as this listener has it",
+                    "received {} before authentication: set the client's security.protocol=SASL_SSL or SASL_PLAINTEXT to match this \
+                     listener",
                     api.name
                 );
                 Outcome::Close(reason.into())
@@ -142,7 +145,7 @@ impl Session {
                 out_of_turn(&request.header)
             }
             Stage::Talking { .. } | Stage::Checking | Stage::Failed => {
-                Outcome::Close(format!("{} came in the middle of a login", api.name).into())
+                Outcome::Close(format!("received {} during authentication", api.name).into())
             }
         })
     }
@@ -164,11 +167,17 @@ impl Session {
                 (state.stage, state.mechanism) = (Stage::Talking { exchange, is_bare }, name);
                 return request.answer(&response);
             }
-            Some((name, _)) => (0, format!("it has logged in by {}, and not by {name}", state.mechanism)),
+            Some((name, _)) => (
+                0,
+                format!(
+                    "the connection authenticated with {} and cannot switch to {name}",
+                    state.mechanism
+                ),
+            ),
             None => {
                 let asked: String = asked.chars().take(40).collect();
                 let reason = format!(
-                    "the client asks for {asked}, and sasl.enabled.mechanisms has {}",
+                    "the client requested {asked}, but sasl.enabled.mechanisms has {}",
                     enabled.join(", ")
                 );
                 (ResponseError::UnsupportedSaslMechanism.code(), reason)
@@ -193,13 +202,13 @@ impl Session {
             Err(error) => return error.into(),
         };
         if token.len() > self.guest.most_login_bytes() {
-            return Outcome::Close("a message of a login is larger than sasl.server.max.receive.size".into());
+            return Outcome::Close("a SASL message is larger than sasl.server.max.receive.size".into());
         }
         let (session, header) = (self.clone(), request.header.clone());
         Outcome::later(async move {
             let response = SaslAuthenticateResponse::default();
             match session.step(token).await {
-                Ok(Stepped { reply, lifetime }) => {
+                Ok(SaslStep { reply, lifetime }) => {
                     let lifetime = lifetime.filter(|_| header.api_version > 0).unwrap_or_default();
                     let response = response
                         .with_auth_bytes(reply.into())
@@ -217,7 +226,7 @@ impl Session {
     }
 
     /// Takes a message of the mechanism. The error is what the client is told.
-    pub async fn step(&self, token: Bytes) -> Result<Stepped, String> {
+    pub async fn step(&self, token: Bytes) -> Result<SaslStep, String> {
         let stage = mem::replace(&mut self.state.lock().stage, Stage::Checking);
         let Stage::Talking { mut exchange, is_bare } = stage else {
             unreachable!("a step is answered before the next request is looked at");
@@ -226,9 +235,9 @@ impl Session {
         let stepped = match self.guest.hall().check(&self.guest, work).await {
             Ok((Step::Challenge(reply), exchange)) => {
                 self.state.lock().stage = Stage::Talking { exchange, is_bare };
-                Ok(Stepped { reply, lifetime: None })
+                Ok(SaslStep { reply, lifetime: None })
             }
-            Ok((Step::Done { reply, login }, _)) => self.accept(&login).map(|lifetime| Stepped { reply, lifetime }),
+            Ok((Step::Done { reply, login }, _)) => self.accept(&login).map(|lifetime| SaslStep { reply, lifetime }),
             Err(refusal) => Err(refusal),
         };
         if let Err(refusal) = &stepped {
@@ -242,8 +251,9 @@ impl Session {
         let known = self.guest.info().shown.get_or_init(|| login.identity.clone());
         if *known != login.identity {
             let (before, now) = (&known.principal, &login.identity.principal);
-            let reason =
-                format!("this connection has logged in as {before}, and cannot do so as {now}, or by other means");
+            let reason = format!(
+                "this connection authenticated as {before} and cannot re-authenticate as {now} or by another method"
+            );
             return Err(refusal(reason, Some(now.name.clone())));
         }
         let mut state = self.state.lock();

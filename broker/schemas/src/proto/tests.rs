@@ -2,7 +2,7 @@ use proptest::prelude::*;
 use prost_reflect::DynamicMessage;
 
 use super::Proto;
-use crate::{Effort, Format, Misfit, Schema, Source};
+use crate::{Format, Schema, Source, ValidationError, WorkBudget};
 
 const WIDE: &str = r#"
     syntax = "proto3";
@@ -42,8 +42,8 @@ fn proto(text: &str) -> Schema {
     Schema::parse(Format::Protobuf, text, &[]).unwrap()
 }
 
-fn shown(schema: &Schema, payload: &[u8]) -> Result<String, Misfit> {
-    schema.to_json(payload, &mut Effort::for_bytes(payload.len()))
+fn shown(schema: &Schema, payload: &[u8]) -> Result<String, ValidationError> {
+    schema.to_json(payload, &mut WorkBudget::for_bytes(payload.len()))
 }
 
 #[test]
@@ -51,7 +51,10 @@ fn a_descriptor_comes_back_as_the_same_file() {
     for text in [WIDE, OLD] {
         let schema = proto(text);
         let again = proto(&schema.serialized().unwrap());
-        assert!(schema.prints().are_same(&again.prints(), false), "{again:?}");
+        assert!(
+            schema.fingerprints().are_same(&again.fingerprints(), false),
+            "{again:?}"
+        );
         let [one, other] = [text, again.text()].map(|text| {
             let mut file = Proto::parse(text, &[]).unwrap().0.0.file_descriptor_proto().clone();
             file.source_code_info = None;
@@ -64,7 +67,7 @@ fn a_descriptor_comes_back_as_the_same_file() {
         assert_eq!(one, other, "{again:?}");
     }
     let [one, other] =
-        ["int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"].map(|fields| message(fields).prints());
+        ["int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"].map(|fields| message(fields).fingerprints());
     assert!(one.are_same(&other, true) && !one.are_same(&other, false));
 }
 
@@ -165,12 +168,12 @@ fn messages_are_shown_and_what_is_none_says_where() {
         (
             &wide,
             &b"\0\x4a\x02\x20\x01"[..],
-            "at next.card: it is not written as a string",
+            "at next.card: wrong wire type for string",
         ),
-        (&wide, b"\0\x22\x01\xff", "at card: the text is no UTF-8"),
-        (&wide, b"\0\x22\x05", "the bytes end too early"),
-        (&wide, b"\x02\x02", "the schema has no message at the places [1]"),
-        (&old, b"\0", "at name: it is required, and missing"),
+        (&wide, b"\0\x22\x01\xff", "at card: a string is not valid UTF-8"),
+        (&wide, b"\0\x22\x05", "unexpected end of data"),
+        (&wide, b"\x02\x02", "the schema has no message with the indexes [1]"),
+        (&old, b"\0", "at name: required, but missing"),
     ] {
         assert_eq!(shown(schema, payload).unwrap_err().to_string(), why);
     }
@@ -181,7 +184,7 @@ fn hostile_schemas_and_values_end_soon() {
     let wide = proto(WIDE);
     assert_eq!(
         shown(&wide, &[&[0][..], &[0x7b; 100_000]].concat()),
-        Err(Misfit::TooDeep)
+        Err(ValidationError::TooDeep)
     );
     let mut nested = Vec::new();
     for _ in 0..300 {
@@ -189,7 +192,7 @@ fn hostile_schemas_and_values_end_soon() {
         prost_reflect::prost::encoding::encode_varint(nested.len() as u64, &mut outer);
         nested = [outer, nested].concat();
     }
-    assert_eq!(shown(&wide, &[vec![0], nested].concat()), Err(Misfit::TooDeep));
+    assert_eq!(shown(&wide, &[vec![0], nested].concat()), Err(ValidationError::TooDeep));
     for text in [
         format!("option (a) = {};", "{a:".repeat(100_000)),
         format!("option (a){} = 1;", ".a".repeat(100_000)),
@@ -238,11 +241,11 @@ fn rows_are_written_whole_or_refused() {
         proto("message A {} message B { optional A a = 1; }"),
     );
     let write = |schema: &Schema, json: &str, before: Option<&[u8]>| {
-        let effort = &mut Effort::for_bytes(0);
-        let payload = schema.payload_of(json.as_bytes(), before.map(|it| (schema, it)), effort);
+        let budget = &mut WorkBudget::for_bytes(0);
+        let payload = schema.payload_of(json.as_bytes(), before.map(|it| (schema, it)), budget);
         payload.map_or_else(
-            |misfit| misfit.to_string(),
-            |payload| schema.to_row(&payload, effort).unwrap(),
+            |error| error.to_string(),
+            |payload| schema.to_row(&payload, budget).unwrap(),
         )
     };
     for (schema, json) in [
@@ -264,16 +267,12 @@ fn rows_are_written_whole_or_refused() {
             r#"{"@type":"google.protobuf.Timestamp"}"#,
             "no message with the full name",
         ),
-        (
-            &wide,
-            r#"{"card":"c","state":"NEW"}"#,
-            "at state: it cannot stand beside card",
-        ),
-        (&wide, r#"{"ID":1,"id":2}"#, "cannot stand beside"),
+        (&wide, r#"{"card":"c","state":"NEW"}"#, "at state: conflicts with card"),
+        (&wide, r#"{"ID":1,"id":2}"#, "conflicts with"),
         (&wide, r#"{"next":{"marks":[-1]}}"#, "at next.marks.0: -1 is not"),
         (&wide, r#"{"lines":{"x":{}}}"#, "at lines.x: "),
         (&wide, r#"{"size":1}"#, "at size: the schema has no such field"),
-        (&old, "{}", "at name: it is required"),
+        (&old, "{}", "at name: required"),
         (&two, r#"{"b":1}"#, "several messages"),
     ] {
         let written = write(schema, json, None);

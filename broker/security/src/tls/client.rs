@@ -8,10 +8,10 @@ use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 
-use super::revoked::Revoked;
-use super::stores::{Own, Stores, TRUST_STORE};
+use super::crl::Revoked;
+use super::stores::{LocalIdentity, Stores, TRUST_STORE};
 use super::trust::Trust;
-use super::{TlsError, choices};
+use super::{TlsError, cipher_suites};
 use crate::Properties;
 
 const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
@@ -19,7 +19,10 @@ const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 /// What a Kafka client makes of these properties. Without a trust store the system's roots count.
 pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsError> {
     let stores = Stores::read(properties)?;
-    let no_roots = || TlsError::setting(TRUST_STORE, "it is not set, and this system has no roots; set it");
+    let no_roots = || {
+        let problem = "not set, and this system has no root certificates; set it to a trust store";
+        TlsError::setting(TRUST_STORE, problem)
+    };
     let mut trust = stores.trust()?.or_else(Trust::of_system).ok_or_else(no_roots)?;
     trust.revoked = Revoked::read(properties)?;
     configure(properties, stores.own()?.as_ref(), trust)
@@ -27,13 +30,13 @@ pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsEr
 
 /// The name that a server's certificate is checked for: that of a host, or an address.
 pub fn server_name(host: &str) -> io::Result<ServerName<'static>> {
-    let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is no name of a host"));
+    let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a valid host name"));
     ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(invalid)
 }
 
 pub(super) fn configure(
     properties: &Properties,
-    own: Option<&Own>,
+    own: Option<&LocalIdentity>,
     mut trust: Trust,
 ) -> Result<Arc<ClientConfig>, TlsError> {
     let algorithm = properties.exact(IDENTIFICATION).unwrap_or("https");
@@ -42,13 +45,11 @@ pub(super) fn configure(
         // Java's word for it, and librdkafka's.
         "" | "none" => false,
         _ => {
-            return Err(TlsError::setting(
-                IDENTIFICATION,
-                "it is https, or empty for no check of the host",
-            ));
+            let problem = "must be https, or empty to disable host name verification";
+            return Err(TlsError::setting(IDENTIFICATION, problem));
         }
     };
-    let builder = choices::begin(properties, ClientConfig::builder_with_provider)?;
+    let builder = cipher_suites::begin(properties, ClientConfig::builder_with_provider)?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
     let mut config = match own {
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))),

@@ -7,12 +7,12 @@ use parquet::basic::{ConvertedType, LogicalType, Repetition};
 use parquet::schema::types::{Type, TypePtr};
 
 use super::Spelling;
-use super::leaf::{Leaf, Stored};
-use super::meaning::Meaning;
+use super::column_reader::{Leaf, Stored};
+use super::logical_type::ValueType;
 use crate::columns::{EXPIRES, KEY, KEY_BASE64, VALUE, VALUE_BASE64};
 use crate::error::quoted;
 use crate::json::push_text;
-use crate::pieces::RecordLimit;
+use crate::split::RecordLimit;
 use crate::{Error, Result};
 
 /// The most groups that lie within each other.
@@ -30,7 +30,7 @@ pub(super) struct Node {
 #[derive(Debug)]
 enum Form {
     /// With its name.
-    Leaf(Meaning, String),
+    Leaf(ValueType, String),
     Struct(Vec<Field>),
     /// With the level of repetition of all elements but the first. It is empty at the level of its own definition.
     List(Box<Node>, i16),
@@ -90,30 +90,30 @@ impl Planner<'_> {
     fn value(&mut self, field: &Type, levels: Levels) -> Result<Node> {
         let (first, info) = (self.columns, field.get_basic_info());
         let name = || quoted(self.path.join("."));
-        let refused = |what: &str| Error::File(format!("the column {} {what}: write the file anew without it", name()));
+        let refused = |what: &str| Error::File(format!("column {} {what}: rewrite the file without it", name()));
         if let Type::GroupType { fields, .. } = field
             && let Some(twin) = duplicate_name(fields)
         {
             return Err(Error::File(format!(
-                "two columns are called {}: rename one",
+                "two columns are named {}: rename one",
                 quoted(twin)
             )));
         }
         let form = match field {
-            _ if levels.depth > DEEPEST => return Err(refused("lies too deep")),
+            _ if levels.depth > DEEPEST => return Err(refused("is nested too deeply")),
             _ if matches!(info.logical_type_ref(), Some(LogicalType::Variant(_))) => {
-                return Err(refused("is a VARIANT, which is read if it is cast to JSON"));
+                return Err(refused("is a VARIANT, which is supported only when cast to JSON"));
             }
             Type::PrimitiveType { .. } => {
                 self.columns += 1;
-                let meaning = match Meaning::of(field) {
-                    Meaning::Plain if self.spelling.whole.contains(&self.path) => Meaning::Whole,
-                    Meaning::Moment { per_second, .. } if self.path == [EXPIRES] => {
-                        Meaning::Milliseconds { per_second }
+                let value_type = match ValueType::of(field) {
+                    ValueType::Plain if self.spelling.whole.contains(&self.path) => ValueType::Whole,
+                    ValueType::Moment { per_second, .. } if self.path == [EXPIRES] => {
+                        ValueType::Milliseconds { per_second }
                     }
-                    meaning => meaning,
+                    value_type => value_type,
                 };
-                Form::Leaf(meaning, name())
+                Form::Leaf(value_type, name())
             }
             Type::GroupType { fields, .. } if fields.is_empty() => return Err(refused("has no fields")),
             Type::GroupType { fields, .. } => match (&fields[..], info.converted_type()) {
@@ -154,7 +154,7 @@ impl Planner<'_> {
         self.path.push(field.name().to_owned());
         let (node, is_left_out) = (self.field(field, levels)?, self.spelling.absent.contains(&self.path));
         self.path.pop();
-        let is_binary = matches!(node.form, Form::Leaf(Meaning::Binary, _)) && self.path.is_empty();
+        let is_binary = matches!(node.form, Form::Leaf(ValueType::Binary, _)) && self.path.is_empty();
         let mut name = Vec::new();
         match field.name() {
             KEY if is_binary => push_text(KEY_BASE64, &mut name),
@@ -179,12 +179,8 @@ fn duplicate_name(fields: &[TypePtr]) -> Option<&str> {
 }
 
 fn repetition(field: &Type) -> Repetition {
-    let info = field.get_basic_info();
-    if info.has_repetition() {
-        info.repetition()
-    } else {
-        Repetition::REQUIRED
-    }
+    let info = Some(field.get_basic_info()).filter(|info| info.has_repetition());
+    info.map_or(Repetition::REQUIRED, |info| info.repetition())
 }
 
 impl Node {
@@ -201,7 +197,7 @@ impl Node {
     /// Writes its next value.
     pub(super) fn write(&self, leaves: &mut [Leaf], limit: RecordLimit, out: &mut Vec<u8>) -> Result<(), String> {
         let check = |bytes: usize| match bytes > limit.bytes() {
-            true => Err(limit.exceeded("it", "remove it")),
+            true => Err(limit.exceeded("the row", "remove it")),
             false => Ok(()),
         };
         check(out.len())?;
@@ -210,13 +206,13 @@ impl Node {
             return Ok(());
         }
         match &self.form {
-            Form::Leaf(meaning, name) => {
+            Form::Leaf(value_type, name) => {
                 let value = leaves[self.columns.start].take()?;
                 if let Stored::Bytes(bytes) = value {
                     check(out.len() + bytes.len())?;
                 }
-                let written = meaning.write(value, out);
-                written.map_err(|what| format!("its value in the column {name} {what}"))
+                let written = value_type.write(value, out);
+                written.map_err(|what| format!("the value in column {name} {what}"))
             }
             Form::Struct(fields) => {
                 out.push(b'{');
@@ -270,7 +266,7 @@ impl Node {
     fn skip_below(&self, level: i16, leaves: &mut [Leaf]) -> Result<bool, String> {
         let leaves = leaves
             .get_mut(self.columns.clone())
-            .ok_or("a column is missing: the file is damaged")?;
+            .ok_or("the file is corrupt: a column is missing")?;
         let is_below = leaves[0].definition()? < level;
         if is_below {
             leaves.iter_mut().try_for_each(Leaf::skip)?;

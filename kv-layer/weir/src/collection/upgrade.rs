@@ -1,15 +1,16 @@
 //! Rows of older versions are written anew while the program goes on.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use model::{Error, Result};
 
 use super::{Collection, Row};
-use crate::background::Background;
+use crate::background::{Background, lock};
 
-/// Rows that are being upgraded. Awaited it says how many there were; dropped it stops, and a later one does the rest.
+/// A running [`Collection::upgrade`]. Await it to get the number of upgraded rows. Dropping it stops the work; a later upgrade does the
+/// rest.
 #[must_use = "it stops when it is dropped: keep it, or await it"]
 #[derive(Debug)]
 pub struct Upgrade {
@@ -23,20 +24,20 @@ struct Outcome {
     waits: Option<Waker>,
 }
 
-/// Tells how the work has ended when it is dropped: so also if a conversion panics.
-struct Teller {
+/// Publishes the result when it is dropped, even if a conversion panics.
+struct CompletionGuard {
     outcome: Arc<Mutex<Outcome>>,
     result: Option<Result<u64>>,
 }
 
 impl<T: Row> Collection<T> {
-    /// Begins at once to write the rows of older versions anew, a few at a time on a thread of its own, while others read and write.
-    /// Rows of this version are left alone. Call it when no program runs any more that knows only an older one.
+    /// Starts to rewrite the rows of older versions in the current one, on a background thread, while the table stays in use. Current rows
+    /// are not touched. Call it only after all programs that know only an older version have stopped.
     ///
-    /// After [`Error::Decode`] all have been written that can be converted.
+    /// If the result is [`Error::Decode`], all rows that can be converted have been written.
     pub fn upgrade(&self) -> Upgrade {
         let (rows, outcome) = (self.clone(), Arc::<Mutex<Outcome>>::default());
-        let teller = Teller {
+        let teller = CompletionGuard {
             outcome: outcome.clone(),
             result: None,
         };
@@ -61,19 +62,15 @@ impl Future for Upgrade {
     }
 }
 
-impl Teller {
+impl CompletionGuard {
     fn tell(mut self, result: Result<u64>) {
         self.result = Some(result);
     }
 }
 
-impl Drop for Teller {
+impl Drop for CompletionGuard {
     fn drop(&mut self) {
-        let panicked = || {
-            Err(Error::invalid(
-                "the conversion of a row, or its before_write, has panicked",
-            ))
-        };
+        let panicked = || Err(Error::invalid("a row's conversion or before_write panicked"));
         let mut outcome = lock(&self.outcome);
         outcome.result = Some(self.result.take().unwrap_or_else(panicked));
         let waits = outcome.waits.take();
@@ -82,8 +79,4 @@ impl Drop for Teller {
             waits.wake();
         }
     }
-}
-
-fn lock(outcome: &Mutex<Outcome>) -> MutexGuard<'_, Outcome> {
-    outcome.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,9 +5,9 @@ use std::sync::{Arc, PoisonError};
 use bytes::Bytes;
 use model::{Error, Result};
 
-use super::{Planned, Transaction};
+use super::{BufferedWrite, Transaction};
 
-/// A moment of a transaction that it can go back to.
+/// A point in a transaction to which it can roll back. Created by [`Transaction::savepoint`].
 #[derive(Debug, Clone)]
 pub struct Savepoint {
     of: Arc<()>,
@@ -31,11 +31,11 @@ struct Step {
     topic: String,
     key: Bytes,
     /// What the transaction had written of the row before, if anything.
-    before: Option<Option<Planned>>,
+    before: Option<Option<BufferedWrite>>,
 }
 
 impl Undo {
-    pub(super) fn note(&mut self, topic: &str, key: Bytes, before: Option<Option<Planned>>) {
+    pub(super) fn note(&mut self, topic: &str, key: Bytes, before: Option<Option<BufferedWrite>>) {
         if Arc::strong_count(&self.token) == 1 {
             self.steps.clear();
             return;
@@ -51,7 +51,7 @@ impl Undo {
 }
 
 impl Transaction {
-    /// Marks this moment, for [`rollback_to`](Self::rollback_to).
+    /// Creates a savepoint for [`rollback_to`](Self::rollback_to).
     pub fn savepoint(&self) -> Savepoint {
         let undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
         Savepoint {
@@ -61,20 +61,20 @@ impl Transaction {
         }
     }
 
-    /// Takes back all that was written since a savepoint, which can be used again; those behind writes that are taken back cannot.
-    /// What was read since still has to hold at the end, for it may be why the transaction went back.
+    /// Undoes the writes since `savepoint`, which stays valid; savepoints created after an undone write do not. Reads since the savepoint
+    /// are still validated at commit, because they may be the reason for the rollback.
     pub fn rollback_to(&self, savepoint: &Savepoint) -> Result<()> {
         let mut parts = self.state();
         let mut undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
         if !Arc::ptr_eq(&undo.token, &savepoint.of) {
             return Err(Error::invalid(
-                "the savepoint is of another transaction, or of an earlier run of this one: make it inside the closure",
+                "the savepoint belongs to another transaction or an earlier attempt: create it inside the closure",
             ));
         }
         let kept = undo.steps.get(..savepoint.steps);
         if kept.is_none_or(|kept| kept.last().map(|step| step.number) != savepoint.last) {
             return Err(Error::invalid(
-                "the transaction has gone back to before this savepoint: make a new one",
+                "the transaction was rolled back past this savepoint: create a new one",
             ));
         }
         for step in undo.steps.drain(savepoint.steps..).rev() {

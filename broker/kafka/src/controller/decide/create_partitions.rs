@@ -1,6 +1,6 @@
 //! CreatePartitions (api key 37), versions 0 to 3.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -14,17 +14,14 @@ use node::metadata::decide::{
 use node::metadata::record::Record;
 use node::metadata::topic_name::is_internal_topic;
 
-use super::{ApiError, Context, Decision};
+use super::{ApiError, Context, Decision, occurrences};
 
 /// Decides a CreatePartitions request. A topic that is named twice is refused once.
 pub fn create_partitions(
     context: &Context<'_>,
     request: &CreatePartitionsRequest,
 ) -> Decision<CreatePartitionsResponse> {
-    let mut counts: BTreeMap<&TopicName, usize> = BTreeMap::new();
-    for topic in &request.topics {
-        *counts.entry(&topic.name).or_default() += 1;
-    }
+    let counts = occurrences(request.topics.iter().map(|topic| &topic.name));
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(counts.len());
     let mut answered = BTreeSet::new();
@@ -33,9 +30,7 @@ pub fn create_partitions(
             continue;
         }
         let result = if counts[&topic.name] > 1 {
-            Err(ApiError::invalid_request(
-                "Duplicate topic name: the request names this topic more than once.",
-            ))
+            Err(ApiError::duplicate_topic())
         } else {
             add_partitions(context, topic, &mut records)
         };
@@ -61,7 +56,8 @@ fn add_partitions(
     };
     if is_table(context.image, name) {
         let message = format!(
-            "'{name}' is a table (kv.enable=true), whose rows lie in the partitions of their keys: it keeps the number that it has."
+            "Cannot add partitions to '{name}': it is a table (kv.enable=true). A table's partition count is fixed, because it \
+             determines which partition holds each key. Create a table with more partitions and copy the rows into it."
         );
         return Err(Refusal::new(RefusalKind::Partitions, message).into());
     }
@@ -69,7 +65,7 @@ fn add_partitions(
     let wanted = usize::try_from(topic.count).unwrap_or(0);
     if wanted <= present {
         let message = match wanted == present {
-            true => format!("Topic '{name}' already has {present} partition(s): give more."),
+            true => format!("Topic '{name}' already has {present} partition(s)."),
             false => format!(
                 "The topic '{name}' currently has {present} partition(s): {} would not be an increase.",
                 topic.count
@@ -80,7 +76,7 @@ fn add_partitions(
     let additional = wanted - present;
     if let Some(assignments) = topic.assignments.as_ref().filter(|given| given.len() != additional) {
         let message = format!(
-            "There are to be {additional} additional partition(s), but {} assignment(s) were given.",
+            "Attempted to add {additional} additional partition(s), but {} assignment(s) were specified.",
             assignments.len()
         );
         return Err(ApiError::new(ResponseError::InvalidReplicaAssignment, message));

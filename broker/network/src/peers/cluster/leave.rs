@@ -14,8 +14,8 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::Cluster;
-use crate::peers::call::{Answer, Question, ask};
-use crate::peers::hello::Purpose;
+use crate::peers::call::{PeerRequest, PeerResponse, ask};
+use crate::peers::handshake::Purpose;
 
 /// How long a stop waits to hear its successors, and for the other nodes to close their streams; and how often it looks.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -41,22 +41,27 @@ impl Cluster {
             && !self.departures.lock().crashed_leaders.contains(&node_id)
     }
 
+    /// Whether the process `life` of another node has announced an orderly shutdown.
+    pub(in crate::peers) fn has_announced_stop(&self, peer: i32, life: Uuid) -> bool {
+        self.departures.lock().announced.get(&peer) == Some(&life)
+    }
+
     /// The process `life` of another node has just ended.
     pub(in crate::peers) fn note_death(&self, node: &Node, peer: i32, life: Uuid) {
-        let leads = leads_replicated(node, peer);
+        let crashed_as_leader = leads_replicated(node, peer) && !self.has_announced_stop(peer, life);
         let mut departures = self.departures.lock();
-        match leads && departures.announced.get(&peer) != Some(&life) {
+        match crashed_as_leader {
             true => departures.crashed_leaders.insert(peer),
             false => departures.crashed_leaders.remove(&peer),
         };
     }
 
-    /// The answer to [`Question::Stopping`].
-    pub(super) fn note_stopping(&self, node_id: i32, life: Uuid) -> Answer {
+    /// The answer to [`PeerRequest::Stopping`].
+    pub(super) fn note_stopping(&self, node_id: i32, life: Uuid) -> PeerResponse {
         if self.address_of(node_id).is_some() {
             self.departures.lock().announced.insert(node_id, life);
         }
-        Answer::Done { applied: 0 }
+        PeerResponse::Done { applied: 0 }
     }
 
     /// Tells the other nodes that this one stops in order, and then [ends](Self::end).
@@ -90,7 +95,7 @@ impl Cluster {
             let (cluster, asking) = (self.clone(), asking.clone());
             _ = Builder::new().name("weir-leave".to_owned()).spawn(move || {
                 let (node_id, life) = (cluster.node_id, cluster.life);
-                let question = Question::Stopping { node_id, life };
+                let question = PeerRequest::Stopping { node_id, life };
                 _ = ask(cluster.dial(peer, Purpose::Call), (&question, &[]), ANNOUNCE_TIMEOUT);
                 drop(asking);
             });

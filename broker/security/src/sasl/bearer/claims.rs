@@ -8,8 +8,9 @@ use crate::Proof;
 use crate::sasl::Login;
 use crate::sasl::login::shown;
 
+/// The claims that a token must have.
 #[derive(Debug)]
-pub(super) struct Expected {
+pub(super) struct ExpectedClaims {
     pub(super) issuer: Option<String>,
     /// One of them has to be named. Where there are none, the token may name none.
     pub(super) audiences: Vec<String>,
@@ -19,7 +20,7 @@ pub(super) struct Expected {
     pub(super) subject: String,
 }
 
-impl Expected {
+impl ExpectedClaims {
     pub(super) fn user<'a>(&self, claims: &'a Value) -> Option<&'a str> {
         claims[&self.subject].as_str().filter(|user| !user.trim().is_empty())
     }
@@ -31,7 +32,7 @@ impl Expected {
         {
             let found = shown(&claims["iss"].to_string());
             return Err(format!(
-                "the token's issuer is {found}, and sasl.oauthbearer.expected.issuer is {issuer}"
+                "the token's issuer is {found}, but sasl.oauthbearer.expected.issuer is {issuer}"
             ));
         }
         if !self.is_for_us(&claims["aud"]) {
@@ -40,11 +41,11 @@ impl Expected {
                 "the token's audience is {found}, which is not in sasl.oauthbearer.expected.audience"
             ));
         }
-        let expires_ms = time(claims, "exp")?.ok_or("the token does not say when it expires")?;
+        let expires_ms = time(claims, "exp")?.ok_or("the token has no exp claim")?;
         let last_ms = expires_ms.saturating_add(self.skew_ms);
         if now_ms >= last_ms {
             return Err(format!(
-                "the token has expired {} s ago",
+                "the token expired {} s ago",
                 now_ms.saturating_sub(expires_ms) / 1000
             ));
         }
@@ -52,10 +53,12 @@ impl Expected {
             && now_ms.saturating_add(self.skew_ms) < first_ms
         {
             let early = first_ms.saturating_sub(now_ms) / 1000;
-            return Err(format!("the token is good only in {early} s: compare the clocks"));
+            return Err(format!(
+                "the token is not valid for another {early} s: check for clock skew"
+            ));
         }
         let user = self.user(claims);
-        let user = user.ok_or_else(|| format!("the token names no user in its claim {:?}", self.subject))?;
+        let user = user.ok_or_else(|| format!("the token's claim {:?} has no user name", self.subject))?;
         // A session must not be over before it begins.
         let until_ms = if now_ms < expires_ms { expires_ms } else { last_ms };
         Ok(Login::new(user, Proof::Bearer, Some(until_ms)))

@@ -37,42 +37,11 @@ impl<'a> Reader<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
-        let Some((front, rest)) = self.bytes.split_first_chunk::<N>() else {
-            return Err(RecordError::Truncated {
-                needed: N,
-                left: self.bytes.len(),
-            });
-        };
-        self.bytes = rest;
-        Ok(*front)
-    }
-
-    pub(super) fn i8(&mut self) -> Result<i8, RecordError> {
-        Ok(i8::from_be_bytes(self.array()?))
+        Ok(self.take(N)?.try_into().expect("N bytes were taken"))
     }
 
     pub(super) fn bool(&mut self) -> Result<bool, RecordError> {
         Ok(self.i8()? != 0)
-    }
-
-    pub(super) fn i16(&mut self) -> Result<i16, RecordError> {
-        Ok(i16::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn u16(&mut self) -> Result<u16, RecordError> {
-        Ok(u16::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn i32(&mut self) -> Result<i32, RecordError> {
-        Ok(i32::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn i64(&mut self) -> Result<i64, RecordError> {
-        Ok(i64::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn f64(&mut self) -> Result<f64, RecordError> {
-        Ok(f64::from_be_bytes(self.array()?))
     }
 
     pub(super) fn bytes(&mut self) -> Result<Vec<u8>, RecordError> {
@@ -107,6 +76,10 @@ impl<'a> Reader<'a> {
 
     pub(super) fn string(&mut self) -> Result<String, RecordError> {
         self.nullable_string()?.ok_or(RecordError::UnexpectedNull)
+    }
+
+    fn strings(&mut self) -> Result<Vec<String>, RecordError> {
+        self.structures(Self::string)
     }
 
     pub(super) fn nullable_string(&mut self) -> Result<Option<String>, RecordError> {
@@ -187,32 +160,8 @@ impl Writer {
         self.bytes.freeze()
     }
 
-    pub(super) fn i8(&mut self, value: i8) {
-        self.bytes.put_i8(value);
-    }
-
     pub(super) fn bool(&mut self, value: bool) {
         self.bytes.put_u8(u8::from(value));
-    }
-
-    pub(super) fn i16(&mut self, value: i16) {
-        self.bytes.put_i16(value);
-    }
-
-    pub(super) fn u16(&mut self, value: u16) {
-        self.bytes.put_u16(value);
-    }
-
-    pub(super) fn i32(&mut self, value: i32) {
-        self.bytes.put_i32(value);
-    }
-
-    pub(super) fn i64(&mut self, value: i64) {
-        self.bytes.put_i64(value);
-    }
-
-    pub(super) fn f64(&mut self, value: f64) {
-        self.bytes.put_f64(value);
     }
 
     pub(super) fn bytes(&mut self, value: &[u8]) {
@@ -287,3 +236,80 @@ impl Writer {
         self.unsigned_varint(0);
     }
 }
+
+/// Gives [`Reader`] and [`Writer`] a big-endian method for each type, named after it.
+macro_rules! numbers {
+    ($($number:ident),*) => {$(
+        impl Reader<'_> {
+            pub(super) fn $number(&mut self) -> Result<$number, RecordError> {
+                Ok($number::from_be_bytes(self.array()?))
+            }
+        }
+
+        impl Writer {
+            pub(super) fn $number(&mut self, value: $number) {
+                self.bytes.put_slice(&value.to_be_bytes());
+            }
+        }
+    )*};
+}
+
+numbers!(i8, i16, u16, i32, i64, f64);
+
+/// A type with one encoding in all records.
+pub(super) trait Field: Sized {
+    fn write(&self, out: &mut Writer) -> Result<(), RecordError>;
+    fn read(input: &mut Reader<'_>) -> Result<Self, RecordError>;
+}
+
+macro_rules! fields {
+    ($($kind:ty: $read:expr, |$out:ident, $value:ident| $write:expr;)*) => {$(
+        impl Field for $kind {
+            fn write(&self, $out: &mut Writer) -> Result<(), RecordError> {
+                let $value = self;
+                $write;
+                Ok(())
+            }
+
+            fn read(input: &mut Reader<'_>) -> Result<Self, RecordError> {
+                $read(input)
+            }
+        }
+    )*};
+}
+
+fields! {
+    i8: Reader::i8, |out, value| out.i8(*value);
+    i16: Reader::i16, |out, value| out.i16(*value);
+    i32: Reader::i32, |out, value| out.i32(*value);
+    i64: Reader::i64, |out, value| out.i64(*value);
+    Uuid: Reader::uuid, |out, value| out.uuid(*value);
+    Vec<u8>: Reader::bytes, |out, value| out.bytes(value);
+    String: Reader::string, |out, value| out.string(value)?;
+    Option<String>: Reader::nullable_string, |out, value| out.nullable_string(value.as_deref())?;
+    Vec<String>: Reader::strings, |out, value| out.structures(value, |out, it| out.string(it))?;
+}
+
+/// Implements `Body` for a record that has only version 0 and no tagged fields. List the fields in wire order.
+macro_rules! plain_body {
+    ($record:ident, api_key = $api_key:literal: $($field:ident),*) => {
+        impl super::Body for $record {
+            const API_KEY: u32 = $api_key;
+            const WRITE_VERSION: u32 = 0;
+            const HIGHEST_VERSION: u32 = 0;
+
+            fn write(&self, out: &mut super::Writer) -> Result<(), super::RecordError> {
+                $(super::wire::Field::write(&self.$field, out)?;)*
+                out.no_tagged_fields();
+                Ok(())
+            }
+
+            fn read(input: &mut super::Reader<'_>, _version: u32) -> Result<Self, super::RecordError> {
+                let record = Self { $($field: super::wire::Field::read(input)?),* };
+                input.skip_tagged_fields()?;
+                Ok(record)
+            }
+        }
+    };
+}
+pub(super) use plain_body;

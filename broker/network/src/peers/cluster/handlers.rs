@@ -1,0 +1,202 @@
+//! Handles requests from other nodes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use consensus::member_of;
+use model::Error;
+use node::Committed;
+use node::metadata::decide::{Registration, admit, is_out, register_with_dirs};
+use node::metadata::features::finalize;
+use node::metadata::image::Image;
+use node::metadata::record::{BrokerEndpoint, Directory};
+use uuid::Uuid;
+
+use super::Cluster;
+use super::requests::APPLIED_WITHIN;
+use crate::peers::bootstrap::NodeState;
+use crate::peers::call::{Endpoint, PeerRequest, PeerResponse, RequestOrigin, TableChange};
+
+impl Cluster {
+    /// Answers another node.
+    pub(in crate::peers) fn answer(&self, question: PeerRequest, body: Bytes) -> (PeerResponse, Bytes) {
+        let answer = match question {
+            PeerRequest::State => {
+                let NodeState {
+                    node_id,
+                    cluster_id,
+                    list,
+                } = self.told();
+                PeerResponse::State {
+                    node_id,
+                    cluster_id,
+                    list,
+                    life: self.life,
+                }
+            }
+            PeerRequest::Join { node_id, directory } => self.runtime.block_on(self.admit(node_id, directory)),
+            PeerRequest::Register {
+                node_id,
+                directory,
+                life,
+                endpoints,
+                rack,
+                further_dirs,
+            } => {
+                // The committed metadata is the controller's: who is not in it was taken out.
+                if let Some(reason) = self.controlled_here().and_then(|image| {
+                    is_out(
+                        &image,
+                        node_id,
+                        Directory {
+                            id: directory.0,
+                            epoch: directory.1,
+                        },
+                    )
+                }) {
+                    return (PeerResponse::Refused(reason), Bytes::new());
+                }
+                let endpoint = |endpoint: Endpoint| BrokerEndpoint {
+                    name: endpoint.name,
+                    host: endpoint.host,
+                    port: endpoint.port,
+                    security_protocol: endpoint.security_protocol,
+                };
+                let registration = Registration {
+                    node_id,
+                    incarnation_id: life,
+                    endpoints: endpoints.into_iter().map(endpoint).collect(),
+                    rack,
+                };
+                self.runtime.block_on(self.register_here(&registration, further_dirs))
+            }
+            PeerRequest::Request(asker) => return self.answer_request(&asker, body),
+            PeerRequest::Table { topic, change } => return self.runtime.block_on(self.change_here(&topic, change)),
+            PeerRequest::Applied { until } => {
+                self.runtime.block_on(self.await_applied(until, APPLIED_WITHIN));
+                let applied = self.node().map_or(0, |node| *node.applied().borrow());
+                PeerResponse::Done { applied }
+            }
+            PeerRequest::LedBy { node_id } => self.led_by(node_id),
+            PeerRequest::Stopping { node_id, life } => self.note_stopping(node_id, life),
+            // Answered where the connection is.
+            PeerRequest::Files { .. } | PeerRequest::Relay { .. } => {
+                PeerResponse::Refused("this request needs its own connection".to_owned())
+            }
+        };
+        (answer, Bytes::new())
+    }
+
+    /// The metadata, where this node decides on it.
+    fn controlled_here(&self) -> Option<Arc<Image>> {
+        let node = self.node().filter(|node| node.is_controller())?;
+        Some(node.image().clone())
+    }
+
+    async fn change_here(&self, topic: &str, change: TableChange) -> (PeerResponse, Bytes) {
+        let (Some(node), Some(tables)) = (self.node(), self.served.tables.get()) else {
+            return (
+                PeerResponse::Later("the node is still starting".to_owned()),
+                Bytes::new(),
+            );
+        };
+        if !node.is_controller() {
+            let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
+            return (PeerResponse::NotController { controller }, Bytes::new());
+        }
+        let changed = match change.read() {
+            Ok(change) => tables.change_here(topic, &change).await,
+            Err(error) => Err(error),
+        };
+        match changed {
+            Ok(had_it) => {
+                let applied = *node.applied().borrow();
+                (PeerResponse::Done { applied }, vec![u8::from(had_it)].into())
+            }
+            Err(Error::Invalid { reason, .. }) => (PeerResponse::Refused(reason), Bytes::new()),
+            Err(error) => (PeerResponse::Later(error.to_string()), Bytes::new()),
+        }
+    }
+
+    async fn admit(&self, node_id: i32, directory: Uuid) -> PeerResponse {
+        let (admitted, answer) = self.decide_here(|image| admit(image, node_id, directory)).await;
+        let first = self.node().and_then(|node| node.meta().place).map(|place| place.first);
+        match (admitted, first) {
+            (Some(Ok(directory)), Some(first)) => PeerResponse::Joined {
+                cluster_id: self.cluster_id(),
+                first,
+                own: member_of(node_id, directory.epoch),
+            },
+            (Some(Err(refusal)), _) => PeerResponse::Refused(refusal.message),
+            _ => answer,
+        }
+    }
+
+    fn answer_request(&self, asker: &RequestOrigin, frame: Bytes) -> (PeerResponse, Bytes) {
+        let (Some(node), Some(api)) = (self.node(), self.api.get()) else {
+            return (
+                PeerResponse::Later("the node is still starting".to_owned()),
+                Bytes::new(),
+            );
+        };
+        if !node.is_controller() {
+            let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
+            return (PeerResponse::NotController { controller }, Bytes::new());
+        }
+        match self.runtime.block_on(api.handle(asker, frame)) {
+            Ok(response) => {
+                let applied = *node.applied().borrow();
+                (PeerResponse::Done { applied }, response)
+            }
+            Err(reason) => (PeerResponse::Refused(reason), Bytes::new()),
+        }
+    }
+
+    pub(super) async fn register_here(&self, registration: &Registration, further_dirs: u32) -> PeerResponse {
+        let register = |image: &Image| {
+            let mut decision = register_with_dirs(image, registration, further_dirs);
+            // A new cluster has no earlier release to go back to.
+            let is_new = image.features().next().is_none();
+            decision.records.extend(is_new.then(finalize));
+            decision
+        };
+        self.decide_here(register).await.1
+    }
+
+    /// Decides on the metadata, which this node has to lead, and waits until that is committed and applied.
+    async fn decide_here<R>(
+        &self,
+        decide: impl FnOnce(&node::metadata::image::Image) -> node::metadata::Decision<R>,
+    ) -> (Option<R>, PeerResponse) {
+        let Some(node) = self.node() else {
+            return (None, PeerResponse::Later("the node is still starting".to_owned()));
+        };
+        let controller = || node.metadata_partition().known_leader().map(|(leader, _)| leader);
+        if !node.is_controller() {
+            return (
+                None,
+                PeerResponse::NotController {
+                    controller: controller(),
+                },
+            );
+        }
+        let seen = node.metadata_partition().end();
+        match node.propose(decide) {
+            Ok(proposal) => {
+                let end = proposal.end.unwrap_or(seen);
+                match node.metadata_partition().committed(end).await {
+                    Ok(Committed::Yes) => {
+                        let mut applied = node.applied();
+                        _ = applied.wait_for(|applied| *applied >= end.offset).await;
+                        (Some(proposal.response), PeerResponse::Done { applied: end.offset })
+                    }
+                    _ => (
+                        None,
+                        PeerResponse::Later("another node has become the controller".to_owned()),
+                    ),
+                }
+            }
+            Err(error) => (None, PeerResponse::Later(error.to_string())),
+        }
+    }
+}

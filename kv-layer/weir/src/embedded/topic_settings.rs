@@ -1,0 +1,70 @@
+//! Disables retention and compaction for topics that are not tables.
+//!
+//! Their retention depends on the configuration of the broker that serves the directory at other times, and the directory has only a
+//! part of that configuration.
+
+use std::sync::Arc;
+
+use node::config::{ConfiguredTopics, NodeConfig};
+use node::metadata::decide::says_table;
+use node::metadata::image::Overrides;
+use node::{PartitionSettings, TopicSettings};
+use storage::log::LogConfig;
+
+/// No producer was idle for so long.
+const NEVER_MS: i64 = i64::MAX / 4;
+
+/// Topic settings in which only tables are cleaned.
+pub(crate) struct EmbeddedSettings(ConfiguredTopics);
+
+impl EmbeddedSettings {
+    pub(crate) fn new(config: NodeConfig) -> Self {
+        EmbeddedSettings(ConfiguredTopics::new(config))
+    }
+}
+
+impl TopicSettings for EmbeddedSettings {
+    fn partition_settings(&self, topic: &str, overrides: &Overrides, broker: &Overrides) -> Arc<PartitionSettings> {
+        let settings = self.0.partition_settings(topic, overrides, broker);
+        if says_table(overrides) {
+            return settings;
+        }
+        let log = LogConfig {
+            delete: false,
+            compact: false,
+            producer_expiration_ms: NEVER_MS,
+            ..LogConfig::clone(&settings.log)
+        };
+        Arc::new(PartitionSettings {
+            log: Arc::new(log),
+            ..PartitionSettings::clone(&settings)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use node::config::Settings;
+
+    use super::*;
+
+    #[test]
+    fn only_tables_are_cleaned() {
+        let settings = EmbeddedSettings::new(NodeConfig::new(Settings::default()).unwrap());
+        let cleaned = |overrides: &[(&str, &str)]| {
+            let overrides = overrides
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()));
+            let settings = settings.partition_settings("t", &overrides.collect(), &Overrides::new());
+            (settings.log.delete, settings.log.compact)
+        };
+        assert_eq!(cleaned(&[]), (false, false));
+        assert_eq!(cleaned(&[("cleanup.policy", "compact")]), (false, false));
+        assert_eq!(
+            cleaned(&[("cleanup.policy", "compact"), ("kv.enable", "true")]),
+            (false, true)
+        );
+        // The policy may be that of the broker.
+        assert_eq!(cleaned(&[("kv.enable", "true")]), (false, true));
+    }
+}
