@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::slice;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::{Error, Values};
@@ -17,15 +16,12 @@ use super::number;
 use super::parse::Commands;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
-use super::runner::{BatchInput, Runner, TIME_ALLOWED};
+use super::runner::{BatchInput, Runner};
 use super::script_pool::has_lua;
 use super::session::MultiQueue;
 use super::watched::{KeyState, WatchedKeys};
+use crate::service::Retry;
 
-/// Before it is looked again who leads.
-pub(super) const PAUSE: Duration = Duration::from_millis(25);
-/// How long a command on all keys waits for a node that has all partitions.
-const NO_REPLICA_WAIT: Duration = Duration::from_secs(3);
 /// So many commands are passed on at once.
 const AT_ONCE: usize = 1_000;
 
@@ -49,7 +45,7 @@ struct CommandGroup {
 impl Runner {
     /// Does commands on rows, on whichever node that has to be; how many.
     pub(super) async fn run_in_cluster(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
-        let begun = Instant::now();
+        let mut retry = Retry::start();
         loop {
             let run = match self.next_run(commands, first) {
                 Ok(run) => run,
@@ -74,22 +70,21 @@ impl Runner {
                 _ if self.session.is_forwarded => return self.refuse(out),
                 ServedAt::Node(node) => {
                     let words: Vec<_> = (first..first + run.count).map(|place| commands.get(place)).collect();
-                    if let Some(done) = self.forward(node, &words, begun, out).await {
+                    if let Some(done) = self.forward(node, &words, &retry, out).await {
                         return done;
                     }
                 }
                 ServedAt::Nowhere => {}
             }
-            if self.session.quits || self.is_late(begun, out) {
+            if !self.back_off(&mut retry, out).await {
                 return 1;
             }
-            tokio::time::sleep(PAUSE).await;
         }
     }
 
     /// Does a transaction, on whichever node that has to be.
     pub(super) async fn exec_in_cluster(&mut self, queue: &MultiQueue, watched: &WatchedKeys, out: &mut Replies) {
-        let begun = Instant::now();
+        let mut retry = Retry::start();
         loop {
             let named = queue
                 .commands
@@ -138,7 +133,7 @@ impl Runner {
                     }));
                     words.push(vec![Bytes::from_static(b"EXEC")]);
                     let commands: Vec<&[Bytes]> = words.iter().map(Vec::as_slice).collect();
-                    let answered = self.ask(node, &commands, begun, out).await;
+                    let answered = self.ask(node, &commands, &retry, out).await;
                     match answered.answers.last() {
                         // It is for the client alone: the others say that each command was taken.
                         Some(answer) if answered.answers.len() == commands.len() => {
@@ -150,10 +145,9 @@ impl Runner {
                 }
                 ServedAt::Nowhere => {}
             }
-            if self.session.quits || self.is_late(begun, out) {
+            if !self.back_off(&mut retry, out).await {
                 return;
             }
-            tokio::time::sleep(PAUSE).await;
         }
     }
 
@@ -213,7 +207,7 @@ impl Runner {
 
     /// Has another node go through all keys, where this one lacks some. Whether it has.
     pub(super) async fn keyspace_in_cluster(&mut self, words: &[Bytes], out: &mut Replies) -> bool {
-        let begun = Instant::now();
+        let mut retry = Retry::start();
         loop {
             match self.inner.tables.read_at(self.session.topic.name()) {
                 ServedAt::Here => return false,
@@ -222,27 +216,26 @@ impl Runner {
                     return true;
                 }
                 ServedAt::Node(node) => {
-                    if self.forward(node, &[words], begun, out).await.is_some() {
+                    if self.forward(node, &[words], &retry, out).await.is_some() {
                         return true;
                     }
                 }
-                ServedAt::Nowhere if begun.elapsed() > NO_REPLICA_WAIT => {
+                ServedAt::Nowhere if retry.again(true).await => continue,
+                ServedAt::Nowhere => {
                     let reason = self.inner.tables.why_unreadable(self.session.topic.name(), None);
                     out.error(&told(&Error::Unavailable(reason)));
                     return true;
                 }
-                ServedAt::Nowhere => {}
             }
-            if self.session.quits || self.is_late(begun, out) {
+            if !self.back_off(&mut retry, out).await {
                 return true;
             }
-            tokio::time::sleep(PAUSE).await;
         }
     }
 
     /// Watches keys. Where this node lacks their partitions, another one tells which states they have.
     pub(super) async fn watch_in_cluster(&mut self, keys: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
-        let begun = Instant::now();
+        let mut retry = Retry::start();
         let at_once = match self.read_at(keys) {
             ServedAt::Nowhere => 1,
             _ => AT_ONCE,
@@ -260,7 +253,7 @@ impl Runner {
                         break;
                     }
                     ServedAt::Node(node) => {
-                        let answers = self.ask(node, &asked, begun, out).await.answers;
+                        let answers = self.ask(node, &asked, &retry, out).await.answers;
                         if answers.len() == keys.len() {
                             self.watch_as_told(keys, &answers)?;
                             break;
@@ -268,10 +261,9 @@ impl Runner {
                     }
                     ServedAt::Nowhere => {}
                 }
-                if begun.elapsed() + PAUSE > TIME_ALLOWED {
+                if !retry.again(false).await {
                     return Err(NOBODY_LEADS.into());
                 }
-                tokio::time::sleep(PAUSE).await;
             }
         }
         Ok(())
@@ -392,14 +384,13 @@ impl Runner {
     }
 
     /// Has another node do some commands; how many it has. `None`: it does none for now.
-    async fn forward(&mut self, node: i32, commands: &[&[Bytes]], begun: Instant, out: &mut Replies) -> Option<usize> {
-        let asked = self.ask(node, commands, begun, out).await;
+    async fn forward(&mut self, node: i32, commands: &[&[Bytes]], retry: &Retry, out: &mut Replies) -> Option<usize> {
+        let asked = self.ask(node, commands, retry, out).await;
         asked.answers.iter().for_each(|answer| out.append(answer));
         let done = asked.answers.len();
         let only_reads = |words: &&[Bytes]| Command::of(words).is_ok_and(|command| command.flags.contains(&"readonly"));
-        let is_late = begun.elapsed() + PAUSE > TIME_ALLOWED;
         // What only reads is asked again while there is time.
-        if asked.is_in_doubt && (is_late || !commands[done..].iter().all(only_reads)) {
+        if asked.is_in_doubt && (retry.is_late() || !commands[done..].iter().all(only_reads)) {
             // One answer for each command that nobody knows of: the client counts them.
             for words in &commands[done..] {
                 out.error(match only_reads(words) {
@@ -412,13 +403,13 @@ impl Runner {
         (done > 0).then_some(done)
     }
 
-    async fn ask(&mut self, node: i32, commands: &[&[Bytes]], begun: Instant, out: &mut Replies) -> ForwardOutcome {
+    async fn ask(&mut self, node: i32, commands: &[&[Bytes]], retry: &Retry, out: &mut Replies) -> ForwardOutcome {
         // Those before are answered first.
         self.settle(out).await;
         if self.session.quits {
             return ForwardOutcome::default();
         }
-        let within = TIME_ALLOWED.saturating_sub(begun.elapsed());
+        let within = retry.time_left();
         let spelt: Vec<_> = commands.iter().map(|words| self.spelt_out(words)).collect();
         let commands: &[&[Bytes]] = &spelt.iter().map(|words| &**words).collect::<Vec<_>>();
         let whose = (&*self.session.client.database, out.is_3);
@@ -451,11 +442,12 @@ impl Runner {
         1
     }
 
-    fn is_late(&self, begun: Instant, out: &mut Replies) -> bool {
-        let is_late = begun.elapsed() + PAUSE > TIME_ALLOWED;
-        if is_late {
+    /// Pauses before the next attempt, or returns false if the command is over.
+    async fn back_off(&mut self, retry: &mut Retry, out: &mut Replies) -> bool {
+        let again = !self.session.quits && retry.again(false).await;
+        if !again && !self.session.quits {
             out.error(NOBODY_LEADS);
         }
-        is_late
+        again
     }
 }

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Error, Result};
@@ -22,7 +22,6 @@ use super::forward::Forwarder;
 use super::parse::Commands;
 use super::pubsub::PendingMessages;
 use super::reply::Replies;
-use super::route::PAUSE;
 use super::rows::{Halt, told};
 use super::script_pool::has_lua;
 use super::server_commands::Client;
@@ -30,9 +29,10 @@ use super::session::{MultiQueue, Session};
 use super::timer::Timer;
 use super::watched::{KeyState, WatchedKeys};
 use super::{Inner, forward, keyspace, number};
+use crate::service::Retry;
 
 /// How long anything may take. What was written by then stays.
-pub(super) const TIME_ALLOWED: Duration = Duration::from_secs(30);
+pub(super) const TIME_ALLOWED: Duration = crate::service::REQUEST_TIMEOUT;
 /// With so many bytes of answers, or of rows that are written, others are left for later.
 pub(super) const MUCH: usize = 1 << 20;
 
@@ -112,7 +112,7 @@ impl Runner {
 
     /// Answers the commands from `first` on, until there is much to be sent. Tells which one is next.
     pub(super) async fn run(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
-        let begun = Instant::now();
+        let mut retry = Retry::start();
         loop {
             let mut next = first;
             while next < commands.len() && out.len() < MUCH && !self.session.quits {
@@ -128,11 +128,10 @@ impl Runner {
             }
             out.truncate(0);
             self.session.quits = false;
-            if begun.elapsed() + PAUSE > TIME_ALLOWED {
+            if !retry.again(false).await {
                 (first..next).for_each(|_| out.error(&told(&error)));
                 return next;
             }
-            tokio::time::sleep(PAUSE).await;
         }
     }
 
