@@ -3,6 +3,7 @@
 use std::io::{BufWriter, Write};
 
 use clap::{Args, ValueEnum};
+use model::JsonRow;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -65,13 +66,6 @@ struct Page<'a> {
     #[serde(borrow)]
     rows: Vec<&'a RawValue>,
     next: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Row<'a> {
-    key: String,
-    #[serde(borrow)]
-    value: &'a RawValue,
 }
 
 #[derive(Deserialize)]
@@ -156,10 +150,10 @@ impl ScanArgs {
 
     fn print(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {
         let printed = match self.output {
-            RowFormat::Json => writeln!(out, "{}", one_line(row)),
+            RowFormat::Json => writeln!(out, "{}", one_line(row.get())),
             RowFormat::Text => {
-                let row: Row<'_> = read(row.get().as_bytes())?;
-                writeln!(out, "{}\t{}", shown(&row.key), one_line(row.value))
+                let row: JsonRow<'_> = read(row.get().as_bytes())?;
+                writeln!(out, "{}\t{}", shown(row.key_text()), one_line(row.value_text()))
             }
         };
         printed.map_err(ToolError::from_output)
@@ -167,8 +161,8 @@ impl ScanArgs {
 }
 
 /// JSON as one line: ends of lines stand between its parts alone, never in a text.
-fn one_line(json: &RawValue) -> String {
-    json.get().replace(['\n', '\r'], " ")
+fn one_line(json: &str) -> String {
+    json.replace(['\n', '\r'], " ")
 }
 
 /// A key as it is, but for what would break its line.
