@@ -1,18 +1,22 @@
-//! The other protocols that the ports for clients speak: tables over HTTP, gRPC and Redis' protocol, and SQL over PostgreSQL's.
+//! The protocols that client ports serve besides Kafka's: tables over HTTP, gRPC and Redis, and SQL over PostgreSQL's protocol.
+//! Also the admin listener and its console.
 //!
-//! A connection says by its first bytes what it speaks. `weir.doors` closes doors. They have the TLS and the users of their listener, and
-//! the rules of Kafka's clients ([`Rights`]).
+//! A connection's first bytes select its gateway, and `weir.doors` enables them. Gateways use their listener's TLS and users, and Kafka's
+//! ACLs ([`TableAuthorizer`]). All but Redis reach the tables through one table service (`service`).
 
 #![forbid(unsafe_code)]
 
 pub mod admin_http;
+mod authorizer;
 pub mod console;
 mod grpc;
 pub mod http;
 pub mod postgres;
 pub mod redis;
-mod rights;
 mod service;
 pub mod sql;
 
-pub use rights::Rights;
+pub use authorizer::TableAuthorizer;
+
+// Released names.
+pub use TableAuthorizer as Rights;

@@ -10,8 +10,8 @@ use std::task::Poll;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
-use weir_network::authentication::{Credential, Visitor};
-use weir_network::connection::handover::{Door, HandedOver};
+use weir_network::authentication::{Caller, Credential};
+use weir_network::connection::handover::{HandedOver, ProtocolHandler};
 use weir_network::connection::postgres::{self, Opening};
 use weir_network::connection::{Control, Order};
 
@@ -27,7 +27,7 @@ const PASSWORD: [u8; 4] = [0, 0, 0, 3];
 /// The PostgreSQL gateway.
 pub struct Postgres(pub Arc<Sql>);
 
-impl Door for Postgres {
+impl ProtocolHandler for Postgres {
     fn serve(&self, mut stream: HandedOver, control: Arc<Control>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let (sql, order) = (self.0.clone(), control.clone());
         let served = async move {
@@ -57,7 +57,7 @@ impl Door for Postgres {
 }
 
 /// Who the client is, and its settings; nothing where it has what it came for, or is refused.
-async fn let_in(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Visitor, Vec<(String, String)>)>> {
+async fn let_in(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Caller, Vec<(String, String)>)>> {
     for _ in 0..MAX_OPENINGS {
         let (minor, settings) = match Opening::of(&sized(stream).await?) {
             Some(Opening::Start { minor, settings }) => (minor, settings),
@@ -105,7 +105,7 @@ async fn let_in(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Visito
     Ok(None)
 }
 
-async fn log_in(stream: &mut HandedOver, user: String) -> io::Result<Option<Visitor>> {
+async fn log_in(stream: &mut HandedOver, user: String) -> io::Result<Option<Caller>> {
     send(stream, &postgres::message(b'R', &PASSWORD)).await?;
     if stream.read_u8().await? != b'p' {
         return Ok(None);

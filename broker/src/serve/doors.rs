@@ -1,4 +1,4 @@
-//! Opens what the ports speak beside Kafka's protocol, as far as `weir.doors` has it; and the schema registry and the console.
+//! Starts the gateways that `weir.doors` enables, the schema registry and the console.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,26 +6,26 @@ use std::sync::Arc;
 use axum::Router;
 use tables::Tables;
 use weir_config::BrokerConfig;
-use weir_gateways::Rights;
+use weir_gateways::TableAuthorizer;
 use weir_gateways::console::Console;
 use weir_gateways::http::{Guard, Http};
 use weir_gateways::postgres::Postgres;
 use weir_gateways::redis::Redis;
 use weir_gateways::sql::Sql;
 use weir_kafka::api::{Api, Context};
-use weir_network::internal_client::Inside;
+use weir_network::internal_client::InternalClient;
 use weir_network::server::Server;
 use weir_registry::Registry;
 
 use super::listen::{self, Bound};
 
-/// What the doors lead to. No listener accepts connections yet.
+/// What the gateways need. No listener accepts connections yet.
 pub(super) struct Doors<'a> {
     pub(super) config: &'a BrokerConfig,
     pub(super) context: &'a Arc<Context>,
     pub(super) server: &'a Arc<Server<Api>>,
     pub(super) tables: &'a Arc<Tables>,
-    pub(super) rights: &'a Arc<Rights>,
+    pub(super) rights: &'a Arc<TableAuthorizer>,
     pub(super) listeners: &'a [Bound],
     /// Where the admin listener is.
     pub(super) admin: SocketAddr,
@@ -73,14 +73,14 @@ impl Doors<'_> {
     }
 
     /// The broker's way to its own cluster.
-    pub(super) fn inside(&self) -> Arc<Inside> {
+    pub(super) fn inside(&self) -> Arc<InternalClient> {
         let door = self.server.clone();
-        Inside::new(self.config.node_id, self.context.cluster.clone(), move |stream| {
+        InternalClient::new(self.config.node_id, self.context.cluster.clone(), move |stream| {
             door.take(stream, None)
         })
     }
 
-    fn admin_paths(&self, registry: &Arc<Registry>, inside: &Arc<Inside>) -> Router {
+    fn admin_paths(&self, registry: &Arc<Registry>, inside: &Arc<InternalClient>) -> Router {
         let is_wished = self.config.doors.is_registry_open;
         let is_open = !self.context.access.is_on() && listen::is_registry_open(self.listeners, self.admin, is_wished);
         let console = Console::new(
@@ -93,8 +93,8 @@ impl Doors<'_> {
         weir_registry::router(registry.clone(), self.guard(), is_open).merge(console.router())
     }
 
-    /// With gRPC, whose calls are requests of that door.
-    fn open_http(&self, sql: Arc<Sql>, inside: Arc<Inside>) {
+    /// Also gRPC, which shares its table service.
+    fn open_http(&self, sql: Arc<Sql>, inside: Arc<InternalClient>) {
         let http = Http::new(
             self.context.node.clone(),
             self.tables.clone(),

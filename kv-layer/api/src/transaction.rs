@@ -1,6 +1,6 @@
 //! Transactions: writes to any tables that are committed together, if everything that was read is still current.
 
-use model::{Error, Result, Revision, Searched};
+use model::{Error, PredicateRead, Result, Revision};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -106,7 +106,7 @@ impl Predicate {
         Some(Predicate { json, ..predicate })
     }
 
-    pub fn validate(&self) -> Result<Searched> {
+    pub fn validate(&self) -> Result<PredicateRead> {
         let search = Search::from_json(self.params.clone())?;
         if search.output != Output::Page || search.explain {
             return Err(Error::invalid(
@@ -115,7 +115,7 @@ impl Predicate {
             ));
         }
         let revisions = |texts: &[String]| texts.iter().map(|text| revision(text)).collect::<Result<Vec<_>>>();
-        Ok(Searched {
+        Ok(PredicateRead {
             find: search.find,
             until: self.until.as_deref().map(str::parse).transpose()?,
             ends: revisions(&self.seen)?,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use node::Repeats;
+use node::LogLimiter;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,7 +21,7 @@ pub(super) const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 /// A listener that checks the first bytes of each connection.
 pub(super) struct SniffingListener {
     listener: TcpListener,
-    repeats: Arc<Mutex<Repeats>>,
+    repeats: Arc<Mutex<LogLimiter>>,
 }
 
 impl SniffingListener {
@@ -70,7 +70,7 @@ pub(super) struct SniffedStream {
     peer: SocketAddr,
     /// Nothing was read yet.
     is_new: bool,
-    repeats: Arc<Mutex<Repeats>>,
+    repeats: Arc<Mutex<LogLimiter>>,
 }
 
 impl SniffedStream {

@@ -19,9 +19,9 @@ use axum::routing::get;
 use axum::serve::ListenerExt;
 use tokio::net::TcpListener;
 use weir_metrics::Metrics;
-use weir_network::authentication::Entrance;
+use weir_network::authentication::Authenticator;
 
-use crate::Rights;
+use crate::TableAuthorizer;
 use first_bytes::SniffingListener;
 
 /// Says whether the node serves.
@@ -84,11 +84,11 @@ pub async fn serve(
     readiness: Arc<dyn Readiness>,
     metrics: Arc<Metrics>,
     more: Router,
-    secured: Option<(Arc<Entrance>, Arc<Rights>)>,
+    secured: Option<(Arc<Authenticator>, Arc<TableAuthorizer>)>,
 ) -> io::Result<()> {
     let router = router(readiness, metrics).merge(more);
     match secured {
-        Some((entrance, rights)) => secured::serve(listener, router, entrance, rights).await,
+        Some((entrance, authorizer)) => secured::serve(listener, router, entrance, authorizer).await,
         None => {
             // axum tells a request its address only behind a listener of its own.
             let service = router.into_make_service_with_connect_info::<SocketAddr>();

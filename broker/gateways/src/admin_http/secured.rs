@@ -18,12 +18,12 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
-use weir_network::authentication::{Entrance, Guest, Port, TurnedAway};
+use weir_network::authentication::{Authenticator, ConnectionRejected, IncomingConnection, Port};
 use weir_network::connection::ConnectionInfo;
 use weir_network::connection::stream::Stream;
 
 use super::first_bytes::ACCEPT_BACK_OFF;
-use crate::Rights;
+use crate::TableAuthorizer;
 use crate::console;
 use crate::http::Login;
 
@@ -37,8 +37,8 @@ const IDLE: Duration = Duration::from_secs(600);
 pub(super) async fn serve(
     listener: TcpListener,
     router: Router,
-    entrance: Arc<Entrance>,
-    rights: Arc<Rights>,
+    entrance: Arc<Authenticator>,
+    authorizer: Arc<TableAuthorizer>,
 ) -> io::Result<()> {
     let local = listener.local_addr()?;
     loop {
@@ -47,28 +47,33 @@ pub(super) async fn serve(
             continue;
         };
         let info = ConnectionInfo::new(0, peer, local, entrance.name().clone());
-        if let Ok(guest) = Guest::new(entrance.clone(), Port::Admin, info) {
-            let (router, rights) = (router.clone(), rights.clone());
-            tokio::spawn(async move { guest.beside(talk(socket, &guest, router, &rights), pending()).await });
+        if let Ok(guest) = IncomingConnection::new(entrance.clone(), Port::Admin, info) {
+            let (router, authorizer) = (router.clone(), authorizer.clone());
+            tokio::spawn(async move { guest.beside(talk(socket, &guest, router, &authorizer), pending()).await });
         }
     }
 }
 
-async fn talk(socket: TcpStream, guest: &Guest, router: Router, rights: &Rights) -> Result<(), TurnedAway> {
+async fn talk(
+    socket: TcpStream,
+    guest: &IncomingConnection,
+    router: Router,
+    authorizer: &TableAuthorizer,
+) -> Result<(), ConnectionRejected> {
     let (stream, login) = match guest.comes_unencrypted(&socket).await {
         true => (Stream::Plain(socket), None),
         false => (guest.greet(socket).await?, Some(Login::new(guest.clone()))),
     };
     let router = TowerToHyperService::new(router);
     let (router, login) = (&router, login.as_ref());
-    let service = service_fn(move |request| answer(request, router, login, rights));
+    let service = service_fn(move |request| answer(request, router, login, authorizer));
     let mut builder = http1::Builder::new();
     builder
         .timer(TokioTimer::new())
         .max_buf_size(HEAD_BYTES)
         .header_read_timeout(IDLE);
     let served = builder.serve_connection(TokioIo::new(stream), service).await;
-    served.map_err(|_| TurnedAway)
+    served.map_err(|_| ConnectionRejected)
 }
 
 /// `login`: `None` where the client has come without TLS, and should have had it.
@@ -76,7 +81,7 @@ async fn answer(
     mut request: Request<Incoming>,
     router: &TowerToHyperService<Router>,
     login: Option<&Login>,
-    rights: &Rights,
+    authorizer: &TableAuthorizer,
 ) -> Result<Response, Infallible> {
     let is_probe = PROBES.contains(&request.uri().path());
     let refusal = match login {
@@ -90,7 +95,7 @@ async fn answer(
                 return router.call(request).await;
             }
             // A probe that is told less is no refusal for the audit log.
-            Some(visitor) => match rights.of_cluster(&visitor, !is_probe) {
+            Some(visitor) => match authorizer.of_cluster(&visitor, !is_probe) {
                 Ok(()) => return router.call(request).await,
                 Err(denied) => (StatusCode::FORBIDDEN, format!("{denied}\n")).into_response(),
             },

@@ -36,13 +36,13 @@ use parking_lot::Mutex;
 use security::Protocol;
 use serde_json::{Value, json};
 use weir_config::{BrokerConfig, Listener};
-use weir_network::authentication::{Entrance, Guest, Port, Visitor};
+use weir_network::authentication::{Authenticator, Caller, IncomingConnection, Port};
 use weir_network::authorization::{CLUSTER, Operation, ResourceType};
 use weir_network::connection::ConnectionInfo;
-use weir_network::internal_client::Inside;
+use weir_network::internal_client::InternalClient;
 use weir_registry::RegistryContext;
 
-use crate::Rights;
+use crate::TableAuthorizer;
 use crate::http::Guard;
 use crate::service::TableService;
 use cache::Cached;
@@ -67,7 +67,7 @@ const OF_PROXIES: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forward
 /// The console of a node.
 pub struct Console {
     context: Arc<dyn RegistryContext>,
-    inside: Arc<Inside>,
+    inside: Arc<InternalClient>,
     /// `None` if the broker has no tables.
     service: Option<TableService>,
     guard: Guard,
@@ -90,7 +90,7 @@ impl Console {
     pub fn new(
         config: &BrokerConfig,
         context: Arc<dyn RegistryContext>,
-        inside: Arc<Inside>,
+        inside: Arc<InternalClient>,
         guard: Guard,
         admin: SocketAddr,
     ) -> Arc<Self> {
@@ -109,7 +109,8 @@ impl Console {
         if exposure.mode == Mode::On && !exposure.is_admin_local && config.admin_security.is_none() {
             tracing::warn!(target: LOG_TARGET, "weir.console=on: anyone who can reach {admin} can read records as User:ANONYMOUS");
         }
-        let service = |tables| TableService::new(tables, Arc::new(Rights::new(&context)), false, inside.clone());
+        let service =
+            |tables| TableService::new(tables, Arc::new(TableAuthorizer::new(&context)), false, inside.clone());
         Arc::new(Console {
             service: context.tables().map(service),
             context,
@@ -125,7 +126,7 @@ impl Console {
         })
     }
 
-    /// Its paths. A request has to bring its [`Visitor`], or where nobody is asked who they are, its address.
+    /// Its paths. A request has to bring its [`Caller`], or where nobody is asked who they are, its address.
     pub fn router(self: &Arc<Self>) -> Router {
         if self.exposure.mode == Mode::Off {
             return Router::new();
@@ -182,13 +183,13 @@ impl Console {
         Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
     }
 
-    fn caller(&self, request: &Parts) -> Option<Visitor> {
-        if let Some(caller) = request.extensions.get::<Visitor>() {
+    fn caller(&self, request: &Parts) -> Option<Caller> {
+        if let Some(caller) = request.extensions.get::<Caller>() {
             return Some(caller.clone());
         }
         let ConnectInfo(peer) = request.extensions.get::<ConnectInfo<SocketAddr>>()?;
         let info = ConnectionInfo::new(0, *peer, self.admin, OPEN_LISTENER.into());
-        let guest = Guest::new(Entrance::open(OPEN_LISTENER), Port::Admin, info);
+        let guest = IncomingConnection::new(Authenticator::open(OPEN_LISTENER), Port::Admin, info);
         guest.ok()?.as_it_comes()
     }
 }

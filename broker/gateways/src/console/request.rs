@@ -11,7 +11,7 @@ use client::Cluster;
 use node::metadata::image::{ResourceType as Configured, Topic};
 use security::quota::Kind;
 use serde_json::Value;
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::authorization::{CLUSTER, Operation, ResourceType};
 use weir_network::quotas::Client;
 
@@ -27,13 +27,13 @@ const CLIENT_ID: &str = "http";
 pub(super) struct ConsoleRequest {
     pub(super) console: Arc<Console>,
     pub(super) client: Arc<Cluster>,
-    pub(super) caller: Visitor,
+    pub(super) caller: Caller,
     /// Where the visitor has quotas.
     payer: Option<Client>,
 }
 
 impl ConsoleRequest {
-    pub(super) async fn begin(console: Arc<Console>, caller: Visitor) -> Result<Self, ConsoleError> {
+    pub(super) async fn begin(console: Arc<Console>, caller: Caller) -> Result<Self, ConsoleError> {
         Ok(ConsoleRequest {
             client: console.client().await?,
             payer: console.context.quotas().of(caller.info().identity(), CLIENT_ID),

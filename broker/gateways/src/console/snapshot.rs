@@ -9,7 +9,7 @@ use client::{ClientError, Cluster};
 use weir_health::{Facts, Finding, Status, cluster_findings, facts_of, table_findings};
 
 use super::Console;
-use crate::http::standing_as_json;
+use crate::http::status_json;
 
 /// Two surveys that lie further apart say nothing of how fast records come now.
 const COMPARABLE: Duration = Duration::from_secs(60);
@@ -100,7 +100,7 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Snapshot>>
         }
     };
     let topics = facts.topics.iter().map(summary).collect();
-    let status = serde_json::from_value(standing_as_json(console.context.node())).ok();
+    let status = serde_json::from_value(status_json(console.context.node())).ok();
     // As on the command line, how nodes stand is only judged where there are several.
     let (judged, beside) = if facts.disks.are_of_nodes {
         (status, None)

@@ -3,7 +3,7 @@
 use axum::http::Request;
 use grpc::{Answer, Code, Lines, Status, failed, status};
 use hyper::body::Incoming;
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::connection::Control;
 
 use super::Channel;
@@ -78,7 +78,7 @@ impl Channel {
     }
 
     /// Waits while the caller exceeds a quota.
-    async fn throttle(&self, caller: &Visitor) {
+    async fn throttle(&self, caller: &Caller) {
         // The connection's own `Control` wakes only one task.
         let control = Control::default();
         tokio::select! {

@@ -19,7 +19,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use weir_network::connection::handover::{Door, HandedOver};
+use weir_network::connection::handover::{HandedOver, ProtocolHandler};
 use weir_network::connection::{Control, Order};
 
 use crate::http::{ClientConnection, Login};
@@ -57,7 +57,7 @@ struct Channel {
     resets_too_many: Notify,
 }
 
-impl Door for Grpc {
+impl ProtocolHandler for Grpc {
     fn serve(&self, stream: HandedOver, control: Arc<Control>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(serve(self.0.clone(), stream, control))
     }

@@ -1,11 +1,11 @@
 //! How the cluster stands, `/cluster`, as the node that is asked knows it.
 
 use node::Node;
-use node::peers::{NodeStanding, PartitionName, PartitionStanding, Stranded};
+use node::peers::{NodeStatus, OfflineReplica, PartitionName, PartitionStatus};
 use serde_json::{Value, json};
 
 /// As tools read it.
-pub(crate) fn standing_as_json(asked: &Node) -> Value {
+pub(crate) fn status_json(asked: &Node) -> Value {
     let standing = asked.standing();
     let relayed = standing.nodes.iter().filter_map(|to| {
         let through = asked.peers().relay_to(to.id)?;
@@ -19,7 +19,7 @@ pub(crate) fn standing_as_json(asked: &Node) -> Value {
     })
 }
 
-fn node(node: &NodeStanding) -> Value {
+fn node(node: &NodeStatus) -> Value {
     let names = |names: &[PartitionName]| {
         names
             .iter()
@@ -37,7 +37,7 @@ fn node(node: &NodeStanding) -> Value {
     })
 }
 
-fn partition(partition: &PartitionStanding) -> Value {
+fn partition(partition: &PartitionStatus) -> Value {
     json!({
         "topic": &*partition.name.0,
         "partition": partition.name.1,
@@ -49,7 +49,7 @@ fn partition(partition: &PartitionStanding) -> Value {
     })
 }
 
-fn stranded(replica: &Stranded) -> Value {
+fn stranded(replica: &OfflineReplica) -> Value {
     json!({
         "node": consensus::node_of(replica.member),
         "end": replica.end,

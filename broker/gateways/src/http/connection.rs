@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use weir_network::connection::budget::Held;
 use weir_network::connection::handover::{HandedOver, SharedMemory};
 use weir_network::connection::response_memory::{self, ResponseShare};
-use weir_network::quotas::Toll;
+use weir_network::quotas::ByteThrottle;
 
 /// Bytes of a body that are not counted.
 const SMALL: usize = 64 << 10;
@@ -32,8 +32,8 @@ const PIECE: usize = 64 << 10;
 pub(crate) struct ClientConnection {
     address: IpAddr,
     memory: SharedMemory,
-    pub(crate) responses: response_memory::Room,
-    pub(crate) throttle: Arc<Toll>,
+    pub(crate) responses: response_memory::ResponseReservation,
+    pub(crate) throttle: Arc<ByteThrottle>,
     /// Becomes true when the connection is to close.
     pub(crate) closing: watch::Sender<bool>,
     /// For each piece of a body; and for the whole body, plus a second for each 256 KiB that it may have.

@@ -6,7 +6,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use parking_lot::Mutex;
-use weir_network::authentication::{Credential, Guest, Visitor};
+use weir_network::authentication::{Caller, Credential, IncomingConnection};
 
 /// So long a connection's requests with the same header are not checked again.
 const TRUSTED: Duration = Duration::from_secs(5);
@@ -14,9 +14,9 @@ const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"weir\", c
 
 /// Finds out who sends the requests of one connection. Behind a proxy each may be another's.
 pub struct Login {
-    guest: Guest,
+    guest: IncomingConnection,
     /// The last header that was right, whose it is, and when it was checked.
-    last: Mutex<Option<(Vec<u8>, Visitor, Instant)>>,
+    last: Mutex<Option<(Vec<u8>, Caller, Instant)>>,
 }
 
 impl Login {
@@ -24,7 +24,7 @@ impl Login {
     pub const ASKED: &str = "this listener requires authentication: send a valid user and password (Authorization: Basic) or token (Bearer)";
 
     /// Nobody is known yet.
-    pub fn new(guest: Guest) -> Self {
+    pub fn new(guest: IncomingConnection) -> Self {
         Login {
             guest,
             last: Mutex::default(),
@@ -32,7 +32,7 @@ impl Login {
     }
 
     /// Who has sent a request with these headers; `None` where that has to be shown, and is not.
-    pub async fn visitor(&self, headers: &HeaderMap) -> Option<Visitor> {
+    pub async fn visitor(&self, headers: &HeaderMap) -> Option<Caller> {
         if let Some(visitor) = self.guest.as_it_comes() {
             return Some(visitor);
         }

@@ -26,19 +26,19 @@ use model::Error;
 use node::Node;
 use table_api::{ApiError, MAX_BODY_BYTES, Request};
 use tables::Tables;
-use weir_network::authentication::Visitor;
-use weir_network::connection::handover::{Door, HandedOver};
+use weir_network::authentication::Caller;
+use weir_network::connection::handover::{HandedOver, ProtocolHandler};
 use weir_network::connection::{Control, Order};
-use weir_network::internal_client::Inside;
+use weir_network::internal_client::InternalClient;
 use weir_network::peers::Cluster;
 
-use crate::Rights;
+use crate::TableAuthorizer;
 use crate::service::{RequestContext, Result, TableService, idempotency, offload, wait_for_memory};
 use crate::sql::Sql;
 use request::Path;
 
 pub use crate::grpc::Grpc;
-pub(crate) use cluster::standing_as_json;
+pub(crate) use cluster::status_json;
 pub(crate) use connection::ClientConnection;
 pub use login::Login;
 pub(crate) use response::error_response;
@@ -79,15 +79,15 @@ impl Http {
         node: Arc<Node>,
         tables: Arc<Tables>,
         guard: Guard,
-        rights: Arc<Rights>,
+        authorizer: Arc<TableAuthorizer>,
         creates: bool,
         admin: SocketAddr,
         cluster: Option<Arc<Cluster>>,
         sql: Arc<Sql>,
     ) -> Self {
         // The service never connects to its own node.
-        let peers = Inside::new(node.meta().node_id, cluster, drop);
-        let service = Arc::new(TableService::new(tables, rights, creates, peers));
+        let peers = InternalClient::new(node.meta().node_id, cluster, drop);
+        let service = Arc::new(TableService::new(tables, authorizer, creates, peers));
         let gateway = Arc::new(Gateway {
             service,
             guard,
@@ -98,7 +98,7 @@ impl Http {
     }
 
     /// Enables watch groups, whose positions the group coordinators store.
-    pub fn remembering(self, inside: Arc<Inside>) -> Self {
+    pub fn remembering(self, inside: Arc<InternalClient>) -> Self {
         let _ = self.gateway.service.groups.inside.set(inside);
         self
     }
@@ -109,7 +109,7 @@ impl Http {
     }
 }
 
-impl Door for Http {
+impl ProtocolHandler for Http {
     fn serve(&self, stream: HandedOver, control: Arc<Control>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let gateway = self.gateway.clone();
         Box::pin(async move {
@@ -167,7 +167,7 @@ impl Session {
             }
             None => Login::challenge(error_response(ApiError::new(401, "unauthorized", Login::ASKED))),
         };
-        if idempotency::is_supported(&self.gateway.service.rights.node) {
+        if idempotency::is_supported(&self.gateway.service.authorizer.node) {
             // Tells the client that it may retry a write that has an idempotency key.
             response
                 .headers_mut()
@@ -177,7 +177,7 @@ impl Session {
         response
     }
 
-    async fn dispatch(&self, head: &Parts, body: Incoming, caller: Visitor) -> Result<Response> {
+    async fn dispatch(&self, head: &Parts, body: Incoming, caller: Caller) -> Result<Response> {
         const ONLY_NEWEST: &str = "is not supported by SQL or transactions: query /kv/TABLE";
         let (service, client) = (&*self.gateway.service, &self.client);
         let path = Path::read(head.uri.path())?;
@@ -221,7 +221,7 @@ impl Session {
             (Path::Cluster, &Method::GET | &Method::HEAD) => {
                 service.authorize_cluster(&caller)?;
                 return Ok(response::json(
-                    format!("{}\n", standing_as_json(&service.rights.node)).into(),
+                    format!("{}\n", status_json(&service.authorizer.node)).into(),
                 ));
             }
             (Path::Row(..), _) => return Ok(response::wrong_method("GET, HEAD, PUT, PATCH, DELETE")),

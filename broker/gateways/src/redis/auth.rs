@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use weir_network::authentication::{Credential, Guest, Visitor};
+use weir_network::authentication::{Caller, Credential, IncomingConnection};
 use weir_network::authorization::STALE_ACLS;
 
 use super::commands::{Command, Handler, SessionCommand};
@@ -14,8 +14,8 @@ use super::reply::Replies;
 use super::rows::Halt;
 use super::runner::Runner;
 use super::server_commands;
-use crate::Rights;
-use crate::rights::{Denied, Need, TO_CHANGE, TO_PUT};
+use crate::TableAuthorizer;
+use crate::authorizer::{Denied, Permission, TO_CHANGE, TO_PUT};
 
 /// So many commands are looked at before they are done.
 const MAX_AHEAD: usize = 1_000;
@@ -26,34 +26,34 @@ const DEFAULT_USER: &[u8] = b"default";
 
 /// Authenticates one connection and authorizes its commands before the runner executes them.
 pub(super) struct AccessControl {
-    guest: Guest,
-    rights: Arc<Rights>,
-    visitor: Option<Visitor>,
+    guest: IncomingConnection,
+    authorizer: Arc<TableAuthorizer>,
+    visitor: Option<Caller>,
 }
 
 impl AccessControl {
     /// `None` where everybody may do everything.
-    pub(super) fn new(guest: &Guest, rights: &Arc<Rights>) -> Option<Self> {
+    pub(super) fn new(guest: &IncomingConnection, authorizer: &Arc<TableAuthorizer>) -> Option<Self> {
         let visitor = guest.as_it_comes();
         visitor
             .as_ref()
-            .is_none_or(|visitor| rights.restrict(visitor))
+            .is_none_or(|visitor| authorizer.restricts(visitor))
             .then(|| AccessControl {
                 guest: guest.clone(),
-                rights: rights.clone(),
+                authorizer: authorizer.clone(),
                 visitor,
             })
     }
 
     /// Who is let in.
-    pub(super) fn visitor(&self) -> Option<&Visitor> {
+    pub(super) fn visitor(&self) -> Option<&Caller> {
         self.visitor.as_ref()
     }
 
     /// Whether the messages of a table's channels may still be sent.
     pub(super) fn lets_hear(&self, table: &str) -> bool {
         let visitor = self.visitor.as_ref().filter(|visitor| visitor.holds());
-        visitor.is_some_and(|visitor| self.rights.of_table(visitor, Need::Read, table, true).is_ok())
+        visitor.is_some_and(|visitor| self.authorizer.of_table(visitor, Permission::Read, table, true).is_ok())
     }
 
     /// Whether somebody is let in.
@@ -116,16 +116,16 @@ impl AccessControl {
                 Err(NO_AUTH.into())
             };
         };
-        if self.rights.are_stale_for(visitor) {
+        if self.authorizer.are_stale_for(visitor) {
             return Err(Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into()));
         }
         let no_perm = |denied: Denied| Halt::Error(format!("NOPERM {denied}").into());
         let (command, topic) = (Command::of(words)?, runner.session.topic.name());
         let mut granted = Vec::new();
-        let mut grant = |needs: &[Need], audits: bool| -> Result<(), Denied> {
+        let mut grant = |needs: &[Permission], audits: bool| -> Result<(), Denied> {
             for need in needs {
                 if !granted.contains(need) {
-                    self.rights.of_table(visitor, *need, topic, audits)?;
+                    self.authorizer.of_table(visitor, *need, topic, audits)?;
                     granted.push(*need);
                 }
             }
@@ -134,8 +134,8 @@ impl AccessControl {
         match command.does {
             Handler::Flow(SessionCommand::Select) => {
                 let selected = runner.inner.topic(&String::from_utf8_lossy(&words[1]));
-                self.rights
-                    .of_table(visitor, Need::Describe, selected.name(), true)
+                self.authorizer
+                    .of_table(visitor, Permission::Describe, selected.name(), true)
                     .map_err(no_perm)?;
                 return Ok(1);
             }
@@ -166,7 +166,7 @@ impl AccessControl {
 }
 
 /// What a command needs of the selected table.
-fn needs(command: &Command, words: &[Bytes]) -> &'static [Need] {
+fn needs(command: &Command, words: &[Bytes]) -> &'static [Permission] {
     let asks = |word: &Bytes| {
         [&b"nx"[..], b"xx", b"get"]
             .iter()
@@ -175,12 +175,12 @@ fn needs(command: &Command, words: &[Bytes]) -> &'static [Need] {
     match (command.does, command.name) {
         (Handler::Rows(_), "set") if !words[3..].iter().any(asks) => TO_PUT,
         (Handler::Rows(_), "setex" | "psetex" | "mset" | "del" | "unlink") => TO_PUT,
-        (_, "publish") => &[Need::Write],
+        (_, "publish") => &[Permission::Write],
         // All tables share the scripts that are known.
-        (_, "script") if words[1].eq_ignore_ascii_case(b"flush") => &[Need::Read, Need::Write],
-        (_, "script") | (Handler::Flow(SessionCommand::Subscribe(_)), _) => &[Need::Read],
+        (_, "script") if words[1].eq_ignore_ascii_case(b"flush") => &[Permission::Read, Permission::Write],
+        (_, "script") | (Handler::Flow(SessionCommand::Subscribe(_)), _) => &[Permission::Read],
         (Handler::Rows(_), _) if !command.flags.contains(&"readonly") => TO_CHANGE,
-        (Handler::Rows(_) | Handler::Whole(_) | Handler::Flow(SessionCommand::Watch), _) => &[Need::Read],
+        (Handler::Rows(_) | Handler::Whole(_) | Handler::Flow(SessionCommand::Watch), _) => &[Permission::Read],
         (Handler::Talk(_) | Handler::Flow(_), _) => &[],
     }
 }

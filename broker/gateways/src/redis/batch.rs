@@ -20,7 +20,7 @@ use super::server_commands::{Client, ServerContext};
 use super::session::MultiQueue;
 use super::watched::WatchedKeys;
 use super::{Inner, sweep};
-use crate::rights::{CREATE_TABLE, Need, TOO_MANY_MADE};
+use crate::authorizer::{CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission};
 
 /// So many keys are read in at once that are not in memory, by so many threads.
 const READ_IN: usize = 256;
@@ -178,7 +178,7 @@ impl Runner {
         let table = self.session.topic.name();
         self.inner.subscriptions.stir(table, effects.heads);
         self.published.add(begin, effects.messages);
-        if self.swept != table && self.inner.rights.exists(table) {
+        if self.swept != table && self.inner.authorizer.exists(table) {
             table.clone_into(&mut self.swept);
             sweep::look_after(&self.inner, table);
         }
@@ -194,14 +194,14 @@ impl Runner {
                 topic.name()
             ));
         }
-        let rights = &self.inner.rights;
-        let maker = self.visitor.as_ref().filter(|_| !rights.exists(topic.name()));
+        let rights = &self.inner.authorizer;
+        let maker = self.visitor.as_ref().filter(|_| !authorizer.exists(topic.name()));
         if let Some(visitor) = maker {
             // It may have been deleted since the gate has seen it.
-            let allowed = rights.of_table(visitor, Need::Make, topic.name(), true);
+            let allowed = authorizer.of_table(visitor, Permission::Make, topic.name(), true);
             allowed.map_err(|denied| format!("NOPERM {denied}"))?;
             if !self.toll.may_make(1) {
-                return Err(format!("ERR {TOO_MANY_MADE}"));
+                return Err(format!("ERR {MUTATION_QUOTA_EXCEEDED}"));
             }
         }
         let (ending, made) = match in_time(topic.make()).await {
@@ -211,7 +211,7 @@ impl Runner {
             Err(error) => return Err(told(&error)),
         };
         if let Some(visitor) = maker {
-            rights.note(visitor, CREATE_TABLE, topic.name(), None, ending);
+            authorizer.audit_event(visitor, CREATE_TABLE, topic.name(), None, ending);
         }
         made
     }

@@ -68,7 +68,7 @@ impl Runner {
             out.null_array();
             return true;
         }
-        let is_here = self.inner.tables.written_at(self.session.topic.name(), b"") == Ok(tables::ServedAt::Here);
+        let is_here = self.inner.tables.written_at(self.session.topic.name(), b"") == Ok(tables::Route::Here);
         waiting.again = if is_here { AGAIN } else { AGAIN_ELSEWHERE };
         self.waiting = Some(waiting);
         false

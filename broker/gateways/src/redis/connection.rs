@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, Sleep};
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::connection::budget::Held;
 use weir_network::connection::handover::HandedOver;
 use weir_network::connection::limits::{SLOWEST_BYTES_PER_SECOND, SMALL_FRAME as FREE_BYTES};
@@ -92,7 +92,7 @@ impl Connection {
         let id = inner.next_id.fetch_add(1, Relaxed);
         let client = Client::new(id, stream.address, "0".to_owned());
         Connection {
-            access: AccessControl::new(&stream.guest, &inner.rights),
+            access: AccessControl::new(&stream.guest, &inner.authorizer),
             answers: ResponseShare::new(stream.memory.answers.clone(), stream.address),
             runner: Runner::new(inner, client, stream.guest.as_it_comes(), stream.toll.clone()),
             stream,
@@ -221,7 +221,7 @@ impl Connection {
     /// Waits while the client is above a quota.
     async fn pay(&mut self, control: &Control) {
         let info = match &self.access {
-            Some(access) => access.visitor().map(Visitor::info),
+            Some(access) => access.visitor().map(Caller::info),
             None => Some(&**self.stream.guest.info()),
         };
         match info {

@@ -35,10 +35,10 @@ use redis_commands::{commands, number, reply, rows, server_commands};
 use server_commands::{Client, ServerContext};
 use tables::{Tables, Topic, Values};
 use weir_network::connection::Control;
-use weir_network::connection::handover::{Door, HandedOver};
+use weir_network::connection::handover::{HandedOver, ProtocolHandler};
 use weir_network::peers::Cluster;
 
-use crate::Rights;
+use crate::TableAuthorizer;
 
 /// The topic of database 0; the others have their number behind it.
 const TOPIC: &str = "redis";
@@ -50,7 +50,7 @@ pub struct Redis {
 
 struct Inner {
     tables: Arc<Tables>,
-    rights: Arc<Rights>,
+    authorizer: Arc<TableAuthorizer>,
     /// Whether a write makes a topic that does not exist.
     creates: bool,
     /// The other nodes, if there are any.
@@ -71,13 +71,13 @@ impl Redis {
     pub fn new(
         node: Arc<Node>,
         tables: Arc<Tables>,
-        rights: Arc<Rights>,
+        authorizer: Arc<TableAuthorizer>,
         creates: bool,
         cluster: Option<Arc<Cluster>>,
     ) -> Self {
         let inner = Inner {
             tables,
-            rights,
+            authorizer,
             creates,
             cluster,
             node,
@@ -93,7 +93,7 @@ impl Redis {
     }
 }
 
-impl Door for Redis {
+impl ProtocolHandler for Redis {
     fn serve(&self, stream: HandedOver, control: Arc<Control>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let inner = self.inner.clone();
         Box::pin(async move {

@@ -8,7 +8,7 @@ use std::slice;
 use bytes::Bytes;
 use model::{Error, Values};
 use redis_commands::layout::stored;
-use tables::{ServedAt, Topic};
+use tables::{Route, Topic};
 
 use super::commands::{Command, Handler};
 use super::forward::{AT, ELSEWHERE, ForwardOutcome, OFFSET, elements};
@@ -33,7 +33,7 @@ const NOBODY_LEADS: &str = "ERR the key's partition has no leader; a majority of
 /// Consecutive commands that the same node executes.
 #[derive(Debug)]
 struct CommandGroup {
-    at: ServedAt,
+    at: Route,
     /// So many of them.
     count: usize,
     /// It is one, whose keys lie in several partitions.
@@ -55,26 +55,26 @@ impl Runner {
                 }
             };
             match run.at {
-                ServedAt::Here if run.is_cross_partition => {
+                Route::Here if run.is_cross_partition => {
                     let words = commands.get(first);
                     let keys = Command::of(words).map_or(Vec::new(), |command| self.keys(command, words));
                     if Box::pin(self.run_distributed(&BatchInput::Commands(commands, first), keys, out)).await {
                         return 1;
                     }
                 }
-                ServedAt::Here => match self.run_locally(&BatchInput::Commands(commands, first), run, out).await {
+                Route::Here => match self.run_locally(&BatchInput::Commands(commands, first), run, out).await {
                     // What is not committed yet only its leader knows, and this may read rows of other leaders, too.
                     0 => self.settle(out).await,
                     done => return done,
                 },
                 _ if self.session.is_forwarded => return self.refuse(out),
-                ServedAt::Node(node) => {
+                Route::Node(node) => {
                     let words: Vec<_> = (first..first + run.count).map(|place| commands.get(place)).collect();
                     if let Some(done) = self.forward(node, &words, &retry, out).await {
                         return done;
                     }
                 }
-                ServedAt::Nowhere => {}
+                Route::Nowhere => {}
             }
             if !self.back_off(&mut retry, out).await {
                 return 1;
@@ -98,12 +98,12 @@ impl Runner {
                 Err(error) => return out.error(&told(&error)),
             };
             match at {
-                ServedAt::Here if is_cross_partition => {
+                Route::Here if is_cross_partition => {
                     if Box::pin(self.run_distributed(&BatchInput::Exec(queue, watched), keys, out)).await {
                         return;
                     }
                 }
-                ServedAt::Here => {
+                Route::Here => {
                     let has_script = queue.commands.iter().any(|(command, _)| command.is_script());
                     let run = CommandGroup {
                         at,
@@ -119,7 +119,7 @@ impl Runner {
                     self.refuse(out);
                     return;
                 }
-                ServedAt::Node(node) => {
+                Route::Node(node) => {
                     let mut words: Vec<Vec<Bytes>> = Vec::new();
                     for (_, key, state) in &watched.keys {
                         let offset = state.encode().to_string();
@@ -143,7 +143,7 @@ impl Runner {
                         _ => {}
                     }
                 }
-                ServedAt::Nowhere => {}
+                Route::Nowhere => {}
             }
             if !self.back_off(&mut retry, out).await {
                 return;
@@ -177,7 +177,7 @@ impl Runner {
     }
 
     /// The node that can read the keys that a client has named.
-    fn read_at(&self, keys: &[Bytes]) -> ServedAt {
+    fn read_at(&self, keys: &[Bytes]) -> Route {
         let keys = self.stored_keys(keys.iter());
         self.inner.tables.keys_read_at(self.session.topic.name(), &keys)
     }
@@ -210,18 +210,18 @@ impl Runner {
         let mut retry = Retry::start();
         loop {
             match self.inner.tables.read_at(self.session.topic.name()) {
-                ServedAt::Here => return false,
+                Route::Here => return false,
                 _ if self.session.is_forwarded => {
                     self.refuse(out);
                     return true;
                 }
-                ServedAt::Node(node) => {
+                Route::Node(node) => {
                     if self.forward(node, &[words], &retry, out).await.is_some() {
                         return true;
                     }
                 }
-                ServedAt::Nowhere if retry.again(true).await => continue,
-                ServedAt::Nowhere => {
+                Route::Nowhere if retry.again(true).await => continue,
+                Route::Nowhere => {
                     let reason = self.inner.tables.why_unreadable(self.session.topic.name(), None);
                     out.error(&told(&Error::Unavailable(reason)));
                     return true;
@@ -237,7 +237,7 @@ impl Runner {
     pub(super) async fn watch_in_cluster(&mut self, keys: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
         let mut retry = Retry::start();
         let at_once = match self.read_at(keys) {
-            ServedAt::Nowhere => 1,
+            Route::Nowhere => 1,
             _ => AT_ONCE,
         };
         for keys in keys.chunks(at_once) {
@@ -248,18 +248,18 @@ impl Runner {
             let asked: Vec<&[Bytes]> = asked.iter().map(|words| &words[..]).collect();
             loop {
                 match self.read_at(keys) {
-                    ServedAt::Here => {
+                    Route::Here => {
                         self.watch_here(keys).await?;
                         break;
                     }
-                    ServedAt::Node(node) => {
+                    Route::Node(node) => {
                         let answers = self.ask(node, &asked, &retry, out).await.answers;
                         if answers.len() == keys.len() {
                             self.watch_as_told(keys, &answers)?;
                             break;
                         }
                     }
-                    ServedAt::Nowhere => {}
+                    Route::Nowhere => {}
                 }
                 if !retry.again(false).await {
                     return Err(NOBODY_LEADS.into());
@@ -289,7 +289,7 @@ impl Runner {
 
     /// Tells another node which state a key has, for a client there that watches it.
     pub(super) async fn tell_offset(&mut self, key: &Bytes, out: &mut Replies) {
-        if self.read_at(slice::from_ref(key)) != ServedAt::Here {
+        if self.read_at(slice::from_ref(key)) != Route::Here {
             self.refuse(out);
             return;
         }
@@ -306,7 +306,7 @@ impl Runner {
     /// The commands from `first` on that one node does.
     fn next_run(&self, commands: &Commands, first: usize) -> Result<CommandGroup, Error> {
         let mut run = CommandGroup {
-            at: ServedAt::Here,
+            at: Route::Here,
             count: 0,
             is_cross_partition: false,
             keys: Some(Vec::new()),
@@ -351,7 +351,7 @@ impl Runner {
     }
 
     /// Who does a command on the rows of these keys, and whether they lie apart.
-    fn served(&self, command: &Command, keys: &[Bytes]) -> Result<(ServedAt, bool), Error> {
+    fn served(&self, command: &Command, keys: &[Bytes]) -> Result<(Route, bool), Error> {
         let (tables, topic) = (&self.inner.tables, self.session.topic.name());
         let together = match keys {
             [key] => return Ok((tables.written_at(topic, key)?, false)),
@@ -366,19 +366,19 @@ impl Runner {
             false => tables.keys_read_at(topic, keys),
         };
         let lacks_some = match at {
-            ServedAt::Here => tables.keys_read_at(topic, keys) != ServedAt::Here,
-            ServedAt::Node(_) => false,
-            ServedAt::Nowhere => true,
+            Route::Here => tables.keys_read_at(topic, keys) != Route::Here,
+            Route::Node(_) => false,
+            Route::Nowhere => true,
         };
         Ok(if lacks_some { together } else { (at, false) })
     }
 
-    fn served_together(&self, keys: &[Bytes]) -> Result<(ServedAt, bool), Error> {
+    fn served_together(&self, keys: &[Bytes]) -> Result<(Route, bool), Error> {
         let (tables, topic) = (&self.inner.tables, self.session.topic.name());
         Ok(
             match tables.written_together_at(keys.iter().map(|key| (topic, Some(&key[..]))))? {
                 Some(at) => (at, false),
-                None => (ServedAt::Here, true),
+                None => (Route::Here, true),
             },
         )
     }

@@ -13,8 +13,8 @@ use model::{Error, Result};
 use redis_commands::blocking::patience;
 use redis_commands::subscriptions::Message;
 use tables::{LedNow, Settling};
-use weir_network::authentication::Visitor;
-use weir_network::quotas::Toll;
+use weir_network::authentication::Caller;
+use weir_network::quotas::ByteThrottle;
 
 use super::blocked::BlockedCommand;
 use super::commands::{Command, Handler, ServerHandler, SessionCommand};
@@ -59,8 +59,8 @@ pub(super) struct Runner {
     /// Other nodes, in a cluster.
     pub(super) forwarder: Option<Forwarder>,
     /// Who has logged in last, and what they have used: for a table that is made.
-    pub(super) visitor: Option<Visitor>,
-    pub(super) toll: Arc<Toll>,
+    pub(super) visitor: Option<Caller>,
+    pub(super) toll: Arc<ByteThrottle>,
     pub(super) timer: Timer,
 }
 
@@ -80,7 +80,7 @@ pub(super) enum BatchInput<'c> {
 }
 
 impl Runner {
-    pub(super) fn new(inner: Arc<Inner>, client: Client, visitor: Option<Visitor>, toll: Arc<Toll>) -> Self {
+    pub(super) fn new(inner: Arc<Inner>, client: Client, visitor: Option<Caller>, toll: Arc<ByteThrottle>) -> Self {
         let topic = inner.topic(&client.database);
         let forwarder = inner.cluster.clone();
         let forwarder = forwarder.map(|cluster| Forwarder::new(cluster, inner.node.clone()));

@@ -11,7 +11,7 @@ use super::reply::Replies;
 use super::rows::Done;
 use super::runner::{BatchInput, Runner};
 use super::server_commands::Client;
-use crate::rights::Need;
+use crate::authorizer::Permission;
 
 /// Permits for concurrent scripts: one per core, and at least two. Read-only users have a separate set of the same size, so they cannot
 /// delay scripts that write.
@@ -76,9 +76,11 @@ impl Runner {
     }
 
     fn script_pool(&self, writes: bool) -> Arc<Semaphore> {
-        let (rights, script_pool) = (&self.inner.rights, &self.inner.script_pool);
-        let only_reads = match self.visitor.as_ref().filter(|visitor| rights.restrict(visitor)) {
-            Some(visitor) => (rights.of_table(visitor, Need::Write, self.session.topic.name(), false)).is_err(),
+        let (authorizer, script_pool) = (&self.inner.authorizer, &self.inner.script_pool);
+        let only_reads = match self.visitor.as_ref().filter(|visitor| authorizer.restricts(visitor)) {
+            Some(visitor) => {
+                (authorizer.of_table(visitor, Permission::Write, self.session.topic.name(), false)).is_err()
+            }
             // Another node does not say for whom it asks.
             None => self.session.is_forwarded && !writes,
         };

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use redis_commands::batch_rows::BatchRows;
 use redis_commands::collection::is_abandoned;
 use redis_commands::layout::part_of;
-use tables::{ServedAt, Topic, Turn, Values};
+use tables::{Route, Topic, Turn, Values};
 
 use super::Inner;
 use super::keyspace::{has_collections, off_thread};
@@ -67,7 +67,7 @@ async fn rounds(inner: Weak<Inner>) {
             }
         }
         let mut tables = inner.sweeper.0.lock();
-        tables.retain(|name, _| inner.rights.exists(name));
+        tables.retain(|name, _| inner.authorizer.exists(name));
         if tables.is_empty() {
             return;
         }
@@ -81,7 +81,7 @@ async fn sweep(
     before: Option<LastSweep>,
     worked: &mut Duration,
 ) -> Result<Option<LastSweep>, Halt> {
-    if inner.tables.written_at(name, b"") != Ok(ServedAt::Here) {
+    if inner.tables.written_at(name, b"") != Ok(Route::Here) {
         return Ok(None);
     }
     let topic = Topic::new(inner.tables.clone(), name, Values::Bytes, Vec::new());

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::layout::stored;
-use tables::{ServedAt, Topic, TurnPause, Values};
+use tables::{Route, Topic, TurnPause, Values};
 
 use super::batch::{head_of, read_in};
 use super::forward::AT;
@@ -91,12 +91,12 @@ impl Runner {
                 continue;
             };
             match self.inner.tables.written_at(topic.name(), key)? {
-                ServedAt::Here => {
+                Route::Here => {
                     here.push((key.clone(), since));
                     here.extend(head_of(key).filter(|_| has_heads).map(|head| (head, since)));
                 }
-                ServedAt::Node(node) => elsewhere.entry(node).or_default().push((key.clone(), *state)),
-                ServedAt::Nowhere => return Err(no_leader()),
+                Route::Node(node) => elsewhere.entry(node).or_default().push((key.clone(), *state)),
+                Route::Nowhere => return Err(no_leader()),
             }
         }
         for (node, keys) in elsewhere {

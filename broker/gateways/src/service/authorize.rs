@@ -8,17 +8,17 @@ use model::{Index, Precondition, Values};
 use table_api::{ApiError, Change, Operation, Request, Table, Write};
 use tables::Topic;
 use weir_network::audit::Ending;
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::authorization::STALE_ACLS;
 
 use super::{Outcome, RequestContext, Result, TableService};
-use crate::Rights;
-use crate::rights::{CREATE_TABLE, Need, TO_CHANGE, TO_PUT, TOO_MANY_MADE};
+use crate::TableAuthorizer;
+use crate::authorizer::{CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission, TO_CHANGE, TO_PUT};
 
 /// Writes the audit events of a request when it is dropped, so that they are written even if the client disconnects.
 pub(super) struct PendingAudit<'a> {
-    rights: &'a Rights,
-    caller: &'a Visitor,
+    authorizer: &'a TableAuthorizer,
+    caller: &'a Caller,
     /// Tables that did not exist and that the request may create.
     missing: Vec<&'a str>,
     /// The table whose settings or indexes it changes, and the changes.
@@ -31,12 +31,12 @@ impl TableService {
     /// Whether ACLs, quotas or the audit log apply to the caller.
     pub(super) fn needs_authorization(&self, RequestContext { caller, connection, .. }: RequestContext<'_>) -> bool {
         let has_quota = || connection.is_some_and(|(_, throttle)| throttle.has_payer());
-        self.rights.restrict(caller) || self.rights.witness(caller) || caller.has_logged_in() || has_quota()
+        self.authorizer.restricts(caller) || self.authorizer.is_audited(caller) || caller.has_logged_in() || has_quota()
     }
 
-    pub(crate) fn authorize_cluster(&self, caller: &Visitor) -> Result<()> {
+    pub(crate) fn authorize_cluster(&self, caller: &Caller) -> Result<()> {
         self.check_acls_current(caller)?;
-        self.rights.of_cluster(caller, true).map_err(ApiError::forbidden)
+        self.authorizer.of_cluster(caller, true).map_err(ApiError::forbidden)
     }
 
     pub(super) fn authorize<'a>(
@@ -44,11 +44,11 @@ impl TableService {
         context: RequestContext<'a>,
         request: &'a Request,
     ) -> Result<PendingAudit<'a>> {
-        let (rights, caller) = (&*self.rights, context.caller);
+        let (authorizer, caller) = (&*self.authorizer, context.caller);
         self.check_acls_current(caller)?;
         let needs = self.needs(request)?;
         for (topic, need) in &needs {
-            rights
+            authorizer
                 .of_table(caller, *need, topic, true)
                 .map_err(ApiError::forbidden)?;
         }
@@ -60,26 +60,26 @@ impl TableService {
                 _ => None,
             };
             if let Some(group) = group {
-                rights.of_group(caller, group).map_err(ApiError::forbidden)?;
+                authorizer.of_group(caller, group).map_err(ApiError::forbidden)?;
             }
             creates &= !matches!(operation, Operation::WriteRow(row) if !matches!(row.change, Change::Put(Some(_))));
-            if needs.contains(&(&table.name, Need::Configure)) {
+            if needs.contains(&(&table.name, Permission::Configure)) {
                 altered = Some((&*table.name, changes(table, operation)));
             }
         }
         let missing = needs
             .iter()
-            .filter(|(topic, need)| creates && *need == Need::Create && !rights.exists(topic));
+            .filter(|(topic, need)| creates && *need == Permission::Create && !authorizer.exists(topic));
         let missing: Vec<_> = missing.map(|(topic, _)| *topic).collect();
         if !missing.is_empty()
             && context
                 .connection
                 .is_some_and(|(_, throttle)| !throttle.may_make(missing.len()))
         {
-            return Err(ApiError::new(429, "unavailable", TOO_MANY_MADE));
+            return Err(ApiError::new(429, "unavailable", MUTATION_QUOTA_EXCEEDED));
         }
         Ok(PendingAudit {
-            rights,
+            authorizer,
             caller,
             missing,
             altered,
@@ -93,7 +93,7 @@ impl TableService {
             return outcome;
         };
         let guard = || {
-            let (rights, caller, topic) = (self.rights.clone(), context.caller.clone(), table.name.clone());
+            let (authorizer, caller, topic) = (self.authorizer.clone(), context.caller.clone(), table.name.clone());
             // A SQL session checks its login before each query instead.
             let checks_login = context.connection.is_some();
             move || match checks_login && !caller.holds() {
@@ -102,8 +102,8 @@ impl TableService {
                     "unauthorized",
                     "the login has expired: authenticate again",
                 )),
-                false => rights
-                    .of_table(&caller, Need::Read, &topic, true)
+                false => authorizer
+                    .of_table(&caller, Permission::Read, &topic, true)
                     .map_err(ApiError::forbidden),
             }
         };
@@ -121,14 +121,14 @@ impl TableService {
         }
     }
 
-    fn check_acls_current(&self, caller: &Visitor) -> Result<()> {
-        match self.rights.are_stale_for(caller) {
+    fn check_acls_current(&self, caller: &Caller) -> Result<()> {
+        match self.authorizer.are_stale_for(caller) {
             true => Err(ApiError::unavailable(STALE_ACLS)),
             false => Ok(()),
         }
     }
 
-    fn needs<'r>(&self, request: &'r Request) -> Result<BTreeSet<(&'r str, Need)>> {
+    fn needs<'r>(&self, request: &'r Request) -> Result<BTreeSet<(&'r str, Permission)>> {
         let to_write = |is_blind| if is_blind { TO_PUT } else { TO_CHANGE };
         let (table, operation) = match request {
             Request::Table(table, operation) => (table, operation),
@@ -138,7 +138,7 @@ impl TableService {
                 let written = transaction.written();
                 let written = written
                     .flat_map(|(topic, write)| to_write(write.is_blind()).iter().map(move |need| (topic, *need)));
-                return Ok(read.map(|topic| (topic, Need::Read)).chain(written).collect());
+                return Ok(read.map(|topic| (topic, Permission::Read)).chain(written).collect());
             }
         };
         let needs = match operation {
@@ -146,32 +146,32 @@ impl TableService {
             | Operation::Get { .. }
             | Operation::Search(_)
             | Operation::Watch(_)
-            | Operation::Group(..) => &[Need::Read],
+            | Operation::Group(..) => &[Permission::Read],
             Operation::WriteRow(row) => {
                 to_write(matches!(row.change, Change::Put(_)) && row.only_if == Precondition::None)
             }
             Operation::Batch(writes) => to_write(writes.iter().all(Write::is_blind)),
-            Operation::Define => &[Need::Describe, Need::Create],
-            Operation::Alter(_) | Operation::DropIndex(_) => &[Need::Configure],
+            Operation::Define => &[Permission::Describe, Permission::Create],
+            Operation::Alter(_) | Operation::DropIndex(_) => &[Permission::Configure],
         };
         let needs = needs.iter().copied().chain(self.need_for_indexes(table)?);
         Ok(needs.map(|need| (&*table.name, need)).collect())
     }
 
     /// Even a read adds the indexes that it names, also to a table that another request is creating.
-    fn need_for_indexes(&self, table: &Table) -> Result<Option<Need>> {
+    fn need_for_indexes(&self, table: &Table) -> Result<Option<Permission>> {
         let wanted = Index::list(&table.indexes)?;
         Ok(
-            match self.rights.node.image().topic(&table.name).map(|topic| topic.id) {
+            match self.authorizer.node.image().topic(&table.name).map(|topic| topic.id) {
                 _ if wanted.is_empty() => None,
-                None => Some(Need::Make),
+                None => Some(Permission::Make),
                 id if id == table.given.as_ref().and_then(|id| id.parse().ok()) => None,
                 Some(_) => {
                     let existing = Topic::new(self.tables.clone(), &table.name, Values::Json, Vec::new()).indexes();
                     wanted
                         .iter()
                         .any(|index| !existing.contains(index))
-                        .then_some(Need::Configure)
+                        .then_some(Permission::Configure)
                 }
             },
         )
@@ -193,12 +193,13 @@ impl Drop for PendingAudit<'_> {
     fn drop(&mut self) {
         let is_unknown = self.status.is_none_or(|status| status >= 500);
         for topic in &self.missing {
-            let ending = match self.rights.exists(topic) {
+            let ending = match self.authorizer.exists(topic) {
                 true => Ending::Done,
                 false if is_unknown => Ending::Unknown,
                 false => continue,
             };
-            self.rights.note(self.caller, CREATE_TABLE, topic, None, ending);
+            self.authorizer
+                .audit_event(self.caller, CREATE_TABLE, topic, None, ending);
         }
         if let Some((topic, detail)) = &self.altered {
             let ending = match self.status {
@@ -206,7 +207,8 @@ impl Drop for PendingAudit<'_> {
                 Some(status @ 400..500) => Ending::Failed(&status.to_string()),
                 _ => Ending::Unknown,
             };
-            self.rights.note(self.caller, "AlterTable", topic, Some(detail), ending);
+            self.authorizer
+                .audit_event(self.caller, "AlterTable", topic, Some(detail), ending);
         }
     }
 }

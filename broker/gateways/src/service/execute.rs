@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{Error, Index, Values};
 use serde_json::json;
 use table_api::{ApiError, Change, Operation, Reply, Request, Table, Transaction};
-use tables::{GivenTo, Once, Topic};
+use tables::{DeclaredIndexes, Topic, WriteId};
 
 use super::{Outcome, RequestContext, Result, Served, TableService, idempotency, in_time, off_thread, row, stream};
 
@@ -48,7 +48,8 @@ impl TableService {
                     Change::Put(_) => in_time(once).await,
                     _ => off_thread(once).await,
                 };
-                written.map_err(|error| row::name_missing_table(error, &table.name, self.rights.exists(&table.name)))?
+                written
+                    .map_err(|error| row::name_missing_table(error, &table.name, self.authorizer.exists(&table.name)))?
             }
             Operation::Batch(writes) => {
                 self.check_writable(&topic).await?;
@@ -81,7 +82,7 @@ impl TableService {
     }
 
     /// The table, limited to the partitions of the keys that the operation uses.
-    fn open(&self, table: &Table, operation: &Operation) -> Result<(Topic, Option<Arc<GivenTo>>)> {
+    fn open(&self, table: &Table, operation: &Operation) -> Result<(Topic, Option<Arc<DeclaredIndexes>>)> {
         let indexes = Index::list(&table.indexes)?;
         let mut topic = Topic::new(self.tables.clone(), &table.name, table.values, indexes).reading(table.reading);
         if let Some(keys) = &table.keys {
@@ -99,7 +100,9 @@ impl TableService {
             }
             _ => topic,
         };
-        let given = Arc::new(GivenTo::new(table.given.as_ref().and_then(|id| id.parse().ok())));
+        let given = Arc::new(DeclaredIndexes::new(
+            table.given.as_ref().and_then(|id| id.parse().ok()),
+        ));
         Ok((topic.with_given(given.clone()), Some(given)))
     }
 
@@ -133,8 +136,8 @@ impl TableService {
         off_thread(idempotency::transaction(topics, transaction.clone(), id)).await
     }
 
-    fn idempotency_key(&self, context: RequestContext<'_>) -> model::Result<Option<Once>> {
-        idempotency::key(context.headers, &self.rights.node)
+    fn idempotency_key(&self, context: RequestContext<'_>) -> model::Result<Option<WriteId>> {
+        idempotency::key(context.headers, &self.authorizer.node)
     }
 
     /// Rejects a write that would create a topic while that is disabled. Afterwards the table's value format is known.

@@ -16,7 +16,7 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::time::timeout;
-use weir_network::internal_client::Inside;
+use weir_network::internal_client::InternalClient;
 
 use super::RequestContext;
 
@@ -38,7 +38,7 @@ const NOT_FORWARDED: [HeaderName; 7] = [
 ];
 
 pub(super) struct Forwarder {
-    peers: Arc<Inside>,
+    peers: Arc<InternalClient>,
     idle: Arc<Mutex<Vec<Idle>>>,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct ForwardError {
 }
 
 impl Forwarder {
-    pub(super) fn new(peers: Arc<Inside>) -> Self {
+    pub(super) fn new(peers: Arc<InternalClient>) -> Self {
         let idle = Arc::default();
         Forwarder { peers, idle }
     }

@@ -16,7 +16,7 @@ use table_api::{ApiError, Reply, Watch};
 use tables::Topic;
 use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore};
-use weir_network::internal_client::Inside;
+use weir_network::internal_client::InternalClient;
 
 /// How long to look for the coordinator; less than the request timeout.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(20);
@@ -24,7 +24,7 @@ const MAX_CONCURRENT: usize = 64;
 
 /// A client of the group coordinators, which connects on first use.
 pub(crate) struct WatchGroups {
-    pub(crate) inside: OnceLock<Arc<Inside>>,
+    pub(crate) inside: OnceLock<Arc<InternalClient>>,
     kafka: OnceCell<Arc<Cluster>>,
     permits: Arc<Semaphore>,
 }

@@ -13,7 +13,7 @@ use model::{Error, Precondition, Result, Revision};
 use node::Node;
 use node::metadata::features::knows_security;
 use table_api::{ApiError, Change, Reply, RowChange, Transaction, Write, Written};
-use tables::{Earlier, Once, Topic};
+use tables::{EarlierAttempt, Topic, WriteId};
 
 use super::{batch, row};
 
@@ -39,7 +39,7 @@ pub(crate) fn headers(all: &HeaderMap) -> HeaderMap {
     of_key.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-pub(super) fn key(headers: &HeaderMap, node: &Node) -> Result<Option<Once>> {
+pub(super) fn key(headers: &HeaderMap, node: &Node) -> Result<Option<WriteId>> {
     let single = |name: &str| {
         let mut all = headers.get_all(name).iter();
         match (all.next(), all.next()) {
@@ -74,11 +74,11 @@ pub(super) fn key(headers: &HeaderMap, node: &Node) -> Result<Option<Once>> {
         )));
     }
     let age_ms = age_ms.map(|age_ms| u32::try_from(age_ms).unwrap_or(u32::MAX));
-    Ok(Some(Once::new(name, sequence.unwrap_or(0), age_ms)))
+    Ok(Some(WriteId::new(name, sequence.unwrap_or(0), age_ms)))
 }
 
 /// Writes one row, unless another attempt has.
-pub(super) async fn row(topic: Topic, write: RowChange, id: Option<Once>) -> Result<Reply, ApiError> {
+pub(super) async fn row(topic: Topic, write: RowChange, id: Option<WriteId>) -> Result<Reply, ApiError> {
     let Some(id) = id else {
         return row::write(&topic, &write).await;
     };
@@ -112,7 +112,7 @@ pub(super) async fn row(topic: Topic, write: RowChange, id: Option<Once>) -> Res
 pub(super) async fn transaction(
     mut topics: Vec<Topic>,
     transaction: Arc<Transaction>,
-    id: Option<Once>,
+    id: Option<WriteId>,
 ) -> Result<Reply, ApiError> {
     let Some(id) = id else {
         return super::transaction::commit(&topics, &transaction).await;
@@ -152,7 +152,7 @@ pub(super) async fn transaction(
 
 /// Runs `write`, unless `earlier` finds the result of another attempt.
 async fn at_most_once<F: Future<Output = Result<Option<Reply>>>>(
-    id: Once,
+    id: WriteId,
     earlier: impl Fn() -> F,
     write: impl Future<Output = Result<Reply, ApiError>>,
 ) -> Result<Reply, ApiError> {
@@ -172,15 +172,15 @@ async fn at_most_once<F: Future<Output = Result<Option<Reply>>>>(
 
 /// The revisions that other attempts gave these rows.
 async fn revisions(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<Revision>>> {
-    let revision = |earlier: Option<(i32, Earlier)>| match earlier? {
-        (partition, Earlier::Written(offset, _)) => Some(Revision { partition, offset }),
-        (_, Earlier::Passed) => None,
+    let revision = |earlier: Option<(i32, EarlierAttempt)>| match earlier? {
+        (partition, EarlierAttempt::Written(offset, _)) => Some(Revision { partition, offset }),
+        (_, EarlierAttempt::Passed) => None,
     };
     Ok(topic.earlier(keys).await?.into_iter().map(revision).collect())
 }
 
 /// Applies the writes of a batch that no other attempt has applied.
-pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Once>) -> Result<Reply, ApiError> {
+pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<WriteId>) -> Result<Reply, ApiError> {
     let Some(id) = id else {
         return batch::reply(batch::write(&topic, writes.iter()).await?);
     };
@@ -188,15 +188,15 @@ pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Once
     let mut ids = Vec::with_capacity(writes.len());
     for write in writes.iter() {
         let turn = *turns.entry(&write.key.0).and_modify(|turn| *turn += 1).or_default();
-        ids.push(write.digest(id, Once::saying).of_write(topic.name(), turn));
+        ids.push(write.digest(id, WriteId::saying).of_write(topic.name(), turn));
     }
     let with_ids = |indexes: &[usize]| {
         topic
             .clone()
             .with_ids(indexes.iter().map(|index| ids[*index]).collect())
     };
-    let is_due = |result: &Result<Written>| result.as_ref().is_err_and(|error| *error == Once::overtaken());
-    let mut results = vec![Err(Once::overtaken()); writes.len()];
+    let is_due = |result: &Result<Written>| result.as_ref().is_err_and(|error| *error == WriteId::overtaken());
+    let mut results = vec![Err(WriteId::overtaken()); writes.len()];
     // The writes that no attempt is known to have applied.
     let mut open: Vec<_> = (0..writes.len()).collect();
     for round in 0..ROUNDS {
@@ -213,7 +213,7 @@ pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Once
             for (index, earlier) in std::mem::take(&mut open).into_iter().zip(earlier) {
                 match earlier {
                     // This attempt already has the reason why it was not applied.
-                    Some((_, Earlier::Passed)) if !is_due(&results[index]) => {}
+                    Some((_, EarlierAttempt::Passed)) if !is_due(&results[index]) => {}
                     Some(earlier) => results[index] = earlier_result(&writes[index], earlier),
                     None => open.push(index),
                 }
@@ -241,14 +241,14 @@ pub(super) async fn batch(topic: Topic, writes: Arc<Vec<Write>>, id: Option<Once
     batch::reply(results)
 }
 
-fn earlier_result(write: &Write, (partition, earlier): (i32, Earlier)) -> Result<Written> {
+fn earlier_result(write: &Write, (partition, earlier): (i32, EarlierAttempt)) -> Result<Written> {
     match earlier {
-        Earlier::Written(offset, number) => Ok(Written {
+        EarlierAttempt::Written(offset, number) => Ok(Written {
             revision: Some(Revision { partition, offset }),
             sum: number.filter(|_| write.add.is_some()),
         }),
-        Earlier::Passed if write.delete && write.only_if.is_none() => Ok(Written::default()),
-        Earlier::Passed => Err(Error::invalid(
+        EarlierAttempt::Passed if write.delete && write.only_if.is_none() => Ok(Written::default()),
+        EarlierAttempt::Passed => Err(Error::invalid(
             "an earlier attempt skipped this write and applied a later one to the same row",
         )),
     }

@@ -28,14 +28,14 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 use model::Error;
 use table_api::{ApiError, Reply, Request};
-use tables::{GivenTo, Tables};
+use tables::{DeclaredIndexes, Tables};
 use tokio::sync::oneshot;
-use weir_network::authentication::Visitor;
-use weir_network::connection::response_memory::Room;
-use weir_network::internal_client::Inside;
-use weir_network::quotas::Toll;
+use weir_network::authentication::Caller;
+use weir_network::connection::response_memory::ResponseReservation;
+use weir_network::internal_client::InternalClient;
+use weir_network::quotas::ByteThrottle;
 
-use crate::Rights;
+use crate::TableAuthorizer;
 use forward::Forwarder;
 use groups::WatchGroups;
 pub(crate) use route::Retry;
@@ -52,7 +52,7 @@ pub(crate) type Result<T, E = ApiError> = std::result::Result<T, E>;
 /// HTTP and gRPC share one instance. SQL and the console have their own, because pooled connections belong to a runtime.
 pub(crate) struct TableService {
     pub(crate) tables: Arc<Tables>,
-    pub(crate) rights: Arc<Rights>,
+    pub(crate) authorizer: Arc<TableAuthorizer>,
     /// Whether a write creates a missing topic.
     auto_create: bool,
     slots: Arc<SearchSlots>,
@@ -64,9 +64,9 @@ pub(crate) struct TableService {
 /// Who makes a request, and how it arrived.
 #[derive(Clone, Copy)]
 pub(crate) struct RequestContext<'a> {
-    pub(crate) caller: &'a Visitor,
+    pub(crate) caller: &'a Caller,
     /// The response memory and the quotas of the client's connection. SQL and the console have limits of their own.
-    pub(crate) connection: Option<(&'a Room, &'a Toll)>,
+    pub(crate) connection: Option<(&'a ResponseReservation, &'a ByteThrottle)>,
     /// Forwarded with the request. They carry the idempotency key.
     pub(crate) headers: &'a HeaderMap,
     /// The HTTP request, if the client sent one. It is forwarded unchanged, and the response is relayed.
@@ -81,15 +81,20 @@ pub(crate) enum Outcome {
 }
 
 /// The outcome, and the topic that is now known to have the request's indexes.
-pub(crate) type Served = (Outcome, Option<Arc<GivenTo>>);
+pub(crate) type Served = (Outcome, Option<Arc<DeclaredIndexes>>);
 
 impl TableService {
     /// `peers` connects to the other nodes.
-    pub(crate) fn new(tables: Arc<Tables>, rights: Arc<Rights>, auto_create: bool, peers: Arc<Inside>) -> Self {
+    pub(crate) fn new(
+        tables: Arc<Tables>,
+        authorizer: Arc<TableAuthorizer>,
+        auto_create: bool,
+        peers: Arc<InternalClient>,
+    ) -> Self {
         TableService {
             forwarder: tables.is_clustered().then(|| Forwarder::new(peers)),
             tables,
-            rights,
+            authorizer,
             auto_create,
             slots: Arc::default(),
             groups: Arc::default(),
@@ -112,7 +117,7 @@ impl TableService {
     }
 
     /// [`call`](Self::call) for SQL and the console.
-    pub(crate) async fn read(&self, caller: &Visitor, request: &Request) -> Result<Outcome> {
+    pub(crate) async fn read(&self, caller: &Caller, request: &Request) -> Result<Outcome> {
         let context = RequestContext {
             caller,
             connection: None,
@@ -146,7 +151,7 @@ pub(crate) fn unexpected_reply() -> ApiError {
     ApiError::unavailable("another node's response does not match the request; a write may have been done")
 }
 
-pub(crate) async fn wait_for_memory(memory: &Room) -> Result<()> {
+pub(crate) async fn wait_for_memory(memory: &ResponseReservation) -> Result<()> {
     let waited = tokio::time::timeout(REQUEST_TIMEOUT, memory.free()).await;
     waited.map_err(|_| Error::Timeout.into())
 }

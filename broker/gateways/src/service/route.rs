@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use model::Error;
 use table_api::{ApiError, ChunkBuffer, Operation, Output, Reply, Request};
-use tables::{ServedAt, Tables};
+use tables::{Route, Tables};
 
 use super::forward::{FORWARDED, ForwardError, Forwarder};
 use super::stream::{self, Source};
@@ -85,7 +85,7 @@ impl TableService {
         loop {
             let at = served_at(request, &self.tables)?;
             let problem = match at {
-                ServedAt::Here => match self.execute(context, request).await {
+                Route::Here => match self.execute(context, request).await {
                     Err(error) if error.is_misdirected() && !is_forwarded => error.reason().to_owned(),
                     served => return served,
                 },
@@ -95,8 +95,8 @@ impl TableService {
                     )
                     .into());
                 }
-                ServedAt::Nowhere => why_unserved(request, &self.tables),
-                ServedAt::Node(node) => {
+                Route::Nowhere => why_unserved(request, &self.tables),
+                Route::Node(node) => {
                     let forwarded = tokio::select! {
                         biased;
                         forwarded = self.forward(forwarder, node, context, request, retry.time_left()) => forwarded,
@@ -115,7 +115,7 @@ impl TableService {
                     }
                 }
             };
-            if !retry.again(at == ServedAt::Nowhere && is_read(request)).await {
+            if !retry.again(at == Route::Nowhere && is_read(request)).await {
                 return Err(ApiError::unavailable(problem));
             }
         }
@@ -167,7 +167,8 @@ impl TableService {
     async fn until_replaced(&self, node: i32, request: &Request) -> ForwardError {
         loop {
             tokio::time::sleep(REPLACEMENT_POLL).await;
-            if !self.rights.node.is_known_to_run(node) && served_at(request, &self.tables) != Ok(ServedAt::Node(node)) {
+            if !self.authorizer.node.is_known_to_run(node) && served_at(request, &self.tables) != Ok(Route::Node(node))
+            {
                 let reason = format!("node {node} has stopped responding");
                 return ForwardError { was_sent: true, reason };
             }
@@ -176,17 +177,15 @@ impl TableService {
 }
 
 /// The node that can serve a request now. If a key is invalid, this node reports it.
-fn served_at(request: &Request, tables: &Tables) -> model::Result<ServedAt> {
+fn served_at(request: &Request, tables: &Tables) -> model::Result<Route> {
     let (topic, operation) = match request {
         Request::Table(table, operation) => (&table.name, operation),
         // Any node can coordinate a transaction over several partitions.
         Request::Commit(transaction) => {
-            return Ok(tables
-                .written_together_at(transaction.rows())?
-                .unwrap_or(ServedAt::Here));
+            return Ok(tables.written_together_at(transaction.rows())?.unwrap_or(Route::Here));
         }
     };
-    let leader = |key: &Bytes| tables.written_at(topic, key).unwrap_or(ServedAt::Here);
+    let leader = |key: &Bytes| tables.written_at(topic, key).unwrap_or(Route::Here);
     Ok(match operation {
         Operation::GetRow(key) => tables.keys_read_at(topic, slice::from_ref(key)),
         Operation::Get { keys, .. } => tables.keys_read_at(topic, keys),
@@ -195,7 +194,7 @@ fn served_at(request: &Request, tables: &Tables) -> model::Result<ServedAt> {
         Operation::WriteRow(write) => leader(&write.key),
         Operation::Batch(writes) if !writes.is_empty() => leader(&writes[0].key.0),
         Operation::Batch(_) | Operation::Define | Operation::DropIndex(_) => tables.led_at_first(topic),
-        Operation::Alter(_) => ServedAt::Here,
+        Operation::Alter(_) => Route::Here,
     })
 }
 

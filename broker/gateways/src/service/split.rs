@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use model::Values;
 use table_api::{Operation, Reply, Request, Table, Write, Written};
-use tables::ServedAt;
+use tables::Route;
 
 use super::forward::{FORWARDED, Forwarder};
 use super::{RequestContext, Result, TableService, unexpected_reply};
@@ -35,11 +35,7 @@ impl TableService {
         };
         match operation {
             Operation::Batch(writes) => {
-                let leader = |write: &Write| {
-                    self.tables
-                        .written_at(&table.name, &write.key.0)
-                        .unwrap_or(ServedAt::Here)
-                };
+                let leader = |write: &Write| self.tables.written_at(&table.name, &write.key.0).unwrap_or(Route::Here);
                 let groups = by_node(writes.iter().map(leader));
                 if groups.len() < 2 {
                     return None;
@@ -49,7 +45,7 @@ impl TableService {
             Operation::Get { keys, written }
                 if keys.len() > 1
                     && !context.headers.contains_key(&FORWARDED)
-                    && self.tables.keys_read_at(&table.name, keys) == ServedAt::Nowhere =>
+                    && self.tables.keys_read_at(&table.name, keys) == Route::Nowhere =>
             {
                 let groups = by_node(
                     keys.iter()
@@ -63,7 +59,7 @@ impl TableService {
 }
 
 /// The indexes of the rows of each node.
-fn by_node(nodes: impl Iterator<Item = ServedAt>) -> Vec<Vec<usize>> {
+fn by_node(nodes: impl Iterator<Item = Route>) -> Vec<Vec<usize>> {
     let mut groups: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     nodes
         .enumerate()

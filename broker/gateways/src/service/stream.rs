@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use axum::body::BodyDataStream;
 use futures_util::StreamExt;
-use model::{AsStored, Condition, From, Matcher, Select, Sieve, Values, WatchEvent};
+use model::{AsStored, Condition, From, Matcher, Select, Values, WatchEvent, WatchFilter};
 use table_api::{ApiError, Chunk, ChunkBuffer, Item, Search, check_has_fields};
 use tables::{Matches, Topic, Watch, block_on};
 use tokio::task::spawn_blocking;
-use weir_network::connection::response_memory::Room;
+use weir_network::connection::response_memory::ResponseReservation;
 
 use super::search::SearchSlots;
 use super::{Outcome, RequestContext, Result, offload, panicked};
@@ -31,7 +31,7 @@ pub(crate) struct ReplyStream {
     /// `None` after the end.
     source: Option<Source>,
     is_watch: bool,
-    memory: Option<Room>,
+    memory: Option<ResponseReservation>,
     slots: Arc<SearchSlots>,
     /// Checks before each chunk that the caller may still read.
     pub(super) guard: Option<Box<dyn Fn() -> Result<()> + Send + Sync>>,
@@ -54,7 +54,7 @@ pub(super) struct RowReader {
 pub(super) struct Watcher {
     watch: Watch,
     values: Values,
-    sieve: Option<Sieve<AsStored>>,
+    sieve: Option<WatchFilter<AsStored>>,
     /// When this node last confirmed that it is not cut off from the leader. `None` before the first event.
     confirmed: Option<Instant>,
 }
@@ -77,7 +77,7 @@ pub(super) async fn watch(topic: &Topic, request: &table_api::Watch, from: &From
     let (values, mut sieve) = (topic.values(), None);
     if request.condition != Condition::All {
         check_has_fields(values)?;
-        sieve = Some(Sieve::new(
+        sieve = Some(WatchFilter::new(
             &request.condition,
             AsStored::new(values, request.in_key.clone()),
             from,
@@ -161,7 +161,7 @@ impl ReplyStream {
     }
 }
 
-async fn wait_for_memory(memory: Option<&Room>) {
+async fn wait_for_memory(memory: Option<&ResponseReservation>) {
     if let Some(memory) = memory {
         memory.free().await;
     }

@@ -7,14 +7,14 @@ use sql::{Engine, Fault, Limits};
 use table_api::ApiError;
 use tables::Tables;
 use weir_config::DoorsConfig;
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::connection::Control;
 use weir_network::connection::handover::HandedOver;
-use weir_network::internal_client::Inside;
+use weir_network::internal_client::InternalClient;
 use weir_registry::Registry;
 
 use super::source::{CallerCatalog, Catalog};
-use crate::Rights;
+use crate::TableAuthorizer;
 use crate::service::TableService;
 
 /// Answers queries.
@@ -28,8 +28,8 @@ impl Sql {
     pub fn new(
         config: &DoorsConfig,
         tables: Arc<Tables>,
-        rights: Arc<Rights>,
-        inside: Arc<Inside>,
+        authorizer: Arc<TableAuthorizer>,
+        inside: Arc<InternalClient>,
         registry: Arc<Registry>,
     ) -> Self {
         let engine = Engine::new(Limits {
@@ -38,7 +38,7 @@ impl Sql {
             time: Duration::from_millis(config.sql_timeout_ms),
         });
         let topics = Catalog {
-            service: Arc::new(TableService::new(tables, rights, false, inside.clone())),
+            service: Arc::new(TableService::new(tables, authorizer, false, inside.clone())),
             inside,
             registry,
         };
@@ -46,7 +46,7 @@ impl Sql {
     }
 
     /// Answers one query as JSON.
-    pub(crate) async fn json(&self, caller: Visitor, query: &str) -> Result<Vec<u8>, ApiError> {
+    pub(crate) async fn json(&self, caller: Caller, query: &str) -> Result<Vec<u8>, ApiError> {
         let source = CallerCatalog::new(self.topics.clone(), caller, None);
         self.engine.json(Arc::new(source), query).await.map_err(|error| {
             let (status, word) = match error.fault {
@@ -67,7 +67,7 @@ impl Sql {
     pub(crate) async fn converse(
         &self,
         stream: HandedOver,
-        caller: Visitor,
+        caller: Caller,
         settings: &[(String, String)],
         control: Arc<Control>,
     ) {

@@ -6,7 +6,7 @@ use futures_util::{StreamExt, stream};
 use model::{Find, KvRow};
 use sql::{Chunks, Fault, Record, Result};
 use table_api::{ApiError, Chunk, Item, Operation, Reply, Request, Search, Table};
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 
 use super::source::unavailable;
 use crate::service::{Outcome, ReplyStream, TableService, unexpected_reply};
@@ -20,12 +20,12 @@ enum Next {
 
 struct Scan {
     service: Arc<TableService>,
-    caller: Visitor,
+    caller: Caller,
     table: String,
 }
 
-pub(super) async fn read(service: Arc<TableService>, caller: Visitor, table: String, find: Find) -> Result<Chunks> {
-    let layout = tables::Layout::of(&service.rights.node.image(), &table);
+pub(super) async fn read(service: Arc<TableService>, caller: Caller, table: String, find: Find) -> Result<Chunks> {
+    let layout = tables::Layout::of(&service.authorizer.node.image(), &table);
     // No row has a key that is invalid for its table.
     if find.key.as_ref().is_some_and(|key| layout.keys.stored(key).is_err()) {
         return Ok(stream::empty().boxed());

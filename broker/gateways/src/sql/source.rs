@@ -16,16 +16,16 @@ use node::metadata::image::{self, Image, ResourceType};
 use sql::{At, Chunks, Error, Fault, Record, Result, Source, Topic, Wanted};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::connection::Control;
-use weir_network::internal_client::Inside;
-use weir_network::quotas::Toll;
+use weir_network::internal_client::InternalClient;
+use weir_network::quotas::ByteThrottle;
 use weir_registry::Registry;
 
 use super::rows;
 use super::schema_decoder::SchemaDecoder;
-use crate::Rights;
-use crate::rights::Need;
+use crate::TableAuthorizer;
+use crate::authorizer::Permission;
 use crate::service::TableService;
 
 /// So long a partition without a leader is waited for.
@@ -37,21 +37,21 @@ const FETCH_BYTES: i32 = 1 << 20;
 #[derive(Clone)]
 pub(super) struct Catalog {
     pub(super) service: Arc<TableService>,
-    pub(super) inside: Arc<Inside>,
+    pub(super) inside: Arc<InternalClient>,
     pub(super) registry: Arc<Registry>,
 }
 
 /// The topics of one caller.
 pub(super) struct CallerCatalog {
     all: Catalog,
-    caller: Visitor,
+    caller: Caller,
     /// Of a connection that pays for each query here.
-    throttle: Option<(Arc<Toll>, Arc<Control>)>,
+    throttle: Option<(Arc<ByteThrottle>, Arc<Control>)>,
     kafka: OnceCell<Arc<client::Cluster>>,
 }
 
 impl CallerCatalog {
-    pub(super) fn new(all: Catalog, caller: Visitor, throttle: Option<(Arc<Toll>, Arc<Control>)>) -> Self {
+    pub(super) fn new(all: Catalog, caller: Caller, throttle: Option<(Arc<ByteThrottle>, Arc<Control>)>) -> Self {
         CallerCatalog {
             all,
             caller,
@@ -63,8 +63,8 @@ impl CallerCatalog {
     fn may_describe(&self, name: &str) -> bool {
         self.all
             .service
-            .rights
-            .of_table(&self.caller, Need::Describe, name, false)
+            .authorizer
+            .of_table(&self.caller, Permission::Describe, name, false)
             .is_ok()
     }
 
@@ -128,7 +128,7 @@ impl Source for CallerCatalog {
     }
 
     fn topics(&self) -> Vec<Topic> {
-        let image = self.all.service.rights.node.image();
+        let image = self.all.service.authorizer.node.image();
         // The broker's own are read by who names them.
         let listed = image
             .topics()
@@ -140,16 +140,16 @@ impl Source for CallerCatalog {
         if !self.may_describe(name) {
             return Ok(None);
         }
-        if !self.all.service.rights.exists(name) {
+        if !self.all.service.authorizer.exists(name) {
             // Another node may have made it just now: this waits for the newest metadata.
             self.all.service.tables.know_newest().await.map_err(unavailable)?;
         }
-        let image = self.all.service.rights.node.image();
+        let image = self.all.service.authorizer.node.image();
         Ok(image.topic(name).map(|topic| self.described(&image, topic)))
     }
 
     fn may_read(&self, name: &str, audits: bool) -> Result<()> {
-        may_read(&self.all.service.rights, &self.caller, name, audits)
+        may_read(&self.all.service.authorizer, &self.caller, name, audits)
     }
 
     async fn offsets(&self, topic: &Topic, at: At) -> Result<Vec<i64>> {
@@ -180,13 +180,13 @@ impl Source for CallerCatalog {
             Wanted::Rows(find) => return rows::read(service, caller, name, *find).await,
             Wanted::Records(offsets) => self.records(&name, offsets).await?,
         };
-        let allowed = records.map(move |chunk| may_read(&service.rights, &caller, &name, true).and(chunk));
+        let allowed = records.map(move |chunk| may_read(&service.authorizer, &caller, &name, true).and(chunk));
         Ok(allowed.boxed())
     }
 }
 
-fn may_read(rights: &Rights, caller: &Visitor, name: &str, audits: bool) -> Result<()> {
-    let allowed = rights.of_table(caller, Need::Read, name, audits);
+fn may_read(authorizer: &TableAuthorizer, caller: &Caller, name: &str, audits: bool) -> Result<()> {
+    let allowed = authorizer.of_table(caller, Permission::Read, name, audits);
     allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))
 }
 

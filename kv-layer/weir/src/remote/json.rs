@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use model::{End, Error, JsonRow, Precondition, Result, Revision, Seen, Values};
+use model::{End, Error, JsonRow, Precondition, QuerySnapshot, Result, Revision, Values};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -214,9 +214,9 @@ pub(super) struct Page<'a> {
 
 impl Page<'_> {
     /// What the search has surely seen, where that was asked for.
-    pub(super) fn seen(&self) -> Result<Seen> {
+    pub(super) fn seen(&self) -> Result<QuerySnapshot> {
         let ends = self.seen.iter().map(|end| end.parse::<Revision>());
-        Ok(Seen {
+        Ok(QuerySnapshot {
             ends: ends.collect::<Result<_, _>>().map_err(unreadable)?,
             keys: self.keys.parse()?,
         })

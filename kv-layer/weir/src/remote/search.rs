@@ -1,7 +1,7 @@
 //! Searches: the condition goes as text with its values apart, and rows are read here as what they are.
 
 use bytes::Bytes;
-use model::{Cursor, Error, Find, Index, KvRow, Order, Page, Result, Revision, Searched, Seen, Shape};
+use model::{Cursor, Error, Find, Index, KvRow, Order, Page, PredicateRead, QuerySnapshot, Result, Revision, Shape};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -47,7 +47,7 @@ pub(super) fn words(find: &Find, more: &[(&str, Value)]) -> Result<Map<String, V
 }
 
 /// A search of a topic that a transaction rests on.
-pub(super) fn rested_on(topic: &str, searched: &Searched) -> Result<Map<String, Value>> {
+pub(super) fn rested_on(topic: &str, searched: &PredicateRead) -> Result<Map<String, Value>> {
     let revisions = |revisions: &[Revision]| revisions.iter().map(Revision::to_string).collect::<Vec<_>>();
     let mut more = vec![("topic", json!(topic)), ("seen", json!(revisions(&searched.ends)))];
     let cursors = [("after", &searched.find.after), ("until", &searched.until)];
@@ -116,22 +116,27 @@ impl Table {
         Ok(self.pages(find, shape, false).await?.0)
     }
 
-    pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, Seen)> {
+    pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
         let (page, seen) = self.pages(find, shape, true).await?;
         // A table that does not exist has no rows, and gets these keys.
         let seen = seen.map_or_else(|| self.unseen(), Ok)?;
         Ok((page, seen))
     }
 
-    fn unseen(&self) -> Result<Seen> {
-        Ok(Seen {
+    fn unseen(&self) -> Result<QuerySnapshot> {
+        Ok(QuerySnapshot {
             keys: self.key_format()?,
             ends: Vec::new(),
         })
     }
 
     /// As many pages of the server as are wanted, and what the first one has surely seen if that is asked for.
-    async fn pages<S: Shape>(&self, find: &Find, shape: S, asks: bool) -> Result<(Page<S::Row>, Option<Seen>)> {
+    async fn pages<S: Shape>(
+        &self,
+        find: &Find,
+        shape: S,
+        asks: bool,
+    ) -> Result<(Page<S::Row>, Option<QuerySnapshot>)> {
         let (mut found, mut after, mut seen) = (Vec::new(), find.after.clone(), None);
         let most = find.limit.unwrap_or(usize::MAX);
         while found.len() < most {
