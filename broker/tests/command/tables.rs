@@ -176,7 +176,7 @@ async fn rows_are_written_changed_and_found_over_http() {
     assert_eq!((late.status, &late.json()["key"]), (412, &json!("2")), "{}", late.body);
     let refused = together(json!({"searches": [{"topic": "shifts", "seen": [], "count": true}], "writes": []}));
     assert!(
-        refused.status == 400 && refused.body.contains("leave out all, count"),
+        refused.status == 400 && refused.body.contains("remove all, count"),
         "{}",
         refused.body
     );
@@ -207,7 +207,7 @@ async fn rows_are_written_changed_and_found_over_http() {
     for (writes, said) in [
         (
             json!([{"topic": "users", "key": "a"}]),
-            "needs one of put, merge, add and delete",
+            "needs exactly one of put, merge, add and delete",
         ),
         (
             json!([{"topic": "users", "key": "a", "delete": true}, {"topic": "users", "key": "a", "put": {}}]),
@@ -215,7 +215,7 @@ async fn rows_are_written_changed_and_found_over_http() {
         ),
         (
             json!([{"topic": "users", "key": "a", "put": {}, "ttl": -1}]),
-            "'ttl' is a number of seconds",
+            "'ttl' must be a positive number of seconds",
         ),
     ] {
         let refused = together(json!({ "writes": writes }));
@@ -308,7 +308,7 @@ async fn what_cannot_be_done_is_told_with_what_to_do() {
         413,
         "is larger than 1048588 bytes",
     );
-    refused("GET /kv/users?wher=1", &[], "", 400, "'wher' means nothing in a search");
+    refused("GET /kv/users?wher=1", &[], "", 400, "unknown parameter 'wher'");
     refused(
         "GET /kv/users?where=age+%3E",
         &[],
@@ -322,9 +322,9 @@ async fn what_cannot_be_done_is_told_with_what_to_do() {
         &[],
         "{}",
         400,
-        "'ttl' is a number of seconds",
+        "'ttl' must be a positive number of seconds",
     );
-    refused("GET /kv/nobody", &[], "", 404, "there is no topic 'nobody'");
+    refused("GET /kv/nobody", &[], "", 404, "table 'nobody' does not exist");
     refused("PATCH /kv/users", &[], "", 405, "GET, HEAD");
     refused("GET /metrics", &[], "", 404, &weir.admin);
     refused(

@@ -195,7 +195,7 @@ pub(crate) fn bounded<'de, D: Deserializer<'de>, T: Deserialize<'de>>(list: D) -
             let mut rows = Vec::new();
             while let Some(row) = list.next_element()? {
                 if rows.len() == MAX_ROWS {
-                    return Err(A::Error::custom(format!("a request can have at most {MAX_ROWS} rows")));
+                    return Err(A::Error::custom(format!("a request can have {MAX_ROWS} rows at most")));
                 }
                 rows.push(row);
             }

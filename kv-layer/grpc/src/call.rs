@@ -101,7 +101,7 @@ pub(crate) fn table(name: &str) -> Result<Table> {
 
 pub(crate) fn check_rows(rows: usize) -> Result<()> {
     match rows > MAX_ROWS {
-        true => Err(invalid(&format!("a request can have at most {MAX_ROWS} rows"))),
+        true => Err(invalid(&format!("a request can have {MAX_ROWS} rows at most"))),
         false => Ok(()),
     }
 }

@@ -58,7 +58,7 @@ fn decode_with<M: Message + Default>(body: Bytes, inner: Option<u32>) -> Result<
         ))
     };
     if fields(&body, inner).map_err(unreadable)? > MAX_FIELDS {
-        return Err(invalid("a request can have at most 10000 rows, and a query 32000 args"));
+        return Err(invalid("a request can have 10000 rows at most, and a query 32000 args"));
     }
     M::decode(body).map_err(unreadable)
 }

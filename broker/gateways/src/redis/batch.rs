@@ -194,7 +194,7 @@ impl Runner {
                 topic.name()
             ));
         }
-        let rights = &self.inner.authorizer;
+        let authorizer = &self.inner.authorizer;
         let maker = self.visitor.as_ref().filter(|_| !authorizer.exists(topic.name()));
         if let Some(visitor) = maker {
             // It may have been deleted since the gate has seen it.

@@ -202,11 +202,11 @@ async fn a_program_gets_in_by_the_same_names() {
     for (refusal, why) in [
         (
             Database::connect_with(&https, properties("guessed")).await,
-            "refuses the login",
+            "rejected the login",
         ),
         (
             Database::connect_with(&https, properties("").into_iter().take(1)).await,
-            "wants a login",
+            "requires authentication",
         ),
         (
             Database::connect_with(&broker.kafka, properties("her-secret")).await,
