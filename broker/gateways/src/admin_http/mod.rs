@@ -19,10 +19,10 @@ use axum::routing::get;
 use axum::serve::ListenerExt;
 use tokio::net::TcpListener;
 use weir_metrics::Metrics;
-use weir_network::authentication::Entrance;
+use weir_network::authentication::Authenticator;
 
-use crate::Rights;
-use first_bytes::Looking;
+use crate::TableAuthorizer;
+use first_bytes::SniffingListener;
 
 /// Says whether the node serves.
 pub trait Readiness: Send + Sync + 'static {
@@ -84,15 +84,15 @@ pub async fn serve(
     readiness: Arc<dyn Readiness>,
     metrics: Arc<Metrics>,
     more: Router,
-    secured: Option<(Arc<Entrance>, Arc<Rights>)>,
+    secured: Option<(Arc<Authenticator>, Arc<TableAuthorizer>)>,
 ) -> io::Result<()> {
     let router = router(readiness, metrics).merge(more);
     match secured {
-        Some((entrance, rights)) => secured::serve(listener, router, entrance, rights).await,
+        Some((entrance, authorizer)) => secured::serve(listener, router, entrance, authorizer).await,
         None => {
             // axum tells a request its address only behind a listener of its own.
             let service = router.into_make_service_with_connect_info::<SocketAddr>();
-            axum::serve(Looking::new(listener).tap_io(|_| {}), service).await
+            axum::serve(SniffingListener::new(listener).tap_io(|_| {}), service).await
         }
     }
 }

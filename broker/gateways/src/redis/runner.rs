@@ -6,15 +6,15 @@
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::blocking::patience;
 use redis_commands::subscriptions::Message;
 use tables::{LedNow, Settling};
-use weir_network::authentication::Visitor;
-use weir_network::quotas::Toll;
+use weir_network::authentication::Caller;
+use weir_network::quotas::ByteThrottle;
 
 use super::blocked::BlockedCommand;
 use super::commands::{Command, Handler, ServerHandler, SessionCommand};
@@ -22,7 +22,6 @@ use super::forward::Forwarder;
 use super::parse::Commands;
 use super::pubsub::PendingMessages;
 use super::reply::Replies;
-use super::route::PAUSE;
 use super::rows::{Halt, told};
 use super::script_pool::has_lua;
 use super::server_commands::Client;
@@ -30,9 +29,10 @@ use super::session::{MultiQueue, Session};
 use super::timer::Timer;
 use super::watched::{KeyState, WatchedKeys};
 use super::{Inner, forward, keyspace, number};
+use crate::service::Retry;
 
 /// How long anything may take. What was written by then stays.
-pub(super) const TIME_ALLOWED: Duration = Duration::from_secs(30);
+pub(super) const TIME_ALLOWED: Duration = crate::service::REQUEST_TIMEOUT;
 /// With so many bytes of answers, or of rows that are written, others are left for later.
 pub(super) const MUCH: usize = 1 << 20;
 
@@ -59,8 +59,8 @@ pub(super) struct Runner {
     /// Other nodes, in a cluster.
     pub(super) forwarder: Option<Forwarder>,
     /// Who has logged in last, and what they have used: for a table that is made.
-    pub(super) visitor: Option<Visitor>,
-    pub(super) toll: Arc<Toll>,
+    pub(super) visitor: Option<Caller>,
+    pub(super) toll: Arc<ByteThrottle>,
     pub(super) timer: Timer,
 }
 
@@ -80,7 +80,7 @@ pub(super) enum BatchInput<'c> {
 }
 
 impl Runner {
-    pub(super) fn new(inner: Arc<Inner>, client: Client, visitor: Option<Visitor>, toll: Arc<Toll>) -> Self {
+    pub(super) fn new(inner: Arc<Inner>, client: Client, visitor: Option<Caller>, toll: Arc<ByteThrottle>) -> Self {
         let topic = inner.topic(&client.database);
         let forwarder = inner.cluster.clone();
         let forwarder = forwarder.map(|cluster| Forwarder::new(cluster, inner.node.clone()));
@@ -112,7 +112,7 @@ impl Runner {
 
     /// Answers the commands from `first` on, until there is much to be sent. Tells which one is next.
     pub(super) async fn run(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
-        let begun = Instant::now();
+        let mut retry = Retry::start();
         loop {
             let mut next = first;
             while next < commands.len() && out.len() < MUCH && !self.session.quits {
@@ -128,11 +128,10 @@ impl Runner {
             }
             out.truncate(0);
             self.session.quits = false;
-            if begun.elapsed() + PAUSE > TIME_ALLOWED {
+            if !retry.again(false).await {
                 (first..next).for_each(|_| out.error(&told(&error)));
                 return next;
             }
-            tokio::time::sleep(PAUSE).await;
         }
     }
 

@@ -1,6 +1,6 @@
-//! The topics, as one visitor may see them.
+//! The topics as the SQL engine sees them for one caller.
 //!
-//! Invariant: all that a query gets passes [`Seen::read`], and is given only while its visitor may read the topic.
+//! Invariant: all data passes through [`CallerCatalog::read`], and only while the caller may read the topic.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -8,64 +8,63 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use client::admin::OffsetSpec;
 use client::consume::{Consumer, FetchOptions, Position};
 use futures_util::{StreamExt, stream};
 use node::metadata::decide::says_table;
 use node::metadata::image::{self, Image, ResourceType};
 use sql::{At, Chunks, Error, Fault, Record, Result, Source, Topic, Wanted};
-use tables::{ServedAt, Tables};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
-use weir_network::authentication::Visitor;
+use weir_network::authentication::Caller;
 use weir_network::connection::Control;
-use weir_network::internal_client::Inside;
-use weir_network::quotas::Toll;
+use weir_network::internal_client::InternalClient;
+use weir_network::quotas::ByteThrottle;
 use weir_registry::Registry;
 
-use super::by_schema::BySchema;
-use super::{elsewhere, here};
-use crate::Rights;
-use crate::rights::Need;
+use super::rows;
+use super::schema_decoder::SchemaDecoder;
+use crate::TableAuthorizer;
+use crate::authorizer::Permission;
+use crate::service::TableService;
 
 /// So long a partition without a leader is waited for.
-const PATIENCE: Duration = Duration::from_secs(20);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Of a fetch, of which some wait to be decoded.
 const FETCH_BYTES: i32 = 1 << 20;
 
 /// All topics.
 #[derive(Clone)]
-pub(super) struct Topics {
-    pub(super) tables: Arc<Tables>,
-    pub(super) rights: Arc<Rights>,
-    pub(super) inside: Arc<Inside>,
+pub(super) struct Catalog {
+    pub(super) service: Arc<TableService>,
+    pub(super) inside: Arc<InternalClient>,
     pub(super) registry: Arc<Registry>,
 }
 
-/// Those of one visitor.
-pub(super) struct Seen {
-    all: Topics,
-    visitor: Visitor,
+/// The topics of one caller.
+pub(super) struct CallerCatalog {
+    all: Catalog,
+    caller: Caller,
     /// Of a connection that pays for each query here.
-    toll: Option<(Arc<Toll>, Arc<Control>)>,
+    throttle: Option<(Arc<ByteThrottle>, Arc<Control>)>,
     kafka: OnceCell<Arc<client::Cluster>>,
 }
 
-impl Seen {
-    pub(super) fn new(all: Topics, visitor: Visitor, toll: Option<(Arc<Toll>, Arc<Control>)>) -> Self {
-        Seen {
+impl CallerCatalog {
+    pub(super) fn new(all: Catalog, caller: Caller, throttle: Option<(Arc<ByteThrottle>, Arc<Control>)>) -> Self {
+        CallerCatalog {
             all,
-            visitor,
-            toll,
+            caller,
+            throttle,
             kafka: OnceCell::new(),
         }
     }
 
     fn may_describe(&self, name: &str) -> bool {
         self.all
-            .rights
-            .of_table(&self.visitor, Need::Describe, name, false)
+            .service
+            .authorizer
+            .of_table(&self.caller, Permission::Describe, name, false)
             .is_ok()
     }
 
@@ -77,7 +76,7 @@ impl Seen {
             partitions: topic.partitions.len() as i32,
             is_table,
             indexes: if is_table {
-                self.all.tables.indexes(&topic.name)
+                self.all.service.tables.indexes(&topic.name)
             } else {
                 Vec::new()
             },
@@ -87,7 +86,7 @@ impl Seen {
     async fn kafka(&self) -> Result<Arc<client::Cluster>> {
         let connected = self
             .kafka
-            .get_or_try_init(|| self.all.inside.kafka("weir-sql", PATIENCE));
+            .get_or_try_init(|| self.all.inside.kafka("weir-sql", LEADER_TIMEOUT));
         connected.await.cloned().map_err(unavailable)
     }
 
@@ -106,30 +105,30 @@ impl Seen {
             offsets.into_iter().map(position).collect(),
             options,
         );
-        let values = BySchema::new(self.all.registry.clone());
+        let values = SchemaDecoder::new(self.all.registry.clone());
         Ok(stream::try_unfold((consumer, values), next_records).boxed())
     }
 }
 
 #[async_trait]
-impl Source for Seen {
+impl Source for CallerCatalog {
     fn user(&self) -> String {
-        let principal = self.visitor.info().identity().principal.to_string();
+        let principal = self.caller.info().identity().principal.to_string();
         principal.strip_prefix("User:").unwrap_or(&principal).to_owned()
     }
 
     async fn admit(&self) -> Result<()> {
-        if let Some((toll, control)) = &self.toll {
-            toll.pay(self.visitor.info().identity(), "postgres", control).await;
+        if let Some((throttle, control)) = &self.throttle {
+            throttle.pay(self.caller.info().identity(), "postgres", control).await;
         }
-        match self.visitor.holds() {
+        match self.caller.holds() {
             true => Ok(()),
-            false => Err(Fault::Protocol.because("the login has run out (connections.max.reauth.ms): connect again")),
+            false => Err(Fault::Protocol.because("the login has expired (connections.max.reauth.ms): reconnect")),
         }
     }
 
     fn topics(&self) -> Vec<Topic> {
-        let image = self.all.rights.image();
+        let image = self.all.service.authorizer.node.image();
         // The broker's own are read by who names them.
         let listed = image
             .topics()
@@ -141,16 +140,16 @@ impl Source for Seen {
         if !self.may_describe(name) {
             return Ok(None);
         }
-        if !self.all.rights.exists(name) {
+        if !self.all.service.authorizer.exists(name) {
             // Another node may have made it just now: this waits for the newest metadata.
-            self.all.tables.know_newest().await.map_err(unavailable)?;
+            self.all.service.tables.know_newest().await.map_err(unavailable)?;
         }
-        let image = self.all.rights.image();
+        let image = self.all.service.authorizer.node.image();
         Ok(image.topic(name).map(|topic| self.described(&image, topic)))
     }
 
     fn may_read(&self, name: &str, audits: bool) -> Result<()> {
-        may_read(&self.all.rights, &self.visitor, name, audits)
+        may_read(&self.all.service.authorizer, &self.caller, name, audits)
     }
 
     async fn offsets(&self, topic: &Topic, at: At) -> Result<Vec<i64>> {
@@ -168,7 +167,7 @@ impl Source for Seen {
         let found = found.await.map_err(unavailable)?.map_err(unavailable)?;
         if found.len() != topic.partitions as usize {
             return Err(unavailable(format!(
-                "not all partitions of {} have answered",
+                "some partitions of topic {} did not return their offsets",
                 topic.name
             )));
         }
@@ -176,47 +175,22 @@ impl Source for Seen {
     }
 
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
-        let (
-            Topics {
-                tables, rights, inside, ..
-            },
-            name,
-        ) = (self.all.clone(), topic.name.clone());
-        let chunks = match wanted {
+        let (service, caller, name) = (self.all.service.clone(), self.caller.clone(), topic.name.clone());
+        let records = match wanted {
+            Wanted::Rows(find) => return rows::read(service, caller, name, *find).await,
             Wanted::Records(offsets) => self.records(&name, offsets).await?,
-            Wanted::Rows(find) => {
-                let layout = tables::Layout::of(&rights.image(), &name);
-                let key = find.key.as_ref().map(|key| [Bytes::copy_from_slice(key)]);
-                match reader(&tables, &name, key.as_ref().map(|key| &key[..]))? {
-                    // No row has a key that is invalid for its table.
-                    _ if find.key.as_ref().is_some_and(|key| layout.keys.stored(key).is_err()) => {
-                        stream::empty().boxed()
-                    }
-                    None => here::rows(tables, &name, *find).await?,
-                    Some(node) => elsewhere::rows(&inside, node, &name, layout.values, *find).await?,
-                }
-            }
         };
-        let visitor = self.visitor.clone();
-        let allowed = chunks.map(move |chunk| may_read(&rights, &visitor, &name, true).and(chunk));
+        let allowed = records.map(move |chunk| may_read(&service.authorizer, &caller, &name, true).and(chunk));
         Ok(allowed.boxed())
     }
 }
 
-/// The other node that has to read these keys, or the whole table; `None` if this one can.
-fn reader(tables: &Tables, name: &str, keys: Option<&[Bytes]>) -> Result<Option<i32>> {
-    match keys.map_or_else(|| tables.read_at(name), |keys| tables.keys_read_at(name, keys)) {
-        ServedAt::Nowhere => Err(unavailable(tables.why_unreadable(name, keys))),
-        at => Ok(at.node()),
-    }
-}
-
-fn may_read(rights: &Rights, visitor: &Visitor, name: &str, audits: bool) -> Result<()> {
-    let allowed = rights.of_table(visitor, Need::Read, name, audits);
+fn may_read(authorizer: &TableAuthorizer, caller: &Caller, name: &str, audits: bool) -> Result<()> {
+    let allowed = authorizer.of_table(caller, Permission::Read, name, audits);
     allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))
 }
 
-type Reading = (Consumer, BySchema);
+type Reading = (Consumer, SchemaDecoder);
 
 async fn next_records((mut consumer, mut values): Reading) -> Result<Option<(Vec<Record>, Reading)>> {
     let Some(chunk) = consumer.next().await.map_err(unavailable)? else {

@@ -16,11 +16,11 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::address::{self, Address};
-use super::pool::{GivenTo, Pool, Question};
+use super::pool::{GivenTo, HttpRequest, Pool};
 use crate::given::Given;
 
 /// For a request and its whole answer: more than a server takes, so that its own words come first.
-const TIME_ALLOWED: Duration = Duration::from_secs(40);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// What all tables of a database share.
 #[derive(Debug)]
@@ -47,7 +47,8 @@ impl Client {
     }
 
     fn start(pool: Pool) -> Result<Self> {
-        let failed = |error: std::io::Error| Error::Unavailable(format!("no thread for the network: {error}"));
+        let failed =
+            |error: std::io::Error| Error::Unavailable(format!("cannot start the client's network thread: {error}"));
         let runtime = runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
@@ -104,22 +105,22 @@ impl Client {
     async fn run<T: Send + 'static>(&self, work: Pin<Box<dyn Future<Output = Result<T>> + Send>>) -> Result<T> {
         let (tell, told) = oneshot::channel();
         self.spawn(async move {
-            let done = timeout(TIME_ALLOWED, work).await;
+            let done = timeout(REQUEST_TIMEOUT, work).await;
             let _ = tell.send(done.unwrap_or(Err(Error::Timeout)));
         });
         told.await
-            .unwrap_or_else(|_| Err(Error::Unavailable("the connection was closed here".to_owned())))
+            .unwrap_or_else(|_| Err(Error::Unavailable("the client has been closed".to_owned())))
     }
 
     /// Sends a request, and gives what is answered; `None` where there is no such table.
-    pub(super) async fn post(&self, question: Question) -> Result<Option<Bytes>> {
+    pub(super) async fn post(&self, question: HttpRequest) -> Result<Option<Bytes>> {
         let pool = self.pool.clone();
         let (status, body) = self.run(Box::pin(async move { pool.ask(&question).await })).await?;
         accepted(status, body)
     }
 
     /// The same for one that writes rows: it is repeated where its answer is lost, and counts once.
-    pub(super) async fn write(&self, question: Question) -> Result<Option<Bytes>> {
+    pub(super) async fn write(&self, question: HttpRequest) -> Result<Option<Bytes>> {
         let pool = self.pool.clone();
         let (status, body) = self.run(Box::pin(async move { pool.write(question).await })).await?;
         accepted(status, body)
@@ -139,7 +140,7 @@ pub(super) fn accepted(status: StatusCode, body: Bytes) -> Result<Option<Bytes>>
         return Err(error);
     }
     let message = told.get("message").and_then(Value::as_str);
-    let message = message.map_or_else(|| format!("the server answers {status}"), str::to_owned);
+    let message = message.map_or_else(|| format!("the broker responded with {status}"), str::to_owned);
     Err(match status.is_client_error() {
         true => Error::invalid(message),
         false => Error::Unavailable(message),

@@ -1,7 +1,7 @@
 //! Connections to the servers: each carries one request at a time, and is kept for the next.
 //!
 //! A request is sent again only where that cannot do anything twice: if it surely did not reach a server, or only reads.
-//! Writes of rows are repeated with an id, by [`repeat`](super::repeat).
+//! Writes of rows are repeated with an id, by [`retry`](super::retry).
 
 use std::error::Error as StdError;
 use std::net::IpAddr;
@@ -26,7 +26,7 @@ use tokio::time::{sleep, timeout};
 
 use super::address::Address;
 use super::client::accepted;
-use super::repeat::{Lanes, Try};
+use super::retry::{Attempt, IdempotencyKeys};
 
 /// Requests that are under way at the same time; others wait for their turn.
 pub(super) const MAX_CONNECTIONS: usize = 64;
@@ -42,7 +42,7 @@ pub(super) const LAST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A request.
 #[derive(Debug, Clone)]
-pub(super) struct Question {
+pub(super) struct HttpRequest {
     pub(super) method: Method,
     /// With what stands behind `?`.
     pub(super) path: String,
@@ -52,7 +52,7 @@ pub(super) struct Question {
     /// Remembers which topic has had its indexes by this.
     pub(super) given: Option<Arc<GivenTo>>,
     /// By this the server knows its repeats.
-    pub(super) id: Option<Try>,
+    pub(super) id: Option<Attempt>,
 }
 
 /// The topic, by its id, that has had its indexes from here.
@@ -82,7 +82,7 @@ pub(super) struct Pool {
     reached: AtomicUsize,
     idle: Mutex<Vec<Idle>>,
     turns: Semaphore,
-    pub(super) lanes: Lanes,
+    pub(super) idempotency: IdempotencyKeys,
 }
 
 type Sender = SendRequest<Full<Bytes>>;
@@ -102,8 +102,8 @@ struct Connection {
     driver: JoinHandle<hyper::Result<()>>,
 }
 
-/// The head of an answer whose rest is still to come.
-struct Begun {
+/// A response whose body has not been read yet.
+struct PendingResponse {
     response: Response<Incoming>,
     connection: Connection,
 }
@@ -123,7 +123,7 @@ impl Pool {
             reached: AtomicUsize::new(0),
             idle: Mutex::default(),
             turns: Semaphore::new(MAX_CONNECTIONS),
-            lanes: Lanes::new(),
+            idempotency: IdempotencyKeys::new(),
         }
     }
 
@@ -132,11 +132,11 @@ impl Pool {
         let connection = self.connect().await.map_err(|reason| {
             Error::Unavailable(match reason.contains("TLS") {
                 true => reason,
-                false => format!("{reason}: start one there (`weir serve`), or name another address"),
+                false => format!("{reason}: start a broker (`weir serve`), or use another address"),
             })
         })?;
         let address = &self.addresses[connection.to];
-        let question = Question {
+        let question = HttpRequest {
             method: Method::GET,
             path: "/kv".to_owned(),
             body: Bytes::new(),
@@ -146,7 +146,7 @@ impl Pool {
         };
         let no_tables = || {
             Error::Unavailable(format!(
-                "{address} has no tables: Weir alone has, where its setting weir.doors has http"
+                "{address} does not serve tables: it must be a Weir broker whose weir.doors includes http"
             ))
         };
         let authorization = self.security.authorization(connection.server).await;
@@ -159,8 +159,10 @@ impl Pool {
         let status = answer.response.status();
         if status == StatusCode::UNAUTHORIZED {
             return Err(Error::invalid(match self.security.sasl() {
-                Some(_) => format!("{address} refuses the login: name, password or token are wrong"),
-                None => format!("{address} wants a login: give security.protocol and sasl.* to Weir::connect_with"),
+                Some(_) => format!("{address} rejected the login: wrong user name, password or token"),
+                None => format!(
+                    "{address} requires authentication: pass security.protocol and sasl.* to Weir::connect_with"
+                ),
             }));
         }
         let body = answer.response.into_body().collect().await.map_err(|_| no_tables())?;
@@ -170,18 +172,18 @@ impl Pool {
             Ok(_) if status == StatusCode::NOT_FOUND => Ok(()),
             Ok(_) => accepted(status, body).map(drop),
             Err(_) if !self.security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => Err(
-                Error::invalid(format!("{address} speaks TLS: write https:// before it")),
+                Error::invalid(format!("{address} uses TLS: prefix the address with https://")),
             ),
             Err(_) => Err(no_tables()),
         }
     }
 
     /// The whole answer, with its status.
-    pub(super) async fn ask(&self, question: &Question) -> Result<(StatusCode, Bytes)> {
+    pub(super) async fn ask(&self, question: &HttpRequest) -> Result<(StatusCode, Bytes)> {
         let turn = self.turns.acquire().await.ok();
         let begun = Instant::now();
         loop {
-            let Begun { response, connection } = self.begin(question).await?;
+            let PendingResponse { response, connection } = self.begin(question).await?;
             let status = response.status();
             match response.into_body().collect().await {
                 Ok(body) => {
@@ -190,17 +192,17 @@ impl Pool {
                     return Ok((status, body.to_bytes()));
                 }
                 Err(_) if question.only_reads && begun.elapsed() < LOOKED_FOR => sleep(FIRST_PAUSE).await,
-                Err(error) => return Err(self.unanswered(question, &format!("the answer broke off: {error}"))),
+                Err(error) => return Err(self.unanswered(question, &format!("the response was interrupted: {error}"))),
             }
         }
     }
 
     /// An answer that is read bit by bit, on a connection of its own.
-    pub(super) async fn listen(&self, question: &Question) -> Result<Response<Incoming>> {
+    pub(super) async fn listen(&self, question: &HttpRequest) -> Result<Response<Incoming>> {
         Ok(self.begin(question).await?.response)
     }
 
-    async fn begin(&self, question: &Question) -> Result<Begun> {
+    async fn begin(&self, question: &HttpRequest) -> Result<PendingResponse> {
         let (begun, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
             match self.send(question).await {
@@ -220,7 +222,7 @@ impl Pool {
     }
 
     /// Sends it once: on a connection that is there, if one still takes it, else on a new one.
-    async fn send(&self, question: &Question) -> Result<Begun, Failure> {
+    async fn send(&self, question: &HttpRequest) -> Result<PendingResponse, Failure> {
         while let Some(connection) = self.idle() {
             match self.send_on(connection, question).await {
                 Err(Failure { was_sent: false, .. }) => {}
@@ -234,7 +236,7 @@ impl Pool {
         self.send_on(connection, question).await
     }
 
-    async fn send_on(&self, mut connection: Connection, question: &Question) -> Result<Begun, Failure> {
+    async fn send_on(&self, mut connection: Connection, question: &HttpRequest) -> Result<PendingResponse, Failure> {
         let address = &self.addresses[connection.to];
         let failure = |was_sent, reason: String| Failure { was_sent, reason };
         let mut request = Request::builder();
@@ -257,13 +259,13 @@ impl Pool {
         }
         match connection.sender.try_send_request(request).await {
             Ok(response) => {
-                self.lanes.note(response.status(), response.headers());
-                Ok(Begun { response, connection })
+                self.idempotency.note(response.status(), response.headers());
+                Ok(PendingResponse { response, connection })
             }
             Err(mut error) => {
                 let was_sent = error.take_message().is_none();
                 let reason = self.in_words(error.into_error(), connection).await;
-                Err(failure(was_sent, format!("{address} gave no answer: {reason}")))
+                Err(failure(was_sent, format!("no response from {address}: {reason}")))
             }
         }
     }
@@ -283,7 +285,7 @@ impl Pool {
                 Err(_) => problems.push(format!("{address}: no connection within {} s", CONNECT_TIME.as_secs())),
             }
         }
-        Err(format!("no server can be reached: {}", problems.join("; ")))
+        Err(format!("cannot connect to any broker: {}", problems.join("; ")))
     }
 
     async fn connect_to(&self, to: usize) -> Result<Connection, Box<dyn StdError + Send + Sync>> {
@@ -310,7 +312,7 @@ impl Pool {
         match tls::refusal(&error) {
             Some(refusal) => refusal,
             None if error.is_parse() && !self.security.has_tls() => {
-                format!("{error}; if it speaks TLS, write https:// before it")
+                format!("{error}; if the broker uses TLS, prefix the address with https://")
             }
             None => error.to_string(),
         }
@@ -328,10 +330,10 @@ impl Pool {
         idle.push(Idle { connection, since });
     }
 
-    fn unanswered(&self, question: &Question, reason: &str) -> Error {
+    fn unanswered(&self, question: &HttpRequest, reason: &str) -> Error {
         Error::Unavailable(match question.only_reads {
             true => reason.to_owned(),
-            false => format!("{reason}: the write may have been done, so look before you repeat it"),
+            false => format!("{reason}: the write may have been done; check before you retry"),
         })
     }
 }

@@ -1,14 +1,14 @@
 //! Searches: the condition goes as text with its values apart, and rows are read here as what they are.
 
 use bytes::Bytes;
-use model::{Cursor, Error, Find, Index, KvRow, Order, Page, Result, Revision, Searched, Seen, Shape};
+use model::{Cursor, Error, Find, Index, KvRow, Order, Page, PredicateRead, QuerySnapshot, Result, Revision, Shape};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::form::{self, Asked, read, unreadable};
+use super::aggregate::too_old;
+use super::json::{self, TableBody, read, unreadable};
 use super::rows::{self, Rows};
-use super::summary::too_old;
-use super::{Table, form::Key};
+use super::{Table, json::Key};
 
 /// The most rows of a page.
 const MAX_ROWS: usize = 10_000;
@@ -47,7 +47,7 @@ pub(super) fn words(find: &Find, more: &[(&str, Value)]) -> Result<Map<String, V
 }
 
 /// A search of a topic that a transaction rests on.
-pub(super) fn rested_on(topic: &str, searched: &Searched) -> Result<Map<String, Value>> {
+pub(super) fn rested_on(topic: &str, searched: &PredicateRead) -> Result<Map<String, Value>> {
     let revisions = |revisions: &[Revision]| revisions.iter().map(Revision::to_string).collect::<Vec<_>>();
     let mut more = vec![("topic", json!(topic)), ("seen", json!(revisions(&searched.ends)))];
     let cursors = [("after", &searched.find.after), ("until", &searched.until)];
@@ -70,9 +70,9 @@ fn selected(shape: &impl Shape) -> Option<(&'static str, Value)> {
 impl Table {
     pub(super) async fn search(&self, words: Map<String, Value>) -> Result<Option<Bytes>> {
         let find = Some(words);
-        self.ask(Asked {
+        self.ask(TableBody {
             find,
-            ..Asked::default()
+            ..TableBody::default()
         })
         .await
         .map_err(too_old)
@@ -82,9 +82,9 @@ impl Table {
     async fn all(&self, find: &Find, mut more: Vec<(&str, Value)>) -> Result<Rows> {
         more.push(("all", json!(true)));
         let find = Some(words(find, &more)?);
-        let question = self.question(Asked {
+        let question = self.question(TableBody {
             find,
-            ..Asked::default()
+            ..TableBody::default()
         })?;
         Rows::of(&self.client, |pool, reader| rows::lines(pool, question, reader))
             .begin()
@@ -116,22 +116,27 @@ impl Table {
         Ok(self.pages(find, shape, false).await?.0)
     }
 
-    pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, Seen)> {
+    pub(crate) async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
         let (page, seen) = self.pages(find, shape, true).await?;
         // A table that does not exist has no rows, and gets these keys.
         let seen = seen.map_or_else(|| self.unseen(), Ok)?;
         Ok((page, seen))
     }
 
-    fn unseen(&self) -> Result<Seen> {
-        Ok(Seen {
+    fn unseen(&self) -> Result<QuerySnapshot> {
+        Ok(QuerySnapshot {
             keys: self.key_format()?,
             ends: Vec::new(),
         })
     }
 
     /// As many pages of the server as are wanted, and what the first one has surely seen if that is asked for.
-    async fn pages<S: Shape>(&self, find: &Find, shape: S, asks: bool) -> Result<(Page<S::Row>, Option<Seen>)> {
+    async fn pages<S: Shape>(
+        &self,
+        find: &Find,
+        shape: S,
+        asks: bool,
+    ) -> Result<(Page<S::Row>, Option<QuerySnapshot>)> {
         let (mut found, mut after, mut seen) = (Vec::new(), find.after.clone(), None);
         let most = find.limit.unwrap_or(usize::MAX);
         while found.len() < most {
@@ -142,7 +147,7 @@ impl Table {
             let Some(text) = self.search(words(find, &more)?).await? else {
                 return Ok((Page::new(found, None), seen));
             };
-            let page: form::Page<'_> = read(&text)?;
+            let page: json::Page<'_> = read(&text)?;
             if asks && seen.is_none() {
                 seen = Some(page.seen()?);
             }
@@ -209,14 +214,14 @@ impl Table {
                 let mut more = vec![("limit", json!(super::MAX_ROWS))];
                 more.extend(after.take().map(|after| ("after", json!(after))));
                 let find = Some(words(&find, &more)?);
-                let question = table.question(Asked {
+                let question = table.question(TableBody {
                     find,
-                    ..Asked::default()
+                    ..TableBody::default()
                 })?;
                 let Some(text) = rows::whole(&pool, &question).await? else {
                     return Ok(());
                 };
-                let page: form::Page<'_> = read(&text)?;
+                let page: json::Page<'_> = read(&text)?;
                 let rows = page.rows.iter().map(|row| row.row()).collect();
                 after = page.next;
                 if reader.send(rows).await.is_err() || after.is_none() {

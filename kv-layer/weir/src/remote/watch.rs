@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::Method;
-use model::{Change, Error, Find, From, Result, WatchPlace};
+use model::{Change, Error, Find, From, Result, WatchEvent, WatchPlace};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::Table;
+use super::aggregate::too_old;
 use super::client::{Client, accepted};
-use super::form::{self, Asked};
-use super::pool::{Pool, Question};
-use super::summary::too_old;
+use super::json::TableBody;
+use super::pool::{HttpRequest, Pool};
 
 /// A server that says nothing for so long is gone: it would tell that it is there.
 const SILENCE: Duration = Duration::from_secs(45);
@@ -29,22 +29,16 @@ const CONDITION_BYTES: usize = 4 << 10;
 
 /// What becomes of the rows of a self.
 pub(crate) struct Watch {
-    told: mpsc::Receiver<Result<Told>>,
+    told: mpsc::Receiver<Result<WatchEvent>>,
     place: WatchPlace,
     /// The connection stays as long as somebody watches.
     _client: Arc<Client>,
 }
 
-/// A change, or only that there was none, and the place behind it.
-struct Told {
-    change: Option<Change>,
-    place: WatchPlace,
-}
-
 impl Table {
     pub(crate) async fn watch(&self, from: &From, prefix: &[u8], only: Option<&Find>) -> Result<Watch> {
         // It is made if it does not exist.
-        self.ask(Asked::default()).await?;
+        self.ask(TableBody::default()).await?;
         let (tell, told) = mpsc::channel(WAITING);
         let prefix = percent_encode(prefix, NON_ALPHANUMERIC);
         let listener = Listener {
@@ -85,7 +79,7 @@ fn words(find: &Find) -> Option<String> {
 impl Watch {
     /// Waits for the next change, or for the word that there is none.
     pub(crate) async fn told(&mut self) -> Result<Option<Change>> {
-        let gone = || Error::Unavailable("the connection was closed here".to_owned());
+        let gone = || Error::Unavailable("the client has been closed".to_owned());
         let told = self.told.recv().await.unwrap_or_else(|| Err(gone()))?;
         self.place = told.place;
         Ok(told.change)
@@ -102,7 +96,7 @@ struct Listener {
     pool: Arc<Pool>,
     path: String,
     from: From,
-    tell: mpsc::Sender<Result<Told>>,
+    tell: mpsc::Sender<Result<WatchEvent>>,
 }
 
 /// Why a connection has ended.
@@ -146,7 +140,7 @@ impl Listener {
             From::Place(place) => format!("&from={place}"),
             From::Revision(revision) => format!("&from={revision}"),
         };
-        let question = Question {
+        let question = HttpRequest {
             method: Method::GET,
             path: format!("{}{from}", self.path),
             body: Bytes::new(),
@@ -172,14 +166,14 @@ impl Listener {
         loop {
             let frame = match timeout(SILENCE, body.frame()).await {
                 Ok(Some(Ok(frame))) => frame,
-                Ok(_) => return Ended::Broken(Error::Unavailable("the server has closed the connection".to_owned())),
+                Ok(_) => return Ended::Broken(Error::Unavailable("the broker closed the connection".to_owned())),
                 Err(_) => return Ended::Broken(Error::Timeout),
             };
             *heard = Instant::now();
             text.extend_from_slice(&frame.into_data().unwrap_or_default());
             while let Some(end) = end_of_event(&text, &mut looked) {
-                let event = text.split_to(end).freeze();
-                let told = match read(&event) {
+                let event = text.split_to(end);
+                let told = match WatchEvent::parse(&event) {
                     Ok(told) => told,
                     Err(error) => return Ended::Refused(error),
                 };
@@ -199,27 +193,6 @@ fn end_of_event(text: &[u8], looked: &mut usize) -> Option<usize> {
     let end = text[from..].windows(2).position(|end| end == b"\n\n");
     *looked = if end.is_some() { 0 } else { text.len() };
     end.map(|end| from + end + 2)
-}
-
-/// Reads an event.
-fn read(event: &Bytes) -> Result<Told> {
-    let (mut name, mut id, mut data) = (&b""[..], &b""[..], &b""[..]);
-    for line in event.split(|byte| *byte == b'\n') {
-        for (field, value) in [(&b"event: "[..], &mut name), (b"id: ", &mut id), (b"data: ", &mut data)] {
-            if let Some(rest) = line.strip_prefix(field) {
-                *value = rest;
-            }
-        }
-    }
-    let place = std::str::from_utf8(id).map_err(form::unreadable)?.parse()?;
-    let row = || form::read::<form::Row<'_>>(data);
-    let change = match name {
-        b"put" => Some(Change::Put(row()?.row()?)),
-        b"delete" => Some(row()?.deleted()?),
-        b"restart" => Some(Change::Restart),
-        _ => None,
-    };
-    Ok(Told { change, place })
 }
 
 #[cfg(test)]

@@ -1,0 +1,83 @@
+//! Runs queries over the topics that the caller may see.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sql::{Engine, Fault, Limits};
+use table_api::ApiError;
+use tables::Tables;
+use weir_config::DoorsConfig;
+use weir_network::authentication::Caller;
+use weir_network::connection::Control;
+use weir_network::connection::handover::HandedOver;
+use weir_network::internal_client::InternalClient;
+use weir_registry::Registry;
+
+use super::source::{CallerCatalog, Catalog};
+use crate::TableAuthorizer;
+use crate::service::TableService;
+
+/// Answers queries.
+pub struct Sql {
+    engine: Engine,
+    topics: Catalog,
+}
+
+impl Sql {
+    /// Over these tables, and the topics of all nodes. Nothing is started before the first query.
+    pub fn new(
+        config: &DoorsConfig,
+        tables: Arc<Tables>,
+        authorizer: Arc<TableAuthorizer>,
+        inside: Arc<InternalClient>,
+        registry: Arc<Registry>,
+    ) -> Self {
+        let engine = Engine::new(Limits {
+            queries: config.sql_max_queries,
+            memory_bytes: config.sql_memory_bytes,
+            time: Duration::from_millis(config.sql_timeout_ms),
+        });
+        let topics = Catalog {
+            service: Arc::new(TableService::new(tables, authorizer, false, inside.clone())),
+            inside,
+            registry,
+        };
+        Sql { engine, topics }
+    }
+
+    /// Answers one query as JSON.
+    pub(crate) async fn json(&self, caller: Caller, query: &str) -> Result<Vec<u8>, ApiError> {
+        let source = CallerCatalog::new(self.topics.clone(), caller, None);
+        self.engine.json(Arc::new(source), query).await.map_err(|error| {
+            let (status, word) = match error.fault {
+                Fault::NoTopic => (404, "not_found"),
+                Fault::Denied => (403, "forbidden"),
+                Fault::TooLarge => (413, "too_large"),
+                Fault::Memory => (507, "full"),
+                Fault::Late => (504, "timeout"),
+                Fault::Unavailable | Fault::Changed => (503, "unavailable"),
+                Fault::Internal => (500, "internal"),
+                _ => (400, "invalid"),
+            };
+            ApiError::new(status, word, error.message)
+        })
+    }
+
+    /// Serves a client of PostgreSQL's protocol that is let in, and has begun with these settings.
+    pub(crate) async fn converse(
+        &self,
+        stream: HandedOver,
+        caller: Caller,
+        settings: &[(String, String)],
+        control: Arc<Control>,
+    ) {
+        let source = CallerCatalog::new(self.topics.clone(), caller, Some((stream.toll.clone(), control)));
+        let idle = stream.limits.idle_timeout;
+        sql::postgres::serve(&self.engine, stream, Arc::new(source), settings, idle).await;
+    }
+
+    /// Calls off the query of the session with this key.
+    pub(crate) fn cancel(&self, key: [u8; 8]) {
+        sql::postgres::cancel(&self.engine, key);
+    }
+}
