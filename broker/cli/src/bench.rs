@@ -91,7 +91,7 @@ enum Workload {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum AcksName {
-    /// All in-sync replicas
+    /// A majority of the replicas
     #[value(alias = "-1")]
     All,
     /// The leader only

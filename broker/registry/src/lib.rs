@@ -2,7 +2,7 @@
 //! [`values`] that are checked and shown by it, also as [`rows`] of tables. What is decided, `schemas::registry` decides.
 //!
 //! Invariant: no node leads the registry. Each answers by all that was committed when it was asked, and a change is appended only right
-//! behind the records that it was decided on: the topic's leader sees to that (`api/produce/at_end`). So no id is given twice.
+//! behind the records that it was decided on: the topic's leader sees to that (`api/produce/conditional`). So no id is given twice.
 //!
 //! Until it is asked something it has no topic, connection or task.
 
