@@ -1,7 +1,7 @@
 //! The broker as a client of its own cluster, for gateways that read or write data on any node.
 //!
 //! Invariant: these connections are a node's, to which everything is allowed. Who uses one for a visitor asks
-//! [`Rights`](weir_gateways::Rights) first, and tells the visitor nothing of a topic or group that is not his to see.
+//! the ACLs first, and tells the caller nothing of a topic or group that it may not see.
 
 use std::net::Ipv4Addr;
 use std::pin::Pin;

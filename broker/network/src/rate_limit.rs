@@ -8,9 +8,6 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
-// Released names.
-pub use self::RateLimiter as Pace;
-
 /// The longest wait before the rate is looked at again.
 pub const LOOK: Duration = Duration::from_secs(1);
 /// Bytes that are read and written before it is looked whether to go on.

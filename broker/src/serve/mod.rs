@@ -35,7 +35,7 @@ use std::time::{Duration, Instant};
 use tables::Tables;
 use weir_cli::{ServeArgs, host_name};
 use weir_config::{AuditTarget, BrokerConfig};
-use weir_gateways::Rights;
+use weir_gateways::TableAuthorizer;
 use weir_kafka::api::{Api, Context};
 use weir_kafka::loggers::Loggers;
 use weir_kafka::settings::{LiveConfig, Observers};
@@ -191,7 +191,7 @@ async fn serve(
     tokio::spawn(private::with_first_user(node.clone(), config.data_dir.clone()));
     users::first::make(&context).await?;
     let entrances = keys.into_entrances(&config, &context, &metrics).await?;
-    let rights = Arc::new(Rights::new(&context));
+    let rights = Arc::new(TableAuthorizer::new(&context));
     tokio::spawn(quotas::follow(watch, context.config.clone(), server.clone()));
     let readiness = readiness::NodeReadiness::new(node.clone(), coordinators.clone());
     let readiness = Arc::new(readiness.with_tables(tables.clone()));

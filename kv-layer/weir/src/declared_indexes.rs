@@ -14,6 +14,3 @@ impl<T: Default> DeclaredIndexes<T> {
         given.entry((topic.to_owned(), indexes.to_owned())).or_default().clone()
     }
 }
-
-#[cfg(feature = "client")]
-pub(crate) use DeclaredIndexes as Given;

@@ -74,9 +74,6 @@ mod reader;
 mod remote;
 mod transaction;
 
-#[cfg(feature = "client")]
-use declared_indexes as given;
-
 pub use changes::{KvChanges, Resume, WatchCursor};
 pub use collection::*;
 pub use db::Weir;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use node::metadata::image::Partition as Assignment;
-use node::{METADATA_TOPIC_ID, Node, Partition, Trouble, TroubleKind};
+use node::{FaultKind, METADATA_TOPIC_ID, Node, Partition, PartitionFault};
 
 use storage::journal::GroupId;
 
@@ -147,9 +147,9 @@ impl World {
         for id in 1..=self.options.nodes {
             let needs_restart = |node: &Arc<Node>| {
                 let topics = node.topics().load_full();
-                let has_failed = |trouble: Trouble| trouble.kind == TroubleKind::Failed;
+                let has_failed = |trouble: PartitionFault| trouble.kind == FaultKind::Failed;
                 node.metadata_trouble()
-                    .is_some_and(|it| it.kind != TroubleKind::Unavailable)
+                    .is_some_and(|it| it.kind != FaultKind::Unavailable)
                     || topics.partitions().any(|it| it.trouble().is_some_and(has_failed))
             };
             if self.member(id).node.as_ref().is_some_and(needs_restart) {

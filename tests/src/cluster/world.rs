@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use node::{Partition, TroubleKind};
+use node::{FaultKind, Partition};
 use storage::journal::GroupId;
 
 use super::admin::{Deletion, PASSING, TOPICS};
@@ -419,7 +419,7 @@ impl World {
         let metadata = node.metadata_partition();
         for partition in topics.partitions().chain([&metadata]) {
             let Some(trouble) = partition.trouble() else { continue };
-            let is_damaged = trouble.kind == TroubleKind::Damaged;
+            let is_damaged = trouble.kind == FaultKind::Damaged;
             let may_be = if is_damaged { is_weak } else { member.has_refused() };
             if !may_be {
                 return Err(Broken::new(

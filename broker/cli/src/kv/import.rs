@@ -1,7 +1,7 @@
 //! `weir kv import`: a file is read and checked to its end, then its rows are written.
 
 use clap::{Args, ValueHint};
-use files::{Decimal, Destination, FieldTypes, Format, Layout, Origin, Reading, has_schemas};
+use files::{Decimal, Destination, FieldTypes, Format, ImportOptions, Layout, Origin, has_schemas};
 use model::Values;
 
 use super::transfer::log::Log;
@@ -159,7 +159,7 @@ impl ImportArgs {
         }
     }
 
-    fn reading(&self, existing: Option<&Log>) -> Result<Reading, ToolError> {
+    fn reading(&self, existing: Option<&Log>) -> Result<ImportOptions, ToolError> {
         let destination = match existing {
             Some(log) if self.differs_from(log) => {
                 return Err(ToolError::Failed(format!(
@@ -172,7 +172,7 @@ impl ImportArgs {
         };
         // A title or a name of CSV may begin as JSON does.
         let named = Format::of_name(&self.file).filter(|format| *format == Format::Csv);
-        Ok(Reading {
+        Ok(ImportOptions {
             format: self.format.map(Format::from).or(named),
             keys: self.key.clone(),
             texts: self.text.clone(),

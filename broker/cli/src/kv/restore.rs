@@ -7,8 +7,8 @@ use std::sync::Arc;
 use clap::{Args, ValueHint};
 use client::Cluster;
 use client::admin::OffsetSpec;
-use files::{Destination, Format, Layout, Origin, Reading, Settings, Spool, has_schemas, snapshots};
-use objects::Place;
+use files::{Destination, Format, ImportOptions, Layout, Origin, Settings, Spool, has_schemas, snapshots};
+use objects::Location;
 
 use super::snapshot;
 use super::transfer::log::{self, Log};
@@ -55,7 +55,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         Some(log) => Destination::Existing(log.settings.clone()),
         None => Destination::New(Settings::new()),
     };
-    let reading = Reading {
+    let reading = ImportOptions {
         format: Some(Format::Parquet),
         keys: Vec::new(),
         texts: Vec::new(),
@@ -121,7 +121,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
 }
 
 impl RestoreArgs {
-    async fn snapshot(&self) -> Result<Place, ToolError> {
+    async fn snapshot(&self) -> Result<Location, ToolError> {
         let place = transfer::place(&self.place)?;
         let is_file = match &place.local {
             Some(path) => path.is_file(),

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use clap::Args;
-use files::pieces::RecordLimit;
+use files::split::RecordLimit;
 use jiff::{Span, Zoned};
 use model::Revision;
 

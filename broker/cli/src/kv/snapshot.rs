@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::{Args, ValueHint};
 use files::Format;
 use files::snapshots::Snapshot;
-use objects::Place;
+use objects::Location;
 use objects::object_store::ObjectStoreExt;
 use tokio::time::MissedTickBehavior;
 
@@ -138,7 +138,7 @@ async fn write(
 }
 
 /// Those in a folder.
-pub(super) async fn all(folder: &Place) -> Result<Vec<Snapshot>, ToolError> {
+pub(super) async fn all(folder: &Location) -> Result<Vec<Snapshot>, ToolError> {
     let listed = folder.store.list_with_delimiter(Some(&folder.path)).await;
     let objects = listed.map_err(|problem| cannot("list", folder, problem))?.objects;
     Ok(objects
@@ -147,7 +147,7 @@ pub(super) async fn all(folder: &Place) -> Result<Vec<Snapshot>, ToolError> {
         .collect())
 }
 
-pub(super) fn file_of(folder: &str, snapshot: &Snapshot) -> Result<Place, ToolError> {
+pub(super) fn file_of(folder: &str, snapshot: &Snapshot) -> Result<Location, ToolError> {
     transfer::place(&format!("{}/{}", folder.trim_end_matches('/'), snapshot.name()))
 }
 

@@ -26,7 +26,7 @@ use super::offsets::{CommittedOffset, topic_bytes};
 use super::runtime::{Effect, Now, Response, Runtime, Token};
 use super::shard::{Shard, are_storable};
 use super::{consumer, streams};
-use crate::machine::Enlisted;
+use crate::machine::VerifiedProducer;
 
 /// The version from which on a missing group is said to be missing.
 const GROUP_NOT_FOUND_VERSION: i16 = 9;
@@ -58,7 +58,13 @@ impl Shard {
     }
 
     /// Handles a TxnOffsetCommit, which is given, and answered, as an OffsetCommit.
-    pub fn offset_commit_in(&mut self, producer: Enlisted, token: Token, request: &OffsetCommitRequest, now: Now) {
+    pub fn offset_commit_in(
+        &mut self,
+        producer: VerifiedProducer,
+        token: Token,
+        request: &OffsetCommitRequest,
+        now: Now,
+    ) {
         self.runtime.now = now;
         let (changes, response) = match self.check_commit(NEWEST_VERSION, request, true) {
             Ok(()) => self.changes(request, true),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::batch_rows::{BatchRows, Effects};
 use redis_commands::layout::{self, stored};
-use tables::{Topic, Turn, TurnPause, breathe};
+use tables::{BatchPause, CommandBatch, Topic, yield_now};
 use weir_network::audit::Ending;
 
 use super::commands::{Command, Handler};
@@ -29,7 +29,7 @@ const READERS: usize = 8;
 const LOADING: &str = "LOADING the table is still being loaded from its log; retry shortly";
 
 /// How many commands a batch executed, why it stopped, and their side effects.
-type BatchOutcome = (usize, Option<TurnPause>, Effects);
+type BatchOutcome = (usize, Option<BatchPause>, Effects);
 
 impl Runner {
     /// Does what can be done together, of so many commands; how many that were. None: another node is to be asked.
@@ -63,7 +63,7 @@ impl Runner {
             }
             if done == 0 {
                 let refusal = match pause {
-                    Some(TurnPause::Cold) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => {
+                    Some(BatchPause::Cold) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => {
                         let (keys, commands) = keys_of(asked, turn.is_of_bytes(), turn.is_in_one_piece());
                         let read = read_in(&self.session.topic, keys).await;
                         if let Err(error) = read
@@ -74,15 +74,15 @@ impl Runner {
                         (may_wait, most) = (true, most.min(commands));
                         continue;
                     }
-                    Some(TurnPause::Cold) => told(&Error::Timeout),
-                    Some(TurnPause::Refused(Error::Elsewhere(_))) => break (0, None),
-                    Some(TurnPause::Refused(error)) => told(&error),
-                    Some(TurnPause::NoTopic) => match Box::pin(self.make()).await {
+                    Some(BatchPause::Cold) => told(&Error::Timeout),
+                    Some(BatchPause::Refused(Error::Elsewhere(_))) => break (0, None),
+                    Some(BatchPause::Refused(error)) => told(&error),
+                    Some(BatchPause::NoTopic) => match Box::pin(self.make()).await {
                         Ok(()) => continue,
                         Err(refusal) => refusal,
                     },
                     // One command alone, or a transaction.
-                    Some(TurnPause::Elsewhere) => {
+                    Some(BatchPause::Elsewhere) => {
                         (is_wide, most) = (true, 1);
                         continue;
                     }
@@ -109,7 +109,7 @@ impl Runner {
                     break (done, None);
                 }
                 // Somebody has written a row meanwhile.
-                Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => breathe().await,
+                Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => yield_now().await,
                 Ok(None) => break (1, Some(CONTENDED.to_owned())),
                 Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => break (1, Some(in_doubt(&error))),
                 Err(Error::Elsewhere(_)) => break (0, None),
@@ -132,11 +132,11 @@ impl Runner {
     /// Puts commands into a turn, and their answers behind the others. A script has a turn of its own, on another thread.
     pub(super) async fn fill(
         &mut self,
-        mut turn: Turn,
+        mut turn: CommandBatch,
         asked: &BatchInput<'_>,
         most: usize,
         out: &mut Replies,
-    ) -> (Turn, BatchOutcome) {
+    ) -> (CommandBatch, BatchOutcome) {
         if let BatchInput::Exec(_, watched) = asked {
             let has_heads = turn.is_of_bytes() && turn.is_in_one_piece();
             match Box::pin(self.is_any_created(watched, has_heads)).await {
@@ -221,7 +221,7 @@ impl Runner {
 fn fill(
     inner: &Inner,
     (table, client): (&str, &mut Client),
-    turn: &mut Turn,
+    turn: &mut CommandBatch,
     asked: &BatchInput<'_>,
     most: usize,
     out: &mut Replies,
@@ -246,7 +246,7 @@ fn fill(
         let is_snapshot = needs_snapshot(inner, table, rows.turn, command, words);
         rows.hold_still(is_snapshot);
         let mut result = one(&mut rows, command, words, &mut context, out);
-        if is_snapshot && done == 0 && matches!(result, Err(TurnPause::Elsewhere | TurnPause::Full)) {
+        if is_snapshot && done == 0 && matches!(result, Err(BatchPause::Elsewhere | BatchPause::Full)) {
             // Even alone in its batch, its keys span partitions or are too many to validate. Read them one by one.
             rows.hold_still(false);
             result = one(&mut rows, command, words, &mut context, out);
@@ -260,7 +260,7 @@ fn fill(
 }
 
 /// Whether the batch must validate a command's reads to make them atomic. Reads of collections are always validated.
-fn needs_snapshot(inner: &Inner, table: &str, turn: &Turn, command: &Command, words: &[Bytes]) -> bool {
+fn needs_snapshot(inner: &Inner, table: &str, turn: &CommandBatch, command: &Command, words: &[Bytes]) -> bool {
     // In a cluster, reads across partitions may be served by followers, and only a leader can validate.
     let spans_partitions = || {
         let keys: Vec<_> = words[1..].iter().map(|key| stored(key, turn.is_of_bytes())).collect();
@@ -278,7 +278,7 @@ fn one(
     words: &[Bytes],
     context: &mut ServerContext<'_>,
     out: &mut Replies,
-) -> Result<(), TurnPause> {
+) -> Result<(), BatchPause> {
     let begin = out.len();
     let done = match command.does {
         Handler::Rows(does) => rows.attempt(does, words, out),
@@ -292,7 +292,7 @@ fn one(
 }
 
 /// Answers an error in place of all from `begin` on, or passes a pause on.
-fn fail(halt: Halt, begin: usize, out: &mut Replies) -> Result<(), TurnPause> {
+fn fail(halt: Halt, begin: usize, out: &mut Replies) -> Result<(), BatchPause> {
     out.truncate(begin);
     match halt {
         Halt::Error(error) => out.error(&error),
@@ -307,7 +307,7 @@ fn exec(
     watched: &WatchedKeys,
     context: &mut ServerContext<'_>,
     out: &mut Replies,
-) -> Result<(), TurnPause> {
+) -> Result<(), BatchPause> {
     let (mark, begin) = (rows.turn.mark(), out.len());
     rows.hold_still(true);
     for (_, key, state) in &watched.keys {

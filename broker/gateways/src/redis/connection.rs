@@ -159,7 +159,7 @@ impl Connection {
             }
             self.active_at = Instant::now();
             if self.active_at - begun > TURN {
-                tables::breathe().await;
+                tables::yield_now().await;
             }
         }
         looked?;

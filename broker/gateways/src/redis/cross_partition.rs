@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use model::{Error, Result};
-use tables::{Moment, TurnPause};
+use tables::{BatchPause, Snapshot};
 
 use super::reply::Replies;
 use super::rows::told;
@@ -46,7 +46,7 @@ impl Runner {
             out.truncate(begin);
             let moment = match reads {
                 true => in_time(topic.moment(keys)).await?,
-                false => Moment::default(),
+                false => Snapshot::default(),
             };
             let turn = in_time(topic.turn_apart(moment)).await?;
             let (turn, (_, pause, effects)) = self.fill(turn, asked, 1, out).await;
@@ -61,9 +61,9 @@ impl Runner {
                     Err(Error::Timeout) => return Ok(Some(in_doubt(&Error::Timeout))),
                     Err(error) => return Err(error),
                 },
-                Some(TurnPause::Cold) if !reads => reads = true,
-                Some(TurnPause::Full) => return Ok(Some(TOO_MUCH.to_owned())),
-                Some(TurnPause::Refused(error)) => return Err(error),
+                Some(BatchPause::Cold) if !reads => reads = true,
+                Some(BatchPause::Full) => return Ok(Some(TOO_MUCH.to_owned())),
+                Some(BatchPause::Refused(error)) => return Err(error),
                 Some(_) => {
                     return Err(Error::Elsewhere("the table changed during the command".to_owned()));
                 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::blocking::patience;
 use redis_commands::subscriptions::Message;
-use tables::{LedNow, Settling};
+use tables::{LedPartitions, Settling};
 use weir_network::authentication::Caller;
 use weir_network::quotas::ByteThrottle;
 
@@ -45,7 +45,7 @@ pub(super) struct Runner {
     /// A command that came later has seen what was not committed.
     pub(super) saw_all: bool,
     /// Rows were read of which this has to hold, in a cluster.
-    pub(super) led: Option<LedNow>,
+    pub(super) led: Option<LedPartitions>,
     /// Nobody knows any more which answers are true, and none is given: the connection ends, unless all can be done again.
     lost: Option<Error>,
     /// So many commands are done each for itself, for one of them cannot be done.

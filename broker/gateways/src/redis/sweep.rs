@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use redis_commands::batch_rows::BatchRows;
 use redis_commands::collection::is_abandoned;
 use redis_commands::layout::part_of;
-use tables::{Route, Topic, Turn, Values};
+use tables::{CommandBatch, Route, Topic, Values};
 
 use super::Inner;
 use super::keyspace::{has_collections, off_thread};
@@ -103,7 +103,7 @@ async fn sweep(
         let (turn, deleted, next) = off_thread(async move { look(&inner, &topic, cursor).await }).await?;
         *worked += begun.elapsed();
         if deleted > 0 {
-            let failed = |error| Halt::from(tables::TurnPause::Refused(error));
+            let failed = |error| Halt::from(tables::BatchPause::Refused(error));
             // One was renamed meanwhile.
             let Some(settling) = in_time(turn.decide()).await.map_err(failed)? else {
                 continue;
@@ -122,7 +122,7 @@ async fn sweep(
 }
 
 /// A turn that deletes what is nobody's in a page of records, how many those are, and where the next page begins.
-async fn look(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(Turn, u64, u64)> {
+async fn look(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(CommandBatch, u64, u64)> {
     let page = topic.keys(cursor, PAGE).await?;
     let mut turn = topic.turn(false, true).await?;
     let mut rows = BatchRows::new(&mut turn, topic.name(), &inner.subscriptions, &inner.scripts);

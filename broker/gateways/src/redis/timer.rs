@@ -55,7 +55,7 @@ mod tests {
         let mut timer = Timer::new(timeout);
         for _ in 0..3 {
             let short = async {
-                tables::breathe().await;
+                tables::yield_now().await;
                 Ok(())
             };
             assert_eq!(timer.limit(pin!(short)).await, Ok(()));

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::layout::stored;
-use tables::{Route, Topic, TurnPause, Values};
+use tables::{BatchPause, Route, Topic, Values};
 
 use super::batch::{head_of, read_in};
 use super::forward::AT;
@@ -194,7 +194,7 @@ async fn read_offsets(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64>>>
 async fn offsets_in_turn(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64>>> {
     let mut turn = topic.turn(false, false).await?;
     let has_heads = turn.is_of_bytes() && turn.is_in_one_piece();
-    let offset = |key: &Bytes| -> Result<_, TurnPause> {
+    let offset = |key: &Bytes| -> Result<_, BatchPause> {
         let row = match (turn.get(key)?, head_of(key).filter(|_| has_heads)) {
             (None, Some(head)) => turn.get(&head)?,
             (row, _) => row,
@@ -204,7 +204,7 @@ async fn offsets_in_turn(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64
     let offsets: Result<Vec<_>, _> = keys.iter().map(offset).collect();
     match offsets {
         Ok(offsets) => Ok(offsets),
-        Err(TurnPause::Refused(error)) => Err(error),
+        Err(BatchPause::Refused(error)) => Err(error),
         Err(_) => read_offsets(topic, keys).await,
     }
 }

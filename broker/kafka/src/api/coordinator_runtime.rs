@@ -14,7 +14,7 @@ use weir_coordinator::service::share::SharePartitionManager;
 use weir_coordinator::service::{Broker, PeerRequest, share, transaction};
 use weir_coordinator::share::Rules;
 use weir_network::connection::ConnectionInfo;
-use weir_network::peers::{Asker, Lane};
+use weir_network::peers::{Lane, RequestOrigin};
 
 use super::{Api, Context, init_producer_id};
 
@@ -87,7 +87,9 @@ impl Broker for Context {
 
     async fn call_self(self: &Arc<Self>, request: &PeerRequest) -> Option<Bytes> {
         let api = Api::new(self.clone());
-        let response = api.answer_forwarded(&Asker::default(), request.frame.clone()).await;
+        let response = api
+            .answer_forwarded(&RequestOrigin::default(), request.frame.clone())
+            .await;
         Some(response.ok()?.slice(size_of::<i32>()..))
     }
 

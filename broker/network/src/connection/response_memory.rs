@@ -20,9 +20,6 @@ use weir_metrics::{Collector, TextWriter};
 
 use super::service::{Build, Outcome};
 
-// Released names.
-pub use self::ResponseReservation as Room;
-
 /// How often it is looked whether there is memory for a large answer again: nobody tells.
 pub(super) const POLL: Duration = Duration::from_millis(20);
 

@@ -27,6 +27,3 @@ pub use cluster::PEER_LISTENER;
 pub use cluster::{Cluster, ClusterError, Forwarded, Joined};
 pub use forwarded::ForwardedRequests;
 pub use keys::Session;
-
-// Released names.
-pub use self::RequestOrigin as Asker;

@@ -59,7 +59,9 @@ impl Exporter {
             let sent = sent.unwrap_or_else(|_| Err("the request timed out".into()));
             let collector = self.authority();
             match &sent {
-                Ok(()) if fails => tracing::info!(target: LOG_TARGET, collector, "the trace collector is reachable again"),
+                Ok(()) if fails => {
+                    tracing::info!(target: LOG_TARGET, collector, "the trace collector is reachable again")
+                }
                 Err(error) if !fails => {
                     tracing::warn!(target: LOG_TARGET, collector, %error, "cannot export traces; they are dropped until the collector accepts them")
                 }
@@ -104,7 +106,8 @@ fn tls_config(config: &TraceConfig) -> Result<ClientConfig, TraceError> {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {
             let key = PrivateKeyDer::from_pem_file(key);
-            let key = key.map_err(|_| wrong(OWN_KEY, "must name a readable PEM file with an unencrypted private key"))?;
+            let key =
+                key.map_err(|_| wrong(OWN_KEY, "must name a readable PEM file with an unencrypted private key"))?;
             let client = builder.with_client_auth_cert(certificates(OWN, chain)?, key);
             client.map_err(|error| wrong(OWN_KEY, format!("does not match the certificate: {error}")))?
         }

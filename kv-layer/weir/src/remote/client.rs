@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::address::{self, Address};
 use super::pool::{GivenTo, HttpRequest, Pool};
-use crate::given::Given;
+use crate::declared_indexes::DeclaredIndexes;
 
 /// For a request and its whole answer: more than a server takes, so that its own words come first.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
@@ -29,7 +29,7 @@ pub(crate) struct Client {
     thread: Handle,
     /// What the values of tables are that were written together.
     known: Mutex<HashMap<Arc<str>, Values>>,
-    pub(super) given: Given<GivenTo>,
+    pub(super) given: DeclaredIndexes<GivenTo>,
     /// The thread ends when this goes.
     _end: oneshot::Sender<()>,
 }
@@ -67,7 +67,7 @@ impl Client {
             pool: Arc::new(pool),
             thread,
             known: Mutex::default(),
-            given: Given::default(),
+            given: DeclaredIndexes::default(),
             _end: end,
         })
     }

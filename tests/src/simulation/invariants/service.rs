@@ -1,6 +1,6 @@
 //! Who serves: after a start, and at the end, everybody but the quarantined.
 
-use node::TroubleKind;
+use node::FaultKind;
 
 use super::super::report::{Broken, broken};
 use super::super::start::RESTART;
@@ -31,7 +31,7 @@ impl World {
                         .get(&partition.id)
                         .is_some_and(|model| model.flipped.is_some());
                 if let Some(trouble) = partition.trouble()
-                    && trouble.kind == TroubleKind::Damaged
+                    && trouble.kind == FaultKind::Damaged
                     && !is_flipped
                     && !self.has_lost_anything()
                 {

@@ -3,7 +3,7 @@
 //! Invariant: rows of theirs are deleted only for `--replace`, or for a deletion in the log that is followed.
 
 use clap::Args;
-use databases::{Extent, Position, Sink, Theirs, Writing};
+use databases::{Extent, Position, Sink, TableAddress, WriteOptions};
 use files::{Layout, Origin, Rows, has_schemas};
 use model::SkipReason;
 
@@ -34,7 +34,12 @@ pub(in crate::kv) struct ToDatabase {
 
 impl ToDatabase {
     /// The table that is meant; nothing if the place is no database.
-    pub(in crate::kv) fn theirs(&self, table: &str, place: &str, of_files: bool) -> Result<Option<Theirs>, ToolError> {
+    pub(in crate::kv) fn theirs(
+        &self,
+        table: &str,
+        place: &str,
+        of_files: bool,
+    ) -> Result<Option<TableAddress>, ToolError> {
         let of_databases = self.replace || self.follow || !self.key.is_empty();
         self.which.find(table, place, GivenOptions { of_files, of_databases })
     }
@@ -43,7 +48,7 @@ impl ToDatabase {
         &self,
         cluster: &ClusterArgs,
         name: &str,
-        theirs: &Theirs,
+        theirs: &TableAddress,
         allow_skipped: bool,
     ) -> Result<(), ToolError> {
         if self.follow {
@@ -80,7 +85,7 @@ impl ToDatabase {
     pub(super) async fn fill(
         &self,
         sink: &mut Sink,
-        theirs: &Theirs,
+        theirs: &TableAddress,
         log: &Log,
         (rows, origin): (Rows, Origin),
         before: Option<Position>,
@@ -107,10 +112,15 @@ impl ToDatabase {
         Ok(written.position)
     }
 
-    pub(super) fn writing(&self, origin: &Origin, extent: Extent, before: Option<Position>) -> files::Result<Writing> {
+    pub(super) fn writing(
+        &self,
+        origin: &Origin,
+        extent: Extent,
+        before: Option<Position>,
+    ) -> files::Result<WriteOptions> {
         let (topic, id) = (origin.table.clone(), origin.topic_id.clone());
         let after = Position::new(topic, id, origin.offsets.clone(), origin.taken_ms);
-        Ok(Writing {
+        Ok(WriteOptions {
             layout: Layout::of(&origin.settings, origin.partitions())?,
             keys: self.key.clone(),
             extent,

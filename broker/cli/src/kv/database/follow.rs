@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use client::admin::OffsetSpec;
-use databases::{Extent, Position, Sink, Theirs};
+use databases::{Extent, Position, Sink, TableAddress};
 use files::{Origin, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
@@ -32,7 +32,7 @@ pub(super) struct Follower<'f> {
     args: &'f ToDatabase,
     cluster: &'f ClusterArgs,
     name: &'f str,
-    theirs: &'f Theirs,
+    theirs: &'f TableAddress,
     told: BTreeSet<String>,
 }
 
@@ -89,7 +89,7 @@ impl Retryable for Follower<'_> {
 }
 
 impl<'f> Follower<'f> {
-    pub(super) fn new(args: &'f ToDatabase, cluster: &'f ClusterArgs, name: &'f str, theirs: &'f Theirs) -> Self {
+    pub(super) fn new(args: &'f ToDatabase, cluster: &'f ClusterArgs, name: &'f str, theirs: &'f TableAddress) -> Self {
         Follower {
             args,
             cluster,

@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use client::Cluster;
 use client::admin::Topic;
-use databases::{Source, Theirs};
-use files::{Destination, Reading, Rows, Settings, has_schemas};
+use databases::{Source, TableAddress};
+use files::{Destination, ImportOptions, Rows, Settings, has_schemas};
 
 use super::poll::Poller;
 use super::retry::{self, AttemptError};
@@ -46,7 +46,7 @@ pub(in crate::kv) struct FromDatabase {
 pub(in crate::kv) struct Import<'i> {
     pub(in crate::kv) cluster: &'i ClusterArgs,
     pub(in crate::kv) name: &'i str,
-    pub(in crate::kv) theirs: &'i Theirs,
+    pub(in crate::kv) theirs: &'i TableAddress,
     /// Of a table that is made.
     pub(in crate::kv) partitions: i32,
     pub(in crate::kv) is_dry: bool,
@@ -54,11 +54,16 @@ pub(in crate::kv) struct Import<'i> {
 }
 
 /// How rows are read for a table that is there, or is not.
-type ReadingFor<'r> = dyn Fn(Option<&Log>) -> Result<Reading, ToolError> + 'r;
+type ReadingFor<'r> = dyn Fn(Option<&Log>) -> Result<ImportOptions, ToolError> + 'r;
 
 impl FromDatabase {
     /// The table that is meant; nothing if the place is no database.
-    pub(in crate::kv) fn theirs(&self, table: &str, place: &str, of_files: bool) -> Result<Option<Theirs>, ToolError> {
+    pub(in crate::kv) fn theirs(
+        &self,
+        table: &str,
+        place: &str,
+        of_files: bool,
+    ) -> Result<Option<TableAddress>, ToolError> {
         let of_databases = self.follow;
         self.which.find(table, place, GivenOptions { of_files, of_databases })
     }
@@ -131,7 +136,7 @@ impl Import<'_> {
 }
 
 /// The settings that the table has, or that were given for it.
-pub(super) fn wanted(reading: &Reading) -> &Settings {
+pub(super) fn wanted(reading: &ImportOptions) -> &Settings {
     let (Destination::Existing(settings) | Destination::New(settings)) = &reading.destination;
     settings
 }

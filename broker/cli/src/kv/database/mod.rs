@@ -10,7 +10,7 @@ use std::fmt::Display;
 use std::io::Write;
 
 use clap::Args;
-use databases::{Address, Theirs};
+use databases::{Address, TableAddress};
 
 use crate::error::ToolError;
 
@@ -37,7 +37,7 @@ struct GivenOptions {
 
 impl DatabaseTableArgs {
     /// Nothing if the place is no database.
-    fn find(&self, table: &str, place: &str, given: GivenOptions) -> Result<Option<Theirs>, ToolError> {
+    fn find(&self, table: &str, place: &str, given: GivenOptions) -> Result<Option<TableAddress>, ToolError> {
         let usage = |problem: &dyn Display| ToolError::Usage(problem.to_string());
         // Whoever is told that there is no such table would be told the password.
         if table.contains("://") {

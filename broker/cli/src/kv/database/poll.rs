@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::Cluster;
-use databases::{Marks, Reach, Source};
+use databases::{PollRange, Source, Watermarks};
 use files::{Rows, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +24,7 @@ pub(super) struct Poller<'p> {
     every: Duration,
     overlap: Duration,
     begun: Instant,
-    marks: Marks,
+    marks: Watermarks,
     /// What the last poll has read, unless it has failed while it wrote.
     last: Option<Rows>,
     /// The id of the topic that the marks are for.
@@ -60,7 +60,7 @@ impl<'p> Poller<'p> {
             every,
             overlap,
             begun: Instant::now(),
-            marks: Marks::new(overlap),
+            marks: Watermarks::new(overlap),
             last: None,
             topic_id: None,
             missing: 0,
@@ -89,11 +89,11 @@ impl<'p> Poller<'p> {
         let (mark, read) = source.poll(self.column, &reach, reading).await?;
         let (seen, mut rows) = (self.begun.elapsed(), read.spool.finish()?);
         let old = match (self.last.take(), &existing) {
-            (Some(last), _) if reach != Reach::All => last,
+            (Some(last), _) if reach != PollRange::All => last,
             (_, Some(log)) if rows.count() > 0 => take(log, import.cluster).await?.0,
             _ => Spool::new(&std::env::temp_dir(), 0)?.finish()?,
         };
-        let is_whole = reach == Reach::All;
+        let is_whole = reach == PollRange::All;
         if is_whole {
             import.tell_of_repeats(read.count, &rows);
         }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use databases::Theirs;
+use databases::TableAddress;
 
 use super::tell;
 use crate::error::ToolError;
@@ -27,7 +27,7 @@ pub(super) trait Retryable {
 }
 
 /// A failure before anything has worked ends it, for then something was said wrongly. So does one that cannot pass.
-pub(super) async fn until_stopped(work: &mut impl Retryable, theirs: &Theirs) -> Result<(), ToolError> {
+pub(super) async fn until_stopped(work: &mut impl Retryable, theirs: &TableAddress) -> Result<(), ToolError> {
     let attempts = async {
         let (mut has_ever_worked, mut pause, mut told) = (false, FIRST_PAUSE, String::new());
         loop {
@@ -73,7 +73,7 @@ impl AttemptError {
         AttemptError::Database(databases::Error::Wrong(problem.into()))
     }
 
-    pub(super) fn ending(self, theirs: &Theirs) -> ToolError {
+    pub(super) fn ending(self, theirs: &TableAddress) -> ToolError {
         match self {
             AttemptError::Weir(problem) => problem,
             AttemptError::Database(problem) => ToolError::Failed(format!("{theirs}: {problem}")),

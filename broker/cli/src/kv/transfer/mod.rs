@@ -16,7 +16,7 @@ use std::fmt::Display;
 
 use clap::ValueEnum;
 use files::Format;
-use objects::Place;
+use objects::Location;
 
 use crate::error::ToolError;
 pub(super) use crate::output::counted;
@@ -62,8 +62,8 @@ impl From<files::Error> for ToolError {
     }
 }
 
-pub(super) fn place(name: &str) -> Result<Place, ToolError> {
-    Place::named(name).map_err(|problem| ToolError::Usage(problem.to_string()))
+pub(super) fn place(name: &str) -> Result<Location, ToolError> {
+    Location::named(name).map_err(|problem| ToolError::Usage(problem.to_string()))
 }
 
 /// Says that something cannot be done with a file.

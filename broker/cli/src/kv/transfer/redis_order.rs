@@ -2,7 +2,7 @@
 
 use files::{Layout, Row, Rows};
 use model::Values;
-use redis_commands::arrival::Pass;
+use redis_commands::import_order::Pass;
 use redis_commands::layout::MARK;
 
 /// Rows, and how they are written.

@@ -4,21 +4,21 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read, Write};
 
-use files::Reading;
+use files::ImportOptions;
 use futures_util::StreamExt;
-use objects::Place;
+use objects::Location;
 use objects::object_store::{self, ObjectStoreExt};
 
 use super::cannot;
 use crate::error::ToolError;
 
 /// All of standard input.
-pub(in crate::kv) fn standard_input(reading: &Reading) -> Result<File, ToolError> {
+pub(in crate::kv) fn standard_input(reading: &ImportOptions) -> Result<File, ToolError> {
     copy_of(io::stdin().lock(), "standard input", reading)
 }
 
 /// A file itself; of a pipe or an object, a copy.
-pub(in crate::kv) async fn open(place: &Place, reading: &Reading) -> Result<File, ToolError> {
+pub(in crate::kv) async fn open(place: &Location, reading: &ImportOptions) -> Result<File, ToolError> {
     let Some(path) = &place.local else {
         return download(place).await;
     };
@@ -30,7 +30,7 @@ pub(in crate::kv) async fn open(place: &Place, reading: &Reading) -> Result<File
     }
 }
 
-async fn download(place: &Place) -> Result<File, ToolError> {
+async fn download(place: &Location) -> Result<File, ToolError> {
     let not_read = |problem: object_store::Error| match problem {
         object_store::Error::NotFound { .. } => cannot("read", place, "the object does not exist"),
         problem => cannot("read", place, problem),
@@ -50,7 +50,7 @@ async fn download(place: &Place) -> Result<File, ToolError> {
     Ok(copy)
 }
 
-fn copy_of(source: impl Read, name: impl Display, reading: &Reading) -> Result<File, ToolError> {
+fn copy_of(source: impl Read, name: impl Display, reading: &ImportOptions) -> Result<File, ToolError> {
     let copy = files::copy_stream(source, reading);
     copy.map_err(|problem| ToolError::Failed(format!("{name}: {problem}\n  nothing was written")))
 }

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use objects::Place;
+use objects::Location;
 use objects::object_store::{ObjectStoreExt, WriteMultipart};
 use tempfile::NamedTempFile;
 use tokio::runtime::Handle;
@@ -53,7 +53,7 @@ impl Target {
     }
 
     /// Begins to write: who cannot is told so before a table is read.
-    pub(in crate::kv) async fn open(place: &Place) -> Result<Self, ToolError> {
+    pub(in crate::kv) async fn open(place: &Location) -> Result<Self, ToolError> {
         let way = match &place.local {
             Some(path) => Sink::local(path).map_err(|problem| cannot("write", place, problem))?,
             None => {

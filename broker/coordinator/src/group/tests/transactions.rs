@@ -9,7 +9,7 @@ use storage::record_batch::Admitted;
 use uuid::Uuid;
 
 use crate::group::{Effect, GroupConfig, Now, Response, Shard, Token};
-use crate::machine::Enlisted;
+use crate::machine::VerifiedProducer;
 
 #[test]
 fn who_waits_for_stable_offsets_is_not_told_that_a_producer_is_fenced() {
@@ -21,7 +21,7 @@ fn who_waits_for_stable_offsets_is_not_told_that_a_producer_is_fenced() {
     let commit = OffsetCommitRequest::default()
         .with_group_id(name.clone().into())
         .with_topics(vec![topic]);
-    let zombie = Enlisted {
+    let zombie = VerifiedProducer {
         id: 1,
         epoch: 0,
         admitted: Admitted::IfOpen,

@@ -5,7 +5,7 @@ use super::rig::{Rig, beat, describe, joining, owning, told};
 use crate::group::records::{ConsumerValue, Key, Part, read_key};
 use crate::group::tests::harness::{GROUP, Harness, code, subscription, text};
 use crate::group::*;
-use crate::machine::Enlisted;
+use crate::machine::VerifiedProducer;
 
 #[test]
 fn a_steady_heartbeat_writes_nothing_and_keeps_the_session() {
@@ -170,7 +170,7 @@ fn a_transaction_commits_for_nobody_or_for_a_member_of_its_epoch() {
     let mut commit = |member: &str, epoch| {
         let (token, now) = (rig.harness.token(), rig.harness.now);
         let request = Harness::commit_request(member, epoch, &[("t", 0, 1)]);
-        let producer = Enlisted {
+        let producer = VerifiedProducer {
             id: 1,
             epoch: 0,
             admitted: Default::default(),
