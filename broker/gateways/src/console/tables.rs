@@ -2,6 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
+use model::Values;
 use serde_json::{Value, json};
 use table_api::{ApiError, Reply, Search, Table};
 use weir_network::authorization::{Operation, ResourceType};
@@ -43,9 +44,14 @@ pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Va
     };
     let mut rows = Vec::with_capacity(page.rows.len());
     for row in page.rows {
+        let value = if page.values == Values::Json {
+            row.value.trim_ascii()
+        } else {
+            &row.value
+        };
         let (key, value) = (
             show(request, &row.key, MAX_SHOWN).await,
-            show(request, &row.value, MAX_SHOWN).await,
+            show(request, value, MAX_SHOWN).await,
         );
         let expires = row.expires.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let expires = expires.map(|time| time.as_millis() as u64);
