@@ -5,9 +5,9 @@
 //! in it.
 
 mod raft_storage;
-mod walk;
+mod read_entries;
 
-pub use walk::{CatchUp, CaughtUp};
+pub use read_entries::{CatchUp, CaughtUp};
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

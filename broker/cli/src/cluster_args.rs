@@ -11,7 +11,7 @@ use clap_complete::ArgValueCandidates;
 use security::client::Settings;
 
 use super::command_config::CommandConfig;
-use super::complete;
+use super::dynamic_completion;
 use super::error::{ToolError, did_you_mean, explain};
 use super::profile::Profiles;
 use client::admin::{Resource, Topic};
@@ -37,7 +37,7 @@ pub(super) struct ClusterArgs {
     )]
     bootstrap_server: Vec<HostPort>,
     /// Connection profile (see `weir profile add`) [env: WEIR_PROFILE] [default: the one set by `weir profile use`]
-    #[arg(long, value_name = "NAME", help_heading = "Cluster", add = ArgValueCandidates::new(complete::profiles))]
+    #[arg(long, value_name = "NAME", help_heading = "Cluster", add = ArgValueCandidates::new(dynamic_completion::profiles))]
     profile: Option<String>,
     /// Kafka client properties file for TLS and SASL [env: WEIR_COMMAND_CONFIG]
     #[arg(long, aliases = ["consumer.config", "producer.config"], value_name = "FILE", help_heading = "Cluster")]

@@ -9,7 +9,7 @@ use clap_complete::Shell;
 use clap_complete::env::Shells;
 
 use super::Cli;
-use super::complete::VARIABLE;
+use super::dynamic_completion::VARIABLE;
 use super::error::ToolError;
 
 /// Arguments of `weir completions`.

@@ -16,7 +16,7 @@ use tokio::time::MissedTickBehavior;
 use super::cluster_args::{ClusterArgs, block_on, existing_topic};
 use super::error::{ToolError, explain};
 use super::kv::snapshot::period;
-use super::{complete, signals};
+use super::{dynamic_completion, signals};
 
 /// The most bytes of the records of one commit, which are all in memory.
 const MAX_COMMIT_BYTES: u64 = 1 << 30;
@@ -39,7 +39,7 @@ enum IcebergCommand {
 #[derive(Debug, Args)]
 struct AppendArgs {
     /// Topic name
-    #[arg(add = ArgValueCompleter::new(complete::topics))]
+    #[arg(add = ArgValueCompleter::new(dynamic_completion::topics))]
     topic: String,
     /// Table location: a directory or s3://BUCKET/PATH
     #[arg(value_name = "LOCATION", value_hint = ValueHint::DirPath)]

@@ -16,7 +16,6 @@ mod bench;
 mod cluster;
 mod cluster_args;
 mod command_config;
-mod complete;
 mod config;
 mod confirm;
 mod consume;
@@ -24,6 +23,7 @@ mod debug;
 #[cfg(target_os = "linux")]
 mod demo;
 mod doctor;
+mod dynamic_completion;
 mod environment;
 mod error;
 mod escapes;
@@ -190,7 +190,7 @@ impl Cli {
     /// The command line of this process. Where it is wrong, or help or a shell's completion is asked for, the process ends.
     pub fn of_process() -> Self {
         CompleteEnv::with_factory(Cli::command)
-            .var(complete::VARIABLE)
+            .var(dynamic_completion::VARIABLE)
             .complete();
         Cli::read(std::env::args_os().collect()).unwrap_or_else(|problem| problem.exit())
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::access::{self, AccessConfig};
+use super::authorization::{self, AccessConfig};
 use super::cluster::ClusterConfig;
 use super::error::{conflict, invalid};
 use super::key_source::KeySource;
@@ -316,7 +316,7 @@ impl BrokerConfig {
                 commit_timeout_ms: unsigned(&settings, "offsets.commit.timeout.ms"),
             },
             transactions: TransactionsConfig::new(&settings),
-            shares: super::queues::read(&settings)?,
+            shares: super::share_delivery::read(&settings)?,
             host_name: host_name.to_owned(),
             node,
         };
@@ -365,7 +365,7 @@ impl BrokerConfig {
             warnings.extend(standalone::warnings(self.settings(), self.node_id));
         }
         warnings.extend(node_id::warning(self.settings()));
-        warnings.extend(access::warnings(self.settings()));
+        warnings.extend(authorization::warnings(self.settings()));
         warnings.extend(super::secured::warnings(self.settings()));
         warnings.extend(super::quotas::warnings(self.settings(), &self.listeners));
         warnings.extend(overridden::warnings(self.settings()));

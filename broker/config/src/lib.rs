@@ -8,17 +8,17 @@
 
 #![forbid(unsafe_code)]
 
-mod access;
 mod advertised;
+mod authorization;
 pub mod broker;
 mod broker_schema;
-mod change;
 pub mod client_metrics;
 mod cluster;
 mod config_schema;
 mod consumer_groups;
 mod coordinator;
 pub mod describe;
+mod dynamic_change;
 pub mod encryption;
 pub mod environment;
 mod error;
@@ -31,11 +31,11 @@ mod node_id;
 mod overridden;
 pub mod password;
 pub mod problems;
-mod queues;
 pub mod quotas;
 pub mod references;
 mod secret;
 pub mod secured;
+mod share_delivery;
 mod share_members;
 mod stale_advertised;
 mod standalone;
@@ -46,7 +46,7 @@ mod warnings;
 #[cfg(test)]
 mod tests;
 
-pub use access::{AccessConfig, AuditTarget};
+pub use authorization::{AccessConfig, AuditTarget};
 pub use broker::{BrokerConfig, DoorsConfig};
 pub use broker_schema::BrokerSchema;
 pub use cluster::{ClusterConfig, Founder, PeerTls, TransferRates};

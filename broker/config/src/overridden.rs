@@ -3,7 +3,7 @@
 //! An overridden value is not validated, so that a flag can correct a file. An operator who relies on the file still has to
 //! learn that connections are not secured.
 
-use super::access::{AUTHORIZER, NO_AUTHORIZER};
+use super::authorization::{AUTHORIZER, NO_AUTHORIZER};
 use super::listeners::protocol_map;
 use super::settings::{Assignment, Settings, checked_property};
 use super::{ConfigError, properties};

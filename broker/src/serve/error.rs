@@ -11,7 +11,7 @@ use weir_network::authentication::AuthenticatorError;
 use weir_network::peers::ClusterError;
 use weir_network::traces::TraceError;
 
-use super::{ephemeral, quotas};
+use super::{connection_quotas, ephemeral};
 
 /// Why the broker does not start.
 #[derive(Debug, thiserror::Error)]
@@ -71,7 +71,7 @@ pub enum ServeError {
     Key(#[from] KeyError),
     /// A host in the limits of connections.
     #[error(transparent)]
-    Host(#[from] quotas::UnknownHost),
+    Host(#[from] connection_quotas::UnknownHost),
     /// A listener's TLS or login.
     #[error(transparent)]
     Entrance(#[from] AuthenticatorError),

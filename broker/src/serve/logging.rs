@@ -7,7 +7,7 @@ use tracing_subscriber::{EnvFilter, reload};
 use weir_cli::LogFormat;
 use weir_kafka::loggers::Loggers;
 
-use super::escape;
+use super::log_escaping;
 
 /// Puts another filter in force.
 type Reload = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync>;
@@ -20,14 +20,14 @@ pub(super) fn start(directives: &str, format: LogFormat) -> Result<Loggers, Stri
         .log_internal_errors(false);
     let started = match format {
         LogFormat::Human => {
-            let builder = builder.with_writer(std::io::stderr).fmt_fields(escape::fields());
+            let builder = builder.with_writer(std::io::stderr).fmt_fields(log_escaping::fields());
             let builder = builder.with_ansi(std::io::stderr().is_terminal());
             let builder = builder.with_env_filter(filter).with_filter_reloading();
             let reload = reload(builder.reload_handle());
             builder.try_init().map(|()| reload)
         }
         LogFormat::Json => {
-            let builder = builder.json().with_writer(|| escape::Json(std::io::stderr()));
+            let builder = builder.json().with_writer(|| log_escaping::Json(std::io::stderr()));
             let builder = builder.with_env_filter(filter).with_filter_reloading();
             let reload = reload(builder.reload_handle());
             builder.try_init().map(|()| reload)

@@ -5,29 +5,29 @@
 //! at stop: no new connections, what is in flight is answered, everything is synced and checkpointed, the journal notes
 //! the stop.
 
+mod advertised_check;
 mod cleaner;
 mod cluster_metrics;
+mod connection_quotas;
 mod data_dir;
-mod doors;
 mod ephemeral;
 mod error;
-mod escape;
+mod file_permissions;
+mod gateways;
 mod listen;
+mod listener_security;
 mod log_dir_metrics;
+mod log_escaping;
 mod logging;
 mod maintenance;
 mod node_metrics;
-mod notify;
-mod private;
 mod process;
-mod quotas;
-mod reachable;
 mod readiness;
 mod ready_line;
 mod ring_metrics;
-mod secure;
 mod signals;
 mod sockets;
+mod systemd;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -45,13 +45,13 @@ use weir_network::peers::{ByCluster, Cluster};
 use weir_network::server::{Server, Workers};
 use weir_network::traces::Traces;
 
-use self::doors::Doors;
 use self::ephemeral::Folder;
+use self::gateways::Doors;
 use self::maintenance::Maintenance;
 use crate::links;
+use advertised_check::Environment;
 pub use error::ServeError;
 use node::{Node, NodeThreads, TopicObserver};
-use reachable::Environment;
 use ready_line::ReadyLine;
 use sockets::{SocketOptions, bind};
 
@@ -118,11 +118,11 @@ async fn serve(
     let mut stop = signals::Stop::install(stop_with_stdin).map_err(ServeError::Threads)?;
     signals::outlive_file_size_limit().map_err(ServeError::Threads)?;
     let traces = Traces::start(&config, &host_name())?;
-    let quotas = quotas::of(&config.network).await?;
-    let keys = secure::Keys::read(&config)?;
+    let quotas = connection_quotas::of(&config.network).await?;
+    let keys = listener_security::Keys::read(&config)?;
     let listeners = listen::bind_all(&config).await?;
     let admin = bind(&config.admin_listen, "--admin-listen", &SocketOptions::default()).await?;
-    secure::warn_of_open(&config, &listeners, admin.address);
+    listener_security::warn_of_open(&config, &listeners, admin.address);
     let ready = ReadyLine::new(&listeners, admin.address, &config.data_dir);
     let told = listeners
         .iter()
@@ -134,8 +134,8 @@ async fn serve(
     if let Some(AuditTarget::File(path)) = &config.access.audit_to {
         weir_network::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
     }
-    private::at_start(&config);
-    let notify = notify::Notify::from_env();
+    file_permissions::at_start(&config);
+    let notify = systemd::Notify::from_env();
     let (opening, syncs) = (config.clone(), ephemeral.is_none());
     let cluster = match &config.cluster {
         Some(cluster) => Some(Cluster::new(cluster, config.node_id, &config.data_dir)?),
@@ -175,7 +175,7 @@ async fn serve(
         .memory()
         .on_full(move || reached.reached(Limit::TablesMemoryBytes));
     let live_config = Arc::new(LiveConfig::new(context.config.clone()));
-    let watch = Arc::new(quotas::Watch::default());
+    let watch = Arc::new(connection_quotas::Watch::default());
     let mut observers: Vec<Arc<dyn TopicObserver>> = vec![
         live_config,
         watch.clone(),
@@ -188,11 +188,11 @@ async fn serve(
         cluster.join_tables(&tables).map_err(ServeError::Threads)?;
     }
     node.set_observer(Arc::new(Observers::new(observers)));
-    tokio::spawn(private::with_first_user(node.clone(), config.data_dir.clone()));
+    tokio::spawn(file_permissions::with_first_user(node.clone(), config.data_dir.clone()));
     users::first::make(&context).await?;
     let entrances = keys.into_entrances(&config, &context, &metrics).await?;
     let rights = Arc::new(TableAuthorizer::new(&context));
-    tokio::spawn(quotas::follow(watch, context.config.clone(), server.clone()));
+    tokio::spawn(connection_quotas::follow(watch, context.config.clone(), server.clone()));
     let readiness = readiness::NodeReadiness::new(node.clone(), coordinators.clone());
     let readiness = Arc::new(readiness.with_tables(tables.clone()));
     metrics.register(Arc::new(node_metrics::NodeCollector::new(
@@ -254,7 +254,7 @@ async fn serve(
     ready.say(started.elapsed());
     notify.ready(&address);
     let image = node.image();
-    tokio::spawn(async move { reachable::warn(Environment::here(), told, image.cluster_id()).await });
+    tokio::spawn(async move { advertised_check::warn(Environment::here(), told, image.cluster_id()).await });
 
     let signal = stop.wait().await;
     tracing::info!(signal, "stopping");

@@ -36,7 +36,7 @@ mod fixture;
 #[cfg(test)]
 mod tests;
 
-pub use base::clock::watch::{ClockWatch, SettledClock};
+pub use base::clock::jump_detection::{ClockWatch, SettledClock};
 pub use base::clock::{Clock, SystemClock};
 pub use base::log_limiter::LogLimiter;
 pub use base::{METADATA_TOPIC, METADATA_TOPIC_ID, topic_id};
@@ -62,13 +62,13 @@ pub use store::dirs::discovery::check_first;
 pub use store::fault;
 pub use store::fault::{FaultKind, PartitionFault};
 pub use store::flush::{FlushCounters, FlushPass, Flusher, WakeRelay};
-pub use store::follow::{Errand, Errands, Follower};
 pub use store::partition::finish_move::future_of;
 pub use store::partition::{
     Commit, Committed, Gate, Isolation, LocalTopic, Partition, SeenFollower, TopicMap, Topics, Visible,
 };
 pub use store::ring::offline::{StoppedRing, read_rings};
 pub use store::ring::{RingCounters, RingSettings};
+pub use store::subscribers::{Errand, Errands, Follower};
 
 // Released names.
 pub use fault as trouble;

@@ -12,26 +12,26 @@
 //!
 //! Absent: how the files of an [`Offer`] get to a follower.
 
-mod caching;
-mod clean;
+mod compaction;
 mod election_timeout;
 mod fast_election;
 mod flush;
 mod followers;
 mod idle;
-mod lead;
-mod leadership;
+mod inbound;
+mod leader_append;
+mod leader_view;
 mod log_start;
 mod membership;
-mod offer;
 mod outbound;
-mod peer;
 mod read_index;
 mod ready;
 mod ring;
+mod snapshot_offer;
 mod stall_timeout;
 mod unclean_recovery;
-mod unsynced_loss;
+mod votes_after_loss;
+mod write_caching;
 
 #[cfg(test)]
 mod tests;
@@ -47,22 +47,21 @@ use raft::{Config, RawNode, StateRole};
 use storage::journal::{GroupId, GroupState, Journal, JournalPosition, Record};
 use storage::log::{Corruption, Log, LogPosition, LogReader, Recovered, StopKind};
 
-pub use clean::Readiness;
+pub use compaction::Readiness;
 pub use flush::ReplicaFlush;
 pub use followers::Follower;
 pub use idle::{Heartbeat, IdleTimers};
-pub use lead::Append;
-pub use leadership::Leadership;
+pub use inbound::PeerMessage;
+pub use leader_append::Append;
+pub use leader_view::Leadership;
 pub use membership::{Confirmation, Membership, MembershipChange, has_other_voters, is_member, sole_voter};
-pub use offer::Offer;
 pub use outbound::Outbound;
-pub use peer::PeerMessage;
 pub use ring::RingFlush;
+pub use snapshot_offer::Offer;
 pub use unclean_recovery::{LogProgress, TERMS_SKIPPED};
 
 use crate::error::ReplicaError;
 use crate::raft_log::RaftLog;
-use caching::Cache;
 use election_timeout::ElectionTimeout;
 use fast_election::FastElection;
 use flush::FlushInFlight;
@@ -71,7 +70,8 @@ use log_start::LogStart;
 use membership::decode_membership;
 use read_index::ReadIndexRounds;
 use stall_timeout::StallTimeout;
-use unsynced_loss::Ballot;
+use votes_after_loss::Ballot;
+use write_caching::Cache;
 
 /// When a replica counts as having a batch (`write.caching`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -160,7 +160,7 @@ pub(crate) struct Core {
     /// A leader's batches that are written and not yet in a Ready: index and end.
     proposed: VecDeque<(u64, LogPosition)>,
     /// A follower's batches that wait for the barrier.
-    queued: VecDeque<peer::Queued>,
+    queued: VecDeque<inbound::Queued>,
     /// Their bytes.
     queued_bytes: usize,
     /// The disk refused the first of them.

@@ -10,8 +10,8 @@ use storage::log::{LogReader, Slice};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 
 use super::idle::offer_coalescing;
+use super::inbound::{PeerMessage, is_batch, names};
 use super::membership::in_own_form;
-use super::peer::{PeerMessage, is_batch, names};
 use super::read_index::to_be_sent;
 use super::{Core, Replica, State};
 use crate::descriptor::Descriptor;

@@ -6,8 +6,8 @@ use storage::journal::{Checkpoint, EntryKind, HardState, JournalPosition, RaftEn
 use storage::log::LogPosition;
 use storage::planted::{Bug, is_planted};
 
+use super::inbound::is_batch;
 use super::membership::{encode_membership, in_own_form};
-use super::peer::is_batch;
 use super::{Core, Durability, Unpersisted};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;

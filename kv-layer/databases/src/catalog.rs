@@ -2,8 +2,8 @@
 
 use files::{listed, quoted};
 
+use crate::column_type::Kind;
 use crate::dialect::Dialect;
-use crate::kind::Kind;
 use crate::session::Session;
 use crate::value::Cell;
 use crate::{Error, Result, TableAddress};

@@ -1,6 +1,6 @@
 //! How the three spell names and types.
 
-use crate::kind::Kind;
+use crate::column_type::Kind;
 
 /// Columns that the databases have for themselves.
 const OF_POSTGRES: [&str; 6] = ["tableoid", "xmin", "xmax", "cmin", "cmax", "ctid"];

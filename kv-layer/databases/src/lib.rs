@@ -14,11 +14,11 @@ macro_rules! bail {
 
 mod address;
 mod catalog;
+mod column_type;
 mod dialect;
 mod error;
 mod export;
 mod import;
-mod kind;
 mod session;
 mod tls;
 mod value;

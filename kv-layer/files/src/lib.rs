@@ -18,13 +18,13 @@ mod import;
 mod json;
 mod json_lines;
 mod layout;
-mod origin;
 mod parquet;
 pub mod parquet_writer;
 mod scratch;
 pub mod snapshots;
 pub mod split;
 mod spool;
+mod table_metadata;
 pub mod text_encoding;
 
 #[cfg(test)]
@@ -39,8 +39,8 @@ pub use field_types::FieldTypes;
 pub use format::Format;
 pub use import::{Destination, ImportOptions, Importer, Read, copy_stream, read, read_with_types, untyped_columns};
 pub use layout::{Layout, Settings, has_schemas};
-pub use origin::Origin;
 pub use spool::{Row, Rows, Spool};
+pub use table_metadata::Origin;
 
 // Released names.
 pub use self::{ImportOptions as Reading, Importer as Intake, split as pieces};

@@ -20,7 +20,7 @@ mod index;
 pub mod json;
 mod key;
 mod key_fields;
-mod merge;
+mod merge_patch;
 mod order;
 mod partitioner;
 mod projection;
@@ -43,7 +43,7 @@ pub use full_text::{Counts, Relevance, SearchTerms, TermStatistics, WORDS_VERSIO
 pub use index::{Index, Lookup};
 pub use key::{KEY_LIMIT, KeyFormat};
 pub use key_fields::{AsStored, KeyFields, by_key_at_last};
-pub use merge::{merge, with_unknown};
+pub use merge_patch::{merge, with_unknown};
 pub use order::Order;
 pub use partitioner::{KeyPartitioner, Partitioner};
 pub use projection::{Column, RawFields, Select};

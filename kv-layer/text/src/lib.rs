@@ -6,14 +6,14 @@
 
 #![forbid(unsafe_code)]
 
-mod bytes;
+mod encoding;
 mod segment;
-mod shelf;
+mod segment_set;
 #[cfg(test)]
 mod tests;
 
 pub use segment::{Builder, Mark, Segment};
-pub use shelf::Shelf;
+pub use segment_set::Shelf;
 
 use model::Error;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::filter::{Filter, Filtered, LOOKED_UP_AT_ONCE, LastBatch};
-use super::keep::is_kept;
+use super::idempotency_hold::is_kept;
+use super::retain_records::{Filter, Filtered, LOOKED_UP_AT_ONCE, LastBatch};
 use super::transactions::Begun;
 use super::{Choice, KeyHash, OffsetMap, SegmentSize, group};
 use crate::log::{

@@ -31,8 +31,8 @@ mod map;
 #[cfg(not(all(target_os = "linux", not(weir_portable))))]
 #[path = "no_map.rs"]
 mod map;
-mod names;
 mod no_space;
+mod open_paths;
 #[cfg(test)]
 mod tests;
 #[cfg(all(target_os = "linux", not(weir_portable)))]

@@ -35,7 +35,7 @@ use rustix::io::{Errno, retry_on_intr};
 use super::descriptors::{DescriptorGuard, Descriptors, Slot};
 use super::filesystem::{self, Filesystem};
 use super::map::{Map, Maps};
-use super::names::Names;
+use super::open_paths::Names;
 use super::system::{self, still_takes_changes};
 use super::{Disk, DiskFile, Entry};
 use crate::log::{PARTITION_METADATA, is_weirs};

@@ -52,7 +52,7 @@ mod group_state;
 mod record;
 mod recovery;
 mod rewrite;
-mod witness;
+mod synced_position;
 
 #[cfg(test)]
 mod crash_tests;
@@ -111,7 +111,7 @@ pub struct Journal {
     dir: PathBuf,
     state: Mutex<State>,
     /// Held during a sync: one at a time, the next one finds its work done. Taken before `state`, never while it is held.
-    syncing: Mutex<witness::Witness>,
+    syncing: Mutex<synced_position::Witness>,
 }
 
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 
 use super::Log;
+use super::flush_state::Shared;
 use super::reader::LogPosition;
-use super::shared::Shared;
 use crate::disk::{DiskFile, read_exact_at};
 
 /// The last pages of a segment are left out of an early writeback: the next append changes them, and on some devices would wait for it.

@@ -9,9 +9,9 @@ use parking_lot::{MutexGuard, RwLockReadGuard};
 
 use super::error::LogError;
 use super::files::{INDEX, LEADER_EPOCH_CHECKPOINT, SNAPSHOT, TIME_INDEX, parse_name};
+use super::flush_state::Shared;
 use super::reader::LogPosition;
 use super::segment::create_or_empty;
-use super::shared::Shared;
 use super::{Log, LogFiles};
 use crate::disk::{DiskFile, write_all_at};
 use crate::planted::{Bug, is_planted};

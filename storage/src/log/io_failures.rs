@@ -10,8 +10,8 @@ use arc_swap::ArcSwapOption;
 
 use super::error::LogError;
 use super::files::LOG;
+use super::header_walk::{HeaderWalk, Step};
 use super::reader::LogReader;
-use super::walk::{HeaderWalk, Step};
 use super::{Log, Uncut};
 use crate::disk::{DiskFile, is_out_of_descriptors, read_exact_at, write_all_at};
 use crate::record_batch::{BatchHeader, HEADER_LEN, MAGIC, PREFIX_LEN, prefix};

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 
 use super::error::LogError;
 use super::files::{LOG, LogFiles};
+use super::header_walk::{HeaderWalk, Step};
 use super::segment::{SealedIndex, Segment};
-use super::walk::{HeaderWalk, Step};
 use crate::offset_index::{OffsetEntry, OffsetIndexView};
 use crate::time_index::{TimeEntry, TimeIndexView};
 

@@ -13,37 +13,37 @@
 //! - an old segment is removed only when its successor's name, and the journal's anchor for it, are durable;
 //! - the log start offset moves by request only when the journal's record of it is durable.
 
-mod aborted;
-mod aborts;
 mod append;
 mod appended_range;
 mod batch_reader;
-mod bookmarks;
 mod config;
 mod corruption_marker;
 mod delete_records;
 mod error;
 mod files;
 mod flush;
-mod incoming;
+mod flush_state;
+mod header_walk;
 mod index_file;
 mod io_failures;
+mod last_stable_offset;
 mod lookup;
 mod new_file;
+mod producer_replay;
+mod read_committed;
+mod read_positions;
 mod reader;
 mod recovery;
 pub mod repair;
-mod replace;
-mod replay;
+mod replace_segments;
 mod retention;
 mod scrub;
 mod segment;
-mod shared;
+mod segment_txn_index;
 mod sibling_dirs;
+mod snapshot_install;
 mod truncate;
-mod unstable;
 pub mod verify;
-mod walk;
 
 #[cfg(test)]
 mod tests;
@@ -66,24 +66,24 @@ pub use files::{
 };
 pub use files::{GROUP_CHECKPOINT, is_own_name, parse_name};
 pub use flush::{CheckpointFiles, LogFlush};
-pub use incoming::{Beginning, INSTALL, IncomingError, IncomingLog, Outline, install_dir};
+pub use header_walk::{HeaderWalk, Step};
 pub use new_file::NewFile;
 pub use reader::{Fetched, LogPosition, LogReader, Slice, Suspected, TimestampedOffset, Watermarks};
 pub use recovery::{Recovered, Recovery, StopKind, TailBatch, still_damaged};
-pub(crate) use replace::CleanedWriter;
-pub use replace::Replacement;
+pub(crate) use replace_segments::CleanedWriter;
+pub use replace_segments::Replacement;
 pub use scrub::{Scrub, Scrubbed};
 pub use segment::Segment;
 pub use sibling_dirs::name_beside;
-pub use walk::{HeaderWalk, Step};
+pub use snapshot_install::{Beginning, INSTALL, IncomingError, IncomingLog, Outline, install_dir};
 
 use crate::disk::DiskFile;
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_state::{ProducerStates, SequenceCheck};
 use crate::record_batch::BatchHeader;
+use flush_state::Shared;
 use io_failures::IoFailures;
-use shared::Shared;
-use unstable::Unstable;
+use last_stable_offset::Unstable;
 
 // Released names.
 pub use Corruption as Damage;

@@ -16,9 +16,9 @@ pub use by_time::TimestampedOffset;
 use super::batch_reader::{BatchReader, NextBatch};
 use super::error::{Corruption, LogError};
 use super::files::{LOG, LogFiles};
+use super::header_walk::{HeaderWalk, Step};
 use super::io_failures::IoFailures;
 use super::segment::Segment;
-use super::walk::{HeaderWalk, Step};
 use crate::disk::{DiskFile, read_exact_at};
 use crate::journal::{EpochStart, SyncedMark};
 use crate::leader_epochs::LeaderEpochs;
@@ -201,7 +201,7 @@ impl LogReader {
     /// A limit for reads at an offset between two batches.
     pub fn unplaced(&self, offset: i64) -> LogPosition {
         let segments = self.segments.load();
-        segments[super::aborted::place_of(&segments, offset)].place(offset, UNPLACED)
+        segments[super::read_committed::place_of(&segments, offset)].place(offset, UNPLACED)
     }
 
     /// The offset of [`Self::high_watermark`].

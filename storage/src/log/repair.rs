@@ -21,11 +21,11 @@ use super::error::{Corruption, LogError};
 use super::files::{
     CLEANED, DAMAGE, INDEX, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, REPAIR, SNAPSHOT, TIME_INDEX, TXN_INDEX, parse_name,
 };
+use super::header_walk::{HeaderWalk, Step};
 use super::reader::LogPosition;
 use super::recovery::{has_dropped, has_synced, log_start, start, synced_mark, term_at};
 use super::segment::create_or_empty;
 use super::verify::{Expected, check, check_mark, offsets_of};
-use super::walk::{HeaderWalk, Step};
 use crate::disk::{read_exact_at, read_file, write_all_at};
 use crate::journal::{Anchor, CleanedSegment, GroupState, Record};
 use crate::leader_epochs::LeaderEpochs;

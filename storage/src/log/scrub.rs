@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use super::aborted::place_of;
 use super::batch_reader::BatchCursor;
 use super::error::{Corruption, LogError};
 use super::files::LOG;
+use super::read_committed::place_of;
 use super::reader::{LogPosition, LogReader};
 use super::recovery::{Fault, read_batch};
 use super::segment::Segment;

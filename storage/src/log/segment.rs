@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
 
-use super::aborts::Aborts;
-use super::bookmarks::Bookmarks;
 use super::error::LogError;
 use super::files::{INDEX, LOG, LogFiles, TIME_INDEX, TXN_INDEX};
+use super::header_walk::{HeaderWalk, Step};
 use super::index_file::IndexFile;
+use super::read_positions::Bookmarks;
 use super::reader::LogPosition;
-use super::walk::{HeaderWalk, Step};
+use super::segment_txn_index::Aborts;
 use crate::disk::{Disk, DiskFile, is_lost, read_exact_at};
 use crate::journal::CleanedSegment;
 use crate::offset_index::{self, OffsetIndexBuilder, OffsetIndexView};

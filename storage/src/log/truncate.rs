@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::error::LogError;
 use super::files::{LOG, SNAPSHOT, parse_name};
+use super::header_walk::{HeaderWalk, Step};
 use super::reader::LogPosition;
 use super::segment::LiveIndex;
-use super::walk::{HeaderWalk, Step};
 use super::{Log, Segment};
 
 impl Log {

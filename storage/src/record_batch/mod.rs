@@ -37,8 +37,8 @@ mod single_record;
 mod source;
 #[cfg(test)]
 mod tests;
+mod txn_verification;
 mod validate;
-mod verification;
 
 pub use attributes::{Attributes, TimestampType};
 pub use builder::{BatchBuilder, skipping, without_records};
@@ -51,8 +51,8 @@ pub(crate) use record::{put_varlong, varlong_len};
 pub use records::{Record, RecordHeader, Records};
 pub use scan::MAX_REJECTIONS;
 pub use single_record::LoneRecord;
+pub use txn_verification::{Admission, Admitted, Guard};
 pub use validate::{ProduceRules, ProducedBatch, TopicCompression, check_front, only_batch, validate_produced};
-pub use verification::{Admission, Admitted, Guard};
 
 /// Base offset, batch length and leader epoch: what the CRC does not cover.
 pub const PREFIX_LEN: usize = 16;

@@ -9,7 +9,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use clap_complete::ArgValueCompleter;
 
 use super::cluster_args::existing_topic;
-use super::complete;
+use super::dynamic_completion;
 use super::error::{ToolError, did_you_mean};
 use client::admin::{ConfigEntry, Resource, ResourceKind};
 use client::{ClientError, Cluster, ErrorCode};
@@ -48,7 +48,7 @@ pub(super) async fn run(args: &ConfigArgs) -> Result<(), ToolError> {
 #[command(group(ArgGroup::new("whose").required(true)))]
 pub(super) struct ResourceArgs {
     /// Settings of this topic
-    #[arg(long, group = "whose", value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(long, group = "whose", value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::topics))]
     topic: Option<String>,
     /// Settings of the broker with this id
     #[arg(long, group = "whose", value_name = "ID")]
@@ -57,7 +57,7 @@ pub(super) struct ResourceArgs {
     #[arg(long, group = "whose")]
     all_brokers: bool,
     /// Settings of this consumer group
-    #[arg(long, group = "whose", value_name = "NAME", add = ArgValueCompleter::new(complete::groups))]
+    #[arg(long, group = "whose", value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::groups))]
     group: Option<String>,
     /// Log levels of the broker with this id
     #[arg(long, group = "whose", value_name = "ID")]

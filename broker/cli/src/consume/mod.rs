@@ -14,7 +14,7 @@ use clap_complete::ArgValueCompleter;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::cluster_args::{ClusterArgs, block_on};
-use super::complete;
+use super::dynamic_completion;
 use super::error::ToolError;
 use super::escapes::{Delimiter, delimiter};
 use super::partitions::named_partitions;
@@ -34,11 +34,11 @@ const UNREAD_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 pub struct ConsumeArgs {
     /// Topics, optionally with partitions: orders or orders:0,2
-    #[arg(required = true, value_name = "TOPIC[:PARTITION,…]", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(required = true, value_name = "TOPIC[:PARTITION,…]", add = ArgValueCompleter::new(dynamic_completion::topics))]
     topics: Vec<String>,
     /// Join this consumer group: resume from its committed offsets, share the partitions with its other members, and commit what was
     /// printed. --offset applies to partitions without a committed offset
-    #[arg(short = 'g', long, value_name = "NAME", add = ArgValueCompleter::new(complete::groups))]
+    #[arg(short = 'g', long, value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::groups))]
     group: Option<String>,
     /// Start position: beginning, end, an offset, -N for the last N records of each partition, or s@TIME for the first record at or
     /// after TIME. End position: e@TIME. TIME is -1h, 2026-01-31, "2026-01-31 08:00" (local time), 2026-01-31T08:00:00Z or ms since

@@ -5,8 +5,8 @@ use clap_complete::ArgValueCompleter;
 
 use super::with_group_hint;
 use crate::cluster_args::ClusterArgs;
-use crate::complete;
 use crate::confirm::confirm;
+use crate::dynamic_completion;
 use crate::error::{ToolError, explain};
 use crate::outcomes::{Outcome, Outcomes};
 use crate::output::OutputArgs;
@@ -14,7 +14,7 @@ use crate::output::OutputArgs;
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
     /// Group names
-    #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(complete::groups))]
+    #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::groups))]
     names: Vec<String>,
     /// Do not ask for confirmation
     #[arg(long, short)]

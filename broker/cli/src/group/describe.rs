@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::list::state_cell;
 use super::{SHARE, with_group_hint};
 use crate::cluster_args::ClusterArgs;
-use crate::complete;
+use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use crate::partitions::offsets_at_hand;
@@ -21,7 +21,7 @@ use weir_health::{GroupOffset, GroupProgress, lag_of};
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
     /// Group names
-    #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(complete::groups))]
+    #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::groups))]
     names: Vec<String>,
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::SHARE;
 use crate::cluster_args::ClusterArgs;
-use crate::complete;
+use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use crate::partitions::named_partitions;
@@ -25,10 +25,10 @@ use client::{Cluster, ErrorCode};
 )]
 pub(super) struct ResetArgs {
     /// Group name; the group must have no members
-    #[arg(value_name = "GROUP", add = ArgValueCompleter::new(complete::groups))]
+    #[arg(value_name = "GROUP", add = ArgValueCompleter::new(dynamic_completion::groups))]
     group: String,
     /// Topic, optionally with partitions: orders or orders:0,2; may be repeated
-    #[arg(long = "topic", value_name = "TOPIC[:PARTITION,…]", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(long = "topic", value_name = "TOPIC[:PARTITION,…]", add = ArgValueCompleter::new(dynamic_completion::topics))]
     topics: Vec<String>,
     /// Every partition for which the group has a committed offset
     #[arg(long)]

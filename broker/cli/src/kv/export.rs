@@ -14,7 +14,7 @@ use model::SkipReason;
 use super::stats::Stats;
 use super::transfer::log::{self, Log};
 use super::transfer::target::Target;
-use super::transfer::{self, FormatName, STANDARD, by_schema, counted, now_ms};
+use super::transfer::{self, FormatName, STANDARD, counted, now_ms, schema_rows};
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::error::{ToolError, did_you_mean};
@@ -171,7 +171,7 @@ impl TableCopy {
             .settings
             .retain(|name, _| !["kv.value", "weir.schema.validation"].contains(&name.as_str()));
         let mut spool = Spool::new(folder, origin.taken_ms)?;
-        by_schema::read(&HttpClient::new(cluster)?, &origin.table, &mut spool).await?;
+        schema_rows::read(&HttpClient::new(cluster)?, &origin.table, &mut spool).await?;
         log.note_skipped(Stats::ask(&origin.table, cluster).await?.skipped());
         Ok(TableCopy { spool, origin })
     }

@@ -6,7 +6,7 @@ use model::Values;
 
 use super::transfer::log::Log;
 use super::transfer::{
-    self, FormatName, STANDARD, and, beside, by_schema, counted, field_types, memory, now_ms, source, table,
+    self, FormatName, STANDARD, and, beside, counted, field_types, memory, now_ms, schema_rows, source, table_writer,
 };
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
@@ -120,12 +120,12 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         None => {
             let mut settings = read.settings.clone();
             settings.extend(wanted);
-            let made = table::make(&cluster, name, &settings, partitions).await;
+            let made = table_writer::make(&cluster, name, &settings, partitions).await;
             made.map_err(|problem| and(problem, "no row was written"))?
         }
     };
     let written = match is_encoded_there {
-        true => by_schema::fill(&HttpClient::new(&args.cluster)?, name, rows).await,
+        true => schema_rows::fill(&HttpClient::new(&args.cluster)?, name, rows).await,
         false => memory::fill(&args.cluster, cluster, &topic, &read.settings, rows).await,
     };
     let written = written.map_err(|problem| {

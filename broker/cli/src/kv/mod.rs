@@ -19,7 +19,7 @@ use clap::{Args, Subcommand};
 use clap_complete::ArgValueCompleter;
 
 use super::cluster_args::block_on;
-use super::complete;
+use super::dynamic_completion;
 use super::error::ToolError;
 
 /// Arguments of `weir kv`.
@@ -62,7 +62,7 @@ enum KvCommand {
 #[derive(Debug, Args)]
 pub(super) struct TableArgs {
     /// Table (topic) name
-    #[arg(value_name = "TABLE", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(value_name = "TABLE", add = ArgValueCompleter::new(dynamic_completion::topics))]
     table: String,
 }
 

@@ -12,7 +12,7 @@ use objects::Location;
 
 use super::snapshot;
 use super::transfer::log::{self, Log};
-use super::transfer::{self, and, beside, counted, memory, now_ms, source, table};
+use super::transfer::{self, and, beside, counted, memory, now_ms, source, table_writer};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::ToolError;
@@ -101,7 +101,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
     let rows = read.spool.finish()?;
     let topic = match existing {
         Some(log) => log.topic,
-        None => table::make(&cluster, name, &read.settings, origin.partitions()).await?,
+        None => table_writer::make(&cluster, name, &read.settings, origin.partitions()).await?,
     };
     let written = memory::fill(&args.cluster, cluster, &topic, &read.settings, rows).await;
     let again = format!("{name} is incomplete: delete it with `weir topic delete {name}` and restore it again");

@@ -15,7 +15,7 @@ use storage::compression::Codec;
 use tokio::sync::mpsc;
 
 use super::cluster_args::{ClusterArgs, block_on, existing_topic, topic_setting, unknown_topic};
-use super::complete;
+use super::dynamic_completion;
 use super::error::{ToolError, explain};
 use super::escapes::{Delimiter, delimiter};
 use super::output::{Format, OutputArgs};
@@ -37,7 +37,7 @@ const CREATE_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 pub struct ProduceArgs {
     /// Topic name
-    #[arg(value_name = "TOPIC", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(value_name = "TOPIC", add = ArgValueCompleter::new(dynamic_completion::topics))]
     topic: String,
     /// Input format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]

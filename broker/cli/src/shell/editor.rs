@@ -13,8 +13,8 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Helper};
 use tokio::runtime::Handle;
 
+use super::display;
 use super::execute::{page, tables};
-use super::show;
 use super::statement::{self, SQL};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
@@ -103,7 +103,7 @@ impl Completion {
             [command] if !statement::is_sql(command) => tables(&self.cluster).await?,
             [command, table] if is_one_of(command, &["GET", "PUT", "DELETE", "DEL"]) => {
                 let page = page(&HttpClient::new(&self.cluster)?, table, begin, MAX_KEYS, None).await?;
-                let mut keys: Vec<_> = page.rows.iter().map(|row| show::word(&row.key)).collect();
+                let mut keys: Vec<_> = page.rows.iter().map(|row| display::word(&row.key)).collect();
                 // What the first ones have in common may not be true of all: then what was typed stays as it is.
                 keys.extend((page.rows.len() as u64 == MAX_KEYS).then(|| format!("{begin}…")));
                 keys

@@ -6,7 +6,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::show::{self, print};
+use super::display::{self, print};
 use super::statement::{COMMANDS, Statement};
 use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
@@ -47,8 +47,8 @@ pub(super) async fn carry_out(statement: Statement, cluster: &ClusterArgs) -> Re
         Statement::Get { table, key } => {
             let answer = ask(Method::GET, &table, &key, String::new()).await?;
             print(&match http_client::is_json(&answer.headers) {
-                true => show::json(&String::from_utf8_lossy(&answer.body)),
-                false => show::bytes(&answer.body),
+                true => display::json(&String::from_utf8_lossy(&answer.body)),
+                false => display::bytes(&answer.body),
             })
         }
         Statement::Put { table, key, value } => ask(Method::PUT, &table, &key, value).await.and_then(|_| print("OK")),
@@ -58,7 +58,7 @@ pub(super) async fn carry_out(statement: Statement, cluster: &ClusterArgs) -> Re
         Statement::Tables => tables(cluster)
             .await?
             .iter()
-            .try_for_each(|table| print(&show::word(table))),
+            .try_for_each(|table| print(&display::word(table))),
         Statement::List { table, prefix, limit } => list(&http, &table, &prefix, limit).await,
         Statement::Size { table } => print(&Stats::ask(&table, cluster).await?.rows.to_string()),
         Statement::Stats { table } => OutputArgs::default().show(&Stats::ask(&table, cluster).await?),
@@ -105,10 +105,10 @@ async fn list(http: &HttpClient, table: &str, prefix: &str, limit: u64) -> Resul
             // A table of bytes gives them as base64; other values are objects.
             let text = serde_json::from_str::<String>(row.value.get()).ok();
             let value = match text.and_then(|text| BASE64_STANDARD.decode(text).ok()) {
-                Some(bytes) => show::bytes(&bytes),
-                None => show::json(row.value.get()),
+                Some(bytes) => display::bytes(&bytes),
+                None => display::json(row.value.get()),
             };
-            print(&format!("{}\t{value}", show::word(&row.key)))?;
+            print(&format!("{}\t{value}", display::word(&row.key)))?;
         }
         after = page.next;
         if after.is_none() {

@@ -1,10 +1,10 @@
 //! `weir shell`: commands for tables, and SQL, from a terminal or from standard input.
 //!
-//! Invariant: nothing that a broker says reaches the terminal with a control character in it ([`show`]).
+//! Invariant: nothing that a broker says reaches the terminal with a control character in it ([`display`]).
 
+mod display;
 mod editor;
 mod execute;
-mod show;
 mod statement;
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
@@ -63,7 +63,7 @@ async fn converse(cluster: &ClusterArgs) -> Result<(), ToolError> {
         };
         match done {
             Err(ToolError::Failed(problem) | ToolError::Usage(problem)) => {
-                eprintln!("error: {}", show::message(&problem))
+                eprintln!("error: {}", display::message(&problem))
             }
             done => done?,
         }
@@ -81,7 +81,7 @@ async fn script(cluster: &ClusterArgs) -> Result<(), ToolError> {
         let failed = |problem: &str| {
             ToolError::Failed(format!(
                 "line {first}: {}\n  the remaining lines were not run",
-                show::message(problem)
+                display::message(problem)
             ))
         };
         let mut line = String::new();

@@ -7,9 +7,9 @@ use client::admin::Topic;
 use serde::Serialize;
 
 use crate::cluster_args::{ClusterArgs, existing_topic, topic_setting};
-use crate::complete;
 use crate::config::impact::{record_count, unchecked};
 use crate::confirm::{confirm_on_terminal, warn};
+use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 
@@ -17,7 +17,7 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 #[command(group(ArgGroup::new("how_many").required(true).args(["add", "total"])))]
 pub(super) struct AddPartitionsArgs {
     /// Topic name
-    #[arg(value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::topics))]
     name: String,
     /// Number of partitions to add
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]

@@ -4,8 +4,8 @@ use clap::Args;
 use clap_complete::ArgValueCompleter;
 
 use crate::cluster_args::{ClusterArgs, existing_topic};
-use crate::complete;
 use crate::config::{ChangeArgs, change};
+use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::OutputArgs;
 use client::admin::Resource;
@@ -13,7 +13,7 @@ use client::admin::Resource;
 #[derive(Debug, Args)]
 pub(super) struct AlterArgs {
     /// Topic name
-    #[arg(value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::topics))]
     name: String,
     #[command(flatten)]
     changes: ChangeArgs,

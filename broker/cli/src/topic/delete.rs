@@ -4,8 +4,8 @@ use clap::Args;
 use clap_complete::ArgValueCompleter;
 
 use crate::cluster_args::{ClusterArgs, with_topic_hint};
-use crate::complete;
 use crate::confirm::confirm;
+use crate::dynamic_completion;
 use crate::error::{ToolError, explain};
 use crate::outcomes::{Outcome, Outcomes};
 use crate::output::OutputArgs;
@@ -14,7 +14,7 @@ use client::ErrorCode;
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
     /// Topic names
-    #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::topics))]
     names: Vec<String>,
     /// Do not ask for confirmation
     #[arg(long, short)]

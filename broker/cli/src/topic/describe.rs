@@ -9,7 +9,7 @@ use node::topic_id;
 use serde::Serialize;
 
 use crate::cluster_args::{ClusterArgs, existing_topic};
-use crate::complete;
+use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list};
 use crate::partitions::{offsets_at_hand, tell_silent};
@@ -19,7 +19,7 @@ use client::admin::{Disks, OffsetSpec, Resource, ResourceKind};
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
     /// Topic names
-    #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::topics))]
     names: Vec<String>,
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -5,8 +5,8 @@ use clap_complete::ArgValueCompleter;
 
 use super::hanging::{self, HangingList};
 use crate::cluster_args::ClusterArgs;
-use crate::complete;
 use crate::confirm::confirm;
+use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::outcomes::{Outcome, Outcomes};
 use crate::output::OutputArgs;
@@ -18,7 +18,7 @@ pub(super) struct AbortArgs {
     #[arg(value_name = "ID", required_unless_present = "topic", conflicts_with = "topic")]
     id: Option<String>,
     /// Topic of a hanging transaction, as reported by find-hanging
-    #[arg(long, value_name = "NAME", requires_all = ["partition", "start_offset"], add = ArgValueCompleter::new(complete::topics))]
+    #[arg(long, value_name = "NAME", requires_all = ["partition", "start_offset"], add = ArgValueCompleter::new(dynamic_completion::topics))]
     topic: Option<String>,
     /// Partition of the hanging transaction
     #[arg(long, value_name = "N", requires = "topic")]

@@ -7,7 +7,7 @@ use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 
 use crate::cluster_args::ClusterArgs;
-use crate::complete;
+use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use client::Cluster;
@@ -17,7 +17,7 @@ use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 #[derive(Debug, Args)]
 pub(super) struct HangingArgs {
     /// Search only this topic
-    #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
+    #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(dynamic_completion::topics))]
     topic: Option<String>,
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -5,10 +5,10 @@
 //! what it announces. Invariant: what passes here makes the codec reserve no more than it fills.
 //!
 //! `messages.txt` has the fields of all of Kafka's messages for clients, as `messages.py` makes it from Kafka's schemas.
-//! [`plan`] makes steps of a message at a version, once, when the first such message comes; [`walk`] takes them.
+//! [`plan`] makes steps of a message at a version, once, when the first such message comes; [`validate`] takes them.
 
 mod plan;
-mod walk;
+mod validate;
 
 use std::sync::{LazyLock, OnceLock};
 
@@ -63,7 +63,7 @@ fn check(
         return Err(DecodeError::Codec(format!("API {key} has no version {version}")));
     };
     let steps = plan.get_or_init(|| plan::steps(message.fields, version, message.flexible_from));
-    walk::walk(steps, version >= message.flexible_from, body, max_fields)
+    validate::walk(steps, version >= message.flexible_from, body, max_fields)
 }
 
 #[cfg(test)]

@@ -22,12 +22,12 @@ mod groups;
 mod load;
 mod metrics;
 mod partition;
+mod partition_watcher;
 mod settings;
 mod shards;
 mod share_lag;
 mod shares;
 mod transactions;
-mod watch;
 
 #[cfg(feature = "test-support")]
 pub mod test_support;

@@ -16,7 +16,7 @@ use super::group_entry::Group;
 use super::offset_commit::error_answer;
 use super::runtime::Response;
 use super::shard::Shard;
-use super::{deletion, offset_fetch, stored};
+use super::{deletion, offset_fetch, persistence};
 
 const LOG_TARGET: &str = "broker::group::resolve";
 
@@ -185,7 +185,7 @@ impl Shard {
             Waiter::Stored { token, response } => {
                 let response = match result {
                     Ok(()) => response,
-                    Err(error) => stored::unstored(response, error),
+                    Err(error) => persistence::unstored(response, error),
                 };
                 self.runtime.respond(token, response);
             }

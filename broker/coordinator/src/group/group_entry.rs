@@ -11,9 +11,9 @@ use super::consumer_protocol::CONSUMER;
 use super::member_memory::Charge;
 use super::offset_memory::OffsetMemory;
 use super::offsets::Offsets;
+use super::persistence::Stored;
 use super::records::GroupMetadata;
 use super::share::{SHARE, ShareGroup};
-use super::stored::Stored;
 use super::streams::{STREAMS, StreamsGroup};
 use super::txn_offsets::PendingOffsets;
 

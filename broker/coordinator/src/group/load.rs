@@ -105,7 +105,7 @@ impl Shard {
                 }
             }
         }
-        share::orders::fail_all(&mut self.runtime, error);
+        share::state_requests::fail_all(&mut self.runtime, error);
         super::deletion::fail_all(&mut self.runtime, error);
         for mut group in std::mem::take(&mut self.groups).into_values() {
             if let Kind::Classic(classic) = &mut group.kind {

@@ -11,10 +11,10 @@
 //! - Every token gets exactly one response.
 //! - What a new shard learns by replaying the committed records is what this one would write into a checkpoint.
 //!
-//! Each protocol has a folder: `classic`, `consumer`, `share`, `streams`. In the last three the coordinator assigns, and what is the same
-//! in them is in `assigned`; they rest on `stored` (records, and what a failed append takes back), `topics` and `group_error`.
-//! `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets, `admin` with describing, listing and deleting groups.
-//! `append_results` takes the results of appends, `load` and `checkpoint` bring a shard up.
+//! Each protocol has a folder: `classic`, `consumer`, `share`, `streams`. In the last three the coordinator assigns, and what is
+//! the same in them is in `assigned`; they rest on `persistence` (records, and what a failed append takes back), `topics` and
+//! `group_error`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets, `admin` with describing, listing
+//! and deleting groups. `append_results` takes the results of appends, `load` and `checkpoint` bring a shard up.
 
 mod admin;
 mod append_results;
@@ -39,11 +39,11 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_memory;
 mod offsets;
+mod persistence;
 pub(crate) mod records;
 mod runtime;
 mod shard;
 mod share;
-mod stored;
 mod streams;
 mod timers;
 mod topics;

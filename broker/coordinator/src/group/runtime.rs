@@ -23,7 +23,7 @@ use uuid::Uuid;
 use super::appends::{AppendId, Appends, Change, Completion, InTransaction, Waiter};
 use super::config::GroupConfig;
 use super::metrics::Counters;
-use super::share::orders::Orders;
+use super::share::state_requests::Orders;
 use super::timers::{Timer, TimerKey, Timers};
 use node::ClockWatch;
 use node::metadata::image::Image;

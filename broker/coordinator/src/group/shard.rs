@@ -85,7 +85,7 @@ impl Shard {
         if let Kind::Share(_) = group.kind {
             return match &timer {
                 Timer::Member { member, .. } => share::deadline_passed(group, member, &mut self.runtime),
-                Timer::ShareStates { .. } => share::orders::pause_ended(group, &mut self.runtime),
+                Timer::ShareStates { .. } => share::state_requests::pause_ended(group, &mut self.runtime),
                 _ => {}
             };
         }

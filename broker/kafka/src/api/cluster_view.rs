@@ -191,8 +191,10 @@ impl LocalLeaders<'_> {
 /// The epoch by which clients are sent here. A partition that is out of service can still be read: its clients are to come
 /// here, for what is below the damage and for the error on the rest.
 fn epoch_of(partition: &Partition) -> Option<i32> {
-    let is_readable =
-        || super::epochs::is_read_out_of_service(partition).then(|| partition.reader().latest_epoch().unwrap_or(0));
+    let is_readable = || {
+        super::leader_epoch_check::is_read_out_of_service(partition)
+            .then(|| partition.reader().latest_epoch().unwrap_or(0))
+    };
     partition.leader_epoch().or_else(is_readable)
 }
 

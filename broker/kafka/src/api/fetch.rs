@@ -39,10 +39,10 @@ use weir_wire::fetch_response::{
 };
 use weir_wire::{Part, RequestHeader};
 
-use super::epochs::{check_current_epoch, check_followed_epoch, is_beginning};
 use super::fetch_interrupt::FetchInterrupt;
 use super::group_response::detached;
 use super::guard::Authorizer;
+use super::leader_epoch_check::{check_current_epoch, check_followed_epoch, is_beginning};
 use super::partition_lookup::{self, here, isolation_of};
 use super::{Context, leader_hints};
 use crate::fetch_session::{FetchKey, Fetching, PartitionRequest, ReportedOffsets};

@@ -25,7 +25,7 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::list_offsets;
 
 use super::Context;
-use super::epochs::{check_current_epoch, is_beginning};
+use super::leader_epoch_check::{check_current_epoch, is_beginning};
 use super::partition_lookup::{here, isolation_of};
 
 /// From this version on the answer has the leader epoch.

@@ -12,7 +12,7 @@ use weir_network::connection::limits::LARGE_REQUEST;
 use weir_network::connection::{Outcome, Request};
 
 use super::Context;
-use super::epochs::check_current_epoch;
+use super::leader_epoch_check::check_current_epoch;
 use super::partition_lookup::here;
 
 /// In its turn, as in Kafka: a Fetch before it may still wait. With an end below what that one brings, librdkafka takes the log for cut,

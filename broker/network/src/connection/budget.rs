@@ -11,7 +11,7 @@
 //! ([`super::limits::OVERDRAFT`]); a frame that waits for us is never late.
 //! Resident request bytes are therefore bounded by the total and one largest frame.
 
-mod hold;
+mod other_protocols;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -24,7 +24,7 @@ use weir_metrics::{Collector, Sharded, TextWriter};
 
 use super::limits::FRAME_STEP;
 
-pub use hold::Held;
+pub use other_protocols::Held;
 
 /// The smallest shard of the pool for Produce requests.
 const MIN_SHARD_BYTES: usize = 512 << 10;

@@ -2,12 +2,12 @@
 //!
 //! Each time it is woken it goes round: take requests that have arrived and call them, move answers that are ready to
 //! the output, write; until nothing moves any more. So all requests of one read are answered by one write, and a request
-//! whose answer is known at once costs no task, channel or wake-up. [`intake`] is the first part of a round, [`timer`] what
+//! whose answer is known at once costs no task, channel or wake-up. [`read_requests`] is the first part of a round, [`timer`] what
 //! ends a connection that nothing comes from. Where a listener has SASL, [`first_login`] comes before all of that.
 
 mod first_login;
-mod intake;
 mod mute;
+mod read_requests;
 mod timer;
 
 use std::collections::VecDeque;

@@ -19,7 +19,7 @@ mod misdirected;
 mod output;
 pub mod postgres;
 pub mod response_memory;
-mod sending;
+mod send_syscalls;
 mod sequence;
 pub mod service;
 pub mod stream;

@@ -20,7 +20,7 @@ use weir_metrics::NetworkMetrics;
 use weir_wire::{Part, Response};
 
 use super::fault_in::{FaultIn, Reading};
-use super::sending::{send_file, send_some};
+use super::send_syscalls::{send_file, send_some};
 use super::stream::{BATCH, Encrypted, Stream};
 
 /// Parts that one write gathers.

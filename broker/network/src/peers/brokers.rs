@@ -1,4 +1,4 @@
-//! Kafka's requests from one broker to another, on connections for [clients](super::clients) that are kept.
+//! Kafka's requests from one broker to another, on connections for [clients](super::client_forwarding) that are kept.
 //!
 //! A connection has one request at a time, for answers come in the order of the requests, and one may wait for what the next brings.
 //! One that is given up is reset: its request must not arrive minutes later, when the same producer has another transaction.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::handshake::Identity;
-use super::wire::Wire;
+use super::socket::Wire;
 use crate::connection::ConnectionInfo;
 
 /// The most bytes of a part.

@@ -4,7 +4,7 @@ mod gossip;
 mod handlers;
 mod join;
 mod leave;
-mod releases;
+mod mixed_versions;
 mod reload_tls;
 mod requests;
 
@@ -30,12 +30,12 @@ use uuid::Uuid;
 use weir_config::{ClusterConfig, HostPort, TransferRates};
 
 use super::bootstrap::NodeState;
+use super::credentials::Keys;
 use super::handshake::Identity;
-use super::keys::Keys;
 use super::listen::Streams;
 use super::relay::Relayed;
 use super::secret::{self, SecretError};
-use super::{ForwardedRequests, brokers, clients, dial, files, listen};
+use super::{ForwardedRequests, brokers, client_forwarding, dial, file_transfer, listen};
 
 const LOG_TARGET: &str = "broker::peers::cluster";
 
@@ -133,10 +133,10 @@ pub struct Cluster {
     streams: Streams,
     departures: Mutex<leave::Departures>,
     pub(super) relayed: Relayed,
-    pub(super) transfers: files::Transfers,
+    pub(super) transfers: file_transfer::Transfers,
     runtime: Handle,
     /// What is served to clients, whom other nodes' clients are like.
-    pub(super) served: clients::Served,
+    pub(super) served: client_forwarding::Served,
     pub(super) brokers: brokers::Brokers,
     ending: AtomicBool,
     ended: (Mutex<()>, Condvar),
@@ -193,9 +193,9 @@ impl Cluster {
             streams: Streams::default(),
             departures: Mutex::default(),
             relayed: Relayed::default(),
-            transfers: files::Transfers::default(),
+            transfers: file_transfer::Transfers::default(),
             runtime: Handle::current(),
-            served: clients::Served::default(),
+            served: client_forwarding::Served::default(),
             brokers: brokers::Brokers::default(),
             ending: AtomicBool::new(false),
             ended: (Mutex::new(()), Condvar::new()),
@@ -223,10 +223,10 @@ impl Cluster {
     pub fn connect(self: &Arc<Self>, node: &Arc<Node>) -> Result<(), ClusterError> {
         _ = self.node.set(node.clone());
         node.sessions().set_timeout(self.config.session_timeout_ms);
-        for (number, lane) in files::LANES.into_iter().enumerate() {
+        for (number, lane) in file_transfer::LANES.into_iter().enumerate() {
             let (cluster, node) = (self.clone(), node.clone());
 
-            let take_over = move || files::take_over_all(&cluster, &node, lane);
+            let take_over = move || file_transfer::take_over_all(&cluster, &node, lane);
             spawn(format!("weir-install-{number}"), take_over).map_err(ClusterError::Threads)?;
         }
         let (cluster, node) = (self.clone(), node.clone());

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::cluster::Cluster;
 use super::handshake::Purpose;
-use super::wire::Wire;
+use super::socket::Wire;
 use sender::PeerSender;
 
 const LOG_TARGET: &str = "broker::peers::dial";

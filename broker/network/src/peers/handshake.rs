@@ -18,7 +18,7 @@ use node::metadata::record::Directory;
 use sha2::Sha256;
 use uuid::Uuid;
 
-use super::wire::Wire;
+use super::socket::Wire;
 
 /// What a greeting begins with.
 const MAGIC: &[u8; 8] = b"WEIRPEER";

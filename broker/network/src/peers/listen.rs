@@ -18,9 +18,9 @@ use uuid::Uuid;
 
 use super::call::{self, PeerRequest, PeerResponse};
 use super::cluster::Cluster;
-use super::files;
+use super::file_transfer;
 use super::handshake::{Identity, Purpose};
-use super::wire::Wire;
+use super::socket::Wire;
 use buffer_pool::BufferPool;
 use unauthenticated::{HandshakeSlot, PendingHandshakes};
 
@@ -133,7 +133,7 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io:
             return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
         }
         if let PeerRequest::Files { topic_id, partition } = question {
-            return files::send(cluster, &mut stream, GroupId { topic_id, partition });
+            return file_transfer::send(cluster, &mut stream, GroupId { topic_id, partition });
         }
         if let PeerRequest::Relay { node_id } = question {
             return cluster.relay(stream, node_id);

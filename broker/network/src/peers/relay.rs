@@ -15,9 +15,9 @@ use node::Node;
 
 use super::call::{self, PeerRequest, PeerResponse};
 use super::cluster::Cluster;
+use super::credentials;
 use super::handshake::{Identity, Purpose};
-use super::keys;
-use super::wire::Wire;
+use super::socket::Wire;
 
 /// Connections that one node relays at a time. Each takes two threads.
 const MAX_RELAYED: usize = 512;
@@ -92,7 +92,7 @@ impl Cluster {
             .node()
             .is_some_and(|node| self.direct_peers(&node).contains(&target));
         match self.address_of(target).filter(|_| is_direct) {
-            Some(address) => keys::connect(&address),
+            Some(address) => credentials::connect(&address),
             None => Err(io::Error::other(format!("it cannot reach node {target} either"))),
         }
     }
@@ -101,7 +101,7 @@ impl Cluster {
 fn copy_both_ways(one: &TcpStream, other: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     for socket in [one, other] {
-        super::clients::miss_silent(socket)?;
+        super::client_forwarding::miss_silent(socket)?;
     }
     scope(|scope| {
         let thread = Builder::new().name("weir-relay".to_owned());

@@ -1,6 +1,6 @@
 //! RPC between the tables of two nodes: concurrent requests on one connection, with responses in any order.
 //!
-//! It is a connection for [clients](super::clients) that begins with [`GREETING`], as none of theirs does. Then, both ways:
+//! It is a connection for [clients](super::client_forwarding) that begins with [`GREETING`], as none of theirs does. Then, both ways:
 //!
 //! ```text
 //! number of the question u64 | length u32 | bytes

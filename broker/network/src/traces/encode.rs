@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use super::watch::{Phase, Trace};
+use super::request_timer::{Phase, Trace};
 
 /// Protobuf's wire types.
 const VARINT: u64 = 0;

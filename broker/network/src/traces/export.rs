@@ -17,7 +17,7 @@ use security::http_client;
 use tokio::sync::mpsc;
 
 use super::config::{TraceConfig, TraceError, wrong};
-use super::watch::Trace;
+use super::request_timer::Trace;
 use super::{Counts, MAX_QUEUED, encode};
 
 const LOG_TARGET: &str = "broker::traces::export";

@@ -3,13 +3,14 @@
 //! Invariant: no connection waits for the collector. What is slow is sampled ([`sample`]), put into a bounded queue or dropped, and
 //! taken from there by one task ([`export`]). Without `weir.traces.slow.ms` nothing of this exists.
 //!
-//! Kafka's protocol carries no trace context, so each request is a trace of its own: a span with one for each phase ([`watch`]).
+//! Kafka's protocol carries no trace context, so each request is a trace of its own: a span with one for each phase
+//! ([`request_timer`]).
 
 mod config;
 mod encode;
 mod export;
+mod request_timer;
 mod sample;
-mod watch;
 
 #[cfg(test)]
 mod tests;
@@ -26,8 +27,8 @@ use weir_metrics::{Collector, Kind, TextWriter};
 use config::TraceConfig;
 pub use config::TraceError;
 use export::Exporter;
+use request_timer::Trace;
 use sample::Sampler;
-use watch::Trace;
 
 /// Traces that wait to be sent; further ones are dropped.
 const MAX_QUEUED: usize = 2048;

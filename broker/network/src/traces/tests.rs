@@ -10,8 +10,8 @@ use weir_config::{Assignment, Origin, Settings};
 use weir_wire::{RequestHeader, versions};
 
 use super::config::{TraceConfig, TraceError};
+use super::request_timer::Phase;
 use super::sample::Sampler;
-use super::watch::Phase;
 use super::{MAX_QUEUED, Traces};
 use crate::connection::{ConnectionInfo, Outcome, Request};
 

@@ -3,8 +3,8 @@
 //! Invariant: whatever changes a collection writes its head, last and in the same batch. So a turn rests on the head alone.
 //! Invariant: the other records are named by an id that no other collection ever has. Once no head has it they are nobody's, for good.
 
-mod named;
-mod order;
+mod btree;
+mod named_elements;
 mod page;
 
 use std::ops::Range;
@@ -14,9 +14,9 @@ use tables::Row;
 
 use crate::layout::{self, Id, stored};
 use crate::rows::{Done, Found, Halt, Read, Rows, WRONG_TYPE};
-pub(crate) use named::{name_of, number_of};
-pub(crate) use order::{MAX_READ, TOO_MANY};
-use order::{MAX_READ_BYTES, Pages};
+pub(crate) use btree::{MAX_READ, TOO_MANY};
+use btree::{MAX_READ_BYTES, Pages};
+pub(crate) use named_elements::{name_of, number_of};
 use page::Page;
 
 pub(crate) const DAMAGED: &str =

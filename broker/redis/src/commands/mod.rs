@@ -1,6 +1,6 @@
 //! The commands that there are, each with the words that it takes, as clients ask for them by `COMMAND`.
 
-mod table;
+mod command_list;
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use super::reply::Replies;
 use super::rows::{Halt, Rows};
 use super::subscriptions::Source;
 use super::{blocking, number};
-pub use table::COMMANDS;
+pub use command_list::COMMANDS;
 
 // Released names.
 pub use {Handler as Does, KeyspaceCommand as Whole, ServerHandler as Talk, SessionCommand as Flow};

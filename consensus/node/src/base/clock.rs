@@ -1,6 +1,6 @@
 //! Time, as an argument: the broker's comes from the system, the simulation's from its schedule.
 
-pub(crate) mod watch;
+pub(crate) mod jump_detection;
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 

@@ -23,12 +23,12 @@ use storage::log::{HeaderWalk, LogConfig, LogError, Replacement, Step};
 use storage::planted::{Bug, is_planted};
 
 use super::disk_space::DiskSpaces;
-use super::segments::Segments;
+use super::segment_changes::Segments;
 use crate::base::log;
 use crate::store::context::NodeContext;
+use crate::store::deferred_removal::Removals;
 use crate::store::flush::Flusher;
 use crate::store::partition::{HostedPartitions, Partition, Visible};
-use crate::store::removals::Removals;
 
 const LOG_TARGET: &str = "broker::node::upkeep::cleaner";
 /// A log that could not be cleaned is tried again after this long, then after twice as long, and so on.

@@ -3,18 +3,18 @@
 mod cleaner;
 mod delete_records;
 mod disk_space;
-mod idle;
+mod idle_cleanup;
 mod retention;
 mod schedule;
 mod scrub;
-mod segments;
+mod segment_changes;
 
 pub use cleaner::{CleanRound, Cleaner, CleanerCounters, CleanerSettings};
 pub use delete_records::DeleteRecordsError;
 pub use scrub::{ScrubCounters, Scrubber};
 
 pub(crate) use disk_space::DiskSpaces;
-pub(crate) use idle::Idle;
+pub(crate) use idle_cleanup::Idle;
 pub(crate) use retention::Retention;
 pub(crate) use schedule::Schedule;
-pub(crate) use segments::Segments;
+pub(crate) use segment_changes::Segments;

@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 use storage::journal::{GroupId, Record};
 use storage::log::LogConfig;
 
-use super::segments::Segments;
+use super::segment_changes::Segments;
 use crate::base::log;
 use crate::store::context::NodeContext;
+use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
 use crate::store::flush::Flusher;
 use crate::store::partition::{HostedPartitions, Partition};
-use crate::store::removals::Removals;
 
 const LOG_TARGET: &str = "broker::node::upkeep::retention";
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use storage::log::{LogError, Scrub, Scrubbed};
 
-use super::segments::Segments;
+use super::segment_changes::Segments;
 use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::partition::{HostedPartitions, Partition};

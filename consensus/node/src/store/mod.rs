@@ -4,10 +4,10 @@
 //! directory pins it until its segments are synced.
 
 pub(crate) mod context;
+pub(crate) mod deferred_removal;
 pub(crate) mod dirs;
 pub mod fault;
 pub(crate) mod flush;
-pub(crate) mod follow;
 pub(crate) mod partition;
-pub(crate) mod removals;
 pub(crate) mod ring;
+pub(crate) mod subscribers;

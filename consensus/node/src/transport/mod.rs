@@ -7,8 +7,8 @@ mod dispatch;
 mod frame;
 pub(crate) mod heartbeats;
 mod leaders;
-mod manifest;
 mod outbox;
+mod snapshot_manifest;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use storage::journal::GroupId;
 pub(crate) use frame::OutboundFrame;
 pub use frame::{Frame, LENGTH, LeaderReport, MAX_FRAME, OfflineReplica};
 pub use leaders::{KnownLeader, Leaders};
-pub use manifest::Manifest;
 pub use outbox::{Courier, Outbox};
+pub use snapshot_manifest::Manifest;
 
 /// So long it counts that a node has said so.
 const TOLD_MS: u64 = 3_000;

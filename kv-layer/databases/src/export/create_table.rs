@@ -7,8 +7,8 @@ use files::{Field, Rows, quoted};
 use model::Values;
 
 use super::WriteOptions;
+use crate::column_type::Kind;
 use crate::dialect::Dialect;
-use crate::kind::Kind;
 use crate::value::number::{self, Digits};
 use crate::value::{Loss, in_mysql_json, text_of, time};
 use crate::{Result, TableAddress};

@@ -9,7 +9,7 @@ use model::{KeyFormat, Values};
 
 use super::WriteOptions;
 use crate::catalog::Table;
-use crate::kind::Kind;
+use crate::column_type::Kind;
 use crate::value::number::{self, Digits};
 use crate::value::{Cell, Fit, Loss, json_text, loss, text_of, to_cell};
 use crate::{Error, Result};

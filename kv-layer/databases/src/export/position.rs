@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use super::WriteOptions;
 use crate::catalog::{self, Table};
+use crate::column_type::Kind;
 use crate::dialect::Dialect;
-use crate::kind::Kind;
 use crate::session::Session;
 use crate::value::Cell;
 use crate::{Error, Result, TableAddress};

@@ -11,8 +11,8 @@ use files::Rows;
 use super::plan::{Cells, Plan};
 use super::{Extent, WriteResult};
 use crate::catalog::Column;
+use crate::column_type::Kind;
 use crate::dialect::Dialect;
-use crate::kind::Kind;
 use crate::value::{Cell, json_text};
 
 /// Rows are sent when they have so many bytes, are so many, or have so many values: SQLite takes 32,766 parameters.

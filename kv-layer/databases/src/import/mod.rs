@@ -10,7 +10,7 @@ use files::split::RecordLimit;
 use files::{At, Destination, ImportOptions, Importer, Read, quoted};
 
 use crate::catalog::Table;
-use crate::kind::Kind;
+use crate::column_type::Kind;
 use crate::session::{Access, Session};
 use crate::value::Cell;
 use crate::{Error, Result, TableAddress};

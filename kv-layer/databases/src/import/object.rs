@@ -7,7 +7,7 @@ use files::columns::{KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
 use serde_json::Value;
 
 use crate::catalog::Table;
-use crate::kind::Kind;
+use crate::column_type::Kind;
 use crate::value::{Cell, json_text, text_of, to_cell, to_json};
 
 /// NULL is `null`, but in a table with `_rest`: there it is no field, and a `null` stands in that column.

@@ -5,8 +5,8 @@ use files::quoted;
 use super::PollRange;
 use crate::Result;
 use crate::catalog::Table;
+use crate::column_type::Kind;
 use crate::dialect::Dialect;
-use crate::kind::Kind;
 use crate::value::Cell;
 
 /// A row that exceeds the limit keeps key columns up to this size, for the error message.

@@ -1,8 +1,8 @@
 use proptest::prelude::*;
 
 use crate::catalog::Column;
+use crate::column_type::Kind;
 use crate::dialect::Dialect::{MySql, Postgres, Sqlite};
-use crate::kind::Kind;
 use crate::value::{Cell, Fit, Loss, json_text, loss, time, to_cell, to_json};
 
 #[test]

@@ -5,8 +5,8 @@ use model::json::Scanner;
 use super::number::{self, Digits};
 use super::{Cell, text_of, time};
 use crate::catalog::Column;
+use crate::column_type::{Kind, TIME_DIGITS};
 use crate::dialect::Dialect;
-use crate::kind::{Kind, TIME_DIGITS};
 
 /// MySQL's JSON parser is exact up to so many digits and this power of ten. Beyond them, 8.4 reads 0.9999999999999999 as 1.
 const MYSQL_JSON_DIGITS: usize = 15;

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-use crate::kind::{Kind, TIME_DIGITS};
+use crate::column_type::{Kind, TIME_DIGITS};
 
 const DATE_BYTES: usize = "2030-01-31".len();
 const TIME_BYTES: usize = "2030-01-31T08:00:00".len();

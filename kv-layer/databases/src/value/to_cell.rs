@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::number::{self, Digits};
 use super::{Cell, text_of, time};
+use crate::column_type::Kind;
 use crate::dialect::Dialect;
-use crate::kind::Kind;
 
 /// MariaDB takes no deeper JSON.
 const DEEPEST: usize = 31;

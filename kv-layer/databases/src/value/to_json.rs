@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 
 use super::number::Digits;
 use super::{Cell, json_text, time};
-use crate::kind::Kind;
+use crate::column_type::Kind;
 
 /// The value of a cell, as JSON.
 pub(crate) fn to_json(cell: &Cell, kind: Kind) -> String {

@@ -5,12 +5,12 @@
 
 mod avro;
 mod catalog_updates;
+mod cleanup;
 mod columns;
 mod manifest;
 mod manifest_list;
 mod metadata;
 mod names;
-mod sweep;
 
 #[cfg(test)]
 mod tests;

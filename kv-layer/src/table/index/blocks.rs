@@ -3,7 +3,7 @@
 //! Invariant: a block's entries lie between its own name and the next block's; the first block's name is empty, and it is
 //! always there.
 
-pub(super) mod bytes;
+pub(super) mod encoding;
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};

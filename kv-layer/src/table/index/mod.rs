@@ -12,7 +12,7 @@ mod missing_schema;
 mod saved;
 #[cfg(test)]
 mod test_support;
-#[cfg_attr(not(feature = "text"), path = "text/without.rs")]
+#[cfg_attr(not(feature = "text"), path = "text/not_built.rs")]
 pub(super) mod text;
 
 use std::ops::Range;

@@ -9,7 +9,7 @@
 //!   up with the log and writers wait.
 
 pub(super) mod expired;
-mod strict;
+mod strict_isolation;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use super::Table;
 use crate::store::Blocked;
-use strict::Unstable;
+use strict_isolation::Unstable;
 
 /// So long somebody waits for the end of transactions, in milliseconds. That is less than a producer waits for a hold: where a commit
 /// and a transaction wait for each other, the commit gives way.

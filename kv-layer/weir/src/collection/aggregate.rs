@@ -5,8 +5,8 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::query::Source;
+use super::row_decoding::as_stored;
 use super::selection::{Chosen, Plain, Selection};
-use super::shape::as_stored;
 use super::{Answer, Field, Query, Row, version};
 
 /// A grouped query, created by [`Query::group_by`]. Each aggregate returns the groups sorted by their group key, which is decoded as `K`.

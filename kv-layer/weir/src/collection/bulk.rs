@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::{Condition, Error, Find, Matcher, Result};
 
 use super::join_all::join_all;
-use super::shape::Typed;
+use super::row_decoding::Typed;
 use super::{Collection, Row, Where, key_fields, stored, version};
 use crate::background::lock;
 

@@ -2,7 +2,7 @@
 
 use model::{Change as KvChange, Condition, Find, Result, Revision, WatchFilter};
 
-use super::shape::Typed;
+use super::row_decoding::Typed;
 use super::{Collection, Row, Where, key_fields, stored, version};
 use crate::changes::{KvChanges, Resume, WatchCursor};
 

@@ -6,8 +6,8 @@ use model::{Column, Condition, Error, FieldPath, Find, Matcher, Page, RawFields,
 
 use super::key::KeyText;
 use super::query::Source;
+use super::row_decoding::Typed;
 use super::selection::{Plain, Selection};
-use super::shape::Typed;
 use super::{Answers, Collection, Field, Query, Row, stored};
 use crate::CollectionIn;
 

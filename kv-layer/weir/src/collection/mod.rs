@@ -1,12 +1,11 @@
 //! Typed collections: the rows of a topic as a Rust struct.
 //!
-//! [`field`], [`condition`] and [`order`] are what closures in queries get and give; [`key`] and [`stored`] turn rows
-//! into records and back; [`table`], [`bulk`] and [`query`] are the methods; [`stream`] gives rows one by one;
-//! [`shape`] is how rows are searched. [`select`], [`aggregate`] and [`join`] end queries in an [`answer`]; [`version`] reads rows of older
-//! types and [`upgrade`] writes them anew; [`cached`] keeps rows in memory.
+//! [`field`], [`condition`] and [`order`] are what closures in queries get and give; [`key`] and [`stored`] turn rows into records
+//! and back; [`table`], [`bulk`] and [`query`] are the methods; [`stream`] gives rows one by one; [`row_decoding`] is how rows are
+//! searched. [`select`], [`aggregate`] and [`join`] end queries in a [`prepared_query`]; [`version`] reads rows of older types and
+//! [`upgrade`] writes them anew; [`cached`] keeps rows in memory.
 
 mod aggregate;
-mod answer;
 mod bulk;
 mod cached;
 mod changes;
@@ -17,10 +16,11 @@ mod join_all;
 mod key;
 mod key_type;
 mod order;
+mod prepared_query;
 mod query;
+mod row_decoding;
 mod select;
 mod selection;
-mod shape;
 pub(crate) mod stored;
 mod stream;
 mod table;
@@ -28,7 +28,6 @@ mod upgrade;
 pub(crate) mod version;
 
 pub use aggregate::Grouped;
-pub use answer::{Answer, Answers};
 pub use cached::Cached;
 pub use changes::{Change, Changes};
 pub use condition::Where;
@@ -37,6 +36,7 @@ pub use key::Row;
 use key::{KeyField, key_fields};
 pub(crate) use key_type::key_format;
 pub use order::OrderBy;
+pub use prepared_query::{Answer, Answers};
 pub use query::Query;
 pub(crate) use query::Source;
 pub use selection::{Plain, Selection};

@@ -5,8 +5,8 @@ use std::pin::Pin;
 
 use model::{Condition, Cursor, Find, Page, Result, Shape};
 
-use super::answer::Work;
-use super::shape::Typed;
+use super::prepared_query::Work;
+use super::row_decoding::Typed;
 use super::stream::Stream;
 use super::{OrderBy, Row, key_fields};
 use crate::KvIn;

@@ -8,8 +8,8 @@ use model::{AsStored, KvRow, Order, RawFields, Result, Sample, Select, Shape};
 use serde::de::DeserializeOwned;
 
 use super::query::Source;
+use super::row_decoding::as_stored;
 use super::selection::{Chosen, Selection};
-use super::shape::as_stored;
 use super::{Answer, Answers, Query, Row, stored, version};
 
 impl<T: Row> Query<T> {

@@ -1,10 +1,10 @@
 //! The side that has the rows in this process: a node without sockets, and its tables.
 
 mod database;
-mod group;
 mod maintenance;
 mod topic_settings;
 mod watch;
+mod watch_group;
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -5,13 +5,13 @@
 mod address;
 mod aggregate;
 mod client;
-mod group;
 mod json;
 mod pool;
 mod retry;
 mod rows;
 mod search;
 mod watch;
+mod watch_group;
 
 use std::sync::Arc;
 

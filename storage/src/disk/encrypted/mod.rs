@@ -8,12 +8,12 @@
 
 mod cipher;
 mod convert;
+mod counter_mode;
 mod entropy;
 mod error;
 mod file;
 mod header;
 mod keyring;
-mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -22,12 +22,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use self::convert::{Conversion, Converted};
+use self::counter_mode::CounterMode;
 pub use self::entropy::Entropy;
 pub use self::error::EncryptionError;
 use self::file::EncryptedFile;
 pub use self::header::HEADER_LEN;
 pub use self::keyring::{KEY_LEN, KEYRING, Keyring, MasterKey};
-use self::stream::CounterMode;
 use super::{Disk, DiskFile, Entry, StreamCipher};
 use crate::log::PARTITION_METADATA;
 use crate::ring::RingName;

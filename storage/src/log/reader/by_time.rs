@@ -3,8 +3,8 @@
 use super::{LogPosition, LogReader, Slice};
 use crate::log::error::LogError;
 use crate::log::files::LOG;
+use crate::log::header_walk::{HeaderWalk, Step};
 use crate::log::segment::Segment;
-use crate::log::walk::{HeaderWalk, Step};
 use crate::record_batch::{BatchHeader, Records};
 
 /// A record that a look-up by time found.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::super::error::{Corruption, LogError};
 use super::super::files::{DAMAGE, LOG, LogFiles};
+use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
 use super::super::scrub::{Scrub, Scrubbed};
 use super::super::verify::{Expected, check, offsets_of};
-use super::super::walk::{HeaderWalk, Step};
 use super::super::{Log, LogConfig, LogReader, Segment};
-use super::missing::MissingFile;
+use super::missing_segment::MissingFile;
 use super::{Listing, Recovered, Recovery, StopKind, Stopped};
 use crate::disk::read_exact_at;
 use crate::journal::GroupState;

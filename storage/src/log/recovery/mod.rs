@@ -10,11 +10,11 @@
 //! power cut; after a plain kill the page cache survived, so only the last write can be torn: a bad batch with good ones
 //! after it is damage, unless the cache has it whole (then a sync had failed, and the disk never got it).
 
-mod below_mark;
 mod corrupt;
 mod failed_sync;
 mod from_ring;
-mod missing;
+mod missing_segment;
+mod synced_prefix;
 mod tail;
 mod terms;
 
@@ -26,7 +26,7 @@ use super::files::{
     TIME_INDEX, TXN_INDEX, parse_name,
 };
 use super::reader::LogPosition;
-use super::replace::IN_ORDER;
+use super::replace_segments::IN_ORDER;
 use super::{Log, LogConfig, Segment};
 use crate::journal::{GroupState, SyncedMark};
 use crate::leader_epochs::LeaderEpochs;

@@ -2,9 +2,9 @@
 
 use super::super::error::LogError;
 use super::super::files::{LOG, LogFiles};
+use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
 use super::super::recovery::Terms;
-use super::super::walk::{HeaderWalk, Step};
 use crate::journal::{Anchor, Checkpoint, CleanedSegment, GroupState, Record};
 
 /// The last of Raft's entries that stays, or that there was.

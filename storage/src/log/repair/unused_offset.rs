@@ -2,8 +2,8 @@
 
 use super::super::error::LogError;
 use super::super::files::{LOG, LogFiles, REPAIR};
+use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
-use super::super::walk::{HeaderWalk, Step};
 use crate::disk::read_exact_at;
 use crate::journal::GroupState;
 use crate::record_batch::verify_crc;

@@ -16,7 +16,7 @@ use crate::error::ToolError;
 use crate::http_client::HttpClient;
 use crate::kv::row;
 use crate::kv::transfer::log::Log;
-use crate::kv::transfer::{and, by_schema, counted, memory, table};
+use crate::kv::transfer::{and, counted, memory, schema_rows, table_writer};
 
 /// Where nothing else is said.
 const EVERY: Duration = Duration::from_secs(5);
@@ -103,7 +103,7 @@ impl Import<'_> {
         settings.extend(wanted);
         let topic = self.topic(&cluster, existing.as_ref(), &settings).await?;
         let written = match has_schemas(&settings) {
-            true => by_schema::fill(&HttpClient::new(self.cluster)?, name, rows).await,
+            true => schema_rows::fill(&HttpClient::new(self.cluster)?, name, rows).await,
             false => memory::fill(self.cluster, cluster, &topic, &settings, rows).await,
         };
         let again = "it is safe to retry the import: it overwrites the rows that it has written";
@@ -120,7 +120,7 @@ impl Import<'_> {
     ) -> Result<Topic, ToolError> {
         match existing {
             Some(log) => Ok(log.topic.clone()),
-            None => table::make(cluster, self.name, settings, self.partitions).await,
+            None => table_writer::make(cluster, self.name, settings, self.partitions).await,
         }
     }
 

@@ -12,7 +12,7 @@ use files::{Rows, Settings};
 use futures_util::future::join_all;
 use serde::Deserialize;
 
-use super::{and, counted, table};
+use super::{and, counted, table_writer};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::{self, HttpClient, HttpRequest};
@@ -45,7 +45,7 @@ pub(in crate::kv) async fn check(cluster: &Cluster, rows: u64, partitions: usize
     }
 }
 
-/// Writes rows as [`table::fill`] does, and fails if the table does not fit in memory.
+/// Writes rows as [`table_writer::fill`] does, and fails if the table does not fit in memory.
 pub(in crate::kv) async fn fill(
     args: &ClusterArgs,
     cluster: Arc<Cluster>,
@@ -63,7 +63,7 @@ pub(in crate::kv) async fn fill(
     }
     let batches = BATCHES_PER_LIMIT * topic.partitions.len().max(1) as u64;
     let max_batch_bytes = limit.map_or(usize::MAX, |limit| (limit / batches).max(1) as usize);
-    let written = table::fill(cluster, topic, settings, rows, max_batch_bytes).await;
+    let written = table_writer::fill(cluster, topic, settings, rows, max_batch_bytes).await;
     let written = written.map_err(|problem| {
         if is_full(&problem) {
             and(problem, ADVICE)

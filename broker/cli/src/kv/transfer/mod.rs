@@ -1,15 +1,15 @@
-//! Shared by export, import, snapshot and restore: copies a [`log`] to a [`target`], or a [`source`] to a [`table`].
+//! Shared by export, import, snapshot and restore: copies a [`log`] to a [`target`], or a [`source`] to a [`table_writer`].
 //!
 //! They go by Kafka's protocol. A log has offsets that say which moment was read, and a broker sends it without looking at it.
 
-pub(super) mod by_schema;
 pub(super) mod field_types;
 pub(super) mod log;
 pub(super) mod memory;
 mod redis_order;
+pub(super) mod schema_rows;
 mod skipped;
 pub(super) mod source;
-pub(super) mod table;
+pub(super) mod table_writer;
 pub(super) mod target;
 
 use std::fmt::Display;

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{HeartbeatRequest, JoinGroupResponse, SyncGroupReq
 use super::group::ConsumerGroup;
 use super::member::{ClassicProfile, Member, Profile};
 use super::subscriptions::Subscription;
-use super::{advance, migration, reconcile};
+use super::{migration, rebalance, reconcile};
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::Progress;
 use crate::group::classic::join::{Join, MEMBER_ID_REQUIRED_VERSION, refuse};
@@ -64,26 +64,26 @@ fn joined(
             protocols: join.protocols.clone(),
         }),
     };
-    advance::check_memory(member_id, &profile, before, runtime)?;
+    rebalance::check_memory(member_id, &profile, before, runtime)?;
     let was_classic = before.is_none_or(Member::is_classic);
     let replaced = before.filter(|before| before.id != *member_id);
     let replaced = replaced.map(|replaced| Arc::clone(&replaced.id));
     let news = if replaced.is_none() && before.is_some_and(|before| before.profile == profile) {
-        advance::ProfileChange::default()
+        rebalance::ProfileChange::default()
     } else {
-        advance::enter(consumer, member_id, profile, replaced.as_deref(), runtime)
+        rebalance::enter(consumer, member_id, profile, replaced.as_deref(), runtime)
     };
 
     let image = runtime.image();
-    advance::follow_topics(consumer, news.has_resubscribed, &image, runtime);
+    rebalance::follow_topics(consumer, news.has_resubscribed, &image, runtime);
     // The last member of the new protocol has come back with the old one.
     let is_last = !was_classic && migration::is_to_downgrade(consumer, &runtime.config);
     if !is_last {
-        advance::assign(consumer, &image, runtime);
+        rebalance::assign(consumer, &image, runtime);
     }
     if !is_last || consumer.epoch() == consumer.target_epoch() {
         let owned = by_id(&subscription.owned, &image);
-        advance::step(consumer, member_id, Some(&owned), news, &image, runtime);
+        rebalance::step(consumer, member_id, Some(&owned), news, &image, runtime);
     }
     let member = consumer.member_mut(member_id).expect("it was there, or has entered");
     let deadlines = &mut member.deadlines;
@@ -112,7 +112,7 @@ fn admit<'a>(
     if runtime.appends.len() >= MAX_PENDING_APPENDS {
         return Err(ResponseError::CoordinatorLoadInProgress);
     }
-    advance::check_size(group, member_id, runtime)?;
+    rebalance::check_size(group, member_id, runtime)?;
     if join.protocol_type != CONSUMER || !group.supports(&join.protocols) {
         return Err(ResponseError::InconsistentGroupProtocol);
     }
@@ -174,8 +174,8 @@ pub(crate) fn heartbeat(
     let session_ms = millis(classic.session_timeout_ms);
     if consumer.classic_members() == consumer.size() {
         let image = runtime.image();
-        advance::follow_topics(consumer, false, &image, runtime);
-        advance::assign(consumer, &image, runtime);
+        rebalance::follow_topics(consumer, false, &image, runtime);
+        rebalance::assign(consumer, &image, runtime);
     }
     let member = consumer.member_mut(member_id).expect("it has just been identified");
     member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
@@ -216,7 +216,7 @@ pub(crate) fn leave(
     };
     let results = identities.iter().map(find).collect();
     if !leaving.is_empty() {
-        advance::remove_members(group, &leaving, runtime);
+        rebalance::remove_members(group, &leaving, runtime);
     }
     results
 }

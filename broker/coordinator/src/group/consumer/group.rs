@@ -18,9 +18,9 @@ use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::classic::member::Protocol;
 use crate::group::group_error::GroupError;
 use crate::group::member_memory::MemberMemory;
+use crate::group::persistence::Stored;
 use crate::group::records::{self, ConsumerValue, Part};
 use crate::group::runtime::Runtime;
-use crate::group::stored::Stored;
 use crate::group::topics::TopicPartition;
 
 /// See the module.

@@ -13,10 +13,10 @@ use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, To
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use node::metadata::image::Image;
 
-use super::advance::{self, ProfileChange};
 use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
 use super::member::{AWAY_EPOCH, Current, Held, Profile};
+use super::rebalance::{self, ProfileChange};
 use super::subscriptions::{NAME_BYTES, Subscription};
 use super::{migration, regex};
 use crate::group::assigned::Family;
@@ -93,7 +93,7 @@ impl<'a> CheckedHeartbeat<'a> {
     fn admit(&self, group: &ConsumerGroup, runtime: &mut Runtime) -> Result<Admitted, GroupError> {
         let request = self.request;
         let instance_id = request.instance_id.as_deref();
-        advance::check_size(group, &request.member_id, runtime)?;
+        rebalance::check_size(group, &request.member_id, runtime)?;
         let (member_id, before, replaced);
         if request.member_epoch == JOINING_EPOCH {
             replaced = instance_id.and_then(|instance_id| group.static_member(instance_id));
@@ -127,7 +127,7 @@ impl<'a> CheckedHeartbeat<'a> {
                 let message = format!("{fault} in the regular expression `{}`", profile.subscription.regex);
                 return Err(GroupError::new(ResponseError::InvalidRegularExpression, message));
             }
-            advance::check_memory(&member_id, profile, before, runtime)?;
+            rebalance::check_memory(&member_id, profile, before, runtime)?;
         }
         Ok(Admitted {
             member_id,
@@ -196,11 +196,11 @@ impl<'a> CheckedHeartbeat<'a> {
     ) -> ConsumerGroupHeartbeatResponse {
         let (request, member_id) = (self.request, &admitted.member_id);
         let news = admitted.profile.map_or_else(ProfileChange::default, |profile| {
-            advance::enter(group, member_id, profile, admitted.replaced.as_deref(), runtime)
+            rebalance::enter(group, member_id, profile, admitted.replaced.as_deref(), runtime)
         });
-        advance::follow_topics(group, news.needs_epoch, image, runtime);
-        advance::assign(group, image, runtime);
-        let has_other_partitions = advance::step(group, member_id, self.owned.as_deref(), news, image, runtime);
+        rebalance::follow_topics(group, news.needs_epoch, image, runtime);
+        rebalance::assign(group, image, runtime);
+        let has_other_partitions = rebalance::step(group, member_id, self.owned.as_deref(), news, image, runtime);
 
         let timing = &runtime.config.consumer.timing;
         let session_ms = timing.session_timeout_ms(&group.id, image);
@@ -276,7 +276,7 @@ impl Shard {
             None => return Err(GroupError::no_room()),
         };
         let admitted = heartbeat.admit(&made, &mut self.runtime)?;
-        advance::resume(&mut made, &mut self.runtime);
+        rebalance::resume(&mut made, &mut self.runtime);
         let response = heartbeat.carry_out(&mut made, admitted, &image, &mut self.runtime);
         self.install_group(group_id, Kind::Consumer(made), ResponseError::RebalanceInProgress);
         Ok(response)
@@ -306,7 +306,7 @@ impl Shard {
                 member.deadlines.clear(DeadlineKind::Revoke);
             }
         } else if let Some(group) = self.groups.get_mut(request.group_id.as_str()) {
-            advance::remove_members(group, &[member_id], &mut self.runtime);
+            rebalance::remove_members(group, &[member_id], &mut self.runtime);
         }
         Ok(response)
     }

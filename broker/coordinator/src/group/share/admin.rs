@@ -18,7 +18,7 @@ use node::metadata::image::Image;
 use uuid::Uuid;
 
 use super::group::ShareGroup;
-use super::orders::{self, Failures};
+use super::state_requests::{self, Failures};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::{Now, Response, Runtime, Token, str_bytes};
 use crate::group::shard::{Shard, are_storable};
@@ -38,10 +38,10 @@ impl Shard {
             check_idle(group, runtime)?;
             if offsets.keys().any(|(id, _)| group.states().deleting.contains_key(id)) {
                 return Err(ResponseError::CoordinatorLoadInProgress.into());
-            } else if !orders::has_room(group, &offsets, &image, runtime) {
+            } else if !state_requests::has_room(group, &offsets, &image, runtime) {
                 return Err(GroupError::no_room());
             }
-            orders::initialize(group, offsets, Some((token, response)), &image, runtime);
+            state_requests::initialize(group, offsets, Some((token, response)), &image, runtime);
             Ok(())
         };
         let result = match are_storable([request.group_id.as_str()]) {
@@ -78,7 +78,7 @@ impl Shard {
             answers.extend(refused);
             let response = DeleteShareGroupOffsetsResponse::default().with_responses(answers);
             let asker = (token, Response::DeleteShareGroupOffsets(response));
-            orders::delete(group, &doomed, Some(asker), &image, runtime);
+            state_requests::delete(group, &doomed, Some(asker), &image, runtime);
             Ok(())
         });
         if let Err(refusal) = result {
@@ -97,7 +97,7 @@ impl Shard {
         let result = self.change_share_group(group_id, false, |group, runtime| {
             check_idle(group, runtime)?;
             let topics = group.states().topics().collect();
-            orders::delete(group, &topics, Some((token, answer(0))), &runtime.image(), runtime);
+            state_requests::delete(group, &topics, Some((token, answer(0))), &runtime.image(), runtime);
             Ok(())
         });
         if let Err(refusal) = result {

@@ -9,16 +9,16 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::member::{Current, Member, Profile};
-use super::states::States;
+use super::state_partitions::States;
 use crate::group::assigned::State;
 use crate::group::assigned::deadlines::{self, Deadlines};
 use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::config::GroupConfig;
 use crate::group::member_memory::{Charge, MemberMemory};
+use crate::group::persistence::Stored;
 use crate::group::records::share_group::{self as records, SharePart, ShareValue};
 use crate::group::records::{Part, target_epoch_value, target_value};
 use crate::group::runtime::Runtime;
-use crate::group::stored::Stored;
 use crate::group::timers::TimerKey;
 use crate::group::topics::TopicPartition;
 
@@ -35,7 +35,7 @@ pub(crate) struct ShareGroup {
     states: States,
     /// What `states` hold. They stay without members, as offsets do, and count with those.
     states_charge: Charge,
-    pub(super) seen: Seen,
+    pub(super) seen: HeartbeatCache,
     /// While it runs the group orders nothing by itself.
     pub(super) pause: Option<TimerKey>,
     /// How many of its orders in a row have failed.
@@ -44,9 +44,9 @@ pub(crate) struct ShareGroup {
     memory: MemberMemory,
 }
 
-/// What was looked at already, so that the usual heartbeat looks at no partition.
+/// The results of earlier checks, so that a typical heartbeat examines no partition.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct HeartbeatCache {
     /// The offset of the metadata in which the subscribed topics were last summed up.
     pub(super) summed_at: Option<i64>,
     /// The offset of the metadata in which all subscribed partitions had a state.
@@ -71,7 +71,7 @@ impl ShareGroup {
             topics: BTreeMap::new(),
             states: States::default(),
             states_charge: config.offset_memory.charge(),
-            seen: Seen::default(),
+            seen: HeartbeatCache::default(),
             pause: None,
             failures: 0,
             changed: BTreeSet::from([SharePart::Epoch]),

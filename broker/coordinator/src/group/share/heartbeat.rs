@@ -14,7 +14,7 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 
 use super::group::ShareGroup;
 use super::member::{Member, NAME_BYTES, Profile};
-use super::{SHARE, advance, orders};
+use super::{SHARE, rebalance, state_requests};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
@@ -113,22 +113,22 @@ impl<'a> CheckedShareHeartbeat<'a> {
         let response = ShareGroupHeartbeatResponse::default().with_member_id(Some(str_bytes(member_id)));
         if request.member_epoch == LEAVING_EPOCH {
             identify(group, member_id)?;
-            advance::remove_member(group, member_id, runtime);
+            rebalance::remove_member(group, member_id, runtime);
             return Ok(response.with_member_epoch(LEAVING_EPOCH));
         }
         let profile = self.admit(group, runtime)?;
         let image = runtime.image();
-        let mut needs_epoch = advance::targets_are_outdated(group, &image);
+        let mut needs_epoch = rebalance::targets_are_outdated(group, &image);
         if let Some(profile) = profile {
             let before = group.member(member_id);
             needs_epoch |= before.is_none_or(|before| before.profile.topics != profile.topics);
             let id = before.map_or_else(|| member_id.into(), |before| Arc::clone(&before.id));
             group.set_profile(&id, profile);
         }
-        let has_new_epoch = advance::follow_topics(group, needs_epoch, &image, runtime);
-        advance::assign(group, &image, runtime);
-        let has_other_partitions = advance::step(group, member_id, has_new_epoch, &image);
-        orders::tend(group, &image, runtime);
+        let has_new_epoch = rebalance::follow_topics(group, needs_epoch, &image, runtime);
+        rebalance::assign(group, &image, runtime);
+        let has_other_partitions = rebalance::step(group, member_id, has_new_epoch, &image);
+        state_requests::tend(group, &image, runtime);
 
         let timing = &runtime.config.share.timing;
         let session_ms = timing.session_timeout_ms(&group.id, &image);
@@ -190,7 +190,7 @@ impl Shard {
             other => return Err(GroupError::no_group(Family::Share, group_id, other.is_some())),
         };
         let group = self.groups.get_mut(group_id).expect("it was there, or is made");
-        orders::write(group, &mut self.runtime);
+        state_requests::write(group, &mut self.runtime);
         Ok(outcome)
     }
 

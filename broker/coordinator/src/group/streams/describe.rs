@@ -11,9 +11,9 @@ use client::streams::{
 };
 use node::metadata::image::Image;
 
-use super::advance;
 use super::group::StreamsGroup;
 use super::member::{Member, Role, Task, Tasks};
+use super::rebalance;
 use super::records::assignment;
 use super::topology::{Topology, inputs};
 use crate::group::assigned::{Family, State};
@@ -84,7 +84,7 @@ fn partitions_of(tasks: &Tasks, role: Role, topology: &Topology, image: &Image) 
 }
 
 fn describe_topology(group: &StreamsGroup, topology: &Topology, image: &Image) -> DescribedTopology {
-    let laid = advance::lay_out(group, topology, image).ok();
+    let laid = rebalance::lay_out(group, topology, image).ok();
     let ready = laid.filter(|laid| laid.layout.is_ready() && group.state() != State::NotReady);
     let names = |names: &[Arc<str>]| {
         let mut names = names.to_vec();

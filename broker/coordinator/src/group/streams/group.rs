@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::creation::Creation;
+use super::internal_topics::Creation;
 use super::layout::Layout;
 use super::member::{Current, Member, Profile, Role, Task, Tasks};
 use super::records::{self, Epoch, StreamsPart, Value};
@@ -18,9 +18,9 @@ use crate::group::assigned::deadlines::{self, Deadlines};
 use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch};
 use crate::group::config::GroupConfig;
 use crate::group::member_memory::{Charge, MemberMemory};
+use crate::group::persistence::Stored;
 use crate::group::records::{Part, target_epoch_value};
 use crate::group::runtime::Runtime;
-use crate::group::stored::Stored;
 
 /// Group state that is not persisted.
 #[derive(Debug, Default)]

@@ -17,7 +17,7 @@ use super::layout::{Layout, status};
 use super::member::{Current, Member, Profile, Role, Task, Tasks};
 use super::request::CheckedStreamsHeartbeat;
 use super::topology::Topology;
-use super::{STREAMS, advance, describe};
+use super::{STREAMS, describe, rebalance};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
@@ -91,7 +91,7 @@ impl Shard {
         if request.shutdown_application {
             stop(group, &request.member_id);
         }
-        advance::remove_member(group, &request.member_id, runtime);
+        rebalance::remove_member(group, &request.member_id, runtime);
         Ok(StreamsGroupHeartbeatResponse {
             member_id: Arc::clone(&request.member_id),
             member_epoch: LEAVING_EPOCH,
@@ -139,7 +139,7 @@ impl CheckedStreamsHeartbeat<'_> {
             let admitted = config.member_memory.admit(profile.bytes(&request.member_id), before);
             admitted.map_err(GroupError::too_large)?;
         }
-        let laid = advance::lay_out(group, &topology, image)?;
+        let laid = rebalance::lay_out(group, &topology, image)?;
         if laid.layout.is_ready() {
             check_tasks(owned.iter().flatten(), before, &laid.layout)?;
         }
@@ -191,9 +191,9 @@ impl CheckedStreamsHeartbeat<'_> {
         if let Some(profile) = admitted.profile {
             group.set_profile(member_id, profile);
         }
-        advance::follow(group, admitted.laid, has_other_profile, image, runtime);
-        let delay = advance::assign(group, &topology, &layout, image, runtime).err();
-        let has_other_tasks = advance::step(group, member_id, admitted.owned.as_ref(), runtime);
+        rebalance::follow(group, admitted.laid, has_other_profile, image, runtime);
+        let delay = rebalance::assign(group, &topology, &layout, image, runtime).err();
+        let has_other_tasks = rebalance::step(group, member_id, admitted.owned.as_ref(), runtime);
         if request.shutdown_application {
             stop(group, member_id);
         }
@@ -228,7 +228,7 @@ impl CheckedStreamsHeartbeat<'_> {
         let is_stale = member.profile.topology_epoch < topology.epoch();
         let moves_endpoint = member.profile.endpoint.is_some() && (is_joining || has_other_tasks || has_other_profile);
         if moves_endpoint && !is_first {
-            advance::endpoints_changed(group);
+            rebalance::endpoints_changed(group);
         }
         response.endpoint_information_epoch = group.passing.endpoints_epoch;
         if moves_endpoint || request.endpoint_information_epoch != group.passing.endpoints_epoch {

@@ -8,23 +8,23 @@
 //! Invariants: a task is made active at a member only while it is active at no other, be it assigned or still to be revoked. A
 //! process is given no task that it has already, active or as a standby: its threads share one directory for the task's state.
 //!
-//! `request` checks a heartbeat, `heartbeat` takes it, `advance` moves group and member on, with `assignor` and `reconcile`.
-//! `topology` is what the application says of itself, `layout` what comes of that in this cluster, `creation` asks for the topics that
-//! are missing. `records` has what is stored, `offsets` says who may commit, `describe` what is to be seen.
+//! `request` checks a heartbeat, `heartbeat` takes it, `rebalance` moves group and member on, with `assignor` and `reconcile`.
+//! `topology` is what the application says of itself, `layout` what comes of that in this cluster, `internal_topics` asks for the
+//! topics that are missing. `records` has what is stored, `offsets` says who may commit, `describe` what is to be seen.
 //!
 //! As in Kafka 4.3 there are no warm-up tasks (its clients do not say how far they have come), static members, regular expressions
 //! or changes of a group's topology.
 
-mod advance;
 mod assignor;
 mod config;
-mod creation;
 mod describe;
 mod group;
 mod heartbeat;
+mod internal_topics;
 mod layout;
 mod member;
 pub(super) mod offsets;
+mod rebalance;
 mod reconcile;
 pub(super) mod records;
 mod request;
@@ -33,9 +33,9 @@ mod topology;
 #[cfg(test)]
 mod tests;
 
-pub(super) use advance::{deadline_passed, resume};
 pub use config::StreamsConfig;
 pub(super) use group::StreamsGroup;
+pub(super) use rebalance::{deadline_passed, resume};
 pub use request::CheckedStreamsHeartbeat;
 
 /// The type of these groups, and their protocol's.

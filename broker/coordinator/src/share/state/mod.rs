@@ -11,9 +11,9 @@
 
 mod fence;
 mod load;
+mod partition_state;
 pub(crate) mod record;
 mod shard;
-mod stored;
 
 #[cfg(test)]
 mod tests;
@@ -21,8 +21,8 @@ mod tests;
 use kafka_protocol::ResponseError;
 
 pub use fence::{EpochEnd, Fence, OrderId};
+pub use partition_state::{Span, Stored, Summary, UNSET};
 pub use shard::{Reply, Shard, StateRequest};
-pub use stored::{Span, Stored, Summary, UNSET};
 
 /// Whether a write was refused because the state is not its writer's any more.
 pub fn is_final(error: ResponseError) -> bool {

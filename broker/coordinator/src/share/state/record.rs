@@ -17,7 +17,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::fence::OrderId;
-use super::stored::{Span, Stored, Summary, UNSET, combined};
+use super::partition_state::{Span, Stored, Summary, UNSET, combined};
 use crate::machine::{Reader, RecordError};
 use crate::share::Key;
 use weir_wire::Writer;

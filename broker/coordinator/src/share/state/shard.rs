@@ -7,8 +7,8 @@ use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
 use super::fence::{Fence, OrderId};
+use super::partition_state::{Span, Stored, UNSET};
 use super::record::{self, Snapshot};
-use super::stored::{Span, Stored, UNSET};
 use crate::group::append_error;
 use crate::machine::{AppendId, Effect, Now, Token};
 use crate::share::{Key, Refused};

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use storage::log::Slice;
 
-use crate::peers::wire::Wire;
+use crate::peers::socket::Wire;
 
 /// Bytes that are read at once where the system does not send a file by itself.
 const PIECE: u64 = 256 << 10;
@@ -75,7 +75,7 @@ mod tests {
     use storage::disk::{Disk, RealDisk};
 
     use super::*;
-    use crate::peers::keys::tests::encrypted;
+    use crate::peers::credentials::tests::encrypted;
 
     #[test]
     fn batches_stand_in_their_places_and_a_cut_one_keeps_its_length() {

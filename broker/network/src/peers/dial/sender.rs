@@ -9,7 +9,7 @@ use node::peers::{Courier, Outbox};
 use parking_lot::Mutex;
 
 use super::parts;
-use crate::peers::wire::Wire;
+use crate::peers::socket::Wire;
 
 /// A buffer that a large batch has made larger than this is given back.
 const USUAL_BUFFER: usize = 4 << 20;

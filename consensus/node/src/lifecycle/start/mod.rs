@@ -5,7 +5,7 @@
 
 mod metadata;
 pub(crate) mod seed;
-mod strays;
+mod stray_dirs;
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -28,13 +28,13 @@ use crate::reconciler::Reconciler;
 use crate::reconciler::metadata_cache::Metadata;
 use crate::reconciler::metadata_log::MetadataError;
 use crate::store::context::NodeContext;
+use crate::store::deferred_removal::Removals;
 use crate::store::dirs::{Dirs, FurtherDirs};
 use crate::store::fault::{FaultKind, PartitionFault};
 use crate::store::flush::{Flusher, Urgency};
-use crate::store::follow::Errands;
 use crate::store::partition::HostedPartitions;
-use crate::store::removals::Removals;
 use crate::store::ring::leftovers::{self, RingLoss};
+use crate::store::subscribers::Errands;
 use metadata::OpenMetadata;
 pub use metadata::RecoverMetadata;
 
@@ -338,7 +338,7 @@ impl Node {
         let (clock, topics) = (&self.context.clock, &self.reconciler);
         let image = self.metadata.load()?;
         let deleted = self.metadata.deleted.lock().clone();
-        strays::remove(
+        stray_dirs::remove(
             &self.context,
             &deleted,
             (&image, self.meta.node_id),

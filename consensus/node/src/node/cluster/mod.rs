@@ -2,27 +2,27 @@
 //! and acts as the controller.
 
 mod controller;
-mod exchange;
 mod full_disk;
 mod gossip;
-mod install;
 mod isolated;
 mod leader_transfer;
 mod offline_replicas;
+mod peer_messages;
 mod quorum;
 mod reassignment;
 mod replica_recovery;
 mod sessions;
+mod snapshot_install;
 mod stale_metadata;
 mod status;
 
-pub(crate) use exchange::FullReportDue;
-pub(crate) use install::Installs;
-pub use install::{InstallError, Source};
 pub use leader_transfer::LeaderTransfer;
 pub(crate) use offline_replicas::OfflineReplicas;
+pub(crate) use peer_messages::FullReportDue;
 pub use quorum::QuorumMember;
 pub(crate) use reassignment::Reassignments;
 pub(crate) use replica_recovery::RebuildBackoff;
 pub use sessions::{Session, Sessions};
+pub(crate) use snapshot_install::Installs;
+pub use snapshot_install::{InstallError, Source};
 pub use status::{ClusterStatus, NodeStatus, PartitionName, PartitionStatus};

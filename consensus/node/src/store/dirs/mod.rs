@@ -17,8 +17,8 @@ use uuid::Uuid;
 use crate::base::log;
 use crate::data_dir::whole;
 use crate::metadata::image::{CORDONED, Image, ResourceType};
-use crate::store::follow::Errands;
 use crate::store::ring::DirRing;
+use crate::store::subscribers::Errands;
 
 use health::PendingIo;
 

@@ -6,12 +6,12 @@ use std::sync::{Arc, OnceLock};
 
 use consensus::{BatchEnd, Durability, Fate};
 
-use super::cached::Cached;
-use super::marks::Marks;
 use super::parallel::ParallelPool;
 use super::pass::{FlushCounters, FlushPass, PendingFlush, or_abort, sync_log};
 use super::queue::{FlushQueue, Urgency};
+use super::recovery_points::Marks;
 use super::syncfs::FilesystemSync;
+use super::write_caching::Cached;
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 use crate::store::partition::{HostedPartitions, Partition};
@@ -25,7 +25,7 @@ const CHECKPOINT_FILES: usize = 5;
 pub struct Flusher {
     pub(super) context: Arc<NodeContext>,
     pub(super) hosted: Arc<HostedPartitions>,
-    /// The directory whose partitions it flushes, and the flushers of the others: see [`super::lanes`].
+    /// The directory whose partitions it flushes, and the flushers of the others: see [`super::dir_flushers`].
     pub(super) dir: Arc<LogDir>,
     pub(super) further: Vec<Flusher>,
     pub(super) queue: Arc<FlushQueue>,

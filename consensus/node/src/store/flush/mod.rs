@@ -1,14 +1,14 @@
 //! What was written becomes durable: who asks for a flush, when a pass begins, and what it syncs.
 
-mod cached;
+mod dir_flushers;
 mod flusher;
-mod lanes;
-mod marks;
 mod parallel;
 mod pass;
 mod queue;
+mod recovery_points;
 mod syncfs;
 mod wakeups;
+mod write_caching;
 
 pub use flusher::Flusher;
 pub use pass::{FlushCounters, FlushPass};

@@ -6,18 +6,18 @@ mod fetch;
 pub(crate) mod finish_install;
 pub(crate) mod finish_move;
 mod flushing;
-mod for_tables;
 mod hosted;
 mod in_sync;
+mod isolation;
 mod log_dir;
 pub(crate) mod member_change;
 mod notify;
 pub(crate) mod open;
 mod read_index;
 mod replication;
-mod service;
+mod serving_state;
+mod table_transactions;
 mod topics;
-mod visible;
 mod waiters;
 
 use std::sync::Arc;
@@ -35,14 +35,14 @@ use storage::record_batch::ProducedBatch;
 use crate::base::log;
 use crate::config::PartitionSettings;
 use crate::store::flush::{FlushCounters, FlushQueue};
-use crate::store::follow::{Follower, Slot};
+use crate::store::subscribers::{Follower, Slot};
 use crate::transport::Peers;
 use waiters::Waiters;
 
 pub use commit::Commit;
 pub use in_sync::SeenFollower;
+pub use isolation::{Isolation, Visible};
 pub use topics::{LocalTopic, TopicMap, Topics};
-pub use visible::{Isolation, Visible};
 pub use waiters::Committed;
 
 pub(crate) use append::marker_batch;

@@ -8,7 +8,7 @@ use storage::log::Replacement;
 use tokio::sync::{Notify, oneshot};
 
 use super::{Committed, Partition, SETTLED, Waiters};
-use crate::store::follow::Follower;
+use crate::store::subscribers::Follower;
 
 impl Partition {
     /// Somebody is going to wait until the high watermark reaches `offset`: a flush that follows one under way is not put off.

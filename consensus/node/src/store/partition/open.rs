@@ -16,9 +16,9 @@ use crate::base::{log, topic_id};
 use crate::config::PartitionSettings;
 use crate::data_dir::partition_dir;
 use crate::metadata::image::UncleanRecovery;
+use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
 use crate::store::flush::{FlushCounters, FlushQueue};
-use crate::store::removals::Removals;
 use crate::transport::Peers;
 
 const LOG_TARGET: &str = "broker::node::partition::open";

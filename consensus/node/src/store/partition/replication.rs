@@ -17,7 +17,7 @@ use super::read_index::Reads;
 use super::{Partition, SETTLED, Waiters};
 use crate::base::{METADATA_TOPIC_ID, log};
 use crate::store::flush::{Flusher, Urgency};
-use crate::store::follow::{Errand, Errands, Sequel};
+use crate::store::subscribers::{Errand, Errands, Sequel};
 use crate::transport::{KnownLeader, Peers};
 
 const LOG_TARGET: &str = "broker::node::partition::peers";

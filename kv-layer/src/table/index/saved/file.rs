@@ -15,7 +15,7 @@ use storage::log::{ENTRIES, LogFiles};
 
 use crate::store::{LastBatch, checksum};
 use crate::table::index::blocks::Blocks;
-use crate::table::index::blocks::bytes::MAX_BEYOND;
+use crate::table::index::blocks::encoding::MAX_BEYOND;
 
 const NAME: &[u8; 8] = b"weirent2";
 const MADE_LEN: usize = 16 + 8 + LastBatch::LEN;

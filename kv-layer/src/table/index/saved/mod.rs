@@ -9,7 +9,7 @@
 //! needs no other order, and the name no sync: a file that is lost, old or damaged is done without.
 
 mod file;
-mod since;
+mod rows_since;
 #[cfg(test)]
 mod tests;
 #[cfg(feature = "text")]
@@ -29,7 +29,7 @@ use super::IndexDefinition;
 use crate::store::{IndexKind, LastBatch, Row};
 use crate::table::Table;
 use file::{Checkpoint, Identity, IndexFile};
-use since::RowsSince;
+use rows_since::RowsSince;
 use write::IndexFileWriter;
 
 const LOG_TARGET: &str = "tables::index::saved";

@@ -3,7 +3,7 @@
 //! Invariant: every row whose record lies below [`State::upto`] is on the shelf. A search reads the records from there on itself, and
 //! so sees all that is applied. As in other indexes a row counts only while the keydir has its offset.
 
-mod follow;
+mod apply;
 mod search;
 #[cfg(test)]
 mod tests;

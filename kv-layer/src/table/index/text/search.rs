@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{Counts, Index, Result, SearchTerms, TermStatistics, Weights};
 use text::Shelf;
 
-use super::follow::field;
+use super::apply::field;
 use super::{State, worker};
 use crate::runtime::yield_now;
 use crate::store::{KeyHash, unavailable};

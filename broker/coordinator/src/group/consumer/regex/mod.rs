@@ -14,7 +14,7 @@ use std::sync::Arc;
 use node::metadata::image::Image;
 use regex::{Regex, RegexBuilder};
 
-use super::advance;
+use super::rebalance;
 use super::subscriptions::{Resolved, names_bytes};
 use crate::group::group_entry::Kind;
 use crate::group::runtime::Now;
@@ -153,7 +153,7 @@ impl Shard {
             drop(members);
             consumer.set_resolved(&regex, resolved);
         }
-        advance::follow_topics(consumer, needs_epoch, &runtime.image(), runtime);
+        rebalance::follow_topics(consumer, needs_epoch, &runtime.image(), runtime);
         group.write(Vec::new(), runtime);
     }
 }

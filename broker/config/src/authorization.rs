@@ -1,0 +1,119 @@
+//! The settings for the authorizer, super users and the audit log.
+
+use std::path::PathBuf;
+
+use security::Principal;
+use security::acl::Policy;
+
+use super::{ConfigError, Settings};
+use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
+
+pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+/// What holds without one.
+pub(super) const NO_AUTHORIZER: &str = "no authorizer is configured, so all clients have full access";
+/// Kafka's own, and the one that it had with ZooKeeper, which reads rules alike.
+const CLASSES: [&str; 2] = [
+    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "kafka.security.authorizer.AclAuthorizer",
+];
+const SUPER_USERS: &str = "super.users";
+const OPEN: &str = "allow.everyone.if.no.acl.found";
+const AUDIT_TO: &str = "weir.audit.to";
+
+/// Access rules, and the audit log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AccessConfig {
+    /// `None` without `authorizer.class.name`. The user of `weir.admin.user` is among its super users.
+    pub policy: Option<Policy>,
+    /// `weir.max.acls`.
+    pub max_rules: usize,
+    /// `weir.audit.to`; `None` is nowhere.
+    pub audit_to: Option<AuditTarget>,
+    /// `weir.audit.lines.per.second`.
+    pub audit_lines_per_second: u64,
+}
+
+/// Where the audit log goes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AuditTarget {
+    /// Into the broker's log.
+    Log,
+    /// To the end of a file.
+    File(PathBuf),
+    /// Into a topic, a record for each line.
+    Topic(String),
+}
+
+impl AccessConfig {
+    pub(super) fn new(settings: &Settings) -> Result<Self, ConfigError> {
+        let policy = policy(settings)?;
+        let audit_to = match text(settings, AUDIT_TO) {
+            Some(text) => target(&text).map_err(|problem| conflict(settings, AUDIT_TO, problem))?,
+            None => policy.as_ref().map(|_| AuditTarget::Log),
+        };
+        Ok(AccessConfig {
+            policy,
+            max_rules: settings.count("weir.max.acls"),
+            audit_to,
+            audit_lines_per_second: settings.count("weir.audit.lines.per.second") as u64,
+        })
+    }
+}
+
+/// What is set for an authorizer that there is not.
+pub(super) fn warnings(settings: &Settings) -> Vec<String> {
+    let is_in_vain = |name: &&str| text(settings, name).is_some() && text(settings, AUTHORIZER).is_none();
+    let warning = |name| format!("{}: {name} has no effect: {NO_AUTHORIZER}", settings.origin(name));
+    [SUPER_USERS, OPEN]
+        .into_iter()
+        .filter(is_in_vain)
+        .map(warning)
+        .collect()
+}
+
+fn policy(settings: &Settings) -> Result<Option<Policy>, ConfigError> {
+    let Some(class) = text(settings, AUTHORIZER) else {
+        return Ok(None);
+    };
+    if !CLASSES.contains(&class.as_str()) {
+        let problem = format!(
+            "{AUTHORIZER} names a Java class, which Weir cannot load: use {}",
+            CLASSES[0]
+        );
+        return Err(conflict(settings, AUTHORIZER, problem));
+    }
+    let mut super_users = Policy::read_super_users(&text(settings, SUPER_USERS).unwrap_or_default())
+        .map_err(|error| conflict(settings, SUPER_USERS, error.to_string()))?;
+    super_users.extend(text(settings, "weir.admin.user").map(Principal::user));
+    let is_open_without_rules = match text(settings, OPEN).map(|it| it.to_ascii_lowercase()).as_deref() {
+        Some("true") => true,
+        Some("false") | None => false,
+        Some(_) => return Err(conflict(settings, OPEN, format!("{OPEN} must be true or false"))),
+    };
+    Ok(Some(Policy {
+        super_users,
+        is_open_without_rules,
+    }))
+}
+
+fn target(text: &str) -> Result<Option<AuditTarget>, String> {
+    let is_topic = |name| validate_topic_name(name).is_ok() && !is_internal_topic(name);
+    match text.split_once(':') {
+        None if text == "none" => Ok(None),
+        None if text == "log" => Ok(Some(AuditTarget::Log)),
+        Some(("file", path)) if !path.is_empty() => Ok(Some(AuditTarget::File(path.into()))),
+        Some(("topic", name)) if is_topic(name) => Ok(Some(AuditTarget::Topic(name.to_owned()))),
+        _ => Err(format!(
+            "invalid value {text:?} for {AUDIT_TO}: use log, file:PATH, topic:NAME or none"
+        )),
+    }
+}
+
+fn text(settings: &Settings, name: &str) -> Option<String> {
+    Some(settings.text(name)?.trim().to_owned()).filter(|text| !text.is_empty())
+}
+
+fn conflict(settings: &Settings, name: &str, problem: String) -> ConfigError {
+    let origin = settings.origin(name);
+    ConfigError::Conflict { origin, problem }
+}

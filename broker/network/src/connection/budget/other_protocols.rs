@@ -1,0 +1,73 @@
+//! Charges the budget for requests that do not arrive on a Kafka connection.
+
+use std::future::poll_fn;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::{Budget, Charge};
+
+/// A part of the budget; given back when it is dropped.
+#[derive(Debug)]
+pub struct Held {
+    charge: Charge,
+}
+
+impl Budget {
+    /// Waits until a request of so many bytes may be read.
+    pub async fn hold(self: &Arc<Self>, address: IpAddr, bytes: usize) -> Held {
+        let mut held = Held {
+            charge: Charge::new(&self.large, address),
+        };
+        held.grow(bytes).await;
+        held
+    }
+}
+
+impl Held {
+    /// Waits until the request may have so many bytes in all.
+    pub async fn grow(&mut self, bytes: usize) {
+        let charge = &mut self.charge;
+        let cap = charge.pool().frame_cap(bytes);
+        let more = cap.saturating_sub(charge.bytes());
+        if !charge.is_overdrawn() && more > 0 && !charge.try_take(more) {
+            wait(charge, Some(more)).await;
+        }
+        if bytes > cap && !charge.is_overdrawn() {
+            wait(charge, None).await;
+        }
+    }
+}
+
+/// `None`: for all that is more than an address can hold.
+async fn wait(charge: &mut Charge, bytes: Option<usize>) {
+    if let Some(mut wait) = charge.wait(bytes) {
+        let grant = poll_fn(|cx| wait.poll(cx)).await;
+        charge.receive(grant);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_is_held_keeps_others_waiting() {
+        let budget = Budget::new(1 << 20);
+        let address = |last: u8| IpAddr::from([127, 0, 0, last]);
+        let most = budget.large.frame_cap(300 << 10);
+        let (one, other) = (budget.hold(address(1), most).await, budget.hold(address(2), most).await);
+        assert_eq!(budget.in_use(), 2 * most);
+        let third = tokio::spawn({
+            let budget = budget.clone();
+            async move { budget.hold(address(3), most).await }
+        });
+        tokio::task::yield_now().await;
+        assert!(!third.is_finished());
+        drop(one);
+        let third = third.await.unwrap();
+        drop((other, third));
+        // More than an address can hold goes through alone.
+        drop(budget.hold(address(1), 10 << 20).await);
+        assert_eq!(budget.in_use(), 0);
+    }
+}

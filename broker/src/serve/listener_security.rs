@@ -1,0 +1,87 @@
+//! Sets up TLS and SASL for the listeners, and warns of those that have neither.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use security::{Protocol, tls};
+use weir_config::BrokerConfig;
+use weir_kafka::api::Context;
+use weir_metrics::Metrics;
+use weir_network::authentication::reload::Authenticators;
+use weir_network::authentication::{Authenticator, AuthenticatorError, PreAuthLimits};
+
+use super::listen::Bound;
+
+const LOG_TARGET: &str = "broker::serve::secure";
+
+/// The certificates and keys of each listener. They are read before the data directory is opened, which may take long.
+pub(super) struct Keys(Vec<Option<tls::Server>>);
+
+impl Keys {
+    pub(super) fn read(config: &BrokerConfig) -> Result<Self, AuthenticatorError> {
+        let each = config.listeners.clients.iter().map(Authenticator::tls_of);
+        each.collect::<Result<_, _>>().map(Keys)
+    }
+
+    /// The entrances, with what requests have changed since `config` was read, and kept up to date from now on.
+    pub(super) async fn into_entrances(
+        self,
+        config: &BrokerConfig,
+        context: &Context,
+        metrics: &Metrics,
+    ) -> Result<Arc<Authenticators>, AuthenticatorError> {
+        let hall = PreAuthLimits::new(config.handshakes.clone(), context.audit.clone(), context.limits.clone());
+        let credentials = weir_kafka::users::credentials(&context.node, config);
+        let each = config.listeners.clients.iter().zip(self.0);
+        let each = each.map(|(listener, tls)| Authenticator::new(listener, tls, &credentials, &hall));
+        let all: Vec<_> = each.collect::<Result<_, _>>()?;
+        for closed in all.iter().filter(|entrance| entrance.admits_nobody()) {
+            let name = closed.name();
+            tracing::warn!(
+                target: LOG_TARGET,
+                "no client can authenticate on listener {name} because there are no users: start with --admin-user"
+            );
+        }
+        let of_nodes = context.cluster.as_ref().and_then(|cluster| cluster.tls());
+        let entrances = Authenticators::new(all, of_nodes, credentials);
+        entrances.follow(config, context.config.clone()).await;
+        let _ = context.entrances.set(entrances.clone());
+        metrics.register(hall);
+        metrics.register(entrances.clone());
+        Ok(entrances)
+    }
+}
+
+/// Says in one line what other machines reach, and nothing protects.
+pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: SocketAddr) {
+    let is_reached = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
+    let (mut open, mut is_admin_open) = (Vec::new(), config.admin_security.is_none());
+    for (bound, listener) in listeners.iter().zip(&config.listeners.clients) {
+        let asks_for_certificate = listener.security.get("ssl.client.auth") == Some("required");
+        let lacks = match bound.protocol {
+            Protocol::Plaintext => "has no encryption or authentication",
+            Protocol::SaslPlaintext => "has no encryption",
+            Protocol::Ssl if !asks_for_certificate => "has no authentication",
+            Protocol::Ssl | Protocol::SaslSsl => continue,
+        };
+        is_admin_open |= bound.protocol == Protocol::Ssl && config.admin_security.as_deref() == Some(&bound.name);
+        if is_reached(&bound.address) {
+            open.push(format!("{} at {} {lacks}", bound.name, bound.address));
+        }
+    }
+    if is_reached(&admin) && is_admin_open {
+        open.push(format!("the admin listener at {admin} has no authentication"));
+    }
+    let of_others = config
+        .cluster
+        .as_ref()
+        .filter(|it| it.tls.is_none() && !it.peer_listen.is_loopback());
+    open.extend(of_others.map(|it| format!("the peer port at {} has no encryption", it.peer_listen)));
+    if !open.is_empty() {
+        tracing::warn!(
+            target: LOG_TARGET,
+            "OPEN TO THE NETWORK: {}. See docs/security/overview.md to secure it",
+            open.join("; ")
+        );
+    }
+}

@@ -1,0 +1,212 @@
+//! Handles, at startup, partition directories that are not in the metadata.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use storage::disk::Entry;
+use storage::journal::{GroupId, Moving, Record, RecoveredJournal};
+use storage::log::{INSTALL, StopKind, install_dir};
+use uuid::Uuid;
+
+use super::StartError;
+use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID, log};
+use crate::data_dir::partition_dir::{has_no_records, is_deleted_name, is_partition_name, move_aside, topic_id_of};
+use crate::metadata::image::{Image, Topic};
+use crate::store::context::NodeContext;
+use crate::store::dirs::LogDir;
+use crate::store::partition::finish_move::group_of_future;
+
+const LOG_TARGET: &str = "broker::node::start::strays";
+
+/// Removes what deleted topics have left, directories and the journal's groups, and moves aside what is of no topic.
+pub(super) fn remove(
+    context: &NodeContext,
+    deleted: &BTreeSet<Uuid>,
+    (image, node_id): (&Image, i32),
+    recovered: &RecoveredJournal,
+    stop: StopKind,
+) -> Result<(), StartError> {
+    let partitions = || {
+        let of_topic = |topic: &'_ Arc<Topic>| {
+            let topic = topic.clone();
+            (0..topic.partitions.len()).map(move |index| (topic.clone(), index))
+        };
+        image.topics().flat_map(of_topic)
+    };
+    let is_here = |topic: &Topic, index: usize| topic.partitions[index].replicas.contains(&node_id);
+    let group_of = |topic_id, index: usize| GroupId::new(topic_id, index as i32);
+    let expected: BTreeMap<String, GroupId> = partitions()
+        .filter(|(topic, index)| is_here(topic, *index))
+        .map(|(topic, index)| (format!("{}-{index}", topic.name), group_of(topic.id, index)))
+        .chain([(format!("{METADATA_TOPIC}-0"), group_of(METADATA_TOPIC_ID, 0))])
+        .collect();
+    let mut entries = Vec::new();
+    for dir in context.dirs.online() {
+        match dir.disk.list(&dir.path) {
+            Ok(found) => {
+                dir.remove_unused_rings(&found);
+                entries.extend(found.into_iter().filter(|it| it.is_dir).map(|it| (dir, it)));
+            }
+            Err(error) if !dir.is_first() => dir.fail(&error),
+            Err(source) => {
+                let path = dir.path.clone();
+                return Err(StartError::Io { path, source });
+            }
+        }
+    }
+    let is_left_out = |group: GroupId| {
+        let member = recovered.groups.get(&group).and_then(|state| state.member);
+        let refounded = image.partition(group).and_then(|known| known.refounded());
+        refounded.zip(member).is_some_and(|(it, member)| it.leaves_out(member))
+    };
+    let is_stray = |group: GroupId| match image.partition(group) {
+        Some(known) => !known.replicas.contains(&node_id) && is_left_out(group),
+        None => !deleted.contains(&group.topic_id),
+    };
+    let incomplete = complete_strays(context, &mut entries, is_stray, stop);
+    for (within, entry) in entries {
+        if let Some(group) = expected.get(&entry.name) {
+            clear_up_elsewhere(context, (within, &entry.name), *group, deleted);
+            continue;
+        }
+        if let Some(group) = group_of_future(&entry.name) {
+            let home = context.journal.home(group);
+            let is_the_log = home.moving == Moving::Arriving && home.dir == within.id;
+            if !is_the_log && let Err(error) = within.disk.remove_dir_all(&within.path.join(&entry.name)) {
+                log::warn!(dir = entry.name, %error, "cannot remove the partition copy left by an unfinished move");
+            }
+            continue;
+        }
+        if entry.name.strip_suffix(INSTALL).is_some_and(|name| name.ends_with('.')) {
+            // One that has decided is put in its place when its partition is opened.
+            let is_wanted = recovered.groups.iter().any(|(group, state)| {
+                let topic = image.topic_by_id(group.topic_id);
+                let dir = topic.map(|topic| format!("{}-{}", topic.name, group.partition));
+                state.is_installing && dir.is_some_and(|dir| install_dir(Path::new(&dir)) == Path::new(&entry.name))
+            });
+            if !is_wanted && let Err(error) = within.disk.remove_dir_all(&within.path.join(&entry.name)) {
+                log::warn!(dir = entry.name, %error, "cannot remove the files received for a replica");
+            }
+            continue;
+        }
+        let left = partitions().find(|(topic, index)| format!("{}-{index}", topic.name) == entry.name);
+        let left = left
+            .filter(|(topic, index)| !is_left_out(group_of(topic.id, *index)))
+            .map(|(topic, _)| topic.id);
+        clear_up(within, &entry.name, &|id| deleted.contains(&id) || left == Some(id));
+    }
+    let gone: Vec<_> = recovered
+        .groups
+        .keys()
+        .filter(|group| group.topic_id != METADATA_TOPIC_ID && !incomplete.contains(*group))
+        .filter(|group| {
+            let known = image.partition(**group);
+            deleted.contains(&group.topic_id) || known.is_some_and(|known| !known.replicas.contains(&node_id))
+        })
+        .map(|&group: &GroupId| (group, Record::GroupRemoved))
+        .collect();
+    if !gone.is_empty() {
+        context.journal.append_lazily(&gone, context.clock.monotonic_ms())?;
+    }
+    Ok(())
+}
+
+/// Replays the write-ahead rings into the logs that are about to be set aside. If the disk refuses, a log is taken out of `entries`
+/// and its group is returned: both wait for the next start, with the ring.
+fn complete_strays(
+    context: &NodeContext,
+    entries: &mut Vec<(&Arc<LogDir>, Entry)>,
+    is_stray: impl Fn(GroupId) -> bool,
+    stop: StopKind,
+) -> BTreeSet<GroupId> {
+    let mut incomplete = BTreeSet::new();
+    for dir in context.dirs.online() {
+        for group in dir.leftover_groups().into_iter().filter(|group| is_stray(*group)) {
+            // The metadata may have lost the topic's name.
+            let suffix = format!("-{}", group.partition);
+            entries.retain(|(within, entry)| {
+                if within.id != dir.id || !entry.name.ends_with(&suffix) {
+                    return true;
+                }
+                let path = dir.path.join(&entry.name);
+                let Err(error) = dir.complete_stray(&context.journal, (group, &path), stop, context.clock.wall_ms()) else {
+                    return true;
+                };
+                log::warn!(dir = %path.display(), %error, "cannot replay the write-ahead ring into this log; the next start will move the log aside");
+                incomplete.insert(group);
+                false
+            });
+            if !incomplete.contains(&group) {
+                dir.ring.release(group);
+            }
+        }
+    }
+    incomplete
+}
+
+/// A directory with the name of a partition, which may lie in another one of the node's directories.
+fn clear_up_elsewhere(
+    context: &NodeContext,
+    (within, name): (&LogDir, &str),
+    group: GroupId,
+    deleted: &BTreeSet<Uuid>,
+) {
+    let home = context.journal.home(group);
+    let right = context.dirs.by_id(home.dir);
+    // What a move has left goes when the partition is opened.
+    if right.id == within.id || home.moving == Moving::Arriving {
+        return;
+    }
+    let dir = within.path.join(name);
+    if has_no_records(&*within.disk, &dir).is_ok_and(|is_so| is_so) {
+        // It was being made here, and the journal had not kept that.
+        let _ = within.disk.remove_dir_all(&dir);
+    } else if is_right_missing(right, name)
+        && topic_id_of(&*within.disk, &dir).is_ok_and(|id| id == Some(group.topic_id))
+    {
+        log::warn!(
+            dir = %dir.display(), expected_in = %right.path.display(),
+            "ignoring a partition directory that is not in the log directory recorded in the journal; if it was moved manually, \
+             move it back"
+        );
+    } else {
+        clear_up(within, name, &|id| deleted.contains(&id));
+    }
+}
+
+fn is_right_missing(right: &LogDir, name: &str) -> bool {
+    right.is_offline() || right.disk.list(&right.path.join(name)).is_err()
+}
+
+/// A directory that no topic has. A failure leaves it to the next start.
+fn clear_up(within: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
+    let dir = within.path.join(name);
+    let done = if is_deleted_name(name) {
+        within.disk.remove_dir_all(&dir)
+    } else if !is_partition_name(name) {
+        return;
+    } else {
+        match topic_id_of(&*within.disk, &dir) {
+            Ok(Some(id)) if is_gone(id) => {
+                log::info!(dir = %dir.display(), "removing the directory of a deleted topic or reassigned replica");
+                move_aside(&*within.disk, &dir, Some(id), true)
+            }
+            Ok(Some(id)) => move_aside(&*within.disk, &dir, Some(id), false),
+            // It may be where a disk is to be mounted.
+            Ok(None) if within.disk.list(&dir).is_ok_and(|entries| entries.is_empty()) => Ok(()),
+            // A partition that could not be made.
+            Ok(None) if has_no_records(&*within.disk, &dir).is_ok_and(|is_so| is_so) => {
+                within.disk.remove_dir_all(&dir)
+            }
+            Ok(None) => {
+                log::warn!(dir = %dir.display(), "ignoring a directory that belongs to no topic");
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
+    };
+    if let Err(error) = done {
+        log::warn!(dir = %dir.display(), %error, "cannot clean up a directory that belongs to no topic");
+    }
+}

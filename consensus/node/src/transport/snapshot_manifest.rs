@@ -1,0 +1,180 @@
+//! The wire format of the list of files that a leader offers to a replica that lacks them.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use consensus::Offer;
+use storage::journal::EpochStart;
+use storage::log::Outline;
+
+/// Bytes of the numbers that it begins with.
+const HEAD: usize = 8 * 8;
+/// Bytes of a segment's outline.
+const OUTLINE: usize = 4 * 8;
+/// Stands for the stamps of a segment that has none.
+const NO_STAMPS: u64 = u64::MAX;
+
+/// What an offer is, for who takes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Manifest {
+    /// Index and term of the entry that a replica needs to go on without files.
+    pub needed: (u64, u64),
+    /// Where the log in the files ends.
+    pub end: i64,
+    /// The index of the last entry below, and its term.
+    pub index: u64,
+    /// See `index`.
+    pub term: u64,
+    /// The members, as the journal has them, with all changes up to `members_index`.
+    pub members: Bytes,
+    /// See `members`.
+    pub members_index: u64,
+    /// Where the terms below began.
+    pub epochs: Vec<EpochStart>,
+    /// The first offset that can be read.
+    pub start_offset: i64,
+    /// The segments, in order.
+    pub segments: Vec<Outline>,
+    /// What was remembered of producers at `producers_from`.
+    pub producers: Bytes,
+    /// See `producers`.
+    pub producers_from: i64,
+}
+
+impl Manifest {
+    /// That of an offer.
+    pub fn of(offer: &Offer) -> Self {
+        Manifest {
+            needed: offer.needed,
+            end: offer.end,
+            index: offer.index,
+            term: offer.term,
+            members: offer.members.clone().into(),
+            members_index: offer.members_index,
+            epochs: offer.epochs.clone(),
+            start_offset: offer.start_offset,
+            segments: offer.segments.iter().map(|(outline, _)| *outline).collect(),
+            producers: offer.producers.clone().into(),
+            producers_from: offer.producers_from,
+        }
+    }
+
+    /// Whether it is of a group that has this member: what was offered to the one before may be of a history that was given up.
+    pub(crate) fn is_for(&self, member: u64) -> bool {
+        consensus::is_member(&self.members, member)
+    }
+
+    /// As bytes.
+    pub fn encode(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        out.put_u64(self.needed.0);
+        out.put_u64(self.needed.1);
+        out.put_i64(self.end);
+        out.put_u64(self.index);
+        out.put_u64(self.term);
+        out.put_i64(self.start_offset);
+        out.put_u64(self.members_index);
+        out.put_i64(self.producers_from);
+        for part in [&self.members, &self.producers] {
+            out.put_u32(part.len() as u32);
+            out.put_slice(part);
+        }
+        out.put_u32(self.epochs.len() as u32);
+        for epoch in &self.epochs {
+            out.put_u64(epoch.term);
+            out.put_i64(epoch.start);
+        }
+        for segment in &self.segments {
+            out.put_i64(segment.base_offset);
+            out.put_i64(segment.end_offset);
+            out.put_u64(segment.size);
+            out.put_u64(segment.stamps.map_or(NO_STAMPS, u64::from));
+        }
+        out.freeze()
+    }
+
+    /// The reverse; `None` for anything else.
+    pub fn decode(mut bytes: Bytes) -> Option<Self> {
+        if bytes.len() < HEAD {
+            return None;
+        }
+        let needed = (bytes.get_u64(), bytes.get_u64());
+        let (end, index, term, start_offset) = (bytes.get_i64(), bytes.get_u64(), bytes.get_u64(), bytes.get_i64());
+        let (members_index, producers_from) = (bytes.get_u64(), bytes.get_i64());
+        let (members, producers) = (part(&mut bytes)?, part(&mut bytes)?);
+        let count = bytes.try_get_u32().ok()? as usize;
+        if bytes.len() / 16 < count {
+            return None;
+        }
+        let epochs = (0..count).map(|_| EpochStart {
+            term: bytes.get_u64(),
+            start: bytes.get_i64(),
+        });
+        let epochs = epochs.collect();
+        if !bytes.len().is_multiple_of(OUTLINE) {
+            return None;
+        }
+        let segments = (0..bytes.len() / OUTLINE).map(|_| outline(&mut bytes));
+        Some(Manifest {
+            needed,
+            end,
+            index,
+            term,
+            members,
+            members_index,
+            epochs,
+            start_offset,
+            segments: segments.collect::<Option<_>>()?,
+            producers,
+            producers_from,
+        })
+    }
+}
+
+fn outline(bytes: &mut Bytes) -> Option<Outline> {
+    Some(Outline {
+        base_offset: bytes.get_i64(),
+        end_offset: bytes.get_i64(),
+        size: bytes.get_u64(),
+        stamps: match bytes.get_u64() {
+            NO_STAMPS => None,
+            stamps => Some(stamps.try_into().ok()?),
+        },
+    })
+}
+
+fn part(bytes: &mut Bytes) -> Option<Bytes> {
+    let len = bytes.try_get_u32().ok()? as usize;
+    (bytes.len() >= len).then(|| bytes.split_to(len))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manifest_is_read_as_it_was_written() {
+        let segment = |base_offset, end_offset, size, stamps| Outline {
+            base_offset,
+            end_offset,
+            size,
+            stamps,
+        };
+        let manifest = Manifest {
+            needed: (5, 2),
+            end: 30,
+            index: 7,
+            term: 3,
+            members: Bytes::from_static(b"members"),
+            members_index: 9,
+            epochs: vec![EpochStart { term: 2, start: 0 }],
+            start_offset: 4,
+            segments: vec![segment(0, 10, 0, Some(u32::MAX)), segment(10, 30, 100, None)],
+            producers: Bytes::new(),
+            producers_from: 2,
+        };
+        let bytes = manifest.encode();
+        assert_eq!(Manifest::decode(bytes.clone()).as_ref(), Some(&manifest));
+        for len in (0..bytes.len()).filter(|len| !(bytes.len() - len).is_multiple_of(OUTLINE)) {
+            assert_eq!(Manifest::decode(bytes.slice(..len)), None);
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Iterates over the rows written since an offset.
+
+use std::sync::Arc;
+
+use model::Result;
+use storage::planted::{Bug, is_planted};
+use storage::record_batch::Records;
+
+use crate::store::{Row, for_each_batch, read_log, unavailable};
+use crate::table::Table;
+
+/// Reads the log up to its committed end, wherever that is by then. Gives the records that are rows of the table; one whose record
+/// is not in the table yet may be left out.
+pub(super) struct RowsSince {
+    table: Arc<Table>,
+    next: i64,
+    rows: std::vec::IntoIter<Row>,
+}
+
+impl RowsSince {
+    pub(super) fn new(table: &Arc<Table>, from: i64) -> Self {
+        RowsSince {
+            table: table.clone(),
+            next: from,
+            rows: Vec::new().into_iter(),
+        }
+    }
+
+    /// Reads the next piece; whether there was one.
+    fn read(&mut self) -> Result<bool> {
+        let table = &self.table;
+        let limit = table.reader.high_watermark();
+        let from = self.next.max(table.reader.start_offset());
+        if from >= limit.offset || is_planted(Bug::RowsSinceSavedLost) {
+            return Ok(false);
+        }
+        let Some(bytes) = read_log(&table.reader, from, limit)? else {
+            // The cleaner has left nothing up to there, unless damage begins there.
+            table.reader.check_damage(limit.offset - 1).map_err(unavailable)?;
+            return Ok(false);
+        };
+        let (mut next, mut rows) = (from, Vec::new());
+        for_each_batch(&bytes, |_, header, batch| {
+            next = header.next_offset();
+            if header.attributes.is_control() {
+                return Ok(());
+            }
+            for record in Records::new(batch, table.max_decompressed).map_err(unavailable)? {
+                let record = record.map_err(unavailable)?;
+                let (Some(key), Some(value)) = (record.key, record.value) else {
+                    continue;
+                };
+                if table.keydir.is_latest(table.keydir.hash(&key), record.offset) {
+                    rows.push(Row {
+                        key,
+                        value,
+                        offset: record.offset,
+                        // Entries do not depend on it.
+                        ends_ms: None,
+                    });
+                }
+            }
+            Ok(())
+        })?;
+        self.next = next;
+        self.rows = rows.into_iter();
+        Ok(true)
+    }
+}
+
+impl Iterator for RowsSince {
+    type Item = Result<Row>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            if let Some(row) = self.rows.next() {
+                return Some(Ok(row));
+            }
+            match self.read() {
+                Ok(true) => {}
+                Ok(false) => return None,
+                Err(error) => return Some(Err(error)),
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Stubs for a build without the feature `text`. Where a broker has given one of its tables a text index, searches do without it.
+
+use std::sync::Arc;
+
+use model::{Error, Index, Result, SearchTerms, TermStatistics, Weights};
+
+use crate::store::KeyHash;
+use crate::table::Table;
+
+/// Whether this program has text indexes.
+pub(crate) const IS_THERE: bool = false;
+
+#[derive(Default)]
+pub(crate) struct TextIndexes {}
+
+impl TextIndexes {
+    pub(crate) fn size(&self) -> usize {
+        0
+    }
+
+    pub(crate) fn follow(&self, _: i64) {}
+}
+
+/// The rows of a partition that match some words, possibly with stale matches.
+pub(crate) struct TextMatches {
+    pub(crate) unknown: Vec<KeyHash>,
+    pub(crate) end: i64,
+    never: std::convert::Infallible,
+}
+
+impl TextMatches {
+    pub(crate) async fn each(&self, _: &SearchTerms, _: &Weights, _: impl FnMut(KeyHash, i64, u64)) -> Result<()> {
+        match self.never {}
+    }
+}
+
+impl Table {
+    pub(crate) fn list_texts(&self, _: &[Index]) {}
+
+    pub(crate) fn texts_building(&self) -> Vec<(String, u8)> {
+        Vec::new()
+    }
+
+    pub(crate) async fn await_text(self: &Arc<Self>, _: &Index) -> Result<()> {
+        Ok(())
+    }
+
+    pub(crate) async fn look_for_words(
+        &self,
+        index: &Index,
+        _: &SearchTerms,
+        _: &mut TermStatistics,
+    ) -> Result<TextMatches> {
+        Err(Error::invalid(format!("index {index} needs the `text` feature")))
+    }
+}

@@ -1,0 +1,27 @@
+//! Holds records back from compaction for a while: a table's new leader must find their idempotency keys in the log.
+//!
+//! A round stops before the first such record, as it does when its map is full. Keeping the record alone would not do: later rounds
+//! would not remove it, and it would outlive its key's tombstone.
+
+use crate::compression::Codec;
+use crate::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords};
+
+/// The header that marks such a record. It has no value and is the record's last.
+pub const KEEP_HEADER: &str = "once-keep";
+/// How long after its timestamp a marked record is kept, in milliseconds.
+pub const KEEP_MS: i64 = 600_000;
+
+/// Whether a batch has a marked record that is still to be kept. Only tables write them: uncompressed, and without a producer id.
+pub(super) fn is_kept(header: &BatchHeader, batch: &[u8], now_ms: i64) -> bool {
+    /// The length −1 as a varint.
+    const NO_VALUE: [u8; 1] = [1];
+    let is_recent = header.max_timestamp.abs_diff(now_ms) < KEEP_MS as u64;
+    if !is_recent || header.has_producer() || !matches!(header.attributes.codec(), Ok(Codec::None)) {
+        return false;
+    }
+    let records = &batch[HEADER_LEN..];
+    KeyedRecords::new(header, records).flatten().any(|record| {
+        let before_value = records[record.start..record.end].strip_suffix(&NO_VALUE);
+        before_value.is_some_and(|bytes| bytes.ends_with(KEEP_HEADER.as_bytes()))
+    })
+}

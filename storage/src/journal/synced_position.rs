@@ -1,0 +1,89 @@
+//! A file beside the journal that records how far it was synced: a truncated journal cannot detect its own truncation, and a
+//! cluster node would continue without votes that it has cast.
+//!
+//! ```text
+//! journal.end:  generation u64 | synced end u64 | CRC32C of both u32        big-endian
+//! ```
+//!
+//! Invariant: it follows the journal's syncs, and never leads them. So it needs no sync of its own, and one that is missing, torn or
+//! old only says less.
+
+use std::io;
+use std::sync::Arc;
+
+use crc32c::crc32c;
+
+use super::{Journal, JournalError};
+use crate::disk::{DiskFile, read_file, write_all_at};
+
+const LOG_TARGET: &str = "storage::journal::witness";
+
+const EXTENSION: &str = "end";
+
+impl Journal {
+    /// Refuses a journal that ends below what its witness says, and keeps one from now on. Call it before the first append.
+    pub fn keep_witness(&self) -> Result<(), JournalError> {
+        let path = self.dir.with_extension(EXTENSION);
+        let (said, file) = match read_file(&*self.disk, &path) {
+            Ok(bytes) => (decode(&bytes), self.disk.open(&path)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (None, self.disk.create(&path)),
+            Err(error) => return Err(JournalError::io("read", &path, error)),
+        };
+        let mut witness = self.syncing.lock();
+        let own = &self.state.lock().file;
+        if let Some((_, synced_end)) = said.filter(|said| *said > (own.generation, own.len)) {
+            return Err(JournalError::Damaged {
+                path: own.path.clone(),
+                position: own.len,
+                synced_end,
+            });
+        }
+        *witness = Witness(Some(file.map_err(|error| JournalError::io("open", &path, error))?));
+        Ok(())
+    }
+}
+
+/// The file, where one is kept.
+#[derive(Debug, Default)]
+pub(super) struct Witness(Option<Arc<dyn DiskFile>>);
+
+impl Witness {
+    /// The journal's file of this generation is synced up to `end`.
+    pub(super) fn tell(&self, generation: u64, end: u64) {
+        let Some(file) = &self.0 else { return };
+        let place = [generation.to_be_bytes(), end.to_be_bytes()].concat();
+        if let Err(error) = write_all_at(&**file, &[&place, &crc32c(&place).to_be_bytes()], 0) {
+            tracing::debug!(target: LOG_TARGET, %error, "cannot record the journal's synced position; will retry at the next sync");
+        }
+    }
+}
+
+fn decode(bytes: &[u8]) -> Option<(u64, u64)> {
+    let (place, crc) = bytes.split_first_chunk::<16>()?;
+    let both = u128::from_be_bytes(*place);
+    (crc == crc32c(place).to_be_bytes()).then_some(((both >> 64) as u64, both as u64))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::disk::{Disk, SimulatedDisk};
+
+    #[test]
+    fn a_journal_that_has_lost_its_end_is_refused() {
+        let (disk, dir) = (SimulatedDisk::new(1), Path::new("/data"));
+        disk.create_dir_all(dir).unwrap();
+        let open = || {
+            let (journal, _) = Journal::open(Arc::new(disk.clone()), dir)?;
+            journal.keep_witness().map(|()| journal)
+        };
+        open().unwrap().stopped().unwrap();
+        let file = open().unwrap().state.lock().file.file.clone();
+        file.set_len(file.len().unwrap() - 1).unwrap();
+        for _ in 0..2 {
+            assert!(matches!(open(), Err(JournalError::Damaged { .. })));
+        }
+    }
+}
