@@ -10,9 +10,9 @@ use kafka_protocol::protocol::Decodable;
 use super::header::RequestHeader;
 use super::response::{Part, Response, SIZE_LEN};
 
-/// Where a body has the field.
+/// The position of `throttle_time_ms` in a response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum FieldPosition {
     Nowhere,
     /// Behind so many bytes.
     Behind(usize),
@@ -24,31 +24,31 @@ enum Place {
     OfApiVersions,
 }
 
-fn place(header: &RequestHeader) -> Place {
+fn place(header: &RequestHeader) -> FieldPosition {
     use ApiKey::*;
     let from = |first: i16, place| {
         if header.api_version >= first {
             place
         } else {
-            Place::Nowhere
+            FieldPosition::Nowhere
         }
     };
-    let front = Place::Behind(0);
+    let front = FieldPosition::Behind(0);
     match ApiKey::try_from(header.api.key) {
-        Ok(Produce) => Place::OfProduce,
+        Ok(Produce) => FieldPosition::OfProduce,
         // What is asked in an unknown version is answered in version 0.
-        Ok(ApiVersions) if !header.api.serves(header.api_version) => Place::Nowhere,
-        Ok(ApiVersions) => from(1, Place::OfApiVersions),
+        Ok(ApiVersions) if !header.api.serves(header.api_version) => FieldPosition::Nowhere,
+        Ok(ApiVersions) => from(1, FieldPosition::OfApiVersions),
         Ok(FindCoordinator | Heartbeat | LeaveGroup | SyncGroup | DescribeGroups | ListGroups) => from(1, front),
         Ok(ListOffsets | JoinGroup) => from(2, front),
         Ok(Metadata | OffsetCommit | OffsetFetch) => from(3, front),
-        Ok(OffsetDelete) => Place::Behind(2),
+        Ok(OffsetDelete) => FieldPosition::Behind(2),
         Ok(CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken | DescribeDelegationToken) => {
-            Place::Last
+            FieldPosition::Last
         }
-        Ok(SaslHandshake | SaslAuthenticate | WriteTxnMarkers | DescribeQuorum) => Place::Nowhere,
-        Ok(InitializeShareGroupState | ReadShareGroupState | WriteShareGroupState) => Place::Nowhere,
-        Ok(DeleteShareGroupState | ReadShareGroupStateSummary) => Place::Nowhere,
+        Ok(SaslHandshake | SaslAuthenticate | WriteTxnMarkers | DescribeQuorum) => FieldPosition::Nowhere,
+        Ok(InitializeShareGroupState | ReadShareGroupState | WriteShareGroupState) => FieldPosition::Nowhere,
+        Ok(DeleteShareGroupState | ReadShareGroupStateSummary) => FieldPosition::Nowhere,
         _ => front,
     }
 }
@@ -61,11 +61,11 @@ impl Response {
         let is_flexible = header.is_flexible();
         let body = SIZE_LEN + 4 + usize::from(is_flexible && !header.api.is(ApiKey::ApiVersions));
         let at = match place(header) {
-            Place::Behind(bytes) => Some(body + bytes),
-            Place::Last => (self.len() as usize).checked_sub(4 + usize::from(is_flexible)),
-            Place::OfApiVersions => behind_api_keys(&self.head, body, is_flexible),
-            Place::OfProduce if wanted > 0 => return self.throttle_produce(header, body, wanted),
-            Place::OfProduce | Place::Nowhere => None,
+            FieldPosition::Behind(bytes) => Some(body + bytes),
+            FieldPosition::Last => (self.len() as usize).checked_sub(4 + usize::from(is_flexible)),
+            FieldPosition::OfApiVersions => behind_api_keys(&self.head, body, is_flexible),
+            FieldPosition::OfProduce if wanted > 0 => return self.throttle_produce(header, body, wanted),
+            FieldPosition::OfProduce | FieldPosition::Nowhere => None,
         };
         let told = at.and_then(|at| self.raise(at, wanted));
         told.unwrap_or(wanted) as u64

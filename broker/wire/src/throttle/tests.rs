@@ -33,14 +33,14 @@ fn the_field_is_looked_for_where_kafkas_schemas_have_it() {
         for version in api.min..=api.max {
             let has_it = |at: &usize| fields[*at][2].trim_end_matches('+').parse::<i16>().unwrap() <= version;
             let expected = match found.filter(has_it) {
-                None => Place::Nowhere,
-                Some(0) => Place::Behind(0),
-                Some(_) if api.is(ApiKey::Produce) => Place::OfProduce,
-                Some(_) if api.is(ApiKey::ApiVersions) => Place::OfApiVersions,
-                Some(at) if at + 1 == fields.len() => Place::Last,
+                None => FieldPosition::Nowhere,
+                Some(0) => FieldPosition::Behind(0),
+                Some(_) if api.is(ApiKey::Produce) => FieldPosition::OfProduce,
+                Some(_) if api.is(ApiKey::ApiVersions) => FieldPosition::OfApiVersions,
+                Some(at) if at + 1 == fields.len() => FieldPosition::Last,
                 Some(at) => {
                     assert_eq!((at, fields[0][1]), (1, "int16"), "{}", api.name);
-                    Place::Behind(2)
+                    FieldPosition::Behind(2)
                 }
             };
             assert_eq!(place(&header(api.key, version)), expected, "{} {version}", api.name);

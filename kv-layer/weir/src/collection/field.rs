@@ -52,14 +52,14 @@ impl<V: Serialize + 'static> Operand for V {
     }
 }
 
-/// Where a field lies in a row: inside these fields, under this name.
+/// The location of a field in a row: its enclosing fields and its name.
 #[derive(Clone, Copy)]
-struct Place {
+struct FieldLocation {
     within: &'static [&'static str],
     name: &'static str,
 }
 
-impl Place {
+impl FieldLocation {
     fn names(self) -> impl Iterator<Item = &'static str> {
         self.within.iter().copied().chain([self.name])
     }
@@ -97,7 +97,7 @@ impl Place {
 ///
 /// If `V` also derives `Collection`, its fields are available too: `u.address.city`.
 pub struct Field<R: 'static, V: ?Sized + 'static> {
-    place: Place,
+    place: FieldLocation,
     /// What a row has that lacks it, if that is not nothing.
     missing: Option<fn() -> Result<Value>>,
     types: PhantomData<fn(&R, &V)>,
@@ -115,7 +115,7 @@ impl<R, V: ?Sized> Field<R, V> {
     #[doc(hidden)]
     pub fn new(within: &'static [&'static str], name: &'static str) -> Self {
         Field {
-            place: Place { within, name },
+            place: FieldLocation { within, name },
             missing: None,
             types: PhantomData,
         }
@@ -268,7 +268,7 @@ impl<R, V: ?Sized> Indexed for List<R, V> {
 
 /// A list field with elements of type `V` in rows of type `R`.
 pub struct List<R: 'static, V: ?Sized + 'static> {
-    place: Place,
+    place: FieldLocation,
     types: PhantomData<fn(&R, &V)>,
 }
 
@@ -284,7 +284,7 @@ impl<R, V: ?Sized> List<R, V> {
     #[doc(hidden)]
     pub fn new(within: &'static [&'static str], name: &'static str) -> Self {
         List {
-            place: Place { within, name },
+            place: FieldLocation { within, name },
             types: PhantomData,
         }
     }
