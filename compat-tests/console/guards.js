@@ -114,7 +114,7 @@ export const checks = {
       await open(`topics/${encodeURIComponent('x; echo y')}/groups`)
       await lists('pre', ['weir consume TOPIC --group readers'])
       await open(`groups/${encodeURIComponent('x `echo y`')}`)
-      await lists('.problem', ["There is no group 'x `echo y`'."])
+      await lists('.problem', ["Group 'x `echo y`' does not exist."])
     })
   },
 
@@ -141,7 +141,7 @@ export const checks = {
     const { hostname, port, host } = new URL(broker.origin)
     const socket = connect(port, hostname)
     socket.write(`GET /console/api/topics HTTP/1.0\r\nHost: ${host}\r\nConnection: close\r\n\r\n`)
-    assert.match(await text(socket), /^HTTP\S+ 403.*by a proxy/s)
+    assert.match(await text(socket), /^HTTP\S+ 403.*through a proxy/s)
     await assertRefused(broker, 405, { method: 'POST' })
     assert.equal((await get(broker, '/metrics', { headers: { host: 'any.example' } })).status, 200)
     assert.equal((await api(broker, 'records', { name: '__cluster_metadata' })).status, 404)

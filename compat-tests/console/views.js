@@ -69,9 +69,9 @@ export const checks = {
         await open('tables')
         await sees('weir kv put')
         await open('topics/nothing')
-        await sees("There is no topic 'nothing'")
+        await sees("Topic 'nothing' does not exist")
         await open('groups/nobody')
-        await sees("There is no group 'nobody'")
+        await sees("Group 'nobody' does not exist")
       })
       assert(works())
       assert.deepEqual(JSON.parse(await broker.weir(['topic', 'list', '--all', '--output', 'json'])), [], 'looking has made a topic')
@@ -200,7 +200,7 @@ export const checks = {
       await open('topics/values/records/0/6')
       await sees('has no record at offset 6')
       await open('topics/values?partition=3')
-      await sees('There is no partition 3: the topic has 1')
+      await sees('Partition 3 does not exist: the topic has 1')
 
       const fields = [{ name: 'item', type: 'string' }]
       const registered = await fetch(`${broker.origin}/subjects/framed-value/versions`, {
@@ -295,7 +295,7 @@ export const checks = {
       await page.getByRole('button', { name: 'Run' }).click()
       await sees(/\w/, '[role=alert]')
       await open('tables/orders')
-      await sees('is no table')
+      await sees('is not a table')
     })
   },
 

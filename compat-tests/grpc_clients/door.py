@@ -77,7 +77,7 @@ def refusals(broker: Broker) -> str:
         refused(StatusCode.UNIMPLEMENTED, "weir proto", lambda: raw("Put", b""))
         refused(StatusCode.INVALID_ARGUMENT, "weir proto", lambda: raw("Get", b"\xff\xff"))
         refused(StatusCode.UNIMPLEMENTED, "compress", lambda: stub.Write(put("a", 9_000), compression=grpc.Compression.Gzip))
-        refused(StatusCode.RESOURCE_EXHAUSTED, "in several", lambda: stub.Write(put("a", 18 << 20)))
+        refused(StatusCode.RESOURCE_EXHAUSTED, "split it", lambda: stub.Write(put("a", 18 << 20)))
         refused(StatusCode.INVALID_ARGUMENT, "10000 rows", lambda: stub.Get(pb.GetRequest(table="refusals", keys=[b"k"] * 10_001)))
         refused(StatusCode.INVALID_ARGUMENT, "FindReply", lambda: stub.Commit(pb.CommitRequest(searches=[b"{}"])))
         keys = "abcde"
@@ -146,7 +146,7 @@ def ends(directory: Path) -> str:
         db.table("t").put("a", {})
         assert next(change for change in changes if change.kind).row.key == b"a"
         stopped: str = broker.stop()
-        refused(StatusCode.UNAVAILABLE, "go on after the last place", lambda: list(changes))
+        refused(StatusCode.UNAVAILABLE, "resume after the last place", lambda: list(changes))
     with Weir(directory, COMMON | {"weir.doors": "kafka,http"}) as broker, Client(broker.bootstrap) as db:
         refused(StatusCode.UNAVAILABLE, "", lambda: db.table("t").get("a"))
     return stopped

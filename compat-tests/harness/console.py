@@ -8,7 +8,7 @@ from .process import Failure, reserved_ports
 from .suite import Run, Suite
 
 CHECKS = paths.TARGET / "console"
-PAGES = paths.PROJECT / "broker" / "src" / "console" / "pages"
+PAGES = paths.PROJECT / "broker" / "gateways" / "src" / "console" / "pages"
 # Chromium without its windows: a page costs a fraction, and it needs no GTK.
 CHROMIUM = "chromium-headless-shell"
 

@@ -107,7 +107,7 @@ def _answers(nodes: Nodes) -> Callable[[], None]:
     first = ask_all(0)
     assert [status for status, _ in first] == [200, 200, 204, 200, 200, 200, 200], first
     for headers, said in [({"Idempotency-Key": "request-0"}, "a different write"), ({"Idempotency-Key": "x" * 256}, "255"),
-                          ({"Idempotency-Key": "k", "Weir-Sequence": "0"}, "from 1"), ({"Weir-Sequence": "1"}, "Idempotency-Key")]:
+                          ({"Idempotency-Key": "k", "Weir-Sequence": "0"}, "at least 1"), ({"Weir-Sequence": "1"}, "Idempotency-Key")]:
         status, told = nodes.ask("PUT /kv/once/a", {"n": 9}, headers)
         assert status == 400 and said in told["message"], (headers, status, told)
     twice = [{"key": "b", "put": {}, "only_if": "absent"}, {"key": "b", "put": {"n": 2}}]

@@ -105,13 +105,13 @@ def past(directory: Path) -> str:
         assert json.loads(_weir(at, "kv", "get", "t", "k060", f"--as-of={then}"))["turn"] == 3
         assert len(_weir(at, "kv", "scan", "t", "--as-of=0:399", "--prefix=k00").splitlines()) == 10
         for path, words in (("t?as_of=2001-01-01T00:00:00+01:00", "ms of history"), ("t?as_of=41", "invalid point in time"),
-                            ("t?as_of=0:9&follower", "say one of"), ("t?as_of=0:699&stats", "go without"),
-                            ("t?watch&as_of=0:699", "means nothing"), ("t/k000?as_of=1:0", "use a time")):
+                            ("t?as_of=0:9&follower", "cannot be combined"), ("t?as_of=0:699&stats", "cannot be combined"),
+                            ("t?watch&as_of=0:699", "unknown parameter"), ("t/k000?as_of=1:0", "use a time")):
             _refused(_ask(at, path), 400, words)
-        _refused(_ask(at, "t", {"writes": [{"key": "a", "delete": True}], "as_of": then}), 400, "beside get or find")
+        _refused(_ask(at, "t", {"writes": [{"key": "a", "delete": True}], "as_of": then}), 400, "only to get and find")
         _refused(_ask(at, f"t?as_of={then}", {"get": ["k060"]}), 400, "in the body")
         for path in ("/sql", "/kv"):
-            _refused(_ask(at, f"{path}?as_of={then}", {}), 400, "neither with SQL")
+            _refused(_ask(at, f"{path}?as_of={then}", {}), 400, "not supported by SQL")
     return f"{len(rows)} rows as they were"
 
 

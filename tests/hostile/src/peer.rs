@@ -1,4 +1,4 @@
-//! Who dials the port between nodes, and is none. The greeting's bytes are drawn in `broker/src/peers/hello.rs`.
+//! Who dials the port between nodes, and is none. The greeting's bytes are drawn in `broker/network/src/peers/handshake.rs`.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -23,7 +23,7 @@ const TABLE: &str = "counts";
 const COUNTERS: &str = "redis";
 const DOORS: [Door; 2] = [Door::Http, Door::Redis];
 /// What an answer says of a write that was not done.
-const SURELY_NOT_DONE: &str = "has to run";
+const SURELY_NOT_DONE: &str = "must be running";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Door {
