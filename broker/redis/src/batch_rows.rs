@@ -79,6 +79,31 @@ impl<'t> BatchRows<'t> {
         }
     }
 
+    /// Runs a read-only command whose arguments are all keys. It sees one state of them if they are in one partition.
+    pub fn read_atomically(&mut self, does: OnRows, words: &[Bytes], out: &mut Replies) -> Done {
+        let done = self.pin(&words[1..]).and_then(|()| self.attempt(does, words, out));
+        self.turn.unpin();
+        done
+    }
+
+    /// Pins every record that a lookup of these keys can read.
+    fn pin(&mut self, keys: &[Bytes]) -> Done {
+        let escapes = self.escapes();
+        let mut records: Vec<Bytes> = keys
+            .iter()
+            .map(|key| layout::stored(key, escapes).into_owned())
+            .collect();
+        let takes_collections = escapes && self.is_in_one_piece();
+        records.extend(takes_collections.then_some(layout::MARK));
+        self.turn.pin(&records)?;
+        if takes_collections && self.turn.get(&layout::MARK)?.is_some() {
+            let heads: Vec<Bytes> = records[..keys.len()].iter().map(|key| layout::head(key)).collect();
+            records.extend(heads.into_iter().filter(|head| head.len() <= tables::MAX_KEY_BYTES));
+            self.turn.pin(&records)?;
+        }
+        Ok(())
+    }
+
     fn along(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
         let mark = self.turn.mark();
         let row = self.turn.get_to_write(key)?;
@@ -115,6 +140,7 @@ impl Rows for BatchRows<'_> {
         }
         let is_mark = *key == layout::MARK && self.escapes();
         match (how, &self.mark) {
+            _ if self.turn.is_pinned() => Ok(self.turn.get(key)?),
             (_, Some(mark)) if is_mark => Ok(mark.clone()),
             (Read::Along, _) => self.along(key),
             (Read::Told, _) if !self.holds_still => Ok(self.turn.get(key)?),

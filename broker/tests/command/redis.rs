@@ -436,7 +436,7 @@ fn reads_of_several_records_in_one_partition_are_atomic() {
             }
         }
     });
-    // A read that is too large to validate is still served.
+    // The limit on a transaction's reads does not apply.
     let many: String = (0..60_000).map(|number| format!(" absent{number}")).collect();
     writer.check(&[(&format!("EXISTS left right{many}"), ":1")]);
     weir.stop();

@@ -20,7 +20,7 @@ use super::{Snapshot, Topic};
 use crate::catalog::{LocalPartitions, Needed, Tables, has_leader, partitions_of};
 use crate::rpc::{PartRequest, Transaction, WriteRequest};
 use crate::store::{Batching, Blob, Decided, MAX_BYTES_TOGETHER, MAX_TOGETHER, OnlyIf, Outcome, Row, Write};
-use crate::table::Table;
+use crate::table::{PinnedRow, Table};
 use crate::transaction::TxnPart;
 
 /// With fewer writes a row is looked for among them one by one.
@@ -69,6 +69,8 @@ pub struct CommandBatch {
     batching: Batching,
     /// The rows that it sees, where they lie in several partitions of a cluster.
     moment: Option<Snapshot>,
+    /// See [`CommandBatch::pin`]: the partition, and the versions by stored key.
+    pinned: Option<(i32, HashMap<Bytes, Option<PinnedRow>>)>,
     /// Only a leader knows which rows can be read, for transactions may hold some.
     needs_leader: bool,
     /// Whether reads see what is not committed yet.
@@ -193,6 +195,7 @@ impl Topic {
             is_wide: false,
             batching: Batching::Immediate,
             moment: None,
+            pinned: None,
             needs_leader: false,
             sees_all,
             has_told: false,
@@ -253,6 +256,47 @@ impl CommandBatch {
         self.batching = Batching::Shared;
     }
 
+    /// Makes [`CommandBatch::get`] return these keys as they are now, until [`CommandBatch::unpin`]. Nothing is validated later.
+    /// Pins nothing if the keys are in several partitions or one is invalid, or if the batch has a snapshot already.
+    pub fn pin(&mut self, keys: &[Bytes]) -> Result<(), BatchPause> {
+        self.unpin();
+        let keys = keys.iter().map(|key| self.stored(key)).collect::<Result<Vec<_>>>();
+        let (Ok(keys), Some(tables), None) = (keys, &self.tables, &self.moment) else {
+            return Ok(());
+        };
+        let mut partitions = keys.iter().map(|key| tables.layout.partition(key));
+        let Some(partition) = partitions.next() else {
+            return Ok(());
+        };
+        if partitions.any(|other| other != partition) {
+            return Ok(());
+        }
+        // The batch's own writes have no place in the log yet, so the read belongs in the next batch.
+        if keys.iter().any(|key| self.own(key).is_some()) {
+            return Err(BatchPause::Full);
+        }
+        self.place(&keys[0])?;
+        let table = self.table(partition)?;
+        keys.iter().try_for_each(|key| self.check_cached(table, key))?;
+        let rows = table.pin_rows(&keys, self.sees_all)?;
+        if !self.needs_leader && self.of_node.have_spread() {
+            return Err(table.led_elsewhere().into());
+        }
+        self.has_told = true;
+        self.pinned = Some((partition, keys.into_iter().zip(rows).collect()));
+        Ok(())
+    }
+
+    /// Whether [`CommandBatch::pin`] is in effect.
+    pub fn is_pinned(&self) -> bool {
+        self.pinned.is_some()
+    }
+
+    /// Returns to reading the current rows.
+    pub fn unpin(&mut self) {
+        self.pinned = None;
+    }
+
     /// The row of a key, for who is only told of it.
     pub fn get(&mut self, key: &Bytes) -> Result<Option<Row>, BatchPause> {
         if self.moment.is_some() {
@@ -261,6 +305,14 @@ impl CommandBatch {
         let key = &self.stored(key)?;
         if let Some(own) = self.own(key) {
             return Ok(own);
+        }
+        if let Some((partition, rows)) = &self.pinned
+            && let Some(pinned) = rows.get(key)
+        {
+            let Some(pinned) = pinned else { return Ok(None) };
+            let row = self.table(*partition)?.read_pinned(key, pinned)?;
+            // If compaction has removed that version, the command runs again.
+            return row.map(Some).ok_or(BatchPause::Cold);
         }
         // It can lie in any partition: nothing rests on it.
         let Some(partition) = self.place(key)? else {

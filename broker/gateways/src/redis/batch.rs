@@ -243,32 +243,20 @@ fn fill(
         if !matches!(command.does, Handler::Rows(_) | Handler::Talk(_)) || done > 0 && begins_anew() {
             break;
         }
-        let is_snapshot = needs_snapshot(inner, table, rows.turn, command, words);
-        rows.hold_still(is_snapshot);
-        let mut result = one(&mut rows, command, words, &mut context, out);
-        if is_snapshot && done == 0 && matches!(result, Err(BatchPause::Elsewhere | BatchPause::Full)) {
-            // Even alone in its batch, its keys span partitions or are too many to validate. Read them one by one.
-            rows.hold_still(false);
-            result = one(&mut rows, command, words, &mut context, out);
-        }
+        let result = match command.does {
+            Handler::Rows(does) if words.len() > 2 && matches!(command.name, "mget" | "exists" | "touch") => {
+                let reply = out.len();
+                let read = rows.read_atomically(does, words, out);
+                read.or_else(|halt| fail(halt, reply, out))
+            }
+            _ => one(&mut rows, command, words, &mut context, out),
+        };
         if let Err(pause) = result {
             return (done, Some(pause), rows.effects);
         }
         done += 1;
     }
     (done, None, rows.effects)
-}
-
-/// Whether the batch must validate a command's reads to make them atomic. Reads of collections are always validated.
-fn needs_snapshot(inner: &Inner, table: &str, turn: &CommandBatch, command: &Command, words: &[Bytes]) -> bool {
-    // In a cluster, reads across partitions may be served by followers, and only a leader can validate.
-    let spans_partitions = || {
-        let keys: Vec<_> = words[1..].iter().map(|key| stored(key, turn.is_of_bytes())).collect();
-        inner.tables.lie_apart(keys.iter().map(|key| (table, Some(&key[..]))))
-    };
-    words.len() > 2
-        && matches!(command.name, "mget" | "exists" | "touch")
-        && (turn.is_in_one_piece() || !spans_partitions())
 }
 
 /// Has one command done, unless it is for another turn. Of one that fails nothing stays but what its failure rests on.
