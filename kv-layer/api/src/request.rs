@@ -9,7 +9,7 @@ use model::{AsOf, Error, Reading, Result, Values, WatchPlace};
 
 use crate::{Output, RowChange, Search, Transaction, Watch, Write};
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 #[expect(clippy::large_enum_variant, reason = "a box would add an allocation to every read")]
 pub enum Request {
     Table(Table, Operation),
@@ -31,7 +31,7 @@ pub struct Table {
     pub given: Option<String>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum Operation {
     /// Reads one row; a missing row is an error.
     GetRow(Bytes),
@@ -53,6 +53,19 @@ pub enum Operation {
     /// Changes topic settings.
     Alter(BTreeMap<String, String>),
     DropIndex(String),
+}
+
+impl Request {
+    /// The approximate size of the body that [`to_http`](Self::to_http) returns.
+    pub fn size(&self) -> usize {
+        match self {
+            Request::Commit(transaction) => transaction.size(),
+            Request::Table(_, Operation::Batch(writes)) => writes.iter().map(Write::size).sum(),
+            Request::Table(_, Operation::Get { keys, .. }) => keys.iter().map(Bytes::len).sum(),
+            Request::Table(_, Operation::Search(search)) => search.size(),
+            Request::Table(..) => 0,
+        }
+    }
 }
 
 impl Table {

@@ -227,4 +227,30 @@ mod tests {
             assert_eq!((&*path, format!("{again:?}")), ("/kv/t", format!("{request:?}")));
         }
     }
+
+    #[test]
+    fn the_size_of_a_request_is_close_to_that_of_its_body() {
+        let long = "x".repeat(10_000);
+        let table = |body: String| Request::from_table_json("t".into(), body.as_bytes());
+        let commit = |body: String| Request::from_commit_json(body.as_bytes());
+        for request in [
+            table(format!(r#"{{"get":["{long}"]}}"#)),
+            table(format!(r#"{{"writes":[{{"key":"a","put":{{"n":"{long}"}}}}]}}"#)),
+            table(format!(r#"{{"find":{{"where":"n = $1","arg":["{long}"]}}}}"#)),
+            commit(format!(
+                r#"{{"writes":[{{"topic":"t","key":"a","merge":{{"n":"{long}"}}}}]}}"#
+            )),
+        ] {
+            let request = request.unwrap();
+            assert!(request.size().abs_diff(request.to_http().1.unwrap().len()) < 200);
+        }
+    }
+
+    #[test]
+    fn only_a_local_scan_without_a_condition_is_unfiltered() {
+        let of = |condition| Search::of(model::Find::all(model::Condition::parse(condition, &[]).unwrap()));
+        assert!(of("").is_unfiltered);
+        assert!(!of("n = 1").is_unfiltered);
+        assert!(!search(r#"{"all":true}"#).unwrap().is_unfiltered);
+    }
 }

@@ -18,6 +18,8 @@ pub struct Search {
     pub explain: bool,
     /// Return the offsets that the query has seen, for a transaction that depends on it.
     pub seen: bool,
+    /// Stream every row as it is stored, even if its value is invalid. Not forwarded: a JSON response cannot contain such a row.
+    pub is_unfiltered: bool,
     /// What the fields above were parsed from, to forward the query.
     params: Vec<(String, String)>,
 }
@@ -126,6 +128,7 @@ impl Search {
             summary,
             explain,
             seen,
+            is_unfiltered: false,
             params,
         })
     }
@@ -168,6 +171,7 @@ impl Search {
         };
         params.extend(find.limit.map(|limit| ("limit", limit.to_string())));
         Search {
+            is_unfiltered: output == Output::All && find.condition == Condition::All && find.prefix.is_empty(),
             find,
             output,
             select: None,
@@ -179,6 +183,10 @@ impl Search {
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect(),
         }
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.params.iter().map(|(_, value)| value.len()).sum()
     }
 
     /// The parameters as the fields of a JSON object, without the braces.

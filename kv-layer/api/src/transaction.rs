@@ -72,6 +72,12 @@ impl Transaction {
         format!("{{\"reads\":{reads},\"searches\":[{searches}],\"writes\":{writes}}}")
     }
 
+    pub(crate) fn size(&self) -> usize {
+        let reads = self.reads.iter().map(|read| read.key.0.len() + 40);
+        let searches = self.predicates().map(|search| search.json.len());
+        reads.chain(searches).chain(self.writes.iter().map(Write::size)).sum()
+    }
+
     pub fn predicates(&self) -> impl Iterator<Item = &Predicate> {
         self.searches.iter().flatten()
     }

@@ -5,7 +5,7 @@ use model::{Condition, Error, From, KeyFields, Result};
 use crate::search::argument;
 use crate::{Params, text};
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Watch {
     pub from: From,
     /// The consumer group that stores the position.

@@ -99,6 +99,16 @@ impl Write {
         self.merge.is_none() && self.add.is_none() && !self.touch && self.only_if.is_none()
     }
 
+    pub(crate) fn size(&self) -> usize {
+        let values = self.put.iter().chain(&self.bytes).map(|value| match value {
+            Payload::Json(json) => json.get().len(),
+            Payload::Base64(text) => text.len(),
+            Payload::Binary(bytes) => bytes.len(),
+        });
+        let patch = self.merge.as_ref().map_or(0, |patch| patch.get().len());
+        self.key.0.len() + values.sum::<usize>() + patch + 40
+    }
+
     /// Folds the content into the digest of an idempotency key. Digests are stored in the log: never change this.
     pub fn digest<D>(&self, digest: D, feed: impl Fn(D, &[u8]) -> D) -> D {
         let (put, bytes) = (

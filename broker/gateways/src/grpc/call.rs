@@ -9,7 +9,9 @@ use weir_network::connection::Control;
 use super::Channel;
 use super::response::MessageSender;
 use crate::http::Login;
-use crate::service::{Outcome, ReplyStream, RequestContext, idempotency, offload, unexpected_reply, wait_for_memory};
+use crate::service::{
+    Outcome, ReplyStream, RequestContext, idempotency, offload, offload_request, unexpected_reply, wait_for_memory,
+};
 
 /// The client id for quotas.
 const CLIENT_ID: &str = "grpc";
@@ -30,18 +32,22 @@ impl Channel {
             )),
             _ => status(error),
         })?;
-        let context = RequestContext {
-            caller: &caller,
-            connection: Some((&client.responses, &client.throttle)),
-            headers: &idempotency::headers(&head.headers),
-            original: None,
-        };
-        let mut next = offload(message.len(), move || grpc::decode(method, message))
-            .await
-            .map_err(status)??;
+        let headers = idempotency::headers(&head.headers);
+        let mut next = offload_request(message.len(), reservation.as_ref(), move || {
+            grpc::decode(method, message)
+        })
+        .await
+        .map_err(status)??;
         loop {
             let (request, answer) = next;
             wait_for_memory(&client.responses).await.map_err(status)?;
+            let context = RequestContext {
+                caller: &caller,
+                connection: Some((&client.responses, &client.throttle)),
+                reservation: reservation.as_ref(),
+                headers: &headers,
+                original: None,
+            };
             let (outcome, _) = self
                 .service
                 .call(context, &request)

@@ -63,7 +63,7 @@ impl ClientConnection {
         headers: &HeaderMap,
         mut body: Incoming,
         most: usize,
-    ) -> Result<(Bytes, Option<Held>), ApiError> {
+    ) -> Result<(Bytes, Option<Arc<Held>>), ApiError> {
         // A client that waits for 100 Continue gets the error at once.
         let is_sent = !headers.contains_key(header::EXPECT);
         let too_large = || {
@@ -88,7 +88,7 @@ impl ClientConnection {
             let Some(frame) = frame
                 .map_err(|_| ApiError::new(408, "late", "timed out reading the request body: nothing was written"))?
             else {
-                return Ok((read.freeze(), held));
+                return Ok((read.freeze(), held.map(Arc::new)));
             };
             let broken = |error| Error::invalid(format!("cannot read the request body: {error}"));
             let Ok(data) = frame.map_err(broken)?.into_data() else {

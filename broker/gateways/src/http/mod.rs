@@ -33,7 +33,7 @@ use weir_network::internal_client::InternalClient;
 use weir_network::peers::Cluster;
 
 use crate::TableAuthorizer;
-use crate::service::{RequestContext, Result, TableService, idempotency, offload, wait_for_memory};
+use crate::service::{RequestContext, Result, TableService, idempotency, offload_request, wait_for_memory};
 use crate::sql::Sql;
 use request::Path;
 
@@ -187,10 +187,11 @@ impl Session {
             (Path::Row(table, _), &Method::PUT | &Method::PATCH) => Some(service.tables.most_bytes(table)),
             _ => None,
         };
-        let (body, _reservation) = match max_bytes {
+        let (body, reservation) = match max_bytes {
             Some(max_bytes) => client.body(&head.headers, body, max_bytes).await?,
             None => (Bytes::new(), None),
         };
+        let reservation = reservation.as_ref();
         let request = match (path, &head.method) {
             (Path::Row(table, key), &Method::GET | &Method::HEAD | &Method::PUT | &Method::PATCH | &Method::DELETE) => {
                 request::row(table, key.into(), head, &body)?
@@ -199,12 +200,12 @@ impl Session {
             (Path::Table(table), &Method::POST) => {
                 request::reject_reading(head, "belongs in the body of a POST, next to get or find")?;
                 let body = body.clone();
-                offload(body.len(), move || Request::from_table_json(table, &body)).await??
+                offload_request(body.len(), reservation, move || Request::from_table_json(table, &body)).await??
             }
             (Path::Tables, &Method::POST) => {
                 request::reject_reading(head, ONLY_NEWEST)?;
                 let body = body.clone();
-                offload(body.len(), move || Request::from_commit_json(&body)).await??
+                offload_request(body.len(), reservation, move || Request::from_commit_json(&body)).await??
             }
             (Path::Sql, &Method::POST) => {
                 request::reject_reading(head, ONLY_NEWEST)?;
@@ -237,6 +238,7 @@ impl Session {
         let context = RequestContext {
             caller: &caller,
             connection: Some((&client.responses, &client.throttle)),
+            reservation,
             headers: &head.headers,
             original: Some((head, &body)),
         };

@@ -87,16 +87,15 @@ impl TableService {
         })
     }
 
-    /// Makes a stream fail as soon as its reader loses the permission.
+    /// Makes a stream fail as soon as its reader loses the permission. SQL checks its chunks itself, and its login only before
+    /// each query.
     pub(super) fn guard_stream(&self, context: RequestContext<'_>, request: &Request, outcome: Outcome) -> Outcome {
-        let Request::Table(table, _) = request else {
+        let (Request::Table(table, _), Some(_)) = (request, context.connection) else {
             return outcome;
         };
         let guard = || {
             let (authorizer, caller, topic) = (self.authorizer.clone(), context.caller.clone(), table.name.clone());
-            // A SQL session checks its login before each query instead.
-            let checks_login = context.connection.is_some();
-            move || match checks_login && !caller.holds() {
+            move || match !caller.holds() {
                 true => Err(ApiError::new(
                     401,
                     "unauthorized",

@@ -7,63 +7,74 @@ use serde_json::json;
 use table_api::{ApiError, Change, Operation, Reply, Request, Table, Transaction};
 use tables::{DeclaredIndexes, Topic, WriteId};
 
-use super::{Outcome, RequestContext, Result, Served, TableService, idempotency, in_time, off_thread, row, stream};
+use super::forward::HttpForm;
+use super::{Outcome, RequestContext, Result, Served, TableService, idempotency, row, stream};
 
 impl TableService {
-    pub(super) async fn execute(&self, context: RequestContext<'_>, request: &Request) -> Result<Served> {
+    pub(super) async fn execute(
+        &self,
+        context: RequestContext<'_>,
+        request: &Request,
+        form: &HttpForm,
+    ) -> Result<Served> {
         let (table, operation) = match request {
             Request::Table(table, operation) => (table, operation),
             Request::Commit(transaction) => {
-                return Ok((Outcome::Reply(self.commit(context, transaction).await?), None));
+                // The digest covers the HTTP body, so that a retry is recognized on every node and by every release.
+                let id = match self.idempotency_key(context)? {
+                    Some(id) => Some(id.saying(&form.get(context, request).await?.body)),
+                    None => None,
+                };
+                return Ok((Outcome::Reply(self.commit(context, transaction, id).await?), None));
             }
         };
         let (topic, given) = self.open(table, operation)?;
         let reply = match operation {
             Operation::Search(search) => return Ok((self.search(context, topic, search).await?, given)),
             Operation::Watch(watch) => {
-                let from = in_time(self.groups.resume(&topic, watch)).await?;
-                let source = in_time(stream::watch(&topic, watch, &from)).await?;
-                return Ok((stream::outcome(source, context, &self.slots), None));
+                let from = self.in_time(self.groups.resume(&topic, watch)).await?;
+                let source = self.in_time(stream::watch(&topic, watch, &from)).await?;
+                return Ok((stream::outcome(source, context, self.slots.clone()), None));
             }
             Operation::GetRow(key) => {
                 context.wait_for_memory().await?;
                 // Waiting for a table to open needs no thread.
-                let exists = in_time(topic.exists()).await?;
-                let row = off_thread(row::get(topic, key.clone())).await;
+                let exists = self.in_time(topic.exists()).await?;
+                let row = self.off_thread(context, row::get(topic, key.clone())).await;
                 row.map_err(|error| row::name_missing_table(error, &table.name, exists))?
             }
             Operation::Get { keys, written } => {
-                in_time(topic.exists()).await?;
+                self.in_time(topic.exists()).await?;
                 context.wait_for_memory().await?;
-                off_thread(row::get_many(topic, keys.clone(), *written)).await?
+                self.off_thread(context, row::get_many(topic, keys.clone(), *written))
+                    .await?
             }
             Operation::WriteRow(write) => {
                 match write.change {
                     Change::Put(Some(_)) => self.check_writable(&topic).await?,
                     Change::Put(None) => {}
-                    _ => _ = in_time(topic.exists()).await?,
+                    _ => _ = self.in_time(topic.exists()).await?,
                 }
                 let once = idempotency::row(topic, write.clone(), self.idempotency_key(context)?);
                 let written = match write.change {
-                    Change::Put(_) => in_time(once).await,
-                    _ => off_thread(once).await,
+                    Change::Put(_) => self.in_time(once).await,
+                    _ => self.off_thread(context, once).await,
                 };
                 written
                     .map_err(|error| row::name_missing_table(error, &table.name, self.authorizer.exists(&table.name)))?
             }
             Operation::Batch(writes) => {
                 self.check_writable(&topic).await?;
-                off_thread(idempotency::batch(
-                    topic,
-                    writes.clone(),
-                    self.idempotency_key(context)?,
-                ))
+                self.off_thread(
+                    context,
+                    idempotency::batch(topic, writes.clone(), self.idempotency_key(context)?),
+                )
                 .await?
             }
-            Operation::Group(group, place) => in_time(self.groups.position(&topic, group, place.clone())).await?,
+            Operation::Group(group, place) => self.in_time(self.groups.position(&topic, group, place.clone())).await?,
             Operation::Define => {
                 self.check_writable(&topic).await?;
-                in_time(topic.make()).await?;
+                self.in_time(topic.make()).await?;
                 Reply::Defined(
                     topic.values(),
                     topic.indexes().iter().map(ToString::to_string).collect(),
@@ -71,11 +82,11 @@ impl TableService {
             }
             Operation::Alter(settings) => {
                 let settings: Vec<_> = settings.iter().map(|(name, value)| (&**name, &**value)).collect();
-                in_time(topic.alter(&settings)).await?;
+                self.in_time(topic.alter(&settings)).await?;
                 Reply::Document(json!({ "settings": settings.len() }))
             }
             Operation::DropIndex(index) => {
-                Reply::Document(json!({ "dropped": in_time(topic.drop_index(&index.parse()?)).await? }))
+                Reply::Document(json!({ "dropped": self.in_time(topic.drop_index(&index.parse()?)).await? }))
             }
         };
         Ok((Outcome::Reply(reply), given))
@@ -106,12 +117,12 @@ impl TableService {
         Ok((topic.with_given(given.clone()), Some(given)))
     }
 
-    async fn commit(&self, context: RequestContext<'_>, transaction: &Arc<Transaction>) -> Result<Reply> {
-        // The digest covers the HTTP body, so that a retry is recognized on every node and by every release.
-        let id = self.idempotency_key(context)?.map(|id| match context.original {
-            Some((_, body)) => id.saying(body),
-            None => id.saying(transaction.to_json().as_bytes()),
-        });
+    async fn commit(
+        &self,
+        context: RequestContext<'_>,
+        transaction: &Arc<Transaction>,
+        id: Option<WriteId>,
+    ) -> Result<Reply> {
         let mut names: Vec<_> = transaction.rows().map(|(name, _)| name).collect();
         names.sort_unstable();
         names.dedup();
@@ -133,7 +144,8 @@ impl TableService {
             self.check_writable(&topic).await?;
             topics.push(topic);
         }
-        off_thread(idempotency::transaction(topics, transaction.clone(), id)).await
+        self.off_thread(context, idempotency::transaction(topics, transaction.clone(), id))
+            .await
     }
 
     fn idempotency_key(&self, context: RequestContext<'_>) -> model::Result<Option<WriteId>> {
@@ -142,7 +154,7 @@ impl TableService {
 
     /// Rejects a write that would create a topic while that is disabled. Afterwards the table's value format is known.
     async fn check_writable(&self, topic: &Topic) -> Result<()> {
-        if in_time(topic.exists()).await? || self.auto_create {
+        if self.in_time(topic.exists()).await? || self.auto_create {
             return Ok(());
         }
         let message = format!(

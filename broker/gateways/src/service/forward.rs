@@ -8,17 +8,19 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri, header};
 use bytes::Bytes;
 use client::Way;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use table_api::ApiError;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 use weir_network::internal_client::InternalClient;
 
-use super::RequestContext;
+use super::{RequestContext, Result, offload_request};
 
 /// Marks a forwarded request, which must not be forwarded again.
 pub(super) const FORWARDED: HeaderName = HeaderName::from_static("weir-passed-on");
@@ -55,6 +57,36 @@ pub(super) struct ForwardError {
     pub(super) reason: String,
 }
 
+/// The HTTP form of one request. It is encoded when it is first needed, and kept for retries.
+#[derive(Default)]
+pub(super) struct HttpForm(OnceCell<Encoded>);
+
+pub(super) struct Encoded {
+    method: Method,
+    uri: Uri,
+    pub(super) body: Bytes,
+}
+
+impl HttpForm {
+    pub(super) async fn get(&self, context: RequestContext<'_>, request: &table_api::Request) -> Result<&Encoded> {
+        let encode = || async move {
+            if let Some((head, body)) = context.original {
+                let (method, uri, body) = (head.method.clone(), head.uri.clone(), body.clone());
+                return Ok(Encoded { method, uri, body });
+            }
+            let request = request.clone();
+            let (path, body) = offload_request(request.size(), context.reservation, move || request.to_http()).await?;
+            let invalid = |error| ApiError::unavailable(format!("cannot forward the request: {error}"));
+            Ok(Encoded {
+                method: if body.is_some() { Method::POST } else { Method::GET },
+                uri: path.parse::<Uri>().map_err(invalid)?,
+                body: body.unwrap_or_default(),
+            })
+        };
+        self.0.get_or_try_init(encode).await
+    }
+}
+
 impl Forwarder {
     pub(super) fn new(peers: Arc<InternalClient>) -> Self {
         let idle = Arc::default();
@@ -66,24 +98,12 @@ impl Forwarder {
         &self,
         node: i32,
         context: RequestContext<'_>,
-        request: &table_api::Request,
+        Encoded { method, uri, body }: &Encoded,
         within: Duration,
     ) -> Result<Response<Body>, ForwardError> {
         let failed = |was_sent, reason: &dyn Display| ForwardError {
             was_sent,
             reason: format!("no response from node {node}: {reason}"),
-        };
-        let (method, uri, body) = match context.original {
-            Some((head, body)) => (head.method.clone(), head.uri.clone(), body.clone()),
-            None => {
-                let (path, body) = request.to_http();
-                let method = if body.is_some() { Method::POST } else { Method::GET };
-                (
-                    method,
-                    path.parse().map_err(|error| failed(false, &error))?,
-                    body.unwrap_or_default(),
-                )
-            }
         };
         loop {
             let idle = self.idle(node);

@@ -31,6 +31,7 @@ use table_api::{ApiError, Reply, Request};
 use tables::{DeclaredIndexes, Tables};
 use tokio::sync::oneshot;
 use weir_network::authentication::Caller;
+use weir_network::connection::budget::Held;
 use weir_network::connection::response_memory::ResponseReservation;
 use weir_network::internal_client::InternalClient;
 use weir_network::quotas::ByteThrottle;
@@ -55,7 +56,8 @@ pub(crate) struct TableService {
     pub(crate) authorizer: Arc<TableAuthorizer>,
     /// Whether a write creates a missing topic.
     auto_create: bool,
-    slots: Arc<SearchSlots>,
+    /// `None` for SQL, which limits its own queries: on this node, its reads take no slot and have no timeout.
+    slots: Option<Arc<SearchSlots>>,
     pub(crate) groups: Arc<WatchGroups>,
     /// `None` outside a cluster.
     forwarder: Option<Forwarder>,
@@ -67,6 +69,8 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) caller: &'a Caller,
     /// The response memory and the quotas of the client's connection. SQL and the console have limits of their own.
     pub(crate) connection: Option<(&'a ResponseReservation, &'a ByteThrottle)>,
+    /// The request's memory. Blocking threads share it, because they may still use the request after the client has disconnected.
+    pub(crate) reservation: Option<&'a Arc<Held>>,
     /// Forwarded with the request. They carry the idempotency key.
     pub(crate) headers: &'a HeaderMap,
     /// The HTTP request, if the client sent one. It is forwarded unchanged, and the response is relayed.
@@ -96,9 +100,15 @@ impl TableService {
             tables,
             authorizer,
             auto_create,
-            slots: Arc::default(),
+            slots: Some(Arc::default()),
             groups: Arc::default(),
         }
+    }
+
+    /// Removes the query slots and the timeout of local execution.
+    #[cfg(feature = "sql")]
+    pub(crate) fn without_limits(self) -> Self {
+        TableService { slots: None, ..self }
     }
 
     /// Serves a request on whichever node has the rows. Dropping the future cancels it.
@@ -121,10 +131,40 @@ impl TableService {
         let context = RequestContext {
             caller,
             connection: None,
+            reservation: None,
             headers: &HeaderMap::new(),
             original: None,
         };
         Ok(self.call(context, request).await?.0)
+    }
+
+    async fn in_time<T, E: Into<ApiError>>(&self, work: impl Future<Output = Result<T, E>>) -> Result<T> {
+        let limit = self.slots.as_ref().map_or(Duration::MAX, |_| REQUEST_TIMEOUT);
+        match tokio::time::timeout(limit, work).await {
+            Ok(result) => result.map_err(Into::into),
+            Err(_) => Err(Error::Timeout.into()),
+        }
+    }
+
+    /// Runs work that may wait for the disk on a blocking thread. If the caller is dropped, the work stops at its next await.
+    async fn off_thread<T: Send + 'static>(
+        &self,
+        context: RequestContext<'_>,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<T> {
+        let (_waiting, cancelled) = oneshot::channel::<()>();
+        let reservation = context.reservation.cloned();
+        let task = tokio::task::spawn_blocking(move || {
+            let _reservation = reservation;
+            tables::block_on(async {
+                match select(pin!(work), cancelled).await {
+                    Either::Left((result, _)) => result,
+                    Either::Right(_) => Err(Error::Timeout.into()),
+                }
+            })
+        });
+        self.in_time(async { task.await.unwrap_or_else(|_| Err(panicked())) })
+            .await
     }
 }
 
@@ -164,25 +204,18 @@ pub(crate) async fn offload<T: Send + 'static>(bytes: usize, work: impl FnOnce()
     }
 }
 
-async fn in_time<T, E: Into<ApiError>>(work: impl Future<Output = Result<T, E>>) -> Result<T> {
-    match tokio::time::timeout(REQUEST_TIMEOUT, work).await {
-        Ok(result) => result.map_err(Into::into),
-        Err(_) => Err(Error::Timeout.into()),
-    }
-}
-
-/// Runs work that may wait for the disk on a blocking thread. If the caller is dropped, the work stops at its next await.
-async fn off_thread<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    let (_waiting, cancelled) = oneshot::channel::<()>();
-    let task = tokio::task::spawn_blocking(move || {
-        tables::block_on(async {
-            match select(pin!(work), cancelled).await {
-                Either::Left((result, _)) => result,
-                Either::Right(_) => Err(Error::Timeout.into()),
-            }
-        })
-    });
-    in_time(async { task.await.unwrap_or_else(|_| Err(panicked())) }).await
+/// [`offload`] for a request, whose memory stays reserved until the work ends.
+pub(crate) async fn offload_request<T: Send + 'static>(
+    bytes: usize,
+    reservation: Option<&Arc<Held>>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
+    let reservation = reservation.cloned();
+    offload(bytes, move || {
+        let _reservation = reservation;
+        work()
+    })
+    .await
 }
 
 fn panicked() -> ApiError {

@@ -12,7 +12,7 @@ use model::Error;
 use table_api::{ApiError, ChunkBuffer, Operation, Output, Reply, Request};
 use tables::{Route, Tables};
 
-use super::forward::{FORWARDED, ForwardError, Forwarder};
+use super::forward::{Encoded, FORWARDED, ForwardError, Forwarder, HttpForm};
 use super::stream::{self, Source};
 use super::{Outcome, REQUEST_TIMEOUT, RequestContext, Result, Served, TableService, offload};
 
@@ -22,8 +22,9 @@ const BACKOFF: Duration = Duration::from_millis(25);
 const REPLACEMENT_POLL: Duration = Duration::from_millis(200);
 /// How long a read waits for a node that has its partitions.
 const NO_REPLICA_WAIT: Duration = Duration::from_secs(3);
-/// The maximum size of a response that is decoded.
-const MAX_RESPONSE_BYTES: usize = 1 << 30;
+/// The maximum size of a response that is decoded. The largest is a sample of 32 MiB of binary keys, each sent both escaped (6 bytes
+/// per byte) and in base64. A page that ends with a row of 100 MiB, the default `socket.request.max.bytes`, is smaller.
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// The retry schedule of one request, for this service and for Redis.
 pub(crate) struct Retry {
@@ -67,7 +68,7 @@ impl Retry {
 impl TableService {
     pub(super) async fn route(&self, context: RequestContext<'_>, request: &Request) -> Result<Served> {
         let Some(forwarder) = &self.forwarder else {
-            return self.execute(context, request).await;
+            return self.execute(context, request, &HttpForm::default()).await;
         };
         match self.split(forwarder, context, request).await {
             Some(reply) => Ok((Outcome::Reply(reply?), None)),
@@ -82,10 +83,11 @@ impl TableService {
         request: &Request,
     ) -> Result<Served> {
         let (mut retry, is_forwarded) = (Retry::start(), context.headers.contains_key(&FORWARDED));
+        let form = HttpForm::default();
         loop {
             let at = served_at(request, &self.tables)?;
             let problem = match at {
-                Route::Here => match self.execute(context, request).await {
+                Route::Here => match self.execute(context, request, &form).await {
                     Err(error) if error.is_misdirected() && !is_forwarded => error.reason().to_owned(),
                     served => return served,
                 },
@@ -97,9 +99,10 @@ impl TableService {
                 }
                 Route::Nowhere => why_unserved(request, &self.tables),
                 Route::Node(node) => {
+                    let encoded = form.get(context, request).await?;
                     let forwarded = tokio::select! {
                         biased;
-                        forwarded = self.forward(forwarder, node, context, request, retry.time_left()) => forwarded,
+                        forwarded = self.forward(forwarder, node, context, request, encoded, retry.time_left()) => forwarded,
                         error = self.until_replaced(node, request) => Err(error),
                     };
                     match forwarded {
@@ -128,9 +131,10 @@ impl TableService {
         node: i32,
         context: RequestContext<'_>,
         request: &Request,
+        encoded: &Encoded,
         timeout: Duration,
     ) -> Result<Result<Outcome>, ForwardError> {
-        let response = forwarder.send(node, context, request, timeout).await?;
+        let response = forwarder.send(node, context, encoded, timeout).await?;
         let status = response.status();
         if context.original.is_some() && status != 421 {
             return Ok(Ok(Outcome::Relayed(response)));
@@ -144,7 +148,7 @@ impl TableService {
                 ChunkBuffer::default(),
                 is_watch,
             );
-            return Ok(Ok(stream::outcome(source, context, &self.slots)));
+            return Ok(Ok(stream::outcome(source, context, self.slots.clone())));
         }
         let body = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await;
         let unreadable = |problem: &dyn Display| ForwardError {

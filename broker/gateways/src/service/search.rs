@@ -9,7 +9,7 @@ use tables::Topic;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::stream::{self, Source};
-use super::{Outcome, RequestContext, Result, TableService, in_time, off_thread};
+use super::{Outcome, RequestContext, Result, TableService};
 
 /// Concurrent queries. Full scans have slots of their own, so that they cannot starve the others.
 pub(super) struct SearchSlots {
@@ -29,9 +29,9 @@ impl Default for SearchSlots {
 }
 
 impl SearchSlots {
-    /// A slot for reading one chunk of a stream.
-    pub(super) async fn for_chunk(&self) -> Option<OwnedSemaphorePermit> {
-        self.indexed.clone().acquire_owned().await.ok()
+    /// A slot for reading one chunk of a stream, if there are slots.
+    pub(super) async fn for_chunk(slots: Option<&Self>) -> Option<OwnedSemaphorePermit> {
+        slots?.indexed.clone().acquire_owned().await.ok()
     }
 
     async fn acquire(&self, find: &Find) -> Result<Option<OwnedSemaphorePermit>> {
@@ -50,18 +50,21 @@ impl TableService {
         search: &Arc<Search>,
     ) -> Result<Outcome> {
         // Waiting for a table to open needs no thread.
-        in_time(topic.exists()).await?;
+        self.in_time(topic.exists()).await?;
         // The holder of a slot must not wait for anything that a client controls.
         context.wait_for_memory().await?;
-        let slot = in_time(self.slots.acquire(&search.find)).await?;
+        let slot = match &self.slots {
+            Some(slots) => self.in_time(slots.acquire(&search.find)).await?,
+            None => None,
+        };
         let (read, search) = (topic.clone(), search.clone());
-        let found = off_thread(async move {
+        let found = self.off_thread(context, async move {
             let _slot = slot;
             run(read, &search).await
         });
         match found.await {
             Ok(Found::Reply(reply)) => Ok(Outcome::Reply(reply)),
-            Ok(Found::Stream(source)) => Ok(stream::outcome(source, context, &self.slots)),
+            Ok(Found::Stream(source)) => Ok(stream::outcome(source, context, self.slots.clone())),
             Err(error) if error.status == 504 && topic.is_building() => Err(ApiError::new(
                 503,
                 "building",

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use axum::body::BodyDataStream;
 use futures_util::StreamExt;
-use model::{AsStored, Condition, From, Matcher, Select, Values, WatchEvent, WatchFilter};
+use model::{AsStored, Condition, From, KvRow, Matcher, Select, Values, WatchEvent, WatchFilter};
 use table_api::{ApiError, Chunk, ChunkBuffer, Item, Search, check_has_fields};
-use tables::{Matches, Topic, Watch, block_on};
+use tables::{Matches, Rows, Topic, Watch, block_on};
 use tokio::task::spawn_blocking;
 use weir_network::connection::response_memory::ResponseReservation;
 
@@ -32,7 +32,7 @@ pub(crate) struct ReplyStream {
     source: Option<Source>,
     is_watch: bool,
     memory: Option<ResponseReservation>,
-    slots: Arc<SearchSlots>,
+    slots: Option<Arc<SearchSlots>>,
     /// Checks before each chunk that the caller may still read.
     pub(super) guard: Option<Box<dyn Fn() -> Result<()> + Send + Sync>>,
 }
@@ -45,10 +45,16 @@ pub(super) enum Source {
 }
 
 pub(super) struct RowReader {
-    matches: Matches<Arc<Matcher<AsStored>>>,
+    rows: RowSource,
     values: Values,
     left: usize,
     select: Option<Select>,
+}
+
+enum RowSource {
+    Matching(Matches<Arc<Matcher<AsStored>>>),
+    /// Values are not parsed, so invalid ones are included.
+    Unfiltered(Rows),
 }
 
 pub(super) struct Watcher {
@@ -60,9 +66,14 @@ pub(super) struct Watcher {
 }
 
 pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Result<Source> {
-    let matcher = Arc::new(Matcher::new(&search.find.condition, shape));
+    let rows = if search.is_unfiltered {
+        RowSource::Unfiltered(topic.scan().await?)
+    } else {
+        let matcher = Arc::new(Matcher::new(&search.find.condition, shape));
+        RowSource::Matching(topic.matches(&search.find, matcher).await?)
+    };
     Ok(Source::Rows(Box::new(RowReader {
-        matches: topic.matches(&search.find, matcher).await?,
+        rows,
         values: topic.values(),
         left: search.find.limit.unwrap_or(usize::MAX),
         select: search.select.clone(),
@@ -95,12 +106,12 @@ pub(super) async fn watch(topic: &Topic, request: &table_api::Watch, from: &From
     })))
 }
 
-pub(super) fn outcome(source: Source, context: RequestContext<'_>, slots: &Arc<SearchSlots>) -> Outcome {
+pub(super) fn outcome(source: Source, context: RequestContext<'_>, slots: Option<Arc<SearchSlots>>) -> Outcome {
     Outcome::Stream(Box::new(ReplyStream {
         is_watch: matches!(source, Source::Changes(_) | Source::Remote(.., true)),
         source: Some(source),
         memory: context.connection.map(|(memory, _)| memory.clone()),
-        slots: slots.clone(),
+        slots,
         guard: None,
     }))
 }
@@ -118,7 +129,7 @@ impl ReplyStream {
                 None => return Ok(None),
                 Some(Source::Rows(mut reader)) => {
                     wait_for_memory(self.memory.as_ref()).await;
-                    let _slot = self.slots.for_chunk().await;
+                    let _slot = SearchSlots::for_chunk(self.slots.as_deref()).await;
                     let read = spawn_blocking(move || {
                         let (items, is_end) = block_on(reader.read());
                         ((!is_end).then_some(Source::Rows(reader)), encoded(items, encode))
@@ -129,7 +140,7 @@ impl ReplyStream {
                     break chunk;
                 }
                 Some(Source::Changes(watcher)) => {
-                    let Some((watcher, chunk)) = watcher.next(&self.slots, encode).await else {
+                    let Some((watcher, chunk)) = watcher.next(self.slots.as_deref(), encode).await else {
                         continue;
                     };
                     self.source = Some(Source::Changes(watcher));
@@ -171,13 +182,22 @@ fn encoded<T>(items: Vec<Item>, encode: fn(Chunk) -> T) -> Option<T> {
     (!items.is_empty()).then(|| encode(Chunk(items)))
 }
 
+impl RowSource {
+    async fn next(&mut self) -> model::Result<Option<KvRow>> {
+        match self {
+            RowSource::Matching(matches) => matches.next().await,
+            RowSource::Unfiltered(rows) => rows.next().transpose(),
+        }
+    }
+}
+
 impl RowReader {
     /// The next rows, and whether they are the last. An error is the last item.
     async fn read(&mut self) -> (Vec<Item>, bool) {
         let (mut items, mut bytes, started) = (Vec::new(), 0, Instant::now());
         while self.left > 0 && bytes < CHUNK_BYTES && started.elapsed() < CHUNK_TIME {
             // `next` is pending only to yield.
-            let next = poll_fn(|cx| match pin!(self.matches.next()).poll(cx) {
+            let next = poll_fn(|cx| match pin!(self.rows.next()).poll(cx) {
                 Poll::Pending if started.elapsed() < CHUNK_TIME => Poll::Pending,
                 next => Poll::Ready(next),
             });
@@ -207,7 +227,7 @@ impl Watcher {
     /// Waits for changes or for the next heartbeat. The first event is a heartbeat, sent at once.
     async fn next<T: Send + 'static>(
         mut self: Box<Self>,
-        slots: &SearchSlots,
+        slots: Option<&SearchSlots>,
         encode: fn(Chunk) -> T,
     ) -> Option<(Box<Self>, T)> {
         let mut deadline = Instant::now();
@@ -223,7 +243,7 @@ impl Watcher {
                 None => Some(encode(Chunk(vec![self.event(None)]))),
                 Some(waited) => {
                     waited.ok()?;
-                    let _slot = slots.for_chunk().await;
+                    let _slot = SearchSlots::for_chunk(slots).await;
                     let read = spawn_blocking(move || {
                         let chunk = self.watch.read().map(|()| encoded(self.take_events(), encode));
                         (self, chunk)

@@ -38,7 +38,7 @@ impl Sql {
             time: Duration::from_millis(config.sql_timeout_ms),
         });
         let topics = Catalog {
-            service: Arc::new(TableService::new(tables, authorizer, false, inside.clone())),
+            service: Arc::new(TableService::new(tables, authorizer, false, inside.clone()).without_limits()),
             inside,
             registry,
         };

@@ -177,7 +177,7 @@ impl Source for CallerCatalog {
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
         let (service, caller, name) = (self.all.service.clone(), self.caller.clone(), topic.name.clone());
         let records = match wanted {
-            Wanted::Rows(find) => return rows::read(service, caller, name, *find).await,
+            Wanted::Rows(find) => rows::read(service.clone(), caller.clone(), name.clone(), *find).await?,
             Wanted::Records(offsets) => self.records(&name, offsets).await?,
         };
         let allowed = records.map(move |chunk| may_read(&service.authorizer, &caller, &name, true).and(chunk));
