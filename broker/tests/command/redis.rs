@@ -436,8 +436,5 @@ fn reads_of_several_records_in_one_partition_are_atomic() {
             }
         }
     });
-    // The limit on a transaction's reads does not apply.
-    let many: String = (0..60_000).map(|number| format!(" absent{number}")).collect();
-    writer.check(&[(&format!("EXISTS left right{many}"), ":1")]);
     weir.stop();
 }

@@ -27,7 +27,7 @@ fn a_command_counts_only_if_it_ends_well_in_time() {
     assert_eq!(*run("echo key", patient).unwrap(), b"key\n");
     for (command, limit, told) in [
         ("echo key; exit 3", patient, "exit status: 3"),
-        ("exec yes", patient, "more than 65536 bytes"),
+        ("exec yes", patient, "larger than 65536 bytes"),
         ("exec sleep 60", Duration::from_millis(20), "timed out after 20ms"),
         ("exec sleep 60 >&-", Duration::from_millis(20), "timed out after 20ms"),
     ] {

@@ -79,7 +79,10 @@ fn an_unknown_variable_is_one_warning_and_no_error() {
 fn a_wrong_value_of_a_known_property_stops_the_start() {
     let said = start(&[("KAFKA_LOG_RETENTION_HOURS", "7d"), ("KAFKA_NUM_PARTITIONS", "\"3\"")]).unwrap_err();
     assert!(
-        said.starts_with("2 settings prevent startup:\n  KAFKA_LOG_RETENTION_HOURS: log.retention.hours cannot be")
+        said.starts_with(
+            "2 settings prevent startup:\n  KAFKA_LOG_RETENTION_HOURS: invalid value \"7d\" for log.retention.hours"
+        ),
+        "{said}"
     );
     assert!(start(&[("KAFKA_AUTHORIZER_CLASS_NAME", "Acl")]).is_err());
 }
@@ -122,8 +125,8 @@ fn listeners_of_the_environment_do_not_take_the_files_advertised_ones() {
     assert_eq!(
         config.warnings(),
         [
-            "server.properties, line 2: advertised.listeners has no effect: KAFKA_LISTENERS is set without \
-          KAFKA_ADVERTISED_LISTENERS"
+            "server.properties, line 2: advertised.listeners is ignored because KAFKA_LISTENERS is set without \
+             KAFKA_ADVERTISED_LISTENERS"
         ]
     );
 }

@@ -86,7 +86,8 @@ fn an_advertised_name_without_a_listener_is_told() {
     assignments.push(assignment("listeners", "PLAINTEXT://h:7", Origin::Flag("--listen")));
     let config = broker_of(assignments).unwrap();
     assert_eq!(listeners(&config), ["PLAINTEXT h:7 h:7"]);
-    assert!(doubts(&config)[0].contains("without effect: --listen sets other listeners"));
+    let ignored = "has no effect: --listen sets other listeners";
+    assert!(config.warnings().iter().any(|warning| warning.contains(ignored)));
 }
 
 #[test]
@@ -120,7 +121,7 @@ fn a_flag_that_hides_a_promise_of_safety_is_told_with_it() {
     assert_eq!(
         doubts(&broker_of(assignments).unwrap()),
         [
-            "--listen hides listeners=SASL_SSL://:9093 of server.properties, line 1: connections are neither encrypted nor \
+            "--listen overrides listeners=SASL_SSL://:9093 from server.properties, line 1: connections are neither encrypted nor \
              authenticated",
             "--set overrides authorizer.class.name=Some from server.properties, line 2: no authorizer is configured, so all \
          clients have full access",
@@ -271,7 +272,7 @@ fn a_listener_is_found_among_those_of_the_quorum() {
             ("listeners", "PLAINTEXT://:1"),
             ("controller.listener.names", "PLAINTEXT")
         ])
-        .contains("none")
+        .contains("has no client listener")
     );
     for bad in [
         "PLAINTEXT",

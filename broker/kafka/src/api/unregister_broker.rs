@@ -57,7 +57,10 @@ mod tests {
         let ask = |id: i32| UnregisterBrokerRequest::default().with_broker_id(id.into());
         let own = node.call(0, &ask(1)).await;
         assert_eq!(own.error_code, ResponseError::PolicyViolation.code());
-        assert!(own.error_message.is_some_and(|text| text.contains("stop it first")));
+        assert!(
+            own.error_message
+                .is_some_and(|text| text.contains("stop it, and retry"))
+        );
         let unknown = node.call(0, &ask(77)).await;
         assert_eq!(unknown.error_code, ResponseError::BrokerIdNotRegistered.code());
     }

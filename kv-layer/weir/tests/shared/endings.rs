@@ -98,7 +98,9 @@ pub(crate) async fn rows_are_summed_up_whole_and_in_groups(db: Weir) {
     assert_eq!(said, expected);
 
     db.kv("users").put("ed", r#"{"age":"old"}"#).await.unwrap();
-    assert!(reason(users.all().sum::<u64, _>(|u| u.age).await).starts_with("row 'ed' has no number at age"));
+    assert!(
+        reason(users.all().sum::<u64, _>(|u| u.age).await).starts_with("row 'ed' does not have a number in field age")
+    );
     assert_eq!(users.all().skip_invalid().sum(|u| u.age).await, Ok(280));
 
     let payments = db.collection::<Payment>();
@@ -147,7 +149,7 @@ pub(crate) async fn some_fields_are_read_or_some_rows(db: Weir) {
     assert_eq!(Vec::from_iter(drawn), ["ana", "bo", "di"]);
     assert_eq!(users.all().sample(9).await.unwrap().len(), 4);
     assert_eq!(users.all().sample(0).await, Ok(Vec::new()));
-    assert!(reason(users.all().sample(10_001).await).contains("10000 rows at most"));
+    assert!(reason(users.all().sample(10_001).await).contains("at most 10000 rows"));
 
     // A transaction counts what it has written, and rests on what it has counted.
     let tx = db.begin();
