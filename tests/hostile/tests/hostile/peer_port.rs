@@ -128,7 +128,7 @@ fn a_node_that_has_no_cluster_yet_refuses_nobody() {
     let (mut founder, challenge) = Stranger::greet(cluster.peer_address(2), &founder).unwrap();
     founder.send(&challenge.proof(SECRET));
     let answer = founder.ask(r#"{"Applied":{"until":0}}"#).unwrap();
-    assert_eq!(answer, r#"{"Later":"it has not joined a cluster yet"}"#);
+    assert_eq!(answer, r#"{"Later":"the node has not joined a cluster yet"}"#);
     drop(waiting);
     cluster.stop();
 }
