@@ -23,7 +23,9 @@ from .checker import Checker
 from .history import Kind
 
 # The commits of the releases from which one node after the other can be upgraded, the newest first.
-RELEASES = ["ae8d843f"]
+RELEASES = ["7690576f", "ae8d843f"]
+# Releases with this build's feature levels: after an upgrade from them there is nothing to finalize.
+SAME_LEVELS = {"7690576f"}
 NODES = (1, 2, 3)
 PARTITIONS = [f"rolled-{index}" for index in range(3)]
 SETTINGS = ["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "group.initial.rebalance.delay.ms=500"]
@@ -138,7 +140,7 @@ def _expect(has_failed: bool, said: str, words: str) -> None:
     print(f"  refused: {said.strip()}", flush=True)
 
 
-def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespace) -> None:
+def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespace, finalizes: bool) -> None:
     """The upgrade, with all that has to be refused on the way."""
     def refused(node: int, words: str, *arguments: str) -> None:
         done = cluster.tool(*arguments, node=node)
@@ -147,7 +149,8 @@ def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespac
     quota = ("quota", "set", "producer_byte_rate=100MB", "--default-user")
     cluster.start(NODES, earlier)
     cluster.does("topic", "create", "rolled", "--partitions", str(len(PARTITIONS)), "--replication-factor", "3")
-    refused(1, "runs an earlier release", "cluster", "upgrade")
+    if finalizes:
+        refused(1, "runs an earlier release", "cluster", "upgrade")
     bootstrap = ",".join(map(cluster.address, NODES))
     for family in options.clients:
         cluster.clients.append(load.Client(family, family, 1, cluster.directory, bootstrap, PARTITIONS, options.rate, options.transactions))
@@ -160,19 +163,20 @@ def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespac
             cluster.does("topic", "create", f"made.{step}.{node}", "--partitions", "1")
             which = "this release" if binary == ours else "the earlier one"
             print(f"  node {node} runs {which} after {time.monotonic() - begun:.1f} s; {len(cluster.errors)} errors", flush=True)
-            if step == 0 and node == 1:
+            if finalizes and step == 0 and node == 1:
                 refused(1, "weir cluster upgrade", *quota)
-            if step == 0 and node == 2:
+            if finalizes and step == 0 and node == 2:
                 for asked in (1, 3):
                     refused(asked, "node 3 runs an earlier release", "cluster", "upgrade")
-    refused(1, "weir cluster upgrade", *quota)
-    print("  " + cluster.does("cluster", "upgrade").strip().replace("\n", "; "), flush=True)
-    cluster.does(*quota)
-    cluster.await_progress()
-    cluster.stop(3)
-    cluster.refuses(3, earlier, "newer release of Weir")
-    cluster.start((3,), ours)
-    cluster.refuses(4, earlier, "too old for this cluster")
+    if finalizes:
+        refused(1, "weir cluster upgrade", *quota)
+        print("  " + cluster.does("cluster", "upgrade").strip().replace("\n", "; "), flush=True)
+        cluster.does(*quota)
+        cluster.await_progress()
+        cluster.stop(3)
+        cluster.refuses(3, earlier, "newer release of Weir")
+        cluster.start((3,), ours)
+        cluster.refuses(4, earlier, "too old for this cluster")
     cluster.await_progress()
     for client in cluster.clients:
         client.flush()
@@ -225,6 +229,7 @@ def main() -> int:
     parser.add_argument("--rate", type=int, default=100, help="records a second, of each client")
     parser.add_argument("--rounds", type=int, default=1, help="how often the cluster goes forth and back before it stays")
     parser.add_argument("--transactions", action="store_true", help="clients read and write in transactions")
+    parser.add_argument("--same-levels", action="store_true", help="the earlier binary has the same feature levels: finalize nothing")
     parser.add_argument("--pack", type=Path, metavar="FILE", help="only leave a cluster's data of the earlier release there")
     options = parser.parse_args()
     for name in options.earlier:
@@ -241,7 +246,7 @@ def main() -> int:
                     continue
                 prepare = install.venv if options.clients == ["librdkafka"] else load.prepare
                 prepare()
-                roll(cluster, earlier, options.weir.resolve(), options)
+                roll(cluster, earlier, options.weir.resolve(), options, finalizes=not options.same_levels and name not in SAME_LEVELS)
             except Failure as failure:
                 print(f"FAIL: {failure}\nlogs are in {directory}", file=sys.stderr)
                 return 1
