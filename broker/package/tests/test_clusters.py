@@ -179,8 +179,8 @@ class Kubernetes(Three):
         open_to_all = {"listener_open", "listener_anonymous", "nodes_unencrypted", "no_authorizer"}
         self.assertEqual(open_to_all & {finding["kind"] for finding in found["findings"]}, set())
         ending = {each["detail"]: each["subject"] for each in found["findings"] if each["kind"] == "certificate_ends"}
-        self.assertEqual(ending, {"the certificate of listener CLIENTS ends within 20 days": "broker 0, broker 1, broker 2",
-                                  "the certificate of listener WEIR-PEER ends within 20 days": "broker 0"})
+        self.assertEqual(ending, {"the certificate of listener CLIENTS expires within 20 days": "broker 0, broker 1, broker 2",
+                                  "the certificate of listener WEIR-PEER expires within 20 days": "broker 0"})
         self.assertNotRegex(str(found["not_looked_at"]), "metrics|certificate|settings|process|clock of|host of broker 0")
         pods[0].run(*self.hook)
         self.assertEqual(pods[0].stop(), 0)
