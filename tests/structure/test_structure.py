@@ -36,7 +36,7 @@ TOOL_CRATES = {"weir-databases", "weir-iceberg", "weir-backup", "weir-adopt", "w
 
 # Lowest first. A module imports only from those before it.
 LAYERS = {
-    "consensus/node/src": "base data_dir metadata config transport store maintenance reconciler node lifecycle".split(),
+    "consensus/node/src": "base data_dir transport store maintenance reconciler node lifecycle".split(),
     "kv-layer/src": "planted runtime store table rpc write transaction catalog topic query".split(),
 }
 

@@ -5,27 +5,23 @@
 //!
 //! # Layers
 //!
-//! Each top-level module uses only those listed before it.
+//! Each top-level module uses only those listed before it, and the crate [`metadata`].
 //!
 //! 1. `base`: clock, ids and logging.
 //! 2. `data_dir`: the files that identify a data directory, and the names of partition directories.
-//! 3. [`metadata`]: metadata records, the image that they produce, and the decisions that create them.
-//! 4. [`config`]: the table of settings, and the settings of a partition that follow from it.
-//! 5. `transport`: the frames that nodes exchange, and the outbox for each peer.
-//! 6. `store`: partitions, log directories, the flusher and the write-ahead ring.
-//! 7. `maintenance`: retention, compaction, scrubbing and disk space.
-//! 8. `reconciler`: reads the metadata log, and opens and removes partitions to match it.
-//! 9. `node`: [`Node`], which combines these: appends, moves between directories, and its work in a cluster.
-//! 10. `lifecycle`: start, threads, periodic work and shutdown.
+//! 3. `transport`: the frames that nodes exchange, and the outbox for each peer.
+//! 4. `store`: partitions, log directories, the flusher and the write-ahead ring.
+//! 5. `maintenance`: retention, compaction, scrubbing and disk space.
+//! 6. `reconciler`: reads the metadata log, and opens and removes partitions to match it.
+//! 7. `node`: [`Node`], which combines these: appends, moves between directories, and its work in a cluster.
+//! 8. `lifecycle`: start, threads, periodic work and shutdown.
 
 #![forbid(unsafe_code)]
 
 mod base;
-pub mod config;
 mod data_dir;
 mod lifecycle;
 mod maintenance;
-pub mod metadata;
 mod node;
 mod reconciler;
 mod store;
@@ -39,9 +35,10 @@ mod tests;
 pub use base::clock::jump_detection::{ClockWatch, SettledClock};
 pub use base::clock::{Clock, SystemClock};
 pub use base::log_limiter::LogLimiter;
+pub use base::metadata_lease::METADATA_LEASE_MS;
 pub use base::{METADATA_TOPIC, METADATA_TOPIC_ID, topic_id};
 pub use config::host_limits;
-pub use config::partition_settings::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
+pub use config::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
 pub use data_dir::new_dir::{NewDir, NewDirError};
 pub use data_dir::partition_dir::{count_strays, is_partition_name, strays_of, tagged_strays, topic_id_of};
 pub use data_dir::{
@@ -53,7 +50,6 @@ pub use lifecycle::threads::NodeThreads;
 pub use maintenance::{
     CleanRound, Cleaner, CleanerCounters, CleanerSettings, DeleteRecordsError, ScrubCounters, Scrubber,
 };
-pub use metadata::lease::METADATA_LEASE_MS;
 pub use node::Node;
 pub use reconciler::TopicObserver;
 pub use reconciler::locator::{Leader, Located, Locator, TopicKey};
@@ -69,6 +65,7 @@ pub use store::partition::{
 pub use store::ring::offline::{StoppedRing, read_rings};
 pub use store::ring::{RingCounters, RingSettings};
 pub use store::subscribers::{Errand, Errands, Follower};
+pub use weir_metadata::{self as metadata, config};
 
 // Released names.
 pub use fault as trouble;

@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 pub(crate) mod log;
 pub(crate) mod log_limiter;
+pub(crate) mod metadata_lease;
 pub mod topic_id;
 
 /// Name of the topic that holds the cluster metadata.

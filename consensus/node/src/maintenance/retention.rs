@@ -1,6 +1,6 @@
 //! Retention: segments whose records have expired go, and those below a log start that was moved by request.
 //!
-//! Order: the controller [confirms](crate::metadata::lease) the settings; the segment that stays is synced, and its name; then the
+//! Order: the controller [confirms](crate::base::metadata_lease) the settings; the segment that stays is synced, and its name; then the
 //! journal is told; then the old ones go.
 
 use std::collections::BTreeMap;

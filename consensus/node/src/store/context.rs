@@ -11,7 +11,7 @@ use storage::journal::Journal;
 
 use crate::base::clock::Clock;
 use crate::base::log_limiter::LogLimiter;
-use crate::metadata::lease::MetadataLease;
+use crate::base::metadata_lease::MetadataLease;
 use crate::store::dirs::Dirs;
 
 /// The disk, clock and journal of a node.

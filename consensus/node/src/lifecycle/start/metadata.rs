@@ -14,10 +14,10 @@ use uuid::Uuid;
 
 use super::{StartError, stop_kind};
 use crate::base::clock::SystemClock;
+use crate::base::metadata_lease::MetadataLease;
 use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID, log};
 use crate::config::{PartitionSettings, metadata_partition};
 use crate::data_dir::Meta;
-use crate::metadata::lease::MetadataLease;
 use crate::node::Node;
 use crate::reconciler::ApplyMetadata;
 use crate::store::context::NodeContext;

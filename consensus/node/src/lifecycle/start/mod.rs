@@ -17,11 +17,11 @@ use storage::journal::{Journal, JournalError, RecoveredJournal};
 use storage::log::{LogError, StopKind};
 
 use crate::base::clock::Clock;
+use crate::base::metadata_lease::MetadataLease;
 use crate::base::{METADATA_TOPIC, log};
 use crate::config::{PartitionSettings, TopicSettings};
 use crate::data_dir::{self, DataDirError, ListedRing, Meta};
 use crate::maintenance::{Cleaner, DiskSpaces, Idle, Retention, Schedule, Scrubber, Segments};
-use crate::metadata::lease::MetadataLease;
 use crate::node::Node;
 use crate::node::cluster::{FullReportDue, Installs, OfflineReplicas, Reassignments, RebuildBackoff, Sessions};
 use crate::reconciler::Reconciler;

@@ -1,6 +1,6 @@
 //! A node that is cut off from the controller while the rest of the cluster goes on.
 //!
-//! Its metadata is *stale* if its [lease](crate::metadata::lease) has expired and a node that it hears has applied more. It then
+//! Its metadata is *stale* if its [lease](crate::base::metadata_lease) has expired and a node that it hears has applied more. It then
 //! transfers its leaderships to such nodes, and takes no writes to compacted topics, which may have gained a unique index. If the
 //! controller quorum itself is down, no node gets ahead, and partitions keep serving.
 
@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
 use crate::base::log;
-use crate::metadata::lease::MetadataSource;
+use crate::base::metadata_lease::MetadataSource;
 use crate::metadata::topic_name::is_internal_topic;
 use crate::node::Node;
 use crate::store::partition::Partition;

@@ -1,0 +1,187 @@
+//! What a node needs of a broker's configuration: its logs, their cleaner, and the producers that they remember.
+//!
+//! Invariant: all values were checked, alone and against each other; nobody who reads a field checks it again.
+
+use super::error::ConfigError;
+use super::settings::Settings;
+use super::topic::{self, TopicConfig, TopicKind};
+use crate::image::Overrides;
+
+/// The configuration of a node. Each field is the property of its name unless said otherwise.
+#[derive(Debug, Clone, PartialEq)]
+pub struct NodeConfig {
+    /// Logs.
+    pub log: LogConfig,
+    /// The log cleaner.
+    pub cleaner: CleanerConfig,
+    /// Idempotent producers.
+    pub producers: ProducersConfig,
+    settings: Settings,
+}
+
+/// Logs.
+#[derive(Debug, Clone, PartialEq)]
+#[expect(
+    missing_docs,
+    reason = "each field is the property of its name, which the table documents"
+)]
+pub struct LogConfig {
+    pub retention_check_interval_ms: u64,
+    /// `write.caching.flush.ms`.
+    pub write_caching_flush_ms: u64,
+    /// `write.caching.flush.bytes`.
+    pub write_caching_flush_bytes: u64,
+    /// `weir.max.uncommitted.bytes`.
+    pub max_uncommitted_bytes: usize,
+    /// `replica.lag.time.max.ms`.
+    pub max_replica_lag_ms: u64,
+    /// `weir.scrub.bytes.per.second`.
+    pub scrub_bytes_per_second: u64,
+    /// `weir.scrub.interval.ms`.
+    pub scrub_interval_ms: u64,
+    /// `weir.max.decompressed.batch.bytes`.
+    pub max_decompressed_batch_bytes: usize,
+}
+
+/// The log cleaner; the fields are the properties `log.cleaner.*`. `log.cleaner.io.buffer.size` and
+/// `log.cleaner.dedupe.buffer.size` are shared by the threads.
+#[derive(Debug, Clone, PartialEq)]
+#[expect(
+    missing_docs,
+    reason = "each field is the property of its name, which the table documents"
+)]
+pub struct CleanerConfig {
+    pub enable: bool,
+    pub threads: usize,
+    pub backoff_ms: u64,
+    pub dedupe_buffer_size: usize,
+    pub io_buffer_size: usize,
+    pub io_buffer_load_factor: f64,
+    pub io_max_bytes_per_second: f64,
+}
+
+/// Idempotent producers.
+#[derive(Debug, Clone, PartialEq)]
+#[expect(
+    missing_docs,
+    reason = "each field is the property of its name, which the table documents"
+)]
+pub struct ProducersConfig {
+    pub id_expiration_ms: u64,
+    pub id_expiration_check_interval_ms: u64,
+    /// `weir.max.producer.ids.per.partition`.
+    pub max_ids_per_partition: usize,
+    /// `weir.max.producer.ids`.
+    pub max_ids: usize,
+}
+
+impl NodeConfig {
+    /// Builds the configuration.
+    pub fn new(settings: Settings) -> Result<Self, ConfigError> {
+        check_values(&settings)?;
+        let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
+        topic::check_together(&defaults, &settings.origin("log.cleaner.min.compaction.lag.ms"))?;
+        Ok(NodeConfig {
+            log: LogConfig {
+                retention_check_interval_ms: unsigned(&settings, "log.retention.check.interval.ms"),
+                write_caching_flush_ms: unsigned(&settings, "write.caching.flush.ms"),
+                write_caching_flush_bytes: unsigned(&settings, "write.caching.flush.bytes"),
+                max_uncommitted_bytes: settings.count("weir.max.uncommitted.bytes"),
+                max_replica_lag_ms: u64::try_from(settings.long("replica.lag.time.max.ms")).unwrap_or(0),
+                scrub_bytes_per_second: unsigned(&settings, "weir.scrub.bytes.per.second"),
+                scrub_interval_ms: unsigned(&settings, "weir.scrub.interval.ms"),
+                max_decompressed_batch_bytes: settings.count("weir.max.decompressed.batch.bytes"),
+            },
+            cleaner: CleanerConfig {
+                enable: settings.bool("log.cleaner.enable"),
+                threads: settings.count("log.cleaner.threads"),
+                backoff_ms: unsigned(&settings, "log.cleaner.backoff.ms"),
+                dedupe_buffer_size: settings.count("log.cleaner.dedupe.buffer.size"),
+                io_buffer_size: settings.count("log.cleaner.io.buffer.size"),
+                io_buffer_load_factor: settings.double("log.cleaner.io.buffer.load.factor"),
+                io_max_bytes_per_second: settings.double("log.cleaner.io.max.bytes.per.second"),
+            },
+            producers: ProducersConfig {
+                id_expiration_ms: unsigned(&settings, "producer.id.expiration.ms"),
+                id_expiration_check_interval_ms: unsigned(&settings, "producer.id.expiration.check.interval.ms"),
+                max_ids_per_partition: settings.count("weir.max.producer.ids.per.partition"),
+                max_ids: settings.count("weir.max.producer.ids"),
+            },
+            settings,
+        })
+    }
+
+    /// The same node after requests have set values on all brokers of the cluster and on this one.
+    pub fn with_dynamic(&self, cluster_wide: &Overrides, this_broker: &Overrides) -> Result<Self, ConfigError> {
+        NodeConfig::new(self.settings.with_dynamic(cluster_wide, this_broker)?)
+    }
+
+    /// What holds for a topic with these overrides.
+    pub fn topic(&self, overrides: &Overrides, kind: TopicKind) -> TopicConfig {
+        TopicConfig::resolve(&self.settings, overrides, kind)
+    }
+
+    /// The values with their sources.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+}
+
+/// Of each thread of the log cleaner.
+const LEAST_DEDUPE_BYTES: i64 = 1 << 20;
+/// More would only wait for each other. Kafka has no limit, and takes as many as the machine gives.
+const MAX_CLEANER_THREADS: i64 = 256;
+
+/// What Kafka's broker checks of these beyond each property's own check.
+fn check_values(settings: &Settings) -> Result<(), ConfigError> {
+    // The table gives log.retention.* no bounds, as Kafka does, which yet refuses 0.
+    for name in ["log.retention.ms", "log.retention.minutes", "log.retention.hours"] {
+        if settings.optional_int(name) == Some(0) {
+            return conflict(
+                settings,
+                name,
+                format!("{name} cannot be 0: use at least 1, or -1 for unlimited retention"),
+            );
+        }
+    }
+    let (bytes, threads) = (
+        settings.long("log.cleaner.dedupe.buffer.size"),
+        settings.long("log.cleaner.threads"),
+    );
+    if threads > MAX_CLEANER_THREADS {
+        let problem = format!("log.cleaner.threads must be at most {MAX_CLEANER_THREADS}");
+        return conflict(settings, "log.cleaner.threads", problem);
+    }
+    if bytes / threads.max(1) <= LEAST_DEDUPE_BYTES {
+        let name = "log.cleaner.dedupe.buffer.size";
+        return conflict(
+            settings,
+            name,
+            format!("{name} must be more than {LEAST_DEDUPE_BYTES} per cleaner thread (log.cleaner.threads)"),
+        );
+    }
+    if settings.optional_int("log.roll.ms").is_some_and(|ms| ms < 1) {
+        return conflict(settings, "log.roll.ms", "log.roll.ms must be at least 1");
+    }
+    if settings.optional_int("log.roll.jitter.ms").is_some_and(|ms| ms < 0) {
+        return conflict(settings, "log.roll.jitter.ms", "log.roll.jitter.ms must be at least 0");
+    }
+    for name in ["log.flush.interval.ms", "log.flush.scheduler.interval.ms"] {
+        if settings.optional_int(name).is_some_and(|ms| ms < 0) {
+            return conflict(settings, name, format!("{name} must be at least 0"));
+        }
+    }
+    Ok(())
+}
+
+/// A LONG or INT that its check keeps from being negative.
+fn unsigned(settings: &Settings, name: &str) -> u64 {
+    u64::try_from(settings.long(name)).expect("the table says that it is at least 0")
+}
+
+fn conflict<T>(settings: &Settings, name: &str, problem: impl Into<String>) -> Result<T, ConfigError> {
+    Err(ConfigError::Conflict {
+        origin: settings.origin(name),
+        problem: problem.into(),
+    })
+}

@@ -1,0 +1,256 @@
+//! What a topic's configuration means for its partitions.
+//!
+//! Invariant: equal overrides of equal brokers give equal settings, which are computed once: opening 10,000 partitions
+//! of topics without overrides resolves the configuration once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use consensus::Durability;
+use parking_lot::Mutex;
+use storage::compaction::CompactionConfig;
+use storage::compression::Codec;
+use storage::log::LogConfig;
+use storage::producer_state::ProducerBudget;
+use storage::record_batch::{ProduceRules, TimestampType, TopicCompression};
+
+use super::dynamic::with_sound;
+use super::node::NodeConfig;
+use super::topic::{CleanupPolicy, Compression, MessageTimestampType, TopicConfig, TopicKind};
+use crate::config::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
+use crate::image::Overrides;
+use crate::topic_name::is_internal_topic;
+
+/// Different sets of overrides whose settings are remembered; when there are more, all are forgotten.
+const MAX_REMEMBERED: usize = 256;
+/// Bytes of names and values in such a set; larger ones are resolved each time.
+const MAX_REMEMBERED_BYTES: usize = 4096;
+/// The property that lets consumers read at followers.
+const SELECTOR: &str = "replica.selector.class";
+/// Less is sent as entries in about the time that files need to take a replica's place.
+const FILES_FROM_BYTES: u64 = 16 << 20;
+/// Enough for a machine to be started anew, or looked after.
+const SPARED_MS: u64 = 3_600_000;
+
+/// Settings of partitions by a node's configuration.
+pub struct ConfiguredTopics {
+    at_start: Arc<NodeConfig>,
+    /// What the producers of all partitions may hold together.
+    producers: ProducerBudget,
+    resolved: Mutex<Resolved>,
+}
+
+/// What was computed for one set of broker-level overrides.
+struct Resolved {
+    overrides: Overrides,
+    config: Arc<NodeConfig>,
+    users: BTreeMap<Overrides, Arc<PartitionSettings>>,
+    internals: BTreeMap<Overrides, Arc<PartitionSettings>>,
+}
+
+impl ConfiguredTopics {
+    /// Settings by the configuration that the broker was started with; what requests set on brokers comes with each
+    /// question.
+    pub fn new(at_start: NodeConfig) -> Self {
+        let at_start = Arc::new(at_start);
+        let resolved = Resolved::new(at_start.clone(), Overrides::new());
+        ConfiguredTopics {
+            producers: ProducerBudget::new(at_start.producers.max_ids),
+            at_start,
+            resolved: Mutex::new(resolved),
+        }
+    }
+}
+
+impl TopicSettings for ConfiguredTopics {
+    fn partition_settings(&self, topic: &str, overrides: &Overrides, broker: &Overrides) -> Arc<PartitionSettings> {
+        let mut resolved = self.resolved.lock();
+        if resolved.overrides != *broker {
+            let config = with_sound(&*self.at_start, NodeConfig::with_dynamic, &Overrides::new(), broker);
+            *resolved = Resolved::new(Arc::new(config), broker.clone());
+        }
+        let kind = if is_internal_topic(topic) {
+            TopicKind::Internal
+        } else {
+            TopicKind::User
+        };
+        resolved.settings(overrides, kind, &self.producers)
+    }
+}
+
+impl Resolved {
+    fn new(config: Arc<NodeConfig>, overrides: Overrides) -> Self {
+        Resolved {
+            overrides,
+            config,
+            users: BTreeMap::new(),
+            internals: BTreeMap::new(),
+        }
+    }
+
+    fn settings(
+        &mut self,
+        overrides: &Overrides,
+        kind: TopicKind,
+        producers: &ProducerBudget,
+    ) -> Arc<PartitionSettings> {
+        let remembered = match kind {
+            TopicKind::User => &mut self.users,
+            TopicKind::Internal => &mut self.internals,
+        };
+        if let Some(settings) = remembered.get(overrides) {
+            return settings.clone();
+        }
+        let config = self.config.topic(overrides, kind);
+        let settings = Arc::new(settings_of(&self.config, &config, kind, producers));
+        let bytes = overrides.iter().map(|(name, value)| name.len() + value.len());
+        if bytes.sum::<usize>() > MAX_REMEMBERED_BYTES {
+            return settings;
+        }
+        if remembered.len() >= MAX_REMEMBERED {
+            remembered.clear();
+        }
+        remembered.insert(overrides.clone(), settings.clone());
+        settings
+    }
+}
+
+/// The settings of the metadata's own log: always synced, never deleted from, its batches checked by nobody else.
+pub fn metadata_partition() -> PartitionSettings {
+    PartitionSettings {
+        log: Arc::new(LogConfig {
+            retention_ms: -1,
+            retention_bytes: -1,
+            delete: false,
+            ..LogConfig::default()
+        }),
+        rules: ProduceRules::default(),
+        row_check: RowCheck::None,
+        checks_schemas: false,
+        is_strict: false,
+        ttl_ms: None,
+        link: None,
+        durability: Durability::Synced,
+        flush_ms: u64::MAX,
+        flush_messages: u64::MAX,
+        max_uncommitted_bytes: 64 << 20,
+        in_sync: InSyncRules::default(),
+        catch_up: CatchUpRules::BY_ENTRIES,
+        followers_serve: true,
+    }
+}
+
+fn settings_of(
+    node: &NodeConfig,
+    topic: &TopicConfig,
+    kind: TopicKind,
+    producers: &ProducerBudget,
+) -> PartitionSettings {
+    let durability = if topic.write_caching {
+        Durability::Written
+    } else {
+        Durability::Synced
+    };
+    PartitionSettings {
+        log: Arc::new(log_config(node, topic, producers)),
+        rules: rules(node, topic),
+        row_check: match (topic.kv_enable && topic.kv_invalid, topic.kv_value) {
+            (false, _) => RowCheck::None,
+            (true, false) if topic.kv_by_schema => RowCheck::Schema,
+            (true, false) => RowCheck::Keys,
+            (true, true) => RowCheck::Json,
+        },
+        checks_schemas: topic.weir_schema_validation && kind == TopicKind::User,
+        is_strict: topic.kv_enable && topic.kv_isolation,
+        ttl_ms: Some(topic.kv_ttl_ms).filter(|ms| topic.kv_enable && *ms > 0),
+        link: topic.weir_link.clone().filter(|_| kind == TopicKind::User),
+        durability,
+        max_uncommitted_bytes: node.log.max_uncommitted_bytes as u64,
+        flush_ms: node.log.write_caching_flush_ms.min(positive(topic.flush_ms)),
+        flush_messages: positive(topic.flush_messages),
+        in_sync: InSyncRules {
+            min_replicas: positive(topic.min_insync_replicas.into()) as usize,
+            max_lag_ms: node.log.max_replica_lag_ms,
+        },
+        followers_serve: topic.kv_enable || kind == TopicKind::Internal || node.settings().text(SELECTOR).is_some(),
+        catch_up: CatchUpRules {
+            files_from_bytes: FILES_FROM_BYTES,
+            spared_ms: SPARED_MS.min(positive(topic.max_compaction_lag_ms)),
+        },
+    }
+}
+
+fn log_config(node: &NodeConfig, topic: &TopicConfig, producers: &ProducerBudget) -> LogConfig {
+    let policy = cleanup_policy(topic);
+    LogConfig {
+        segment_bytes: positive(topic.segment_bytes.into()),
+        // Nothing is compacted while it is in the active segment (KIP-354).
+        segment_ms: match policy.compact {
+            true => topic.segment_ms.min(topic.max_compaction_lag_ms),
+            false => topic.segment_ms,
+        },
+        segment_index_bytes: positive(topic.segment_index_bytes.into()),
+        index_interval_bytes: positive(topic.index_interval_bytes.into()),
+        retention_ms: topic.retention_ms,
+        retention_bytes: topic.retention_bytes,
+        delete: policy.delete,
+        compact: policy.compact,
+        compaction: CompactionConfig {
+            delete_retention_ms: topic.delete_retention_ms,
+            min_lag_ms: topic.min_compaction_lag_ms,
+            max_lag_ms: topic.max_compaction_lag_ms,
+            min_dirty_ratio: topic.min_cleanable_dirty_ratio,
+        },
+        file_delete_delay_ms: topic.file_delete_delay_ms,
+        producer_expiration_ms: i64::try_from(node.producers.id_expiration_ms).unwrap_or(i64::MAX),
+        max_producers: node.producers.max_ids_per_partition,
+        producer_room: producers.clone(),
+    }
+}
+
+/// The latest record of each key of a table stays, even if the broker's policy for topics without one has become another since.
+fn cleanup_policy(topic: &TopicConfig) -> CleanupPolicy {
+    match topic.kv_enable {
+        true => CleanupPolicy {
+            compact: true,
+            delete: false,
+        },
+        false => topic.cleanup_policy,
+    }
+}
+
+fn rules(node: &NodeConfig, topic: &TopicConfig) -> ProduceRules {
+    ProduceRules {
+        max_message_bytes: topic.max_message_bytes.max(0) as usize,
+        segment_bytes: topic.segment_bytes.max(0) as usize,
+        timestamp_type: match topic.message_timestamp_type {
+            MessageTimestampType::CreateTime => TimestampType::CreateTime,
+            MessageTimestampType::LogAppendTime => TimestampType::LogAppendTime,
+        },
+        before_max_ms: topic.message_timestamp_before_max_ms,
+        after_max_ms: topic.message_timestamp_after_max_ms,
+        compression: compression(topic.compression),
+        compacted: cleanup_policy(topic).compact,
+        // A request of an older version narrows this.
+        zstd_allowed: true,
+        max_decompressed_bytes: node.log.max_decompressed_batch_bytes,
+    }
+}
+
+fn compression(compression: Compression) -> TopicCompression {
+    let (kind, level) = match compression {
+        Compression::Producer => return TopicCompression::Producer,
+        Compression::Uncompressed => (Codec::None, None),
+        // -1 stands for the codec's own default.
+        Compression::Gzip { level } => (Codec::Gzip, Some(level).filter(|level| *level >= 0)),
+        Compression::Snappy => (Codec::Snappy, None),
+        Compression::Lz4 { level } => (Codec::Lz4, Some(level)),
+        Compression::Zstd { level } => (Codec::Zstd, Some(level)),
+    };
+    TopicCompression::Codec { kind, level }
+}
+
+/// A number that its check keeps from being negative.
+fn positive(value: i64) -> u64 {
+    u64::try_from(value).unwrap_or(0)
+}

@@ -1,0 +1,85 @@
+//! What is set on a topic, a broker, a group, a subscription or a link.
+
+use super::assignment::check_together;
+use super::{ConfigBudget, Context, Refusal, RefusalKind, says_table};
+use crate::features::{WEIR_VERSION, finalize, knows_security};
+use crate::image::{Overrides, ResourceType};
+use crate::record::{MAX_STRING_LEN, ProducerIdsRecord, Record};
+
+/// At least so many producer ids are passed over when a link is made.
+pub const SKIPPED_PRODUCER_IDS: i64 = 1 << 40;
+
+/// The records that give a resource these overrides in place of all that it has, if it may have them. `properties`: those that
+/// may become others.
+pub fn configure<'a>(
+    context: &Context<'_>,
+    room: &mut ConfigBudget,
+    kind: ResourceType,
+    name: &str,
+    overrides: &Overrides,
+    properties: impl Iterator<Item = &'a str>,
+) -> Result<Vec<Record>, Refusal> {
+    let current = context.image.overrides(kind, name);
+    room.check(kind, name, current, overrides)?;
+    context.rules.validate(kind, name, overrides, current)?;
+    let mut level = None;
+    if kind == ResourceType::Topic {
+        let topic = context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?;
+        level = level_for(context, overrides, topic.partitions.len())?;
+        if says_table(overrides) && !says_table(current) {
+            check_together(&topic.partitions)?;
+        }
+    }
+    let is_new_link = kind == ResourceType::Link && current.is_empty() && !overrides.is_empty();
+    let far_ids = is_new_link.then(|| skip_producer_ids(context)).flatten();
+    room.take(kind, name, current, overrides);
+
+    let changed = properties.filter(|property| overrides.get(*property) != current.get(*property));
+    Ok(changed
+        .map(|property| Record::config(kind, name, property, overrides.get(property)))
+        .chain(level)
+        .chain(far_ids)
+        .collect())
+}
+
+/// A link brings batches of another cluster's producers. One of this cluster with the same id would have its batches taken for repeats
+/// of theirs: so ids go on far from those of Kafka, and from those of any other cluster with a link.
+fn skip_producer_ids(context: &Context<'_>) -> Option<Record> {
+    let image = context.image;
+    let chance = crc32c::crc32c(format!("{} {}", image.cluster_id(), image.offset()).as_bytes());
+    let skipped = SKIPPED_PRODUCER_IDS + (i64::from(chance) << 12);
+    let next_producer_id = image.next_producer_id().checked_add(skipped)?;
+    let broker_id = context.settings.node_id;
+    (next_producer_id < i64::MAX / 2).then(|| {
+        Record::ProducerIds(ProducerIdsRecord {
+            broker_id,
+            broker_epoch: image.broker(broker_id).map_or(-1, |broker| broker.epoch),
+            next_producer_id,
+        })
+    })
+}
+
+/// The record that keeps earlier releases out, where they would misread a topic. It is refused while one may be in the cluster.
+pub(super) fn level_for(
+    context: &Context<'_>,
+    overrides: &Overrides,
+    partitions: usize,
+) -> Result<Option<Record>, Refusal> {
+    if context.image.feature_level(WEIR_VERSION) >= 1 {
+        return Ok(None);
+    }
+    match context.rules.validate_partitions(overrides, partitions) {
+        Ok(()) => Ok(None),
+        Err(_) if knows_security(context.image) => Ok(Some(finalize())),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+/// Refuses a property that no metadata record can hold.
+pub fn check_lengths(name: &str, value: Option<&str>) -> Result<(), Refusal> {
+    if name.len().max(value.map_or(0, str::len)) <= MAX_STRING_LEN {
+        return Ok(());
+    }
+    let message = format!("Configuration names and values are limited to {MAX_STRING_LEN} bytes.");
+    Err(Refusal::new(RefusalKind::Config, message))
+}

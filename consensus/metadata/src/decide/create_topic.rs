@@ -1,0 +1,179 @@
+//! A new topic: its name, where its partitions lie, what is set on it.
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+
+use super::assignment::{check_room, check_together, manual, place, together};
+use super::configure::level_for;
+use super::{ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TopicIds, says_table};
+use crate::image::{Overrides, Partition, ResourceType};
+use crate::record::{Record, TopicRecord};
+use crate::topic_name::{CLUSTER_METADATA_TOPIC, is_internal_topic, validate_topic_name};
+
+/// A topic that is asked for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewTopic {
+    /// Its name.
+    pub name: String,
+    /// How many partitions; `None` for the default, and where they are assigned.
+    pub partitions: Option<i32>,
+    /// How many replicas each has; `None` as above.
+    pub replicas: Option<i16>,
+    /// The brokers of each partition by its index, where the user gives them.
+    pub assignments: Vec<(i32, Vec<i32>)>,
+    /// What is set on it.
+    pub configs: Overrides,
+}
+
+/// A topic that can be created.
+#[derive(Debug)]
+pub struct MadeTopic {
+    /// Its id.
+    pub id: Uuid,
+    /// The topic, its configuration, its partitions.
+    pub records: Vec<Record>,
+    /// How many partitions it has.
+    pub partitions: usize,
+    /// How many of them count against the limit.
+    pub limited_partitions: usize,
+    /// How many replicas each has.
+    pub replicas: usize,
+}
+
+/// Decides one topic, where there are `existing` partitions that count against the limit.
+pub fn create_topic(
+    context: &Context<'_>,
+    topic: &NewTopic,
+    existing: usize,
+    room: &mut ConfigBudget,
+    ids: &mut TopicIds<'_>,
+) -> Result<MadeTopic, Refusal> {
+    let (name, overrides) = (topic.name.as_str(), &topic.configs);
+    check_name(context, name)?;
+    let none = Overrides::new();
+    // The brokers' own topics are made whatever others have taken.
+    let is_limited = !is_internal_topic(name);
+    if is_limited {
+        room.check(ResourceType::Topic, name, &none, overrides)?;
+    }
+    context.rules.validate(ResourceType::Topic, name, overrides, &none)?;
+
+    let id = ids.next()?;
+    let partitions = partitions_of(context, topic, id)?;
+    let level = level_for(context, overrides, partitions.len())?;
+    if says_table(overrides) {
+        check_together(&partitions)?;
+    }
+    let limited_partitions = if is_limited { partitions.len() } else { 0 };
+    check_room(existing, limited_partitions, context.settings.max_partitions)?;
+    room.take(ResourceType::Topic, name, &none, overrides);
+
+    let mut records = vec![Record::Topic(TopicRecord {
+        name: name.to_owned(),
+        topic_id: id,
+    })];
+    records.extend(
+        overrides
+            .iter()
+            .map(|(property, value)| Record::config(ResourceType::Topic, name, property, Some(value))),
+    );
+    let indexed = partitions.iter().zip(0i32..);
+    records.extend(indexed.map(|(partition, index)| Record::Partition(partition.record(id, index))));
+    records.extend(level);
+    Ok(MadeTopic {
+        id,
+        records,
+        partitions: partitions.len(),
+        limited_partitions,
+        replicas: partitions.first().map_or(0, |partition| partition.replicas.len()),
+    })
+}
+
+/// Whether a new topic may have this name.
+pub fn check_name(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
+    if name == CLUSTER_METADATA_TOPIC {
+        let message = format!("{CLUSTER_METADATA_TOPIC} cannot be created: the name is reserved for the metadata log.");
+        return Err(Refusal::new(RefusalKind::Request, message));
+    }
+    validate_topic_name(name).map_err(|invalid| Refusal::new(RefusalKind::TopicName, invalid.to_string()))?;
+    if context.image.topic(name).is_some() {
+        let message = format!("Topic '{name}' already exists.");
+        return Err(Refusal::new(RefusalKind::TopicExists, message));
+    }
+    if let Some(existing) = context.image.colliding_topic(name) {
+        let message = format!(
+            "Topic '{name}' collides with existing topic '{existing}': their metrics would have the same names."
+        );
+        return Err(Refusal::new(RefusalKind::TopicName, message));
+    }
+    Ok(())
+}
+
+fn partitions_of(context: &Context<'_>, topic: &NewTopic, id: Uuid) -> Result<Vec<Partition>, Refusal> {
+    if !topic.assignments.is_empty() {
+        return assigned_partitions(context, topic);
+    }
+    let replication_factor = match topic.replicas {
+        None => context.settings.default_replication_factor,
+        Some(factor) if factor <= 0 => {
+            let message = "Replication factor must be at least 1, or -1 for the default.";
+            return Err(Refusal::new(RefusalKind::ReplicationFactor, message));
+        }
+        Some(factor) => factor,
+    };
+    let count = topic.partitions.unwrap_or(context.settings.num_partitions);
+    let Some(count) = usize::try_from(count).ok().filter(|count| *count > 0) else {
+        let message = "Number of partitions is invalid: use at least 1, or -1 for the default.";
+        return Err(Refusal::new(RefusalKind::Partitions, message));
+    };
+    if count > MAX_PARTITIONS_PER_OPERATION {
+        return Err(too_many_partitions());
+    }
+    let first = 0;
+    let placed = place(context.image, start_of(id), first, count, replication_factor);
+    let placed = match says_table(&topic.configs) {
+        true => placed.map(together),
+        false => placed,
+    };
+    placed.map_err(|error| match topic.replicas {
+        None => error.and("The request specifies no replication factor, so default.replication.factor applies."),
+        Some(_) => error,
+    })
+}
+
+/// Where the placement of a topic's partitions begins: its id is random, so topics spread over the brokers.
+pub fn start_of(topic_id: Uuid) -> usize {
+    topic_id.as_u64_pair().1 as u32 as usize
+}
+
+fn assigned_partitions(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<Partition>, Refusal> {
+    if topic.replicas.is_some() || topic.partitions.is_some() {
+        let message =
+            "With a manual partition assignment, replication factor and number of partitions must both be -1.";
+        return Err(Refusal::new(RefusalKind::Request, message));
+    }
+    let mut partitions: BTreeMap<i32, Partition> = BTreeMap::new();
+    let mut replication_factor = None;
+    for (index, brokers) in &topic.assignments {
+        let partition = manual(context.image, *index, brokers, replication_factor)?;
+        replication_factor = Some(partition.replicas.len());
+        if partitions.insert(*index, partition).is_some() {
+            let message = format!("The manual partition assignment names partition {index} more than once.");
+            return Err(Refusal::new(RefusalKind::ReplicaAssignment, message));
+        }
+    }
+    if !partitions.keys().copied().eq(0..partitions.len() as i32) {
+        let message = "The assigned partitions must be consecutive and start at 0.";
+        return Err(Refusal::new(RefusalKind::ReplicaAssignment, message));
+    }
+    Ok(partitions.into_values().collect())
+}
+
+/// Refuses an operation that would create too many partitions.
+pub fn too_many_partitions() -> Refusal {
+    Refusal::new(
+        RefusalKind::Limit,
+        format!("Too large a number of partitions per request: at most {MAX_PARTITIONS_PER_OPERATION} can be created."),
+    )
+}

@@ -1,0 +1,121 @@
+//! Replaces a node's lost data directory, or removes the node from the cluster.
+
+use uuid::Uuid;
+
+use crate::Decision;
+use crate::image::{Broker, CORDONED, Image, ResourceType};
+use crate::record::{Directory, Record, UnregisterBrokerRecord};
+
+/// What becomes of a node that is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GivenUp {
+    /// It has left the cluster.
+    Left,
+    /// It has replicas: the next empty directory that comes with its id takes them over.
+    ToBeReplaced,
+    /// No such node is known.
+    Unknown,
+}
+
+/// Gives a node's data directory up: nobody takes its word any more. A node that holds nothing leaves the cluster.
+pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
+    let Some(known) = image.broker(node_id) else {
+        return Decision::without_records(GivenUp::Unknown);
+    };
+    // The next node of this id is to take replicas again.
+    let uncordoned = image
+        .is_cordoned(node_id)
+        .then(|| Record::config(ResourceType::Broker, &node_id.to_string(), CORDONED, None));
+    let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+    if !partitions.any(|partition| partition.replicas.contains(&node_id)) {
+        let left = Record::UnregisterBroker(UnregisterBrokerRecord {
+            broker_id: node_id,
+            broker_epoch: known.epoch,
+        });
+        return Decision::new([left].into_iter().chain(uncordoned).collect(), GivenUp::Left);
+    }
+    let is_new = !known.directory.is_some_and(|known| known.is_given_up());
+    let waiting = is_new.then(|| Broker {
+        endpoints: Vec::new(),
+        fenced: true,
+        directory: Some(Directory {
+            id: Uuid::nil(),
+            epoch: known.directory.map_or(consensus::FOUNDER, |known| known.epoch),
+        }),
+        ..known.clone()
+    });
+    Decision::new(
+        waiting.iter().map(Broker::record).chain(uncordoned).collect(),
+        GivenUp::ToBeReplaced,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::decide::{admit, is_out};
+    use crate::image::Partition;
+    use crate::record::TopicRecord;
+
+    fn apply<R>(image: &Image, decision: &Decision<R>) -> Image {
+        let offset = image.offset() + decision.records.len() as i64;
+        image.after(&decision.records, offset, 1).expect("it fits")
+    }
+
+    #[test]
+    fn a_lost_directory_makes_room_for_the_next_one_once() {
+        let (old, new, third) = (Uuid::from_u128(1), Uuid::from_u128(2), Uuid::from_u128(3));
+        let empty = Image::empty("c");
+        let admitted = admit(&empty, 3, old);
+        let image = apply(&empty, &admitted);
+        let old = admitted.response.unwrap();
+        assert!(admit(&image, 3, new).response.is_err());
+        let topic_id = Uuid::from_u128(9);
+        let topic = Record::Topic(TopicRecord {
+            name: "t".to_owned(),
+            topic_id,
+        });
+        let partition = Partition::created(&[3, 1], &[3, 1]).record(topic_id, 0);
+        let made = Decision::new(vec![topic, Record::Partition(partition)], ());
+        let image = apply(&image, &made);
+
+        let given_up = give_up(&image, 3);
+        assert_eq!(given_up.response, GivenUp::ToBeReplaced);
+        let image = apply(&image, &given_up);
+        assert!(is_out(&image, 3, old).is_some());
+        let partition = |image: &Image| image.topic_by_id(topic_id).unwrap().partitions[0].clone();
+        assert_eq!(
+            partition(&image).replica_epoch(3),
+            Some(0),
+            "nothing is there to take its place yet"
+        );
+        assert!(give_up(&image, 3).records.is_empty());
+
+        let admitted = admit(&image, 3, new);
+        assert_eq!(
+            is_out(&image, 3, admitted.response.clone().unwrap()),
+            None,
+            "it is newer than this image"
+        );
+        let image = apply(&image, &admitted);
+        let new = admitted.response.unwrap();
+        assert_eq!(partition(&image).replica_epoch(3), Some(1));
+        assert_eq!(*partition(&image).adding_replicas, [3]);
+        assert_eq!(is_out(&image, 3, new), None);
+        assert!(is_out(&image, 3, old).is_some());
+        assert!(admit(&image, 3, third).response.is_err());
+    }
+
+    #[test]
+    fn a_node_that_holds_nothing_leaves() {
+        let empty = Image::empty("c");
+        let admitted = admit(&empty, 3, Uuid::from_u128(1));
+        let image = apply(&empty, &admitted);
+        let gone = give_up(&image, 3);
+        assert_eq!(gone.response, GivenUp::Left);
+        let image = apply(&image, &gone);
+        assert_eq!(image.broker(3), None);
+        assert!(is_out(&image, 3, admitted.response.unwrap()).is_some());
+        assert_eq!(give_up(&image, 3).response, GivenUp::Unknown);
+    }
+}

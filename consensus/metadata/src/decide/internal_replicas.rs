@@ -1,0 +1,34 @@
+//! Adds replicas to internal topics once there are enough brokers.
+
+use storage::journal::GroupId;
+
+use super::assignment::place;
+use super::reassign;
+use crate::Decision;
+use crate::image::{Image, Topic};
+use crate::record::Record;
+
+/// Gives so many replicas to the partitions of these internal topics that were made with fewer, as soon as so many brokers run. One that
+/// somebody has moved stays as he wanted it.
+pub fn grow_internal_topics(image: &Image, names: &[&str], replicas: i16) -> Decision<()> {
+    let running = image.brokers().filter(|it| !it.fenced && !image.is_cordoned(it.id));
+    let has_brokers = running.count() >= replicas as usize;
+    let topics = names.iter().filter(|_| has_brokers);
+    let topics = topics.filter_map(|name| image.topic(name));
+    topics.flat_map(|topic| grow(image, topic, replicas)).collect()
+}
+
+fn grow(image: &Image, topic: &Topic, replicas: i16) -> impl Iterator<Item = Record> {
+    let partitions = topic.partitions.iter().enumerate();
+    let small = partitions.filter(move |(_, it)| it.partition_epoch == 0 && it.replicas.len() < replicas as usize);
+    small.filter_map(move |(index, known)| {
+        let placed = place(image, 0, index, 1, replicas).ok()?.pop()?;
+        // Those that have it keep it.
+        let mut target = known.replicas.to_vec();
+        target.extend(placed.replicas.iter().filter(|id| !known.replicas.contains(id)));
+        target.truncate(replicas as usize);
+        target.rotate_left(index % replicas as usize);
+        let group = GroupId::new(topic.id, index as i32);
+        reassign(known, group, &target)
+    })
+}

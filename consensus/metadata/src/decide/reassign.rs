@@ -1,0 +1,94 @@
+//! Which nodes are to hold a partition from now on.
+//!
+//! The record has all that take part until the partition's leader says that the change is over: those that are wanted, and those
+//! that go. So none removes its replica while the group may still need it.
+
+use storage::journal::GroupId;
+use storage::planted::{Bug, is_planted};
+
+use crate::Decision;
+use crate::image::{Image, Partition};
+use crate::record::{PartitionChangeRecord, Record};
+
+/// The record that gives a partition these replicas, the preferred leader first; `None` where it has them, or gets them already. A
+/// new target drops nobody who takes part in an earlier one.
+pub fn reassign(partition: &Partition, group: GroupId, target: &[i32]) -> Option<Record> {
+    if partition.target().eq(target.iter().copied()) {
+        return None;
+    }
+    let stays = |node: &&i32| !target.contains(node) && !is_planted(Bug::TargetDropsMembers);
+    let rest = || partition.replicas.iter().filter(stays).copied();
+    // Also one that was about to go: the group may have let it go already.
+    let is_new = |node: &&i32| {
+        let (adding, removing) = (&partition.adding_replicas, &partition.removing_replicas);
+        !partition.replicas.contains(node) || adding.contains(node) || removing.contains(node)
+    };
+    Some(Record::PartitionChange(PartitionChangeRecord {
+        replicas: Some(target.iter().copied().chain(rest()).collect()),
+        removing_replicas: Some(rest().collect()),
+        adding_replicas: Some(target.iter().filter(is_new).copied().collect()),
+        ..PartitionChangeRecord::unchanged(group.partition, group.topic_id)
+    }))
+}
+
+/// The partition's leader has seen a change to its end, which was at this partition epoch: who was to go has no part any more.
+pub fn settle(image: &Image, group: GroupId, partition_epoch: i32) -> Decision<()> {
+    let partition = image.partition(group);
+    let partition = partition.filter(|it| it.partition_epoch == partition_epoch && it.is_changing());
+    let record = partition.map(|partition| {
+        Record::PartitionChange(PartitionChangeRecord {
+            isr: Some(partition.target().collect()),
+            replicas: Some(partition.target().collect()),
+            removing_replicas: Some(Vec::new()),
+            adding_replicas: Some(Vec::new()),
+            ..PartitionChangeRecord::unchanged(group.partition, group.topic_id)
+        })
+    });
+    record.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
+
+    fn applied(partition: &Partition, record: Option<Record>) -> Partition {
+        let Some(Record::PartitionChange(change)) = record else {
+            panic!("nothing changes")
+        };
+        let mut partition = partition.clone();
+        partition.change(&change);
+        partition
+    }
+
+    #[test]
+    fn who_takes_part_in_a_change_stays_until_it_is_over() {
+        let partition = Partition::created(&[1, 2, 3], &[1, 2, 3]);
+        assert_eq!(reassign(&partition, GROUP, &[1, 2, 3]), None);
+        let moving = applied(&partition, reassign(&partition, GROUP, &[4, 2]));
+        assert_eq!(*moving.replicas, [4, 2, 1, 3]);
+        assert_eq!(
+            (&*moving.adding_replicas, &*moving.removing_replicas),
+            (&[4][..], &[1, 3][..])
+        );
+        assert_eq!(moving.founders(), [1, 2, 3]);
+        assert_eq!((moving.replica_epoch(4), moving.replica_epoch(2)), (Some(1), Some(0)));
+        // Another target, before the first one is reached.
+        let other = applied(&moving, reassign(&moving, GROUP, &[5, 2]));
+        assert_eq!(*other.replicas, [5, 2, 4, 1, 3]);
+        assert_eq!(
+            (&*other.adding_replicas, &*other.removing_replicas),
+            (&[5][..], &[4, 1, 3][..])
+        );
+        assert_eq!((other.replica_epoch(4), other.replica_epoch(5)), (Some(1), Some(2)));
+        // Back to the beginning, where some may have no part any more.
+        let back = applied(&moving, reassign(&moving, GROUP, &[1, 2, 3]));
+        assert_eq!(
+            (&*back.adding_replicas, &*back.removing_replicas),
+            (&[1, 3][..], &[4][..])
+        );
+    }
+}

@@ -1,0 +1,49 @@
+//! Ids for new topics.
+
+use std::collections::BTreeSet;
+
+use uuid::Uuid;
+
+use super::{Refusal, RefusalKind};
+use crate::image::Image;
+
+/// How often another topic id is asked for when one cannot be used. Ids are random: once is nearly always enough.
+const TOPIC_ID_TRIES: usize = 16;
+
+/// Gives ids to new topics: each at most once, and none that a topic has.
+pub struct TopicIds<'a> {
+    image: &'a Image,
+    random: &'a mut dyn FnMut() -> Uuid,
+    given: BTreeSet<Uuid>,
+}
+
+impl<'a> TopicIds<'a> {
+    /// For topics that are added to `image`; `random` gives random ids.
+    pub fn new(image: &'a Image, random: &'a mut dyn FnMut() -> Uuid) -> Self {
+        Self {
+            image,
+            random,
+            given: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn next(&mut self) -> Result<Uuid, Refusal> {
+        for _ in 0..TOPIC_ID_TRIES {
+            let id = (self.random)();
+            if is_usable(id) && self.image.topic_by_id(id).is_none() && self.given.insert(id) {
+                return Ok(id);
+            }
+        }
+        Err(Refusal::new(RefusalKind::Failed, "No unused topic id was found."))
+    }
+}
+
+/// Whether a topic may have this id. Kafka prints ids in base64: one that began with a dash there would be taken for an
+/// option by its tools.
+fn is_usable(id: Uuid) -> bool {
+    let dash = 62;
+    id.as_bytes()[0] >> 2 != dash && id.as_u128() > MAX_RESERVED_TOPIC_ID
+}
+
+/// Kafka reserves the first ids (`Uuid.RESERVED`): zero for none, one for `__cluster_metadata`.
+const MAX_RESERVED_TOPIC_ID: u128 = 99;

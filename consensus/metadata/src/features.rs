@@ -1,0 +1,74 @@
+//! The features whose levels a cluster agrees on (KIP-584), as this release has them.
+//!
+//! A feature switches on protocols in clients and brokers: only what is served whole is listed. `metadata.version` says
+//! in which schemas the metadata's records are written. [`WEIR`] is no feature of Kafka's: it says which releases can take part.
+
+use super::image::Image;
+use super::record::{FeatureLevelRecord, Record};
+
+/// A feature, and the levels of it that are supported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Feature {
+    /// Its name.
+    pub name: &'static str,
+    /// Lowest level.
+    pub min: i16,
+    /// Highest level, at which a new cluster begins.
+    pub max: i16,
+}
+
+impl Feature {
+    const fn new(name: &'static str, levels: std::ops::RangeInclusive<i16>) -> Self {
+        let (min, max) = (*levels.start(), *levels.end());
+        Feature { name, min, max }
+    }
+
+    /// The record that sets the feature to its highest level.
+    pub fn at_max(&self) -> Record {
+        Record::FeatureLevel(FeatureLevelRecord {
+            name: self.name.to_owned(),
+            feature_level: self.max,
+        })
+    }
+}
+
+/// From level 1 on groups may use the consumer protocol (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
+/// From level 1 on there are share groups (KIP-932).
+pub const SHARE_VERSION: &str = "share.version";
+/// From level 1 on groups may use the streams protocol (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
+/// At level 2 clients leave it to the brokers to add partitions to a transaction, and each transaction has an epoch of its own (KIP-890).
+pub const TRANSACTION_VERSION: &str = "transaction.version";
+
+/// From level 1 on the metadata may hold users, delegation tokens, access rules and quotas. A release without a level neither opens
+/// data that has it, nor is let in by the other nodes. So it is never lowered.
+pub const WEIR_VERSION: &str = "weir.version";
+
+/// Weir's own feature. A new cluster begins at its highest level. A node that is alone gets a level with the first record that needs it,
+/// and can go back to the release before until then.
+pub const WEIR: Feature = Feature::new(WEIR_VERSION, 0..=1);
+
+/// Why nothing of security can be stored where [`knows_security`] says no.
+pub const NOT_UPGRADED: &str = "users, tokens, ACLs and quotas cannot be stored while the cluster may have nodes of an earlier \
+                                release: upgrade all nodes, then run `weir cluster upgrade`";
+
+/// Whether every node that reads this metadata knows the records of users, tokens, access rules and quotas.
+pub fn knows_security(image: &Image) -> bool {
+    let is_alone = image.brokers().all(|broker| broker.directory.is_none());
+    is_alone || image.feature_level(WEIR_VERSION) >= 1
+}
+
+/// The record that keeps earlier releases out.
+pub fn finalize() -> Record {
+    WEIR.at_max()
+}
+
+/// Every feature of Kafka's that this release has, ordered by name. Level 30 is Kafka's 4.3-IV0.
+pub const SUPPORTED: [Feature; 5] = [
+    Feature::new(GROUP_VERSION, 0..=1),
+    Feature::new("metadata.version", 30..=30),
+    Feature::new(SHARE_VERSION, 0..=1),
+    Feature::new(STREAMS_VERSION, 0..=1),
+    Feature::new(TRANSACTION_VERSION, 0..=2),
+];

@@ -1,0 +1,42 @@
+//! The cluster metadata as plain data: its records, the image that they produce, the decisions that create them, and
+//! the table of settings ([`config`]).
+//!
+//! Invariant: an [`image::Image`] is a function of the records applied to it, in order, and of nothing else.
+
+#![forbid(unsafe_code)]
+
+pub mod config;
+pub mod decide;
+pub mod features;
+pub mod image;
+pub mod record;
+pub mod topic_name;
+
+use record::Record;
+
+/// What a request to change the metadata leads to.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decision<R> {
+    /// To be appended as one batch; empty if nothing changes.
+    pub records: Vec<Record>,
+    /// The answer, to be given once the records have committed.
+    pub response: R,
+}
+
+impl<R> Decision<R> {
+    pub(crate) fn new(records: Vec<Record>, response: R) -> Self {
+        Self { records, response }
+    }
+
+    /// Nothing changes.
+    pub fn without_records(response: R) -> Self {
+        Self::new(Vec::new(), response)
+    }
+}
+
+impl FromIterator<Record> for Decision<()> {
+    fn from_iter<I: IntoIterator<Item = Record>>(records: I) -> Self {
+        let records = records.into_iter().collect();
+        Decision { records, response: () }
+    }
+}

@@ -1,0 +1,295 @@
+//! Records of `__cluster_metadata`, in the schemas that Apache Kafka's KRaft mode writes.
+//!
+//! Invariant: [`Record::decode`] is total. It gives a record or an error for any bytes, and never more memory than a
+//! few times the bytes that it was given. What [`Record::encode`] wrote decodes to an equal record.
+//!
+//! One record is the value of one log record (the key is null):
+//!
+//! ```text
+//! frame version  unsigned varint   1
+//! api key        unsigned varint   which record, see `Record`
+//! version        unsigned varint   version of its schema
+//! body           fields in the schema's order, flexible encoding (KIP-482), tagged fields last
+//! ```
+//!
+//! Sources: KIP-631, Kafka's `MetadataRecordSerde` and `metadata/src/main/resources/common/metadata/*.json`.
+
+mod acl;
+mod broker;
+mod client_quota;
+mod config;
+mod credential;
+mod delegation_token;
+mod feature;
+mod partition;
+mod producer_ids;
+mod topic;
+mod wire;
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+use bytes::Bytes;
+
+pub use acl::{AccessControlEntryRecord, RemoveAccessControlEntryRecord};
+pub use broker::{BrokerEndpoint, Directory, RegisterBrokerRecord, UnregisterBrokerRecord};
+pub use client_quota::{ClientQuotaRecord, EntityPart};
+pub use config::ConfigRecord;
+pub use credential::{RemoveUserScramCredentialRecord, UserScramCredentialRecord};
+pub use delegation_token::{DelegationTokenRecord, RemoveDelegationTokenRecord};
+pub use feature::FeatureLevelRecord;
+pub use partition::{PartitionChangeRecord, PartitionRecord, Renewal, eligible_leaders};
+pub use producer_ids::ProducerIdsRecord;
+pub use topic::{RemoveTopicRecord, TopicRecord};
+pub use wire::MAX_STRING_LEN;
+
+use super::image::ResourceType;
+use wire::{Reader, Writer};
+
+/// The only frame version there is: its header is api key and version.
+const FRAME_VERSION: u32 = 1;
+
+/// One change of the cluster's metadata.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Record {
+    /// A broker came, or its addresses changed (api key 0).
+    RegisterBroker(RegisterBrokerRecord),
+    /// A broker left (api key 1).
+    UnregisterBroker(UnregisterBrokerRecord),
+    /// A topic was created; its partitions follow in the same batch (api key 2).
+    Topic(TopicRecord),
+    /// A partition was created (api key 3).
+    Partition(PartitionRecord),
+    /// A configuration value was set or removed (api key 4).
+    Config(ConfigRecord),
+    /// A partition's replicas or leader changed (api key 5).
+    PartitionChange(PartitionChangeRecord),
+    /// A topic, its partitions and its configuration were removed (api key 9).
+    RemoveTopic(RemoveTopicRecord),
+    /// The finalized level of a feature (api key 12).
+    FeatureLevel(FeatureLevelRecord),
+    /// A block of producer ids was handed out (api key 15).
+    ProducerIds(ProducerIdsRecord),
+    /// Nothing changed (api key 20).
+    NoOp,
+    /// A delegation token was made or renewed (api key 10).
+    DelegationToken(DelegationTokenRecord),
+    /// A user's password was set (api key 11).
+    UserScramCredential(UserScramCredentialRecord),
+    /// A quota was set or removed (api key 14).
+    ClientQuota(ClientQuotaRecord),
+    /// An access rule was made (api key 18).
+    AccessControlEntry(AccessControlEntryRecord),
+    /// An access rule was removed (api key 19).
+    RemoveAccessControlEntry(RemoveAccessControlEntryRecord),
+    /// A user's password was removed (api key 22).
+    RemoveUserScramCredential(RemoveUserScramCredentialRecord),
+    /// A delegation token was removed (api key 26).
+    RemoveDelegationToken(RemoveDelegationTokenRecord),
+}
+
+/// Why bytes are not a record, or a record cannot be bytes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RecordError {
+    /// The bytes end inside a field.
+    #[error("metadata record ends inside a field: {needed} bytes needed, {left} left")]
+    Truncated {
+        /// Bytes that the field needs.
+        needed: usize,
+        /// Bytes that are left.
+        left: usize,
+    },
+    /// An unsigned varint does not fit 32 bits.
+    #[error("metadata record holds a varint of more than 32 bits")]
+    VarintTooLong,
+    /// The frame version is not 1.
+    #[error("metadata record has frame version {found}, expected {FRAME_VERSION}")]
+    UnknownFrame {
+        /// Frame version that was found.
+        found: u32,
+    },
+    /// No record has this api key, or none that is applied here.
+    #[error("metadata record has unknown type {found}")]
+    UnknownType {
+        /// Api key that was found.
+        found: u32,
+    },
+    /// The record's schema has no such version.
+    #[error("metadata record of type {api_key} has unknown version {found}, the highest known is {highest}")]
+    UnknownVersion {
+        /// Api key of the record.
+        api_key: u32,
+        /// Version that was found.
+        found: u32,
+        /// Highest known version.
+        highest: u32,
+    },
+    /// A field that must not be null is null.
+    #[error("metadata record holds a null where the schema allows none")]
+    UnexpectedNull,
+    /// A string longer than [`MAX_STRING_LEN`].
+    #[error("metadata record holds a string of {len} bytes, at most {MAX_STRING_LEN} are allowed")]
+    StringTooLong {
+        /// Length in bytes.
+        len: usize,
+    },
+    /// A string that is not UTF-8.
+    #[error("metadata record holds a string that is not UTF-8")]
+    NotUtf8,
+    /// Bytes follow the last field.
+    #[error("metadata record of type {api_key} has {count} trailing bytes")]
+    TrailingBytes {
+        /// Api key of the record.
+        api_key: u32,
+        /// How many bytes follow.
+        count: usize,
+    },
+}
+
+/// A record's body: its api key, the version that is written, the highest that is read, and both ways.
+trait Body: Sized {
+    const API_KEY: u32;
+    const WRITE_VERSION: u32;
+    const HIGHEST_VERSION: u32;
+    fn write(&self, out: &mut Writer) -> Result<(), RecordError>;
+    fn read(input: &mut Reader<'_>, version: u32) -> Result<Self, RecordError>;
+}
+
+/// The body of a `NoOpRecord`: no field.
+struct NoOp;
+
+wire::plain_body!(NoOp, api_key = 20:);
+
+impl Record {
+    /// Sets a resource's configuration property, or removes it if `value` is `None`.
+    pub(crate) fn config(kind: ResourceType, resource: &str, name: &str, value: Option<&String>) -> Self {
+        Record::Config(ConfigRecord {
+            resource_type: kind.code(),
+            resource_name: resource.to_owned(),
+            name: name.to_owned(),
+            value: value.cloned(),
+        })
+    }
+
+    /// Whether it is of users, tokens, access rules or quotas, which earlier releases cannot read.
+    pub fn is_of_security(&self) -> bool {
+        matches!(
+            self,
+            Record::DelegationToken(_)
+                | Record::UserScramCredential(_)
+                | Record::ClientQuota(_)
+                | Record::AccessControlEntry(_)
+                | Record::RemoveAccessControlEntry(_)
+                | Record::RemoveUserScramCredential(_)
+                | Record::RemoveDelegationToken(_)
+        )
+    }
+
+    /// Whether it is a setting of a table that a release without `weir.version` would misread.
+    pub fn is_of_newer_tables(&self) -> bool {
+        let Record::Config(set) = self else { return false };
+        let is_text = |kind: &str| {
+            kind.trim_start()
+                .get(..4)
+                .is_some_and(|kind| kind.eq_ignore_ascii_case("text"))
+        };
+        match (&*set.name, set.value.as_deref().map(str::trim)) {
+            // No record would be a row.
+            ("kv.value", Some(value)) => value == "schema",
+            // None of the indexes would be read, not even the unique ones.
+            ("kv.indexes", Some(value)) => value.split(':').skip(1).any(is_text),
+            // Keys would be looked up in other partitions.
+            ("kv.partitioner", Some(value)) => value == "fnv1a",
+            // Rows would not end.
+            ("kv.ttl.ms", Some(value)) => value != "-1",
+            _ => false,
+        }
+    }
+
+    /// Whether it is of a link, or of a topic that one keeps. A release without `weir.version` knows of neither.
+    pub fn is_of_links(&self) -> bool {
+        let Record::Config(set) = self else { return false };
+        set.resource_type == ResourceType::Link.code() || set.name.starts_with("weir.link")
+    }
+
+    /// The value of the log record. An error means that a string is too long, which the decisions refuse beforehand.
+    pub fn encode(&self) -> Result<Bytes, RecordError> {
+        let mut out = Writer::default();
+        match self {
+            Record::RegisterBroker(body) => frame(body, &mut out)?,
+            Record::UnregisterBroker(body) => frame(body, &mut out)?,
+            Record::Topic(body) => frame(body, &mut out)?,
+            Record::Partition(body) => frame(body, &mut out)?,
+            Record::Config(body) => frame(body, &mut out)?,
+            Record::PartitionChange(body) => frame(body, &mut out)?,
+            Record::RemoveTopic(body) => frame(body, &mut out)?,
+            Record::FeatureLevel(body) => frame(body, &mut out)?,
+            Record::ProducerIds(body) => frame(body, &mut out)?,
+            Record::NoOp => frame(&NoOp, &mut out)?,
+            Record::DelegationToken(body) => frame(body, &mut out)?,
+            Record::UserScramCredential(body) => frame(body, &mut out)?,
+            Record::ClientQuota(body) => frame(body, &mut out)?,
+            Record::AccessControlEntry(body) => frame(body, &mut out)?,
+            Record::RemoveAccessControlEntry(body) => frame(body, &mut out)?,
+            Record::RemoveUserScramCredential(body) => frame(body, &mut out)?,
+            Record::RemoveDelegationToken(body) => frame(body, &mut out)?,
+        }
+        Ok(out.finish())
+    }
+
+    /// Reads the value of one log record. Tagged fields that are not applied here are skipped.
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let mut input = Reader::new(bytes);
+        let found = input.unsigned_varint()?;
+        if found != FRAME_VERSION {
+            return Err(RecordError::UnknownFrame { found });
+        }
+        let api_key = input.unsigned_varint()?;
+        let version = input.unsigned_varint()?;
+        let record = match api_key {
+            RegisterBrokerRecord::API_KEY => Record::RegisterBroker(body(&mut input, version)?),
+            UnregisterBrokerRecord::API_KEY => Record::UnregisterBroker(body(&mut input, version)?),
+            TopicRecord::API_KEY => Record::Topic(body(&mut input, version)?),
+            PartitionRecord::API_KEY => Record::Partition(body(&mut input, version)?),
+            ConfigRecord::API_KEY => Record::Config(body(&mut input, version)?),
+            PartitionChangeRecord::API_KEY => Record::PartitionChange(body(&mut input, version)?),
+            RemoveTopicRecord::API_KEY => Record::RemoveTopic(body(&mut input, version)?),
+            FeatureLevelRecord::API_KEY => Record::FeatureLevel(body(&mut input, version)?),
+            ProducerIdsRecord::API_KEY => Record::ProducerIds(body(&mut input, version)?),
+            DelegationTokenRecord::API_KEY => Record::DelegationToken(body(&mut input, version)?),
+            UserScramCredentialRecord::API_KEY => Record::UserScramCredential(body(&mut input, version)?),
+            ClientQuotaRecord::API_KEY => Record::ClientQuota(body(&mut input, version)?),
+            AccessControlEntryRecord::API_KEY => Record::AccessControlEntry(body(&mut input, version)?),
+            RemoveAccessControlEntryRecord::API_KEY => Record::RemoveAccessControlEntry(body(&mut input, version)?),
+            RemoveUserScramCredentialRecord::API_KEY => Record::RemoveUserScramCredential(body(&mut input, version)?),
+            RemoveDelegationTokenRecord::API_KEY => Record::RemoveDelegationToken(body(&mut input, version)?),
+            NoOp::API_KEY => {
+                let NoOp = body(&mut input, version)?;
+                Record::NoOp
+            }
+            found => return Err(RecordError::UnknownType { found }),
+        };
+        match input.left() {
+            0 => Ok(record),
+            count => Err(RecordError::TrailingBytes { api_key, count }),
+        }
+    }
+}
+
+fn frame<B: Body>(body: &B, out: &mut Writer) -> Result<(), RecordError> {
+    out.unsigned_varint(FRAME_VERSION);
+    out.unsigned_varint(B::API_KEY);
+    out.unsigned_varint(B::WRITE_VERSION);
+    body.write(out)
+}
+
+fn body<B: Body>(input: &mut Reader<'_>, version: u32) -> Result<B, RecordError> {
+    if version > B::HIGHEST_VERSION {
+        return Err(RecordError::UnknownVersion {
+            api_key: B::API_KEY,
+            found: version,
+            highest: B::HIGHEST_VERSION,
+        });
+    }
+    B::read(input, version)
+}
