@@ -47,7 +47,7 @@ pub const WEIR_VERSION: &str = "weir.version";
 
 /// Weir's own feature. A new cluster begins at its highest level. A node that is alone gets a level with the first record that needs it,
 /// and can go back to the release before until then.
-pub const WEIR: Feature = Feature::new(WEIR_VERSION, 0..=1);
+pub const WEIR: Feature = Feature::new(WEIR_VERSION, 0..=2);
 
 /// Why nothing of security can be stored where [`knows_security`] says no.
 pub const NOT_UPGRADED: &str = "users, tokens, ACLs and quotas cannot be stored while the cluster may have nodes of an earlier \
@@ -59,9 +59,17 @@ pub fn knows_security(image: &Image) -> bool {
     is_alone || image.feature_level(WEIR_VERSION) >= 1
 }
 
-/// The record that keeps earlier releases out.
+/// The record that sets `weir.version` to 1, which keeps out releases without that feature.
 pub fn finalize() -> Record {
-    WEIR.at_max()
+    Feature::new(WEIR_VERSION, 0..=1).at_max()
+}
+
+/// Why a request fails where [`has_level_2`] is false.
+pub const NEEDS_LEVEL_2: &str = "this requires weir.version 2: upgrade all nodes, then run `weir cluster upgrade`";
+
+/// Whether every node understands what level 2 of `weir.version` adds, such as the [controller state](Image::state).
+pub fn has_level_2(image: &Image) -> bool {
+    image.feature_level(WEIR_VERSION) >= 2
 }
 
 /// Every feature of Kafka's that this release has, ordered by name. Level 30 is Kafka's 4.3-IV0.

@@ -120,6 +120,7 @@ impl ImageBuilder {
                     }
                 }
             }
+            Record::Config(entry) if record.is_state() => self.image.state.apply(entry),
             Record::Config(record) => self.set_config(record)?,
             Record::RemoveTopic(record) => self.remove_topic(record.topic_id)?,
             Record::FeatureLevel(record) => {
@@ -232,6 +233,7 @@ impl ImageBuilder {
             }
         }
         self.remove_resource(ResourceType::Topic, name);
+        self.image.state.remove_topic(id);
         self.image.partition_count -= removed.partitions.len();
         Ok(())
     }

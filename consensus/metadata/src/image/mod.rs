@@ -12,6 +12,7 @@ pub mod config;
 mod security;
 mod shared_map;
 mod snapshot;
+mod state;
 mod topic;
 
 #[cfg(test)]
@@ -27,6 +28,7 @@ pub use broker::Broker;
 pub use builder::{ImageBuilder, ImageError};
 pub use config::{CORDONED, ConfigResource, Overrides, ResourceType, config_bytes};
 pub use security::{Acls, ClientQuotas, Credentials, DelegationTokens, QuotaValues};
+pub use state::topic_section;
 pub use topic::{Moved, Partition, Topic, UncleanRecovery};
 
 use shared_map::SharedMap;
@@ -58,6 +60,7 @@ pub struct Image {
     credentials: Arc<Credentials>,
     delegation_tokens: Arc<DelegationTokens>,
     client_quotas: Arc<ClientQuotas>,
+    state: state::State,
 }
 
 impl Image {
@@ -81,6 +84,7 @@ impl Image {
             credentials: Arc::default(),
             delegation_tokens: Arc::default(),
             client_quotas: Arc::default(),
+            state: state::State::default(),
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: applied to an empty image of the same cluster id, the records give an equal image. Their order is fixed:
 //! features, brokers by id, topics by name (each with its partitions), configuration by resource, producer ids, users, tokens,
-//! access rules, quotas.
+//! access rules, quotas, controller state.
 
 use super::Image;
 use crate::record::{FeatureLevelRecord, ProducerIdsRecord, Record};
@@ -45,5 +45,6 @@ impl Image {
             .chain(configs)
             .chain(producer_ids)
             .chain(security)
+            .chain(self.state.records())
     }
 }

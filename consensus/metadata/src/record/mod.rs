@@ -162,7 +162,7 @@ wire::plain_body!(NoOp, api_key = 20:);
 
 impl Record {
     /// Sets a resource's configuration property, or removes it if `value` is `None`.
-    pub(crate) fn config(kind: ResourceType, resource: &str, name: &str, value: Option<&String>) -> Self {
+    pub fn config(kind: ResourceType, resource: &str, name: &str, value: Option<&String>) -> Self {
         Record::Config(ConfigRecord {
             resource_type: kind.code(),
             resource_name: resource.to_owned(),

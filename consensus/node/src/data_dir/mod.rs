@@ -20,7 +20,9 @@ use crate::base::log;
 const LOG_TARGET: &str = "broker::node::start::data_dir";
 
 /// The newest format that this release reads.
-pub const FORMAT: u32 = WITH_SEVERAL_DIRS;
+pub const FORMAT: u32 = WITH_LEVEL_2;
+/// The format of metadata that may use level 2 of `weir.version`, which older releases would take for corruption.
+pub(crate) const WITH_LEVEL_2: u32 = 6;
 /// The format of a node whose partitions may lie in other directories, where older releases would miss them.
 pub(crate) const WITH_SEVERAL_DIRS: u32 = 5;
 /// The format of metadata that may have users, access rules and quotas, whose records older releases would take for damage.

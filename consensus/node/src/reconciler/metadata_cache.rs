@@ -14,7 +14,7 @@ use super::metadata_log::{Appended, MetadataError, Proposal, replay};
 use super::topic_names::TopicNames;
 use crate::data_dir::{DataDirError, WITH_SECURITY, raise_format};
 use crate::metadata::Decision;
-use crate::metadata::features::{WEIR_VERSION, finalize, knows_security};
+use crate::metadata::features::{WEIR_VERSION, finalize, has_level_2, knows_security};
 use crate::metadata::image::Image;
 use crate::metadata::record::Record;
 use crate::store::context::NodeContext;
@@ -108,6 +108,9 @@ impl Metadata {
             return Err(error);
         }
         let mut decision = decide(&appended.image);
+        if !has_level_2(&appended.image) && decision.records.iter().any(Record::is_state) {
+            return Err(MetadataError::NotUpgraded);
+        }
         let is_new = |record: &Record| record.is_of_security() || record.is_of_newer_tables() || record.is_of_links();
         if appended.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(is_new) {
             if !knows_security(&appended.image) {

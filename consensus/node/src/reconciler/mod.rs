@@ -23,9 +23,9 @@ use uuid::Uuid;
 
 use crate::base::log;
 use crate::config::{PartitionSettings, TopicSettings};
-use crate::data_dir::{ClusterIdentity, WITH_SECURITY, WITH_TRANSACTIONS};
+use crate::data_dir::{ClusterIdentity, WITH_LEVEL_2, WITH_SECURITY, WITH_TRANSACTIONS};
 use crate::maintenance::DiskSpaces;
-use crate::metadata::features::WEIR_VERSION;
+use crate::metadata::features::{WEIR_VERSION, has_level_2};
 use crate::metadata::image::{Image, Overrides, Partition as ImagePartition, ResourceType, Topic};
 use crate::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 use crate::store::context::NodeContext;
@@ -434,7 +434,9 @@ impl Reconciler {
     /// Notes in the data directory which releases can still open it. Once there are coordinators of transactions any log may get some.
     /// What the disk refuses is tried again with the next change.
     fn note_format(&self, image: &Image) {
-        let format = if image.feature_level(WEIR_VERSION) >= 1 {
+        let format = if has_level_2(image) {
+            WITH_LEVEL_2
+        } else if image.feature_level(WEIR_VERSION) >= 1 {
             WITH_SECURITY
         } else if image.topic(TRANSACTION_STATE_TOPIC).is_some() {
             WITH_TRANSACTIONS

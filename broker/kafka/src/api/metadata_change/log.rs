@@ -102,6 +102,7 @@ pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
                     topic: topic.name.clone(),
                 }));
             }
+            Record::Config(_) if record.is_state() => {}
             Record::Config(config) => {
                 let place = created
                     .get(&*config.resource_name)

@@ -7,7 +7,7 @@ use consensus::member_of;
 use model::Error;
 use node::metadata::Decision;
 use node::metadata::decide::{Registration, admit, is_out, register_with_dirs};
-use node::metadata::features::finalize;
+use node::metadata::features::WEIR;
 use node::metadata::image::Image;
 use node::metadata::record::{BrokerEndpoint, Directory};
 use node::{Committed, Node};
@@ -152,7 +152,7 @@ impl Cluster {
             let mut decision = register_with_dirs(image, registration, further_dirs);
             // A new cluster has no earlier release to go back to.
             let is_new = image.features().next().is_none();
-            decision.records.extend(is_new.then(finalize));
+            decision.records.extend(is_new.then(|| WEIR.at_max()));
             decision
         };
         self.decide_here(register).await.1
