@@ -61,7 +61,7 @@ struct Site<'i> {
 /// The registered brokers, such that neighbours are in different racks as far as possible.
 fn sites(image: &Image) -> Vec<Site<'_>> {
     let mut racks: BTreeMap<Option<&str>, Vec<Site<'_>>> = BTreeMap::new();
-    for broker in image.brokers().filter(|broker| broker.has_registered()) {
+    for broker in image.replica_hosts().filter(|broker| broker.has_registered()) {
         let rack = broker.rack.as_deref();
         racks.entry(rack).or_default().push(Site {
             id: broker.id,
@@ -144,7 +144,8 @@ pub fn manual(
     }
     let mut sorted = brokers.to_vec();
     sorted.sort_unstable();
-    if let Some(unknown) = sorted.iter().find(|id| image.broker(**id).is_none()) {
+    let is_broker = |id: i32| image.broker(id).is_some() && image.hosts_replicas(id);
+    if let Some(unknown) = sorted.iter().find(|id| !is_broker(**id)) {
         return refused(format!("names broker {unknown}, but no such broker is registered."));
     }
     if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {

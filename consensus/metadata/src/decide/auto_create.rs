@@ -67,7 +67,7 @@ pub fn auto_create_topics<'n>(
 fn topic(context: &Context<'_>, name: &str) -> NewTopic {
     let settings = context.settings;
     // Those that are away count, too: a topic that is made meanwhile is to survive the next loss.
-    let registered = context.image.brokers().filter(|broker| broker.has_registered());
+    let registered = context.image.replica_hosts().filter(|broker| broker.has_registered());
     let brokers = i16::try_from(registered.count()).unwrap_or(i16::MAX);
     let possible = |wanted: i16| match brokers {
         brokers if wanted <= brokers => wanted,

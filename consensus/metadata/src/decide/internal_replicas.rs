@@ -11,7 +11,9 @@ use crate::record::Record;
 /// Gives so many replicas to the partitions of these internal topics that were made with fewer, as soon as so many brokers run. One that
 /// somebody has moved stays as he wanted it.
 pub fn grow_internal_topics(image: &Image, names: &[&str], replicas: i16) -> Decision<()> {
-    let running = image.brokers().filter(|it| !it.fenced && !image.is_cordoned(it.id));
+    let running = image
+        .replica_hosts()
+        .filter(|it| !it.fenced && !image.is_cordoned(it.id));
     let has_brokers = running.count() >= replicas as usize;
     let topics = names.iter().filter(|_| has_brokers);
     let topics = topics.filter_map(|name| image.topic(name));

@@ -9,6 +9,7 @@
 mod broker;
 mod builder;
 pub mod config;
+mod roles;
 mod security;
 mod shared_map;
 mod snapshot;
@@ -27,6 +28,7 @@ use uuid::Uuid;
 pub use broker::Broker;
 pub use builder::{ImageBuilder, ImageError};
 pub use config::{CORDONED, ConfigResource, Overrides, ResourceType, config_bytes};
+pub use roles::Roles;
 pub use security::{Acls, ClientQuotas, Credentials, DelegationTokens, QuotaValues};
 pub use state::topic_section;
 pub use topic::{Moved, Partition, Topic, UncleanRecovery};
