@@ -7,11 +7,11 @@ use storage::journal::GroupId;
 use storage::planted::{Bug, is_planted};
 
 use crate::Decision;
-use crate::image::{Image, Partition};
+use crate::image::{Image, Marking, Partition, Placement};
 use crate::record::{PartitionChangeRecord, Record};
 
 /// The record that gives a partition these replicas, the preferred leader first; `None` where it has them, or gets them already. A
-/// new target drops nobody who takes part in an earlier one.
+/// new target drops nobody who takes part in an earlier one. It ignores tie-breakers: see [`move_replicas`].
 pub fn reassign(partition: &Partition, group: GroupId, target: &[i32]) -> Option<Record> {
     if partition.target().eq(target.iter().copied()) {
         return None;
@@ -31,6 +31,63 @@ pub fn reassign(partition: &Partition, group: GroupId, target: &[i32]) -> Option
     }))
 }
 
+/// The records that move a partition to `target`, which lists all its replicas, the preferred leader first. If `tie_breaker` is one of
+/// three in `target`, it becomes the tie-breaker and the last replica; otherwise the partition gets none. Empty if nothing changes.
+///
+/// To move one replica of a partition, replace its node in both [`Partition::target`] and [`Image::tie_breaker`].
+pub fn move_replicas(image: &Image, group: GroupId, target: &[i32], tie_breaker: Option<i32>) -> Vec<Record> {
+    let Some(partition) = image.partition(group) else {
+        return Vec::new();
+    };
+    let tie_breaker = tie_breaker.filter(|node| target.len() == 3 && target.contains(node));
+    let listed = target.iter().copied().filter(|node| Some(*node) != tie_breaker);
+    let change = reassign(partition, group, &Vec::from_iter(listed.chain(tie_breaker)));
+    let mut after = partition.clone();
+    if let Some(Record::PartitionChange(change)) = &change {
+        after.change(change);
+    }
+    let origin = origin(image, group, partition);
+    let needs_origin = |origin: &Placement| after.is_changing() && tie_breaker.or(origin.tie_breaker).is_some();
+    let marking = Marking {
+        tie_breaker,
+        origin: origin.filter(needs_origin),
+    };
+    if change.is_none() && tie_breaker == image.tie_breaker(group) {
+        return Vec::new();
+    }
+    change.into_iter().chain(mark(image, group, &marking)).collect()
+}
+
+/// The records that move a partition back to where it was before its current reassignment, tie-breaker included. `None` if no replica
+/// from before remains.
+pub fn cancel_move(image: &Image, group: GroupId) -> Option<Vec<Record>> {
+    let origin = origin(image, group, image.partition(group)?)?;
+    let nodes: Vec<i32> = origin.nodes().collect();
+    Some(move_replicas(image, group, &nodes, origin.tie_breaker))
+}
+
+/// The placement before the current reassignment, or the current one if there is no reassignment.
+fn origin(image: &Image, group: GroupId, partition: &Partition) -> Option<Placement> {
+    if let Some(origin) = image.origin(group, partition) {
+        return Some(origin.clone());
+    }
+    if image.tie_breaker(group).is_some() {
+        return image.placement(group);
+    }
+    // A replica that is rebuilt on another disk is being added, but was there before.
+    let was_there = |node: &&i32| !partition.adding_replicas.contains(node) || partition.isr.contains(node);
+    let listed: Vec<i32> = partition.replicas.iter().filter(was_there).copied().collect();
+    (!listed.is_empty()).then_some(Placement {
+        listed,
+        tie_breaker: None,
+    })
+}
+
+/// The record that stores a marking, unless the partition has it already.
+fn mark(image: &Image, group: GroupId, marking: &Marking) -> Option<Record> {
+    (image.marking(group).unwrap_or(&Marking::default()) != marking).then(|| marking.record(group))
+}
+
 /// The partition's leader has seen a change to its end, which was at this partition epoch: who was to go has no part any more.
 pub fn settle(image: &Image, group: GroupId, partition_epoch: i32) -> Decision<()> {
     let partition = image.partition(group);
@@ -44,7 +101,12 @@ pub fn settle(image: &Image, group: GroupId, partition_epoch: i32) -> Decision<(
             ..PartitionChangeRecord::unchanged(group.partition, group.topic_id)
         })
     });
-    record.into_iter().collect()
+    let marking = Marking {
+        tie_breaker: image.tie_breaker(group),
+        origin: None,
+    };
+    let marked = partition.and_then(|_| mark(image, group, &marking));
+    record.into_iter().chain(marked).collect()
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod security;
 mod shared_map;
 mod snapshot;
 mod state;
+mod tie_breaker;
 mod topic;
 
 #[cfg(test)]
@@ -31,6 +32,8 @@ pub use config::{CORDONED, ConfigResource, Overrides, ResourceType, config_bytes
 pub use roles::Roles;
 pub use security::{Acls, ClientQuotas, Credentials, DelegationTokens, QuotaValues};
 pub use state::topic_section;
+pub(crate) use tie_breaker::Marking;
+pub use tie_breaker::{ListedChange, Placement};
 pub use topic::{Moved, Partition, Topic, UncleanRecovery};
 
 use shared_map::SharedMap;

@@ -9,14 +9,19 @@ use uuid::Uuid;
 
 use super::Image;
 use super::shared_map::SharedMap;
+use super::tie_breaker::Markings;
 use crate::record::{ConfigRecord, Record};
 
 /// The resource type of the entries' records.
 const RESOURCE_TYPE: i8 = 121;
 
-/// The entries by section and key. No section is empty.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct State(SharedMap<Arc<str>, SharedMap<Arc<str>, Arc<str>>>);
+pub(super) struct State {
+    /// The entries by section and key. No section is empty.
+    sections: SharedMap<Arc<str>, SharedMap<Arc<str>, Arc<str>>>,
+    /// An index of those that mark tie-breakers.
+    pub(super) markings: Markings,
+}
 
 /// The section whose entries are deleted with this topic.
 pub fn topic_section(topic_id: Uuid) -> String {
@@ -25,24 +30,26 @@ pub fn topic_section(topic_id: Uuid) -> String {
 
 impl State {
     pub(super) fn apply(&mut self, record: &ConfigRecord) {
+        self.markings.apply(record);
         let (section, key) = (record.resource_name.as_str(), record.name.as_str());
         if let Some(value) = &record.value {
-            let entries = self.0.or_insert_with(section.into(), SharedMap::default);
+            let entries = self.sections.or_insert_with(section.into(), SharedMap::default);
             entries.insert(key.into(), value.as_str().into());
-        } else if let Some(entries) = self.0.get_mut(section) {
+        } else if let Some(entries) = self.sections.get_mut(section) {
             entries.remove(key);
             if entries.is_empty() {
-                self.0.remove(section);
+                self.sections.remove(section);
             }
         }
     }
 
     pub(super) fn remove_topic(&mut self, topic_id: Uuid) {
-        self.0.remove(topic_section(topic_id).as_str());
+        self.sections.remove(topic_section(topic_id).as_str());
+        self.markings.remove_topic(topic_id);
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
-        self.0.iter().flat_map(|(section, entries)| {
+        self.sections.iter().flat_map(|(section, entries)| {
             let record = |(key, value): (&Arc<str>, &Arc<str>)| Record::state(section, key, Some(value));
             entries.iter().map(record)
         })
@@ -52,12 +59,12 @@ impl State {
 impl Image {
     /// The value of an entry of the controller state.
     pub fn state(&self, section: &str, key: &str) -> Option<&str> {
-        self.state.0.get(section)?.get(key).map(|value| &**value)
+        self.state.sections.get(section)?.get(key).map(|value| &**value)
     }
 
     /// The entries of a section of the controller state, ordered by key.
     pub fn state_entries(&self, section: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
-        let entries = self.state.0.get(section).into_iter().flat_map(SharedMap::iter);
+        let entries = self.state.sections.get(section).into_iter().flat_map(SharedMap::iter);
         entries.map(|(key, value)| (&**key, &**value))
     }
 }
