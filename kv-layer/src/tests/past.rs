@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{AsOf, Error, Result, Revision};
-use node::config::{NodeConfig, Settings};
+use node::config::{NodeConfig, Settings, SnapshotSettings};
 use node::{CleanRound, CleanerSettings, Clock};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -204,6 +204,48 @@ fn a_round_that_was_broken_off_has_looked_further_than_it_has_replaced() {
     let planted = first_row();
     PLANTED.set(None);
     assert_eq!(planted, Ok(None), "the row is lost, and only the earlier lag tells");
+}
+
+#[test]
+fn earlier_lags_count_after_the_metadata_log_is_trimmed() {
+    let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
+    let life = Life::start(&disk, &clock);
+    put(&life, 0..60);
+    let compacted = AsOf::Time(clock.wall_ms());
+    clock.pass(10);
+    put(&life, 0..30);
+    let cleaner = life.node.cleaner();
+    let mut round = cleaner.begin(&CLEANER).unwrap();
+    while life.table.reader.first_uncleaned() == 0 {
+        round = cleaner.step(round, 500).0.unwrap();
+    }
+    cleaner.abandon(round);
+    set_lag(&life, 9_000_000);
+    clock.pass(10);
+    put(&life, [0]);
+    let (kept, kept_offset) = (AsOf::Time(clock.wall_ms()), life.table.reader.end_offset() - 1);
+    clock.pass(10);
+    put(&life, [0]);
+
+    let mut settings = SnapshotSettings::default();
+    (settings.max_bytes_between, settings.retention_bytes) = (1, Some(0));
+    life.node.set_snapshot_settings(settings);
+    let lags_end = life.node.image().offset() + 1;
+    for _ in 0..10 {
+        clock.pass(1_000);
+        life.node.housekeep();
+        while life.node.go_on() {}
+    }
+    assert!(life.node.metadata_partition().reader().segments()[0].base_offset() >= lags_end);
+    let check = |life: &Life| {
+        let first_row = |at| wait(&life.node, async { life.table.then(at).await?.get(&key(0)).await });
+        assert!(first_row(compacted).unwrap_err().to_string().contains("was shorter"));
+        assert_eq!(first_row(kept).unwrap().unwrap().offset, kept_offset);
+    };
+    check(&life);
+    drop(life);
+    disk.kill(false);
+    check(&Life::start(&disk, &clock));
 }
 
 #[test]

@@ -47,6 +47,11 @@ impl Log {
         appended
     }
 
+    /// From now on, each batch that `starts_segment` selects by its bytes is the first of a segment.
+    pub fn roll_before(&mut self, starts_segment: fn(&[u8]) -> bool) {
+        self.starts_segment = Some(starts_segment);
+    }
+
     fn write(
         &mut self,
         header: &BatchHeader,
@@ -57,6 +62,9 @@ impl Log {
         self.check_sound()?;
         self.settle_cut()?;
         debug_assert_eq!(header.size(), bytes.len());
+        if self.starts_segment.is_some_and(|starts| starts(bytes)) {
+            self.roll(now_ms)?;
+        }
         self.roll_if_due(header, now_ms)?;
         let start = self.reader.end();
         let header = BatchHeader {

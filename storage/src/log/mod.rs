@@ -114,6 +114,8 @@ pub struct Log {
     epochs_changed: bool,
     /// The log start offset that the journal was last told; 0 for none.
     noted_start: i64,
+    /// See [`Log::roll_before`].
+    starts_segment: Option<fn(&[u8]) -> bool>,
     shared: Arc<Shared>,
 }
 
@@ -245,6 +247,7 @@ impl Log {
             snapshots: Vec::new(),
             epochs_changed: false,
             noted_start: 0,
+            starts_segment: None,
             shared: Arc::default(),
         }
     }

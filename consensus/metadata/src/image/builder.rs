@@ -87,6 +87,11 @@ impl ImageBuilder {
         Self { image: image.clone() }
     }
 
+    /// The image so far. Its offset and epoch are still those that it began with.
+    pub fn image(&self) -> &Image {
+        &self.image
+    }
+
     /// Applies the next record.
     pub fn apply(&mut self, record: &Record) -> Result<(), ImageError> {
         match record {

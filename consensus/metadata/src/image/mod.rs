@@ -9,6 +9,7 @@
 mod broker;
 mod builder;
 pub mod config;
+mod history;
 mod roles;
 mod security;
 mod shared_map;
@@ -29,6 +30,7 @@ use uuid::Uuid;
 pub use broker::Broker;
 pub use builder::{ImageBuilder, ImageError};
 pub use config::{CORDONED, ConfigResource, Overrides, ResourceType, config_bytes};
+pub use history::{History, MAX_DELETED_TOPICS};
 pub use roles::Roles;
 pub use security::{Acls, ClientQuotas, Credentials, DelegationTokens, QuotaValues};
 pub use state::topic_section;

@@ -23,6 +23,7 @@ mod delegation_token;
 mod feature;
 mod partition;
 mod producer_ids;
+mod snapshot_part;
 mod topic;
 mod wire;
 
@@ -40,6 +41,7 @@ pub use delegation_token::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 pub use feature::FeatureLevelRecord;
 pub use partition::{PartitionChangeRecord, PartitionRecord, Renewal, eligible_leaders};
 pub use producer_ids::ProducerIdsRecord;
+pub use snapshot_part::SnapshotPart;
 pub use topic::{RemoveTopicRecord, TopicRecord};
 pub use wire::MAX_STRING_LEN;
 

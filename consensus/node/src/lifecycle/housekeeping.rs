@@ -15,13 +15,16 @@ impl Node {
             self.flusher.write_marks();
         }
         self.flusher.flush_due(now);
+        self.write_snapshot(now);
         if self.meta.place.is_some() && self.schedule.members.is_due(now) {
             self.space.first().measure();
             self.change_metadata_members();
+            self.offer_metadata_files();
             self.hurry_changes();
         }
         if self.schedule.slow.is_due(now) {
             self.space.first().measure();
+            self.trim_metadata();
             self.retention.trim(first);
             self.removals.run(first);
             first.remove_leftover_rings(&self.context);

@@ -66,6 +66,14 @@ impl Retention {
         *decided = (partition.clone(), base.max(decided.1));
     }
 
+    /// Schedules the removal of the segments below the log start offset, which must be the base offset of a segment.
+    pub(crate) fn remove_below_start(&self, partition: &Arc<Partition>) {
+        let (segments, start) = (partition.reader().segments(), partition.reader().start_offset());
+        if segments.first().is_some_and(|first| first.base_offset() < start) {
+            self.trim_later(partition, start);
+        }
+    }
+
     /// Decides which segments have expired in a directory. They go once the log is synced into the segment that stays.
     pub(crate) fn run(&self, dir: &LogDir) {
         let now = self.segments.settled_wall_ms();

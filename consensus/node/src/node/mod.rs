@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod dirs;
+pub(crate) mod metadata_log;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -21,7 +22,7 @@ use crate::base::clock::Clock;
 use crate::data_dir::Meta;
 use crate::maintenance::{Cleaner, DeleteRecordsError, DiskSpaces, Idle, Retention, Schedule, Scrubber};
 use crate::metadata::Decision;
-use crate::metadata::image::{Image, Overrides};
+use crate::metadata::image::{History, Image, Overrides};
 use crate::reconciler::locator::Locator;
 use crate::reconciler::metadata_cache::Metadata;
 use crate::reconciler::metadata_log::{MetadataError, Proposal};
@@ -35,6 +36,7 @@ use crate::store::subscribers::Errands;
 use crate::transport::Peers;
 use cluster::{FullReportDue, Installs, OfflineReplicas, Reassignments, RebuildBackoff, Sessions};
 use dirs::moves::Moves;
+use metadata_log::MetadataUpkeep;
 
 /// A node.
 pub struct Node {
@@ -44,6 +46,7 @@ pub struct Node {
     pub(crate) flusher: Arc<Flusher>,
     pub(crate) errands: Arc<Errands>,
     pub(crate) metadata: Arc<Metadata>,
+    pub(crate) metadata_upkeep: MetadataUpkeep,
     pub(crate) reconciler: Arc<Reconciler>,
     pub(crate) space: Arc<DiskSpaces>,
     pub(crate) moves: Moves,
@@ -151,9 +154,14 @@ impl Node {
         self.metadata.deleted.lock().contains(&topic)
     }
 
-    /// Whether an earlier topic had the name of this one.
+    /// Whether an earlier topic had the name of this one. It may [wrongly](crate::metadata::image::History::was_name_deleted) say yes.
     pub fn reuses_topic_name(&self, name: &str, id: Uuid) -> bool {
-        self.metadata.names.is_reused(name, id)
+        self.metadata.was_name_deleted(name) && !self.is_deleted(id)
+    }
+
+    /// The [`History`] of all committed metadata, applied here or not.
+    pub fn metadata_history(&self) -> Result<History, MetadataError> {
+        Ok(self.metadata.committed(&self.hosted.metadata())?.history)
     }
 
     /// Decides on the metadata, and appends what was decided. Give the answer after [`Node::applied`] has passed its

@@ -10,26 +10,33 @@ use storage::planted::{Bug, is_planted};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::metadata_log::{Appended, MetadataError, Proposal, replay};
-use super::topic_names::TopicNames;
+use super::metadata_batches::{CommittedLog, corrupt};
+use super::metadata_log::{Appended, MetadataError, Proposal, Replayed};
+use super::metadata_snapshot::load_newest;
 use crate::data_dir::{DataDirError, WITH_SECURITY, raise_format};
 use crate::metadata::Decision;
 use crate::metadata::features::{WEIR_VERSION, finalize, has_level_2, knows_security};
 use crate::metadata::image::Image;
-use crate::metadata::record::Record;
+use crate::metadata::record::{Record, SnapshotPart};
 use crate::store::context::NodeContext;
 use crate::store::partition::{HostedPartitions, Partition};
+
+/// A smaller log is replayed from offset 0, without a search for a snapshot.
+const MIN_SEARCHED_BYTES: u64 = 1 << 20;
 
 /// The metadata of the cluster.
 pub(crate) struct Metadata {
     hosted: Arc<HostedPartitions>,
     /// The committed image.
     image: ArcSwap<Image>,
+    /// The state that this image belongs to.
+    published: ArcSwap<Replayed>,
+    /// The committed state that was read last. It is ahead of the published one while the reconciler applies it.
+    read: ArcSwap<Replayed>,
     /// The image with all that was appended: what decisions see.
     appended: Mutex<Appended>,
     /// Topics that the metadata says were deleted, as far as this life has read it: their directories may go.
     pub(crate) deleted: Mutex<BTreeSet<Uuid>>,
-    pub(crate) names: TopicNames,
     /// The offset up to which the image is applied, and its topics opened.
     applied: watch::Sender<i64>,
     /// The format that the data directory was seen to have at least. Held while that is raised.
@@ -39,35 +46,70 @@ pub(crate) struct Metadata {
 impl Metadata {
     /// Nothing is read yet.
     pub(crate) fn new(hosted: Arc<HostedPartitions>, cluster_id: &str) -> Self {
-        let image = Image::empty(cluster_id);
+        let state = Replayed::empty_at(cluster_id, 0);
         Metadata {
             hosted,
-            image: ArcSwap::from_pointee(image.clone()),
-            appended: Mutex::new(Appended { image, epoch: None }),
+            image: ArcSwap::from_pointee(state.image.clone()),
+            published: ArcSwap::from_pointee(state.clone()),
+            read: ArcSwap::from_pointee(state.clone()),
+            appended: Mutex::new(Appended { state, epoch: None }),
             deleted: Mutex::default(),
-            names: TopicNames::default(),
             applied: watch::Sender::new(0),
             format: Mutex::new(0),
         }
     }
 
     /// Reads all that is committed, at the start. The image counts once it is published.
-    pub(crate) fn load(&self) -> Result<Image, MetadataError> {
-        let image = replay(self.hosted.metadata().reader(), &self.image.load(), |record| {
-            self.names.see(record);
-            if let Record::RemoveTopic(removed) = record {
-                self.deleted.lock().insert(removed.topic_id);
-            }
-        })?;
-        self.appended.lock().image = image.clone();
-        Ok(image)
+    pub(crate) fn load(&self, context: &NodeContext) -> Result<Image, MetadataError> {
+        let (metadata, empty) = (self.hosted.metadata(), self.image.load());
+        let (reader, cluster_id) = (metadata.reader(), empty.cluster_id());
+        let (log, start) = (CommittedLog::of(reader), reader.start_offset());
+        let snapshot = match start > 0 || reader.size() >= MIN_SEARCHED_BYTES {
+            true => load_newest(&log, cluster_id)?,
+            false => None,
+        };
+        // Otherwise a log starts after offset 0 only if the operator has accepted that loss in a repair.
+        let is_trimmed = || context.journal.group(metadata.id).and_then(|it| it.start_offset) > Some(0);
+        let base = match snapshot {
+            Some(snapshot) => snapshot,
+            None if is_trimmed() => return Err(lacks_snapshot(start)),
+            None => Replayed::empty_at(cluster_id, start),
+        };
+        let state = Arc::new(base.replay(&log)?);
+        self.deleted.lock().extend(state.history.deleted_after(0));
+        self.appended.lock().state = Replayed::clone(&state);
+        self.read.store(state.clone());
+        Ok(state.image.clone())
     }
 
     /// The committed image after the one that is published, which may be the same.
     pub(crate) fn read_on(&self) -> Result<Image, MetadataError> {
-        replay(self.hosted.metadata().reader(), &self.image.load(), |record| {
-            self.names.see(record)
-        })
+        let state = Arc::new(self.committed(&self.hosted.metadata())?);
+        self.read.store(state.clone());
+        Ok(state.image.clone())
+    }
+
+    /// The state at the high watermark of the metadata's replica, or the published one if that is newer.
+    pub(crate) fn committed(&self, metadata: &Partition) -> Result<Replayed, MetadataError> {
+        // In this order: the log is never trimmed beyond the published state.
+        let start = metadata.reader().start_offset();
+        let (published, log) = (self.published.load_full(), CommittedLog::of(metadata.reader()));
+        if published.end() >= start {
+            return published.replay(&log);
+        }
+        // The leader's files were installed.
+        let snapshot = load_newest(&log, published.image.cluster_id())?;
+        snapshot.ok_or_else(|| lacks_snapshot(start))?.replay(&log)
+    }
+
+    /// The state of the published image.
+    pub(crate) fn replayed(&self) -> Arc<Replayed> {
+        self.published.load_full()
+    }
+
+    /// Whether a topic of this name was deleted. It covers the topics that the reconciler is opening.
+    pub(crate) fn was_name_deleted(&self, name: &str) -> bool {
+        self.read.load().history.was_name_deleted(name)
     }
 
     /// Whether more is committed than was applied.
@@ -75,9 +117,12 @@ impl Metadata {
         *self.applied.borrow() < self.hosted.metadata().reader().high_watermark().offset
     }
 
-    /// From now on this is the image: its topics are open.
+    /// From now on this image, the one that was read last, is in force: its topics are open.
     pub(crate) fn publish(&self, image: Arc<Image>) {
-        let offset = image.offset() + 1;
+        let (offset, state) = (image.offset() + 1, self.read.load_full());
+        assert_eq!(state.end(), offset, "the published image is not the one that was read");
+        let known = self.published.swap(state.clone()).history.deletions();
+        self.deleted.lock().extend(state.history.deleted_after(known));
         self.image.store(image);
         self.applied.send_replace(offset);
     }
@@ -107,13 +152,13 @@ impl Metadata {
             decide(&self.image.load());
             return Err(error);
         }
-        let mut decision = decide(&appended.image);
-        if !has_level_2(&appended.image) && decision.records.iter().any(Record::is_state) {
+        let mut decision = decide(&appended.state.image);
+        if !has_level_2(&appended.state.image) && decision.records.iter().any(Record::is_state) {
             return Err(MetadataError::NotUpgraded);
         }
         let is_new = |record: &Record| record.is_of_security() || record.is_of_newer_tables() || record.is_of_links();
-        if appended.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(is_new) {
-            if !knows_security(&appended.image) {
+        if appended.state.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(is_new) {
+            if !knows_security(&appended.state.image) {
                 return Err(MetadataError::NotUpgraded);
             }
             // Synced before the record is written, which an earlier release would take for damage.
@@ -126,6 +171,21 @@ impl Metadata {
             self.keep_out_before(WITH_SECURITY, context)?;
         }
         appended.propose(&log, decision, context.clock.wall_ms())
+    }
+
+    /// As the leader of `epoch`, appends a part of a snapshot. Returns the state before the part, and the log's end after it.
+    pub(crate) fn append_part(
+        &self,
+        epoch: i32,
+        part: &SnapshotPart,
+        context: &NodeContext,
+    ) -> Result<(Replayed, i64), MetadataError> {
+        let mut appended = self.appended.lock();
+        let log = self.hosted.metadata();
+        self.prepare(&mut appended, &log)?;
+        let before = appended.state.clone();
+        let end = appended.append_part(&log, (epoch, part), context.clock.wall_ms())?;
+        Ok((before, end.offset))
     }
 
     /// Sees to it that releases which do not read this format do not open the data directory.
@@ -144,7 +204,7 @@ impl Metadata {
         let epoch = log.established_epoch();
         if epoch.is_some() && appended.epoch != epoch && !is_planted(Bug::DecidedOnLostRecords) {
             // What the last lead had appended may be lost; and all that is in the log now is committed.
-            appended.image = replay(log.reader(), &self.image.load(), |_| ())?;
+            appended.state = self.committed(log)?;
             appended.epoch = epoch;
         }
         if epoch.is_none() && log.out_of_service().is_none() {
@@ -152,4 +212,8 @@ impl Metadata {
         }
         Ok(())
     }
+}
+
+fn lacks_snapshot(start: i64) -> MetadataError {
+    corrupt(start, "the log was trimmed, but has no complete snapshot")
 }

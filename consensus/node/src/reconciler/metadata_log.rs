@@ -3,28 +3,24 @@
 //! Invariant: what is decided sees every record that was appended; what is shown, and acted on, is committed. One
 //! operation is one batch, so it is whole or absent.
 
-use std::io;
-use std::sync::Arc;
-
 use bytes::Bytes;
 use consensus::{AppendError, BatchEnd};
 use storage::compression::Codec;
-use storage::disk::read_exact_at;
 use storage::journal::JournalError;
-use storage::log::{HeaderWalk, LOG, LogError, LogFiles, LogReader, Step, parse_name};
-use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records, verify_crc};
+use storage::log::{LogError, LogFiles};
+use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
 
+use super::metadata_batches::{Batches, StoppedLog, corrupt};
+use super::metadata_snapshot::{SnapshotProgress, load_newest};
 use crate::data_dir::DataDirError;
 use crate::metadata::Decision;
 use crate::metadata::features::NOT_UPGRADED;
-use crate::metadata::image::{Image, ImageBuilder, ImageError};
-use crate::metadata::record::{Record, RecordError};
+use crate::metadata::image::{History, Image, ImageBuilder, ImageError};
+use crate::metadata::record::{Record, RecordError, SnapshotPart};
 use crate::store::partition::Partition;
 
-/// Bytes read at once while the image is built.
-const READ_BYTES: u64 = 1 << 20;
 /// One batch's records may decompress to this much; they are written uncompressed.
-const MAX_BATCH_BYTES: usize = 64 << 20;
+pub(super) const MAX_BATCH_BYTES: usize = 64 << 20;
 
 /// Why the metadata log cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -66,10 +62,18 @@ pub enum MetadataError {
     Image(#[from] ImageError),
 }
 
-/// What is decided next sees this image: all that was appended.
+/// What the batches up to some offset add up to. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Replayed {
+    pub(crate) image: Image,
+    pub(crate) history: History,
+    pub(crate) snapshots: SnapshotProgress,
+}
+
+/// What is decided next sees this: all that was appended.
 #[derive(Debug)]
 pub(crate) struct Appended {
-    pub(crate) image: Image,
+    pub(crate) state: Replayed,
     /// The epoch in which this node leads the metadata, and the image has all that it appended.
     pub(crate) epoch: Option<i32>,
 }
@@ -95,121 +99,130 @@ impl Appended {
         if records.is_empty() {
             return Ok(Proposal { response, end: None });
         }
-        let mut builder = ImageBuilder::after(&self.image);
+        let mut replay = Replay::after(&self.state);
         let mut batch = BatchBuilder::new(Codec::None);
         for record in &records {
-            builder.apply(record)?;
+            replay.apply(record, now_ms)?;
             batch.push(now_ms, None, Some(&record.encode()?), &[]);
         }
-        let bytes = batch.build();
-        let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
-        let end = log.append(&ProducedBatch::new(header, bytes), now_ms)?.end();
-        self.image = builder.finish(end.offset - 1, end.epoch);
+        let batch = produced(&batch);
+        let end = log.append(&batch, now_ms)?.end();
+        let base_offset = end.offset - records.len() as i64;
+        replay.snapshots.see(base_offset, batch.bytes.len(), None);
+        self.state = replay.finish(end);
         Ok(Proposal {
             response,
             end: Some(end),
         })
     }
-}
 
-/// The image after `image` and all records up to the high watermark. Told of each record: `see`.
-pub(crate) fn replay(
-    reader: &Arc<LogReader>,
-    image: &Image,
-    mut see: impl FnMut(&Record),
-) -> Result<Image, MetadataError> {
-    let limit = reader.high_watermark();
-    let mut replay = Replay::after(image, reader.start_offset());
-    while replay.next < limit.offset {
-        let Some(slice) = reader.read(replay.next, limit, READ_BYTES)? else {
-            break;
-        };
-        let bytes = slice
-            .read()
-            .map_err(|source| LogError::plain_io("read", reader.files().dir.clone(), source))?;
-        replay.apply(bytes.into(), &mut see)?;
+    /// Appends a part of a snapshot, if this node still leads in `epoch`.
+    pub(crate) fn append_part(
+        &mut self,
+        log: &Partition,
+        (epoch, part): (i32, &SnapshotPart),
+        now_ms: i64,
+    ) -> Result<BatchEnd, MetadataError> {
+        if self.epoch != Some(epoch) {
+            return Err(AppendError::NotLeader.into());
+        }
+        let batch = produced(BatchBuilder::new(Codec::None).push(now_ms, None, Some(&part.encode()), &[]));
+        let end = log.append_ungated(&batch, Some(epoch), now_ms)?.end();
+        let mut replay = Replay::after(&self.state);
+        replay.snapshots.see(end.offset - 1, batch.bytes.len(), Some(part));
+        self.state = replay.finish(end);
+        Ok(end)
     }
-    Ok(replay.finish())
 }
 
-/// The image that the files of a node that is stopped give, below the offset `end`; up to there they were verified.
-pub fn replay_files(files: &LogFiles, end: i64, cluster_id: &str) -> Result<Image, MetadataError> {
-    let unreadable = |error: io::Error| MetadataError::Content {
-        offset: 0,
-        reason: error.to_string(),
-    };
-    let entries = files.disk.list(&files.dir).map_err(unreadable)?;
-    let mut bases: Vec<i64> = entries
-        .iter()
-        .filter_map(|entry| parse_name(&entry.name))
-        .filter_map(|(base, suffix)| (suffix == LOG && base < end).then_some(base))
-        .collect();
-    bases.sort_unstable();
-    let mut replay = Replay::after(&Image::empty(cluster_id), bases.first().copied().unwrap_or(0));
-    for base in bases {
-        let file = files.disk.open(&files.path(base, LOG)).map_err(unreadable)?;
-        let size = file.len().map_err(unreadable)?;
-        let mut walk = HeaderWalk::new(file.clone(), 0, size);
-        while replay.next < end
-            && let Step::Batch { position, header } = walk.step().map_err(unreadable)?
-        {
-            let mut bytes = vec![0; header.size()];
-            read_exact_at(&*file, &mut bytes, position).map_err(unreadable)?;
-            replay.apply(bytes.into(), &mut |_| ())?;
+fn produced(batch: &BatchBuilder) -> ProducedBatch {
+    let bytes = batch.build();
+    let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
+    ProducedBatch::new(header, bytes)
+}
+
+impl Replayed {
+    /// Nothing has happened before `offset`.
+    pub(crate) fn empty_at(cluster_id: &str, offset: i64) -> Self {
+        Replayed {
+            image: ImageBuilder::after(&Image::empty(cluster_id)).finish(offset - 1, 0),
+            history: History::default(),
+            snapshots: SnapshotProgress::default(),
         }
     }
-    Ok(replay.finish())
+
+    /// The offset of the first record that it lacks.
+    pub(crate) fn end(&self) -> i64 {
+        self.image.offset() + 1
+    }
+
+    /// The state after the rest of the log.
+    pub(crate) fn replay(&self, log: &impl Batches) -> Result<Replayed, MetadataError> {
+        let mut replay = Replay::after(self);
+        let mut end = BatchEnd {
+            offset: self.end(),
+            epoch: self.image.epoch(),
+        };
+        log.scan(self.end(), &mut |header, batch| {
+            replay.apply_batch(header, batch)?;
+            (end.offset, end.epoch) = (header.next_offset(), header.leader_epoch);
+            Ok(true)
+        })?;
+        Ok(replay.finish(end))
+    }
 }
 
-/// An image on its way.
+/// The image that the files of a stopped node give below the offset `end`, up to which they were verified. It is replayed from the
+/// newest snapshot there, or else from the first batch, as it would be after a repair at `end`.
+pub fn replay_files(files: &LogFiles, end: i64, cluster_id: &str) -> Result<Image, MetadataError> {
+    let log = StoppedLog::open(files, end)?;
+    let from_start = || Replayed::empty_at(cluster_id, log.segments().first().copied().unwrap_or(0));
+    let base = load_newest(&log, cluster_id)?.unwrap_or_else(from_start);
+    Ok(base.replay(&log)?.image)
+}
+
+/// A [`Replayed`] that is being built.
 struct Replay {
     builder: ImageBuilder,
-    next: i64,
-    epoch: i32,
+    history: History,
+    snapshots: SnapshotProgress,
 }
 
 impl Replay {
-    fn after(image: &Image, start: i64) -> Self {
+    fn after(state: &Replayed) -> Self {
         Replay {
-            builder: ImageBuilder::after(image),
-            next: (image.offset() + 1).max(start),
-            epoch: image.epoch(),
+            builder: ImageBuilder::after(&state.image),
+            history: state.history.clone(),
+            snapshots: state.snapshots,
         }
     }
 
-    fn senseless(&self, reason: impl ToString) -> MetadataError {
-        MetadataError::Content {
-            offset: self.next,
-            reason: reason.to_string(),
-        }
+    fn apply(&mut self, record: &Record, timestamp_ms: i64) -> Result<(), ImageError> {
+        self.history.apply(self.builder.image(), record, timestamp_ms);
+        self.builder.apply(record)
     }
 
-    /// Applies whole batches, and tells of each record.
-    fn apply(&mut self, mut bytes: Bytes, see: &mut dyn FnMut(&Record)) -> Result<(), MetadataError> {
-        while !bytes.is_empty() {
-            let header = BatchHeader::parse(&bytes).map_err(|error| self.senseless(error))?;
-            // Offsets lie outside the CRC, and a log leaves no gaps: a record that is passed over could be a topic.
-            if !(header.base_offset..header.next_offset()).contains(&self.next) {
-                return Err(self.senseless(format!("found a batch with base offset {} instead", header.base_offset)));
+    fn apply_batch(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<(), MetadataError> {
+        let (offset, mut part) = (header.base_offset, None);
+        for stored in Records::new(batch, MAX_BATCH_BYTES).map_err(|error| corrupt(offset, error))? {
+            let stored = stored.map_err(|error| corrupt(offset, error))?;
+            let value = stored.value.unwrap_or_default();
+            match Record::decode(&value).map_err(|error| corrupt(offset, error))? {
+                Record::NoOp => part = SnapshotPart::decode(&value),
+                change => self
+                    .apply(&change, stored.timestamp)
+                    .map_err(|error| corrupt(offset, error))?,
             }
-            let batch = bytes.split_to(header.size().min(bytes.len()));
-            // A wrong name here would cost a topic.
-            verify_crc(&batch, &header).map_err(|error| self.senseless(error))?;
-            let records = Records::new(&batch, MAX_BATCH_BYTES).map_err(|error| self.senseless(error))?;
-            for record in records {
-                let record = record.map_err(|error| self.senseless(error))?;
-                let change = Record::decode(&record.value.unwrap_or_default());
-                let change = change.map_err(|error| self.senseless(error))?;
-                see(&change);
-                self.builder.apply(&change).map_err(|error| self.senseless(error))?;
-            }
-            self.epoch = header.leader_epoch;
-            self.next = header.next_offset();
         }
+        self.snapshots.see(offset, batch.len(), part.as_ref());
         Ok(())
     }
 
-    fn finish(self) -> Image {
-        self.builder.finish(self.next - 1, self.epoch)
+    fn finish(self, end: BatchEnd) -> Replayed {
+        Replayed {
+            image: self.builder.finish(end.offset - 1, end.epoch),
+            history: self.history,
+            snapshots: self.snapshots,
+        }
     }
 }

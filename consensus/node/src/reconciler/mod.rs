@@ -1,19 +1,20 @@
 //! Reads the metadata log, and opens, closes, removes and configures this node's partitions to match what is committed.
 
 pub(crate) mod locator;
+pub(crate) mod metadata_batches;
 pub(crate) mod metadata_cache;
 pub(crate) mod metadata_log;
+pub(crate) mod metadata_snapshot;
 mod open_backoff;
 pub(crate) mod placement;
 mod remove;
-mod topic_names;
 
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use consensus::{FOUNDER, Replica, Role, member_of};
+use consensus::{FOUNDER, member_of};
 use parking_lot::Mutex;
 use storage::disk::is_full;
 use storage::journal::{CleanedSegment, GroupId, JournalError};
@@ -203,32 +204,11 @@ impl Reconciler {
             // It moves to another directory, or has done so since the files came.
             return Ok(false);
         }
-        // What it has beyond the offer may have been answered already.
-        let may_go = |replica: &Replica| {
-            manifest.is_for(partition.member)
-                && !matches!(replica.role(), Role::Leader(_))
-                && !replica.has_entry(manifest.index, manifest.term)
-        };
-        // While the flusher has it, it is not left alone.
-        if partition.is_queued() || !partition.close_if(may_go) {
+        if !finish_install::close_for(&partition, manifest, || ()) {
             return Ok(false);
         }
         self.hosted.topics.update(|topics| topics.remove_partition(group));
-        let dir = partition.reader().files().dir.clone();
-        let known = self.context.journal.group(group).unwrap_or_default();
-        let records: Vec<_> = finish_install::records(&known, manifest, segments)
-            .map(|it| (group, it))
-            .collect();
-        let journal = &self.context.journal;
-        let decided = journal.append(&records).and_then(|_| journal.sync());
-        let placed = match &decided {
-            Ok(_) => finish_install::put_in_place(&partition.dir().disk, journal, group, &dir),
-            Err(error) => Err(LogError::plain_io(
-                "note",
-                dir.clone(),
-                io::Error::other(error.to_string()),
-            )),
-        };
+        let placed = finish_install::commit(&partition, &self.context.journal, manifest, segments);
         // What was opened in this life is as after a kill.
         self.tries.lock().note_rebuilt(group);
         self.open_topics(&self.metadata.image_full(), false, None);

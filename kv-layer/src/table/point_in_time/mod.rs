@@ -21,7 +21,6 @@ use super::Table;
 use crate::runtime::yield_now;
 use crate::store::{Memory, Row, unavailable};
 use history::History;
-use retention::Lags;
 
 /// So far a time may lie ahead of this node's clock, in milliseconds: who means the present may have another.
 const AHEAD_MS: i64 = 5_000;
@@ -35,7 +34,6 @@ pub(crate) struct HistoryCache {
     memory: Arc<Memory>,
     /// With the time at which it was last asked for, by the monotonic clock.
     history: Mutex<Option<(Arc<History>, u64)>>,
-    lags: Mutex<Lags>,
 }
 
 impl HistoryCache {
@@ -43,7 +41,6 @@ impl HistoryCache {
         HistoryCache {
             memory: memory.clone(),
             history: Mutex::default(),
-            lags: Mutex::default(),
         }
     }
 }

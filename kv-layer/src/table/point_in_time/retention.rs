@@ -2,46 +2,17 @@
 //!
 //! The cleaner skips a segment that has a record younger than `min.compaction.lag.ms`, and all later ones. The replaced segments do not
 //! show how far it has read, because a round may be running or may have been aborted. The bound is therefore derived from all lags that
-//! the topic has had, which the metadata log keeps.
+//! the topic has had, which the metadata's history sums up.
 
 use model::{AsOf, Result};
 use node::metadata::image::ResourceType;
-use node::metadata::record::Record;
-use storage::record_batch::Records;
 
 use super::TableAsOf;
 use crate::planted::PlantedBug;
-use crate::store::{for_each_batch, read_log, unavailable};
+use crate::store::unavailable;
 use crate::table::Table;
 
 const LAG: &str = "min.compaction.lag.ms";
-/// The number by which the metadata's records name a topic's settings.
-const OF_TOPIC: i8 = 2;
-
-/// What the metadata has said of a topic's lag.
-#[derive(Debug, Default)]
-pub(super) struct Lags {
-    /// All of its log below was read.
-    next: i64,
-    /// The last one, in milliseconds.
-    lag_ms: i64,
-    /// Under those before, the cleaner may have looked at records up to this time, in milliseconds since 1970.
-    reached_ms: i64,
-}
-
-impl Lags {
-    fn see(&mut self, topic: &str, record: &Record, at_ms: i64) {
-        match record {
-            Record::Topic(made) if made.name == topic => (self.lag_ms, self.reached_ms) = (0, 0),
-            Record::Config(set) if set.resource_type == OF_TOPIC && set.resource_name == topic && set.name == LAG => {
-                self.reached_ms = self.reached_ms.max(at_ms.saturating_sub(self.lag_ms));
-                let lag_ms = set.value.as_ref().and_then(|value| value.trim().parse().ok());
-                self.lag_ms = lag_ms.unwrap_or_default();
-            }
-            _ => {}
-        }
-    }
-}
 
 impl TableAsOf {
     /// Refuses a moment of which the cleaner may have removed rows.
@@ -79,26 +50,9 @@ impl Table {
         own.map_or(0, |_| self.partition.settings().log.compaction.min_lag_ms)
     }
 
-    /// See [`Lags::reached_ms`].
+    /// Under the topic's earlier lags, the cleaner may have read records with timestamps up to this one.
     fn reached_ms(&self) -> Result<i64> {
-        let metadata = self.node.metadata_partition();
-        let (reader, mut lags) = (metadata.reader(), self.past.lags.lock());
-        let end = reader.high_watermark();
-        while lags.next < end.offset
-            && let Some(bytes) = read_log(reader, lags.next, end)?
-        {
-            for_each_batch(&bytes, |_, header, batch| {
-                if !header.attributes.is_control() {
-                    for stored in Records::new(batch, self.max_decompressed).map_err(unavailable)? {
-                        let stored = stored.map_err(unavailable)?;
-                        let record = Record::decode(&stored.value.unwrap_or_default()).map_err(unavailable)?;
-                        lags.see(&self.partition.topic, &record, stored.timestamp);
-                    }
-                }
-                lags.next = header.next_offset();
-                Ok(())
-            })?;
-        }
-        Ok(lags.reached_ms)
+        let history = self.node.metadata_history().map_err(unavailable)?;
+        Ok(history.compactable_until_ms(self.partition.id.topic_id))
     }
 }

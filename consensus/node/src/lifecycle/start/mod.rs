@@ -24,6 +24,7 @@ use crate::data_dir::{self, DataDirError, ListedRing, Meta};
 use crate::maintenance::{Cleaner, DiskSpaces, Idle, Retention, Schedule, Scrubber, Segments};
 use crate::node::Node;
 use crate::node::cluster::{FullReportDue, Installs, OfflineReplicas, Reassignments, RebuildBackoff, Sessions};
+use crate::node::metadata_log::OpenMetadata;
 use crate::reconciler::Reconciler;
 use crate::reconciler::metadata_cache::Metadata;
 use crate::reconciler::metadata_log::MetadataError;
@@ -35,7 +36,6 @@ use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::HostedPartitions;
 use crate::store::ring::leftovers::{self, RingLoss};
 use crate::store::subscribers::Errands;
-use metadata::OpenMetadata;
 pub use metadata::RecoverMetadata;
 
 const LOG_TARGET: &str = "broker::node::start";
@@ -271,6 +271,7 @@ impl OpenNode {
             offline: OfflineReplicas::default(),
             rebuilds: RebuildBackoff::default(),
             moves: Default::default(),
+            metadata_upkeep: Default::default(),
             meta,
             reconciler: Arc::new(reconciler),
             retention: Retention::new(hosted.clone(), flusher.clone(), removals.clone(), segments.clone()),
@@ -336,7 +337,7 @@ impl Node {
 
     fn load_topics(&self, recovered: &RecoveredJournal, boot_id: &str) -> Result<(), StartError> {
         let (clock, topics) = (&self.context.clock, &self.reconciler);
-        let image = self.metadata.load()?;
+        let image = self.metadata.load(&self.context)?;
         let deleted = self.metadata.deleted.lock().clone();
         stray_dirs::remove(
             &self.context,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use storage::journal::{CleanedSegment, GroupId};
 use storage::log::{Beginning, IncomingError, IncomingLog, LogError, Outline, install_dir};
 use storage::planted::{Bug, is_planted};
 
-use crate::base::log;
+use crate::base::{METADATA_TOPIC_ID, log};
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::{Manifest, OutboundFrame};
@@ -99,7 +99,7 @@ struct Paused {
 impl Node {
     /// As the leader of a partition: what one that lacks files is to get first. `None`: not now.
     pub fn offer(&self, group: GroupId) -> Option<Offer> {
-        let partition = self.hosted.topics.partition_by_id(group.topic_id, group.partition)?;
+        let partition = self.partition_of(group)?;
         partition.with_replica(Replica::offer).flatten()
     }
 
@@ -128,7 +128,7 @@ impl Node {
         manifest: &Manifest,
         source: &mut impl Source,
     ) -> Result<bool, InstallError> {
-        let Some(partition) = self.hosted.topics.partition_by_id(group.topic_id, group.partition) else {
+        let Some(partition) = self.partition_of(group) else {
             return Ok(false);
         };
         let dir = install_dir(&partition.reader().files().dir);
@@ -168,7 +168,7 @@ impl Node {
         let mut bytes = 0;
         let outcome = match self.transfer(partition, manifest, source, paused, &mut bytes) {
             // After an error here the journal may have decided for the files: they are not this transfer's any more.
-            Ok(segments) => match self.reconciler.install((group, &dir), manifest, segments)? {
+            Ok(segments) => match self.replace_log((group, &dir), manifest, segments)? {
                 true => {
                     log::info!(%partition, end = manifest.end, "installed the replica's log from the leader");
                     return Ok(true);
@@ -191,6 +191,18 @@ impl Node {
                 .insert(dir, Paused { since_ms, bytes });
         }
         outcome
+    }
+
+    fn replace_log(
+        &self,
+        (group, files): (GroupId, &Path),
+        manifest: &Manifest,
+        segments: Vec<CleanedSegment>,
+    ) -> Result<bool, LogError> {
+        match group.topic_id == METADATA_TOPIC_ID {
+            true => self.install_metadata(manifest, segments),
+            false => self.reconciler.install((group, files), manifest, segments),
+        }
     }
 
     /// Brings all files, and makes them durable. `bytes` counts what is here of them.
@@ -288,9 +300,17 @@ impl Node {
         }
     }
 
-    fn drop_incoming(&self, dir: &std::path::Path) {
+    fn drop_incoming(&self, dir: &Path) {
         if let Some(Err(error)) = self.context.dirs.around(dir).map(|it| it.disk.remove_dir_all(dir)) {
             log::debug!(dir = %dir.display(), %error, "cannot remove the files received for a replica; they stay until the next start");
+        }
+    }
+
+    /// As the leader of a trimmed metadata log, tells the nodes that are behind its start.
+    pub(crate) fn offer_metadata_files(&self) {
+        let metadata = self.hosted.metadata();
+        if metadata.leader_epoch().is_some() && metadata.reader().start_offset() > 0 {
+            self.tell_lagging(&metadata);
         }
     }
 
@@ -307,7 +327,7 @@ impl Node {
 
     /// This node lacks files of a partition that another one leads.
     pub(super) fn lacks(&self, group: GroupId, leader: i32) {
-        let Some(partition) = self.hosted.topics.partition_by_id(group.topic_id, group.partition) else {
+        let Some(partition) = self.partition_of(group) else {
             return;
         };
         let is_of_users = !partition.topic.starts_with("__");

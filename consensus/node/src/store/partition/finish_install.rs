@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use consensus::Role;
 use storage::disk::Disk;
 use storage::journal::{
     Anchor, Caching, Checkpoint, CleanedSegment, GroupId, GroupState, HardState, Journal, JournalError, Record,
@@ -14,11 +15,40 @@ use storage::journal::{
 use storage::log::{LogError, LogPosition, install_dir};
 use storage::planted::{Bug, is_planted};
 
+use super::Partition;
 use crate::data_dir::partition_dir::{is_there, move_aside};
 use crate::transport::Manifest;
 
+/// Closes a replica if these files may replace its log; returns whether it did. `closing` runs just before, under the replica's lock.
+pub(crate) fn close_for(partition: &Partition, manifest: &Manifest, closing: impl FnOnce()) -> bool {
+    // While the flusher has it, it is not left alone.
+    !partition.is_queued()
+        && partition.close_if(|replica| {
+            // What it has beyond the offer may have been answered already.
+            let may_go = manifest.is_for(partition.member)
+                && !matches!(replica.role(), Role::Leader(_))
+                && !replica.has_entry(manifest.index, manifest.term);
+            may_go.then(closing).is_some()
+        })
+}
+
+/// Replaces the log of a closed replica with the received files. After an error, reopening the replica finds the old log or the new.
+pub(crate) fn commit(
+    partition: &Partition,
+    journal: &Journal,
+    manifest: &Manifest,
+    segments: Vec<CleanedSegment>,
+) -> Result<(), LogError> {
+    let (group, dir) = (partition.id, &partition.reader().files().dir);
+    let known = journal.group(group).unwrap_or_default();
+    let records: Vec<_> = records(&known, manifest, segments).map(|it| (group, it)).collect();
+    let decided = journal.append(&records).and_then(|_| journal.sync());
+    decided.map_err(|error| LogError::plain_io("note", dir.clone(), std::io::Error::other(error.to_string())))?;
+    put_in_place(&partition.dir().disk, journal, group, dir)
+}
+
 /// The journal's records of a log that consists of such files.
-pub(crate) fn records(
+fn records(
     known: &GroupState,
     manifest: &Manifest,
     segments: Vec<CleanedSegment>,

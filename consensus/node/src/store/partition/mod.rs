@@ -220,7 +220,17 @@ impl Partition {
             {
                 Fate::Committed
             }
+            Fate::Committed if self.is_trimmed_metadata(end) => Fate::Overruled,
             fate => fate,
+        }
+    }
+
+    /// Whether a batch of the metadata was trimmed, and another leader's may have replaced it before. Such a decision must not be
+    /// acknowledged: a block of producer ids could be handed out twice.
+    fn is_trimmed_metadata(&self, end: BatchEnd) -> bool {
+        self.id.topic_id == crate::base::METADATA_TOPIC_ID && {
+            let start = self.reader.start_offset();
+            (1..=start).contains(&end.offset) && self.reader.epoch_of(start) != Some(end.epoch)
         }
     }
 

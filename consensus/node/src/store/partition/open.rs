@@ -12,10 +12,11 @@ use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
 use super::{Partition, finish_install};
-use crate::base::{log, topic_id};
+use crate::base::{METADATA_TOPIC_ID, log, topic_id};
 use crate::config::PartitionSettings;
 use crate::data_dir::partition_dir;
 use crate::metadata::image::UncleanRecovery;
+use crate::metadata::record::SnapshotPart;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
 use crate::store::flush::{FlushCounters, FlushQueue};
@@ -128,6 +129,9 @@ impl OpenPartition<'_> {
                 let path = self.files.dir.join(PARTITION_METADATA);
                 ReplicaError::Unavailable(format!("write {}: {error}", path.display()))
             })?;
+        }
+        if self.id.topic_id == METADATA_TOPIC_ID {
+            recovered.log.roll_before(SnapshotPart::is_header_batch);
         }
         let open = |recovered| {
             Replica::open(OpenReplica {

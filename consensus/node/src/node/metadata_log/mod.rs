@@ -1,0 +1,27 @@
+//! The upkeep of the metadata log: the controller writes snapshots into it, each node trims it up to one, and a node that is
+//! behind the leader's log start installs the leader's files.
+
+mod replica;
+mod snapshot;
+mod trim;
+
+use parking_lot::Mutex;
+
+use crate::config::SnapshotSettings;
+use crate::node::Node;
+pub(crate) use replica::OpenMetadata;
+use snapshot::SnapshotWriter;
+
+/// A node's state for this.
+#[derive(Debug, Default)]
+pub(crate) struct MetadataUpkeep {
+    settings: Mutex<SnapshotSettings>,
+    writer: Mutex<SnapshotWriter>,
+}
+
+impl Node {
+    /// Replaces the default settings for metadata snapshots.
+    pub fn set_snapshot_settings(&self, settings: SnapshotSettings) {
+        *self.metadata_upkeep.settings.lock() = settings;
+    }
+}

@@ -1,0 +1,143 @@
+//! Opens the metadata's own replica: at startup, after it has failed, and after it has received its leader's files.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use consensus::{FOUNDER, member_of};
+use parking_lot::Mutex;
+use storage::journal::{CleanedSegment, GroupId};
+use storage::log::{LogError, LogFiles, StopKind};
+use uuid::Uuid;
+
+use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID, log};
+use crate::config::PartitionSettings;
+use crate::data_dir::{Meta, WITH_LEVEL_2};
+use crate::node::Node;
+use crate::reconciler::ApplyMetadata;
+use crate::store::context::NodeContext;
+use crate::store::flush::{FlushCounters, FlushQueue, Urgency};
+use crate::store::partition::open::OpenPartition;
+use crate::store::partition::{Partition, finish_install};
+use crate::transport::{Manifest, Peers};
+
+const LOG_TARGET: &str = "broker::node::start::metadata";
+
+/// What the metadata's replica is opened with, and shares with those that follow.
+#[derive(Default)]
+pub(crate) struct OpenMetadata {
+    pub(crate) queue: Arc<FlushQueue>,
+    pub(crate) counters: Arc<FlushCounters>,
+    pub(crate) peers: Arc<Peers>,
+    deleted: Mutex<BTreeSet<Uuid>>,
+}
+
+impl OpenMetadata {
+    pub(crate) fn opening<'a>(
+        &'a self,
+        context: &'a NodeContext,
+        meta: &Meta,
+        settings: PartitionSettings,
+        stop: StopKind,
+    ) -> OpenPartition<'a> {
+        let id = GroupId::new(METADATA_TOPIC_ID, 0);
+        let alone = member_of(meta.node_id, FOUNDER);
+        let (member, first) = meta.place.map_or((alone, alone), |place| (place.own, place.first));
+        OpenPartition {
+            topic: METADATA_TOPIC.into(),
+            id,
+            files: LogFiles::new(
+                context.disk.clone(),
+                context.data_dir.join(format!("{METADATA_TOPIC}-0")),
+            ),
+            dir: context.dirs.first().clone(),
+            dirs: context.dirs.all(),
+            removals: None,
+            is_shared: meta.place.is_some(),
+            settings: Arc::new(settings),
+            member,
+            founders: vec![first],
+            is_in_cluster: meta.place.is_some(),
+            refounded: None,
+            journal: &context.journal,
+            flush_queue: &self.queue,
+            counters: &self.counters,
+            peers: &self.peers,
+            state: context.journal.group(id).unwrap_or_default(),
+            stop,
+            now_ms: context.clock.wall_ms(),
+            is_filesystem_synced: false,
+            deleted: &self.deleted,
+        }
+    }
+}
+
+impl Node {
+    /// From now on what the metadata's replica commits is applied.
+    pub(crate) fn follow_metadata(&self) {
+        let follower = ApplyMetadata::new(&self.errands, &self.reconciler, &self.newly_elected);
+        self.hosted.metadata().set_follower(Some(Arc::new(follower)));
+    }
+
+    /// Opens the metadata's replica anew from disk if it has failed, as is done for partitions. The image stays: it is of
+    /// committed records, and goes on once the replica knows again that there are more.
+    pub(crate) fn rebuild_metadata(&self) {
+        let _nothing_changes = self.reconciler.applying.lock();
+        let failed = self.hosted.metadata();
+        if !self.reconciler.close_to_rebuild(&failed) {
+            return;
+        }
+        self.reopen_metadata(&failed);
+    }
+
+    /// Replaces the metadata's log with files from its leader. `false`: the log has all of that by now, or is busy.
+    pub(crate) fn install_metadata(
+        &self,
+        manifest: &Manifest,
+        segments: Vec<CleanedSegment>,
+    ) -> Result<bool, LogError> {
+        let _nothing_changes = self.reconciler.applying.lock();
+        let metadata = self.hosted.metadata();
+        // Synced before the journal commits to a trimmed log, which older releases would misread.
+        let raised = self.metadata.keep_out_before(WITH_LEVEL_2, &self.context);
+        let dir = self.context.data_dir.clone();
+        raised.map_err(|error| LogError::plain_io("raise the format of", dir, io::Error::other(error)))?;
+        // Its follower would report the closing as a failure.
+        if !finish_install::close_for(&metadata, manifest, || metadata.set_follower(None)) {
+            return Ok(false);
+        }
+        let placed = finish_install::commit(&metadata, &self.context.journal, manifest, segments);
+        self.reopen_metadata(&metadata);
+        placed.map(|()| true)
+    }
+
+    /// Opens the replica that succeeds a closed one. The caller keeps the reconciler from applying metadata.
+    fn reopen_metadata(&self, closed: &Partition) {
+        let (queue, counters) = self.flusher.queue_and_counters();
+        let shared = OpenMetadata {
+            queue: queue.clone(),
+            counters: counters.clone(),
+            peers: self.peers.clone(),
+            deleted: Mutex::default(),
+        };
+        let failures = self.flusher.filesystem_failures();
+        let settings = PartitionSettings::clone(&closed.settings());
+        let (metadata, _) = shared
+            .opening(&self.context, &self.meta, settings, StopKind::Killed)
+            .run();
+        let metadata = Arc::new(metadata);
+        if self.meta.place.is_some() {
+            metadata.start_replication(&self.errands, &self.flusher);
+        }
+        self.hosted.set_metadata(metadata.clone());
+        self.flusher.doubt_names_after(failures);
+        if let Some(reason) = metadata.out_of_service() {
+            if let Some(repeated) = self.may_say("opening the metadata", &reason) {
+                log::error!(reason, repeated, "the metadata log is out of service");
+            }
+            return;
+        }
+        self.follow_metadata();
+        self.flusher.push(&metadata, Urgency::Now);
+    }
+}

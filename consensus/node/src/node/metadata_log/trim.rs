@@ -1,0 +1,138 @@
+//! Each node deletes the beginning of its metadata log, up to the header of a snapshot.
+//!
+//! Order, each step synced before the next:
+//!
+//! 1. `weir.meta` has format 6, which keeps out releases that would replay the rest of the log into an empty image.
+//! 2. Level 2 of `weir.version` is committed, which keeps them out of the cluster. A standalone broker sets it here.
+//! 3. The snapshot's footer is below the high watermark, so it is committed and synced on this node. The snapshot is read back.
+//! 4. One journal write has the new log start offset and an applied index after the footer, so that a restart sees the footer.
+//! 5. [Retention](crate::maintenance::Retention) removes the segments below the log start offset.
+
+use storage::log::{HeaderWalk, Segment, Step};
+
+use crate::base::log;
+use crate::config::SnapshotSettings;
+use crate::data_dir::WITH_LEVEL_2;
+use crate::metadata::features::{WEIR_VERSION, has_level_2};
+use crate::metadata::image::Image;
+use crate::metadata::record::{FeatureLevelRecord, Record};
+use crate::node::Node;
+use crate::reconciler::metadata_batches::{Batches, CommittedLog};
+use crate::reconciler::metadata_log::MetadataError;
+use crate::reconciler::metadata_snapshot::read_payload;
+
+const LOG_TARGET: &str = "broker::node::metadata::trim";
+
+impl Node {
+    /// Advances the start of the metadata log if it exceeds its retention.
+    pub(crate) fn trim_metadata(&self) {
+        if let Err(error) = self.advance_metadata_start()
+            && let Some(repeated) = self.may_say("trimming the metadata log", &error)
+        {
+            log::warn!(%error, repeated, "cannot trim the metadata log; will retry");
+        }
+        self.retention.remove_below_start(&self.hosted.metadata());
+    }
+
+    fn advance_metadata_start(&self) -> Result<(), MetadataError> {
+        let (committed, metadata) = (self.metadata.replayed(), self.hosted.metadata());
+        let (reader, is_level_2) = (metadata.reader(), has_level_2(&committed.image));
+        let newest = committed.snapshots.newest;
+        let Some(newest) = newest.filter(|_| is_level_2 || self.meta.place.is_none()) else {
+            return Ok(());
+        };
+        let mut settings = *self.metadata_upkeep.settings.lock();
+        if !is_level_2 {
+            // A small log is not worth losing the way back to an older release.
+            settings.retention_ms = None;
+        }
+        let (segments, start) = (reader.segments(), reader.start_offset());
+        let sizes = segments.iter().map(|it| (it.base_offset(), it.size()));
+        let sizes: Vec<_> = sizes.filter(|(base, _)| *base >= start).collect();
+        let skipped = segments.len() - sizes.len();
+        let age_ms = |place: usize| Some(self.context.clock.wall_ms() - first_timestamp(&segments[skipped + place])?);
+        let cutoff = first_retained(&sizes, newest, &settings, age_ms);
+        if !is_level_2 {
+            // A repair may have trimmed the log already.
+            return match cutoff.is_some() || start > 0 {
+                true => self.raise_standalone_to_level_2(),
+                false => Ok(()),
+            };
+        }
+        let Some(cutoff) = cutoff else { return Ok(()) };
+        let log = CommittedLog::of(reader);
+        for base in log.segments().into_iter().filter(|it| (cutoff..=newest).contains(it)) {
+            if read_payload(&log, base)?.is_some() {
+                self.metadata.keep_out_before(WITH_LEVEL_2, &self.context)?;
+                self.retention.follow_starts(&[(metadata.clone(), base)]);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn raise_standalone_to_level_2(&self) -> Result<(), MetadataError> {
+        self.metadata.keep_out_before(WITH_LEVEL_2, &self.context)?;
+        let raise = |image: &Image| {
+            let level_2 = Record::FeatureLevel(FeatureLevelRecord {
+                name: WEIR_VERSION.to_owned(),
+                feature_level: 2,
+            });
+            (!has_level_2(image)).then_some(level_2).into_iter().collect()
+        };
+        self.propose(raise).map(drop)
+    }
+}
+
+/// The base offset of the first segment that retention keeps, at most `newest_snapshot`; `None` if it keeps all.
+///
+/// `segments` has their base offsets and sizes. `age_ms` gives the age of the first batch of the segment at an index: nothing in the
+/// segments before it is younger.
+fn first_retained(
+    segments: &[(i64, u64)],
+    newest_snapshot: i64,
+    settings: &SnapshotSettings,
+    age_ms: impl Fn(usize) -> Option<i64>,
+) -> Option<i64> {
+    let mut size: u64 = segments.iter().map(|(_, size)| size).sum();
+    let mut first = None;
+    for (next, pair) in (1..).zip(segments.windows(2)) {
+        let is_too_large = settings.retention_bytes.is_some_and(|max| size > max);
+        let is_too_old = |max: u64| age_ms(next).is_some_and(|age| u64::try_from(age).is_ok_and(|age| age > max));
+        if pair[1].0 > newest_snapshot || !(is_too_large || settings.retention_ms.is_some_and(is_too_old)) {
+            break;
+        }
+        size -= pair[0].1;
+        first = Some(pair[1].0);
+    }
+    first
+}
+
+fn first_timestamp(segment: &Segment) -> Option<i64> {
+    match HeaderWalk::new(segment.file().clone(), 0, segment.size()).step() {
+        Ok(Step::Batch { header, .. }) => Some(header.max_timestamp.max(0)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retention_goes_by_size_or_age_and_never_passes_the_newest_snapshot() {
+        let segments = [(0, 100), (10, 100), (20, 100), (30, 100)];
+        let first = |newest, bytes, ms| {
+            let mut settings = SnapshotSettings::default();
+            (settings.retention_bytes, settings.retention_ms) = (bytes, ms);
+            first_retained(&segments, newest, &settings, |place| Some([40, 30, 20, 10][place]))
+        };
+        assert_eq!(first(30, None, None), None);
+        assert_eq!(first(30, Some(400), Some(30)), None);
+        assert_eq!(first(30, Some(399), None), Some(10));
+        assert_eq!(first(30, Some(399), Some(19)), Some(20));
+        assert_eq!(first(30, Some(0), None), Some(30));
+        assert_eq!(first(10, Some(0), Some(0)), Some(10));
+        assert_eq!(first(0, Some(0), Some(0)), None);
+    }
+}
