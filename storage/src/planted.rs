@@ -312,6 +312,12 @@ pub enum Defect {
     RingNeverRemoved,
     /// The file of a write-ahead ring is removed while `weir.meta` still lists it.
     RingRemovedBeforeUnlisted,
+    /// A tie-breaker that has won an election stays the leader.
+    TieBreakerKeepsLeadership,
+    /// `min.insync.replicas` above 2 also requires the tie-breaker.
+    MinIsrRequiresTieBreaker,
+    /// A write is acknowledged when only the leader and a tie-breaker in the same rack have it.
+    AckedInOneRack,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -61,13 +61,18 @@ impl Replica {
     /// Whether so many members have the log up to an offset, or all where there are fewer, as far as the leader has heard. Of one
     /// that is far behind it does not know how far.
     pub fn is_held_by(&self, offset: i64, count: usize) -> bool {
+        self.is_held_by_some(offset, count, |_| true)
+    }
+
+    /// As [`Replica::is_held_by`], among the members for which `counts` is true.
+    pub fn is_held_by_some(&self, offset: i64, count: usize, counts: impl Fn(u64) -> bool) -> bool {
         let State::Up(core) = &self.state else { return false };
         let (raft, raft_log) = (&core.node.raft, core.node.store());
         let has_it = |matched: u64| match raft_log.slot(matched) {
             Some(slot) => slot.end.offset >= offset,
             None => matched >= raft_log.last(),
         };
-        let members = raft.prs().iter();
+        let members = raft.prs().iter().filter(|(member, _)| counts(**member));
         let (all, held) = members.fold((0, 0), |(all, held), (_, known)| {
             (all + 1, held + usize::from(has_it(known.matched)))
         });
