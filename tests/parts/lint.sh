@@ -7,8 +7,9 @@ part_lint() {
     check cargo fmt --manifest-path compat-tests/redis/clients/rust/Cargo.toml --check
     check "$tools/bin/cargo-deny" --workspace --log-level error check bans licenses sources
     # The published crates.
-    check cargo package --quiet --locked --allow-dirty --no-verify -p weir-storage -p weir-consensus -p weir-metadata \
-        -p weir-node -p weir-security -p weir-client -p weir-model -p weir-text -p weir-tables -p weir-derive -p weir
+    check cargo package --quiet --locked --allow-dirty --no-verify -p weir-storage -p weir-consensus -p weir-balance \
+        -p weir-metadata -p weir-node -p weir-security -p weir-client -p weir-model -p weir-text -p weir-tables \
+        -p weir-derive -p weir
     check "$tools/bin/ruff" check --quiet
     # Packages are also built with an older Python than the tests need.
     check mypy --python-version 3.10 broker/package/*.py
