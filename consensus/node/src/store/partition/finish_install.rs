@@ -48,7 +48,7 @@ pub(crate) fn commit(
 }
 
 /// The journal's records of a log that consists of such files.
-fn records(
+pub(crate) fn records(
     known: &GroupState,
     manifest: &Manifest,
     segments: Vec<CleanedSegment>,
