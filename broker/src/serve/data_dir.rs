@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use node::config::{ConfiguredTopics, metadata_partition};
+use node::config::{ConfiguredTopics, SnapshotSettings, configured_metadata_partition};
 use node::dirs::{FurtherDirs, whole};
 use node::{Clock, META, Node, OpenNode, StartError, SystemClock, check_first, host_limits, topic_id};
 use storage::disk::{DirLock, Disk, LockError, RealDisk};
@@ -145,7 +145,7 @@ pub(super) fn open_node(
         node_id: config.node_id,
         new_cluster_id: topic_id::encode(Uuid::new_v4()),
         settings: Arc::new(ConfiguredTopics::new(config.node.clone())),
-        metadata_settings: metadata_partition(),
+        metadata_settings: configured_metadata_partition(config.settings()),
         reserve_bytes: RESERVE_BYTES,
         retention_interval_ms: config.node.log.retention_check_interval_ms as i64,
         max_cached_bytes: config.node.log.write_caching_flush_bytes,
@@ -157,6 +157,7 @@ pub(super) fn open_node(
         timeout_ms: config.settings().long("log.dir.failure.timeout.ms").unsigned_abs(),
     })?;
     lock_further(unmarked)?;
+    node.set_snapshot_settings(SnapshotSettings::of(config.settings()));
     if cluster.is_none() {
         node.check_alone()?;
     }

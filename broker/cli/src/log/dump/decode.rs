@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use node::metadata::record::Record as MetadataRecord;
+use node::metadata::record::{Record as MetadataRecord, SnapshotPart};
 use weir_coordinator::dump::{group, share, transaction};
 
 /// Which topic a log is of, as far as its records can be decoded.
@@ -38,11 +38,15 @@ impl Schema {
                 transaction(key, value).unwrap_or_else(|problem| format!("(not readable: {problem})"))
             }
             Schema::Shares => share(key, value).unwrap_or_else(|problem| format!("(not readable: {problem})")),
-            Schema::Metadata => match value.map(|value| MetadataRecord::decode(value)) {
-                None => "nothing".to_owned(),
-                Some(Ok(record)) => format!("{record:?}"),
-                Some(Err(problem)) => problem.to_string(),
-            },
+            Schema::Metadata => value.map_or("nothing".to_owned(), |value| metadata(value)),
         }
+    }
+}
+
+fn metadata(value: &[u8]) -> String {
+    match (SnapshotPart::decode(value), MetadataRecord::decode(value)) {
+        (Some(part), _) => format!("{part:?}"),
+        (None, Ok(record)) => format!("{record:?}"),
+        (None, Err(problem)) => problem.to_string(),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use node::metadata::record::Record;
+use node::metadata::record::{Record, SnapshotPart};
 
 use weir_config::is_secret;
 
@@ -16,7 +16,12 @@ const HARMLESS: &str = "meta.properties";
 /// What is said in the place of a record that has a secret. It goes by the bytes alone, since a file of the metadata may have been
 /// copied to anywhere.
 pub(super) fn stand_in(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<String> {
-    let mut record = Record::decode(value.filter(|_| key.is_none())?).ok()?;
+    let value = value.filter(|_| key.is_none())?;
+    if let Some(data @ SnapshotPart::Data(_)) = SnapshotPart::decode(value) {
+        // Any piece of a snapshot may have some.
+        return Some(format!("{data:?}"));
+    }
+    let mut record = Record::decode(value).ok()?;
     match &mut record {
         // Its `Debug` has neither salt nor keys.
         Record::UserScramCredential(_) => {}
