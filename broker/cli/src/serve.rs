@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use weir_config::references::Outside;
 use weir_config::{
-    Assignment, BrokerConfig, ConfigError, HostPort, Origin, Problems, environment, java_properties, references,
+    Assignment, BrokerConfig, ConfigError, HostPort, Origin, Problems, environment, java_properties, references, vendor,
 };
 
 /// Bytes of a configuration file that are read at most.
@@ -132,6 +132,9 @@ impl ServeArgs {
         if let Some(path) = &self.config {
             take(file_assignments(path, &read(path)?));
         }
+        if let Some(path) = self.mounted_file()? {
+            take(file_assignments(path, &read(path)?));
+        }
         if self.kafka_env {
             let text = |text: OsString| text.to_string_lossy().into_owned();
             let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
@@ -143,8 +146,22 @@ impl ServeArgs {
         let set = |text: &String| set_assignment(text).and_then(|set| self.keeps_no_data(set));
         take(self.set.iter().map(set).collect());
         take(self.flag_assignments());
+        problems.extend(references::of_unsupported_providers(&assignments));
         let assignments = references::resolve(assignments, &Machine);
-        Ok(BrokerConfig::at_start(assignments, problems, host_name)?)
+        let completed = vendor::complete(assignments, &Machine, self.kafka_env);
+        problems.extend(completed.problems);
+        let config = BrokerConfig::at_start(completed.assignments, problems, host_name)?;
+        Ok(config.with_warnings(completed.warnings))
+    }
+
+    /// A file that is mounted where a Kafka image expects it. It stands in for `--config` if that sets nothing, as in Weir's image.
+    fn mounted_file(&self) -> Result<Option<&'static Path>, LoadError> {
+        let mut paths = vendor::MOUNTED_FILES.into_iter().map(Path::new);
+        let mounted = paths.find(|path| self.kafka_env && path.exists());
+        match (mounted, &self.config) {
+            (Some(_), Some(path)) if !java_properties::entries(&read(path)?).is_empty() => Ok(None),
+            _ => Ok(mounted),
+        }
     }
 
     /// The same, with the data in `dir`.

@@ -66,6 +66,8 @@ pub struct BrokerConfig {
     /// How share groups get their records.
     pub shares: weir_coordinator::share::ShareConfig,
     host_name: String,
+    /// Warnings about the environment, which the settings do not hold.
+    environment_warnings: Vec<String>,
 }
 
 /// Connections and requests.
@@ -280,7 +282,7 @@ impl BrokerConfig {
                 allowed_origins: settings.list("weir.http.allowed.origins"),
             },
             access: AccessConfig::new(&settings)?,
-            users: UsersConfig::new(&settings),
+            users: UsersConfig::new(&settings)?,
             topics: TopicsConfig {
                 num_partitions: settings.int("num.partitions"),
                 default_replication_factor: settings.int("default.replication.factor"),
@@ -318,6 +320,7 @@ impl BrokerConfig {
             transactions: TransactionsConfig::new(&settings),
             shares: super::share_delivery::read(&settings)?,
             host_name: host_name.to_owned(),
+            environment_warnings: Vec::new(),
             node,
         };
         Ok(config)
@@ -335,6 +338,12 @@ impl BrokerConfig {
             });
         }
         BrokerConfig::new(settings, &self.host_name)
+    }
+
+    /// Adds to [`BrokerConfig::warnings`].
+    pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
+        self.environment_warnings.extend(warnings);
+        self
     }
 
     /// What holds for a topic with these overrides.
@@ -369,6 +378,7 @@ impl BrokerConfig {
         warnings.extend(super::secured::warnings(self.settings()));
         warnings.extend(super::quotas::warnings(self.settings(), &self.listeners));
         warnings.extend(overridden::warnings(self.settings()));
+        warnings.extend(self.environment_warnings.iter().cloned());
         warnings
     }
 }

@@ -1,10 +1,11 @@
 //! Environment variables as Apache Kafka's container image reads them: `KAFKA_NUM_PARTITIONS` is `num.partitions`.
 //!
 //! Invariant: what others put under `KAFKA_` is passed over: Kubernetes, where a service is called kafka, and the options of
-//! Kafka's own start scripts.
+//! Kafka's own start scripts and of the images' entry points, which [`super::vendor`] reads.
 
 use super::properties;
 use super::settings::{Assignment, Origin};
+use super::vendor::is_of_entry_point;
 
 const PREFIX: &str = "KAFKA_";
 /// Bitnami's image has the properties below this.
@@ -39,7 +40,7 @@ pub fn variable(property: &str) -> String {
 /// An assignment, and whether its name is as Bitnami's image has it.
 fn assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
     let rest = variable.strip_prefix(PREFIX)?;
-    if is_of_scripts(rest) || is_of_kubernetes(rest, &value) {
+    if is_of_scripts(rest) || is_of_entry_point(&variable) || is_of_kubernetes(rest, &value) {
         return None;
     }
     let (is_bitnami, rest) = match rest.strip_prefix(BITNAMI) {
@@ -51,6 +52,8 @@ fn assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
         .replace('_', ".")
         .replace("...", "-")
         .replace("..", "_");
+    let name = if is_bitnami { with_sasl_listener(name) } else { name };
+    let value = unescape(&name, &value);
     // A compose file passes an empty value where its own variable is not set.
     let is_unset = |property: &properties::Property| value.trim().is_empty() && property.parse("").is_err();
     if name.is_empty() || properties::broker_property(&name).is_some_and(is_unset) {
@@ -58,6 +61,45 @@ fn assignment(variable: String, value: String) -> Option<(bool, Assignment)> {
     }
     let origin = Origin::Environment(variable);
     Some((is_bitnami, Assignment { name, value, origin }))
+}
+
+/// Bitnami's image has no way to write `_`, and restores it in the names of the listeners `SASL_SSL` and `SASL_PLAINTEXT`.
+fn with_sasl_listener(name: String) -> String {
+    let restored = name
+        .replacen("listener.name.sasl.ssl.", "listener.name.sasl_ssl.", 1)
+        .replacen("listener.name.sasl.plaintext.", "listener.name.sasl_plaintext.", 1);
+    match properties::find_broker_name(&restored) {
+        Some(_) => restored,
+        None => name,
+    }
+}
+
+/// The images write each value into a properties file, so compose files use its escapes. Those are resolved that can mean nothing
+/// else: a continued line, `\n` in PEM, and `\ ` in JAAS, which is a continued line that YAML has folded.
+fn unescape(name: &str, value: &str) -> String {
+    const PEM: [&str; 3] = [
+        "ssl.keystore.certificate.chain",
+        "ssl.keystore.key",
+        "ssl.truststore.certificates",
+    ];
+    let (is_pem, is_jaas) = (
+        PEM.iter().any(|it| name.ends_with(it)),
+        name.ends_with("sasl.jaas.config"),
+    );
+    let (mut text, mut chars) = (String::new(), value.chars().peekable());
+    while let Some(c) = chars.next() {
+        if c != '\\' {
+            text.push(c);
+            continue;
+        }
+        match chars.next() {
+            Some('\r' | '\n') => while chars.next_if(char::is_ascii_whitespace).is_some() {},
+            Some('n') if is_pem => text.push('\n'),
+            Some(' ') if is_jaas => text.push(' '),
+            next => text.extend([c].into_iter().chain(next)),
+        }
+    }
+    text
 }
 
 fn is_of_scripts(rest: &str) -> bool {

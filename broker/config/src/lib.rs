@@ -41,6 +41,7 @@ mod stale_advertised;
 mod standalone;
 mod streams_groups;
 pub mod users;
+pub mod vendor;
 mod warnings;
 
 #[cfg(test)]

@@ -4,14 +4,16 @@
 //!
 //! What cannot be resolved stays as it stands; where a setting that is served has it, its value is refused later.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
-use super::java_properties;
-use super::settings::Assignment;
+use super::properties::has_effect;
+use super::settings::{Assignment, Settings};
+use super::{ConfigError, java_properties, properties, secured};
 
 const PROVIDERS: &str = "config.providers";
 
@@ -56,6 +58,33 @@ pub fn resolve(assignments: Vec<Assignment>, outside: &dyn Outside) -> Vec<Assig
     };
     let is_own = |assignment: &Assignment| !assignment.name.starts_with(PROVIDERS);
     assignments.into_iter().filter(is_own).map(resolved).collect()
+}
+
+/// A problem for each setting in use that refers to a provider other than Kafka's own, such as Strimzi's for Kubernetes Secrets.
+pub fn of_unsupported_providers(assignments: &[Assignment]) -> Vec<ConfigError> {
+    let unsupported = |provider: &str| {
+        let name = format!("{PROVIDERS}.{provider}.class");
+        let class = assignments.iter().rfind(|it| it.name == name)?.value.trim();
+        let short = class.rsplit('.').next()?;
+        let is_supported = ["EnvVarConfigProvider", "FileConfigProvider", "DirectoryConfigProvider"].contains(&short);
+        (!is_supported).then_some(class)
+    };
+    let settings = LazyCell::new(|| Settings::read(assignments.iter().cloned()).0);
+    let problem = |Assignment { name, value, origin }: &Assignment| {
+        let mut references = REFERENCE.captures_iter(value);
+        let class = references.find_map(|reference| unsupported(&reference["provider"]))?;
+        let is_known = properties::find_broker_name(name).is_some() && has_effect(name);
+        let is_used = is_known && settings.origin(name) == *origin && secured::unused(&settings, name).is_none();
+        is_used.then(|| ConfigError::Conflict {
+            origin: origin.clone(),
+            problem: format!(
+                "{name} refers to {class}, but Weir cannot load Java classes: mount the value as a file, and use Kafka's \
+                 DirectoryConfigProvider"
+            ),
+        })
+    };
+    let with_reference = assignments.iter().filter(|it| it.value.contains("${"));
+    with_reference.filter_map(problem).collect()
 }
 
 /// The provider of a name, where it is one of Kafka's own.

@@ -3,9 +3,17 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use security::Properties;
+use security::sasl::jaas_file::parse_options;
 use security::sasl::token_hmac;
 
-use super::Settings;
+use super::error::conflict;
+use super::{ConfigError, Settings, hint};
+
+/// The setting with the users that a new cluster gets beside the admin user.
+pub const INITIAL_USERS: &str = "weir.initial.users";
+/// Each costs two key derivations at the first start, and all go into one metadata batch.
+pub const MAX_INITIAL_USERS: usize = 1000;
 
 /// Stored users, the first of them, and delegation tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,6 +22,8 @@ pub struct UsersConfig {
     pub admin: Option<String>,
     /// `weir.admin.password.file`.
     pub admin_password_file: Option<PathBuf>,
+    /// `weir.initial.users`: passwords by name.
+    pub initial: Properties,
     /// `weir.max.users`.
     pub max_users: usize,
     /// `None` without `delegation.token.secret.key`.
@@ -35,7 +45,7 @@ pub struct TokenConfig {
 }
 
 impl UsersConfig {
-    pub(super) fn new(settings: &Settings) -> Self {
+    pub(super) fn new(settings: &Settings) -> Result<Self, ConfigError> {
         let text = |name| settings.text(name);
         let tokens = text("delegation.token.secret.key").map(|secret_key| TokenConfig {
             secret_key,
@@ -43,7 +53,8 @@ impl UsersConfig {
             max_lifetime_ms: settings.long("delegation.token.max.lifetime.ms"),
             max_tokens: settings.count("weir.max.delegation.tokens"),
         });
-        UsersConfig {
+        Ok(UsersConfig {
+            initial: initial(settings).map_err(|problem| conflict(settings, INITIAL_USERS, problem))?,
             admin: text("weir.admin.user"),
             admin_password_file: text("weir.admin.password.file").map(PathBuf::from),
             max_users: settings.count("weir.max.users"),
@@ -51,8 +62,33 @@ impl UsersConfig {
             token_check_interval_ms: settings
                 .long("delegation.token.expiry.check.interval.ms")
                 .unsigned_abs(),
-        }
+        })
     }
+
+    /// Whether a start that finds no users creates some.
+    pub fn creates_users(&self) -> bool {
+        self.admin.is_some() || self.initial.iter().next().is_some()
+    }
+}
+
+fn initial(settings: &Settings) -> Result<Properties, String> {
+    let text = settings.text(INITIAL_USERS).unwrap_or_default();
+    let users = parse_options(&text).map_err(|error| format!("invalid value for {INITIAL_USERS}: {error}"))?;
+    if users
+        .iter()
+        .any(|(name, password)| name.is_empty() || password.is_empty())
+    {
+        return Err(format!("{INITIAL_USERS} has an empty name or password"));
+    }
+    if users.iter().count() > MAX_INITIAL_USERS {
+        return Err(format!(
+            "{INITIAL_USERS} has more than {MAX_INITIAL_USERS} users: add the others with `weir user add`"
+        ));
+    }
+    if hint::of_secret(&text).is_some() {
+        return Err(format!("{INITIAL_USERS} has an unresolved ${{…}} reference"));
+    }
+    Ok(users)
 }
 
 impl TokenConfig {

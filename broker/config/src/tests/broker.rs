@@ -159,7 +159,7 @@ fn names_of_older_kafkas_are_no_typing_errors() {
 #[test]
 fn all_problems_are_told_at_once_in_the_order_of_the_file() {
     let problems = start(in_file(&[
-        ("num.partition", "1"),
+        ("min.insync.replica", "1"),
         ("log.retention.hours", "0"),
         ("log.roll.ms", "0"),
         ("authorizer.class.name", "Acl"),
@@ -257,7 +257,6 @@ fn what_would_give_false_safety_is_refused() {
         ("weir.audit.to", "syslog"),
         ("remote.log.storage.system.enable", "true"),
         ("create.topic.policy.class.name", "Policy"),
-        ("config.providers", "file"),
         ("process.roles", "controller"),
     ] {
         let sentence = refusal(&[(name, value)]);
@@ -273,6 +272,14 @@ fn what_would_give_false_safety_is_refused() {
         ("sasl.enabled.mechanisms", "GSSAPI"),
         ("remote.log.storage.system.enable", "FALSE"),
     ]);
+}
+
+#[test]
+fn config_providers_are_served_at_startup_only() {
+    let (config, none) = (broker(&[("config.providers", "file")]), overrides(&[]));
+    let set = |value| config.with_dynamic(&overrides(&[("config.providers", value)]), &none);
+    assert!(matches!(set("env"), Err(ConfigError::Refused { .. })));
+    set("").unwrap();
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! DescribeUserScramCredentials and AlterUserScramCredentials, version 0 (KIP-554).
 //!
-//! From a node of the cluster the second means something else: make the first user, if there is none.
+//! From a node of the cluster the second means something else: create the first users, if there are none.
 
 use std::sync::Arc;
 
@@ -56,8 +56,15 @@ pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
 impl Context {
     /// Has the controller make this user, with both mechanisms, unless the cluster has any. Success says that it has one now.
     pub async fn add_first_user(self: &Arc<Self>, user: &str, password: &str) -> Result<(), ApiError> {
-        let credentials = Hash::ALL.map(|hash| credential_of(user, password, hash, USUAL_ITERATIONS));
-        let body = AlterUserScramCredentialsRequest::default().with_upsertions(credentials.into());
+        self.add_first_users(&[(user, password)]).await
+    }
+
+    /// The same for several names with their passwords, which are created all or none.
+    pub async fn add_first_users(self: &Arc<Self>, users: &[(&str, &str)]) -> Result<(), ApiError> {
+        let credentials = users
+            .iter()
+            .flat_map(|(user, password)| Hash::ALL.map(|hash| credential_of(user, password, hash, USUAL_ITERATIONS)));
+        let body = AlterUserScramCredentialsRequest::default().with_upsertions(credentials.collect());
         let question = PeerRequest::of(ApiKey::AlterUserScramCredentials, 0, &body);
         let frame = self.call_self(&question).await;
         let response = frame.and_then(|frame| question.read::<AlterUserScramCredentialsResponse>(frame, 0));

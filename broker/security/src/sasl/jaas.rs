@@ -11,8 +11,8 @@ use crate::Properties;
 
 pub(super) const JAAS: &str = "sasl.jaas.config";
 
-const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
-const MODULES: [(&str, Mechanism); 3] = [
+pub(super) const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+pub(super) const MODULES: [(&str, Mechanism); 3] = [
     ("PlainLoginModule", Mechanism::Plain),
     ("ScramLoginModule", Mechanism::Scram(Hash::Sha512)),
     ("OAuthBearerLoginModule", Mechanism::Bearer),
@@ -69,18 +69,32 @@ impl Jaas {
     }
 }
 
-enum Token {
+pub(super) enum Token {
     Text(String),
     Equals,
     End,
+    /// The braces of a section, in a file.
+    Open,
+    Close,
 }
 
 fn tokens(text: &str) -> Result<Vec<Token>, &'static str> {
+    scan(text, "=;\"'")
+}
+
+/// The tokens of a JAAS file, in which braces and comments also end a word.
+pub(super) fn file_tokens(text: &str) -> Result<Vec<Token>, &'static str> {
+    scan(text, "=;\"'{}/")
+}
+
+fn scan(text: &str, delimiters: &str) -> Result<Vec<Token>, &'static str> {
     let (mut chars, mut tokens) = (text.chars().peekable(), Vec::new());
     while let Some(first) = chars.next() {
         match first {
             '=' => tokens.push(Token::Equals),
             ';' => tokens.push(Token::End),
+            '{' if delimiters.contains(first) => tokens.push(Token::Open),
+            '}' if delimiters.contains(first) => tokens.push(Token::Close),
             '"' | '\'' => tokens.push(Token::Text(quoted(&mut chars, first)?)),
             '/' if chars.next_if_eq(&'/').is_some() => while chars.next_if(|c| *c != '\n').is_some() {},
             '/' if chars.next_if_eq(&'*').is_some() => {
@@ -92,7 +106,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, &'static str> {
             _ if first.is_whitespace() => {}
             _ => {
                 let mut word = String::from(first);
-                while let Some(next) = chars.next_if(|c| !c.is_whitespace() && !"=;\"'".contains(*c)) {
+                while let Some(next) = chars.next_if(|c| !c.is_whitespace() && !delimiters.contains(*c)) {
                     word.push(next);
                 }
                 tokens.push(Token::Text(word));

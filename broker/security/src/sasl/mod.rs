@@ -9,6 +9,7 @@ mod credentials;
 mod endpoint;
 mod error;
 mod jaas;
+pub mod jaas_file;
 mod login;
 mod mechanism;
 mod passwords;

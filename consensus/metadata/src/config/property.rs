@@ -131,7 +131,7 @@ macro_rules! reasons {
 reasons! {
     Checkpoints = "checkpoints", "checkpoints are triggered by size and count";
     Compaction = "compaction", "background log maintenance is scheduled automatically";
-    ConfigProvider = "config-provider", "values are used literally, and references in them are not resolved";
+    ConfigProvider = "config-provider", "only the providers that config.providers lists at startup are used";
     Coordinator = "coordinator", "the group coordinator has no such setting";
     GroupProtocol = "group-protocol", "it tunes Kafka's own implementation of share groups";
     JavaTls = "java-tls", "TLS is built in and does not use Java providers, factories or algorithms";

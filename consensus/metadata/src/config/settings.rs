@@ -9,9 +9,9 @@ use std::fmt;
 
 use super::error::{ConfigError, InvalidValue};
 use super::hint;
-use super::properties::{self, BrokerName, Class, ConfigType, Property, Update};
+use super::properties::{self, BrokerName, Class, ConfigType, Property, Reason, Update};
 use super::source::ConfigSource;
-use super::typing_error::typing_error;
+use super::typing_error::refused_typing_error;
 use super::value::Value;
 
 /// Where a value was set.
@@ -129,10 +129,13 @@ impl Settings {
         }
         hidden.retain(|hidden| hidden.origin.layer() < strongest[&hidden.name].origin.layer());
         settings.hidden = hidden;
-        settings.remarks.extend(drop_advertised(&mut strongest));
+        let remark = drop_advertised(&mut strongest, &settings.hidden);
+        settings.remarks.extend(remark);
+        let names_directory = |it: &Assignment| ["log.dir", "log.dirs"].contains(&&*it.name) && it.origin.layer() > 1;
+        let has_directory = strongest.values().any(names_directory);
         let mut problems = Vec::new();
         for (name, Assignment { value, origin, .. }) in strongest {
-            match checked_at_start(&name, &value, &origin) {
+            match checked_at_start(&name, &value, &origin, has_directory) {
                 Ok(value) => {
                     settings.fixed.insert(name, Setting { value, origin });
                 }
@@ -178,6 +181,14 @@ impl Settings {
         let checked_all = |texts: &BTreeMap<String, String>, for_all: bool| {
             let check = |(name, text): (&String, &String)| {
                 let value = checked(name, text, &Origin::Request("broker"))?;
+                // References are resolved at startup only, so the value would promise what does not happen.
+                if name == "config.providers" && !value.to_string().is_empty() {
+                    return Err(ConfigError::Refused {
+                        origin: Origin::Request("broker"),
+                        name: name.clone(),
+                        reason: Reason::ConfigProvider,
+                    });
+                }
                 check_dynamic(name, for_all)?;
                 Ok((name.clone(), value))
             };
@@ -297,33 +308,32 @@ fn said_twice(earlier: &Assignment, later: &Assignment) -> Option<String> {
         .then(|| format!("{}: {name} overrides the different value on line {line}", later.origin))
 }
 
-/// Listeners of the environment come with the advertised ones of the environment, or with none: those of a file are for
-/// the file's.
-fn drop_advertised(strongest: &mut BTreeMap<String, Assignment>) -> Option<String> {
+/// If the environment overrides a file's listeners, the file's advertised addresses belong to the overridden ones.
+fn drop_advertised(strongest: &mut BTreeMap<String, Assignment>, hidden: &[Assignment]) -> Option<String> {
     const NAME: &str = "advertised.listeners";
     let listeners = strongest.get("listeners")?.origin.clone();
     let advertised = strongest.get(NAME)?.origin.clone();
     let are_apart = matches!((&listeners, &advertised), (Origin::Environment(_), Origin::File { .. }));
-    are_apart.then(|| {
+    let is_overridden = |it: &Assignment| it.name == "listeners" && matches!(it.origin, Origin::File { .. });
+    (are_apart && hidden.iter().any(is_overridden)).then(|| {
         strongest.remove(NAME);
         format!("{advertised}: {NAME} is ignored because {listeners} is set without KAFKA_ADVERTISED_LISTENERS")
     })
 }
 
-/// Reads a value that was set at start. An unknown name is an error only where it is a likely typing error: Kafka passes
-/// over what it does not know, and plug-ins, other releases and distributions have names of their own. The environment
-/// has variables of others, too, so that none there is an error for its name.
-fn checked_at_start(name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
+/// Reads a value that was set at start. An unknown name is an error only if it is a dangerous typing error: Kafka ignores
+/// what it does not know, and plug-ins, other releases and distributions have names of their own.
+fn checked_at_start(name: &str, text: &str, origin: &Origin, has_directory: bool) -> Result<Value, ConfigError> {
     if let Some(known) = properties::find_broker_name(name) {
         return checked_with_hint(known, name, text, origin);
     }
-    match typing_error(name) {
-        Some(nearest) if !matches!(origin, Origin::Environment(_)) => Err(ConfigError::Unknown {
+    match refused_typing_error(name, origin, has_directory) {
+        Some(nearest) => Err(ConfigError::Unknown {
             origin: origin.clone(),
             name: name.to_owned(),
             nearest,
         }),
-        _ => Ok(Value::Text(text.to_owned())),
+        None => Ok(Value::Text(text.to_owned())),
     }
 }
 

@@ -108,6 +108,17 @@ async fn a_node_makes_the_first_user_and_no_other() {
 }
 
 #[tokio::test]
+async fn the_initial_users_are_created_together_and_once() {
+    let node = TestNode::start(&[("weir.initial.users", r#"a="1" b="2""#)]);
+    crate::users::first::make(&node.context).await.unwrap();
+    assert!(is_in(&node, "a", "1") && is_in(&node, "b", "2") && !is_in(&node, "a", "2"));
+    assert_eq!(alter(&node, &[("a", 1), ("b", 1)], &[]).await, [0, 0]);
+    assert_eq!(alter(&node, &[("a", 2), ("b", 2)], &[]).await, [0, 44]);
+    crate::users::first::make(&node.context).await.unwrap();
+    assert_eq!(described(&node, &[]).await, [("b".into(), 0, vec![(2, 4096)])]);
+}
+
+#[tokio::test]
 async fn the_last_user_stays_while_a_start_would_make_the_first_user_again() {
     let node = TestNode::start(&[("weir.admin.user", "admin")]);
     node.context.add_first_user("admin", "first").await.unwrap();

@@ -16,7 +16,7 @@ use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
 use node::metadata::image::Image;
 use node::metadata::record::{Record, RemoveUserScramCredentialRecord, UserScramCredentialRecord};
 use security::sasl::{Credential, Hash, ITERATIONS};
-use weir_config::users::UsersConfig;
+use weir_config::users::{MAX_INITIAL_USERS, UsersConfig};
 
 use super::{ApiError, Decision};
 
@@ -56,9 +56,9 @@ pub fn alter_users(
                 room = (room.checked_sub(1)).ok_or(ApiError::new(ResponseError::PolicyViolation, message))?;
             }
             if matches!(record, Record::RemoveUserScramCredential(_)) {
-                if left == 1 && config.admin.is_some() {
-                    let message = "Cannot delete the last user: the next start would recreate the admin user with its initial \
-                                   password. Unset weir.admin.user first.";
+                if left == 1 && config.creates_users() {
+                    let message = "Cannot delete the last user: the next start would recreate the first users with their initial \
+                                   passwords. Unset weir.admin.user and weir.initial.users first.";
                     return Err(ApiError::new(ResponseError::PolicyViolation, message));
                 }
                 left -= 1;
@@ -72,14 +72,18 @@ pub fn alter_users(
     Decision { records, response }
 }
 
-/// What a node asks for at its start: all the credentials of one user, unless the cluster has a user. So nodes that start together
+/// What a node asks for at its start: all the credentials of its first users, unless the cluster has a user. So nodes that start together
 /// make it once, and none sets back a password that was changed.
 pub fn add_first_user(
     image: &Image,
     request: &AlterUserScramCredentialsRequest,
 ) -> Decision<AlterUserScramCredentialsResponse> {
     let wanted = request.upsertions.iter().filter(|_| image.credentials().is_empty());
-    match wanted.take(Hash::ALL.len()).map(upsertion).collect() {
+    match wanted
+        .take(Hash::ALL.len() * (1 + MAX_INITIAL_USERS))
+        .map(upsertion)
+        .collect()
+    {
         Ok(records) => Decision {
             records,
             response: answer_all(request, None),

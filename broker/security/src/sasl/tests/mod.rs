@@ -1,6 +1,7 @@
 //! What the tests of SASL share: stored users, and a login from end to end.
 
 mod bearer;
+mod jaas_file;
 mod passwords;
 mod provider;
 mod scram;
