@@ -14,6 +14,7 @@ mod groups;
 mod growing;
 mod hints;
 mod imports;
+mod metadata_snapshots;
 mod metrics;
 mod no_rows;
 mod nodes;

@@ -4,6 +4,7 @@ mod clock;
 mod deleted;
 mod metadata;
 mod releases;
+mod snapshots;
 mod syncs;
 
 use consensus::Append;

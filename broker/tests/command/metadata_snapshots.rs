@@ -1,0 +1,115 @@
+//! Brokers whose metadata log is trimmed: they grow into a cluster, catch up, and are inspected and repaired.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use crate::starter::Weir;
+
+/// A snapshot after every change, and no log before it.
+const EAGER: [&str; 4] = [
+    "--set",
+    "metadata.log.max.record.bytes.between.snapshots=1",
+    "--set",
+    "metadata.max.retention.bytes=0",
+];
+
+fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !is_so() {
+        assert!(begun.elapsed() < Duration::from_secs(120), "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+fn names_in(dir: &Path) -> Vec<String> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut names: Vec<_> = entries.map(|it| it.file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+fn metadata_dir(data: &Path) -> PathBuf {
+    data.join("__cluster_metadata-0")
+}
+
+/// The base offsets of the metadata log's segments.
+fn segments(data: &Path) -> Vec<i64> {
+    let names = names_in(&metadata_dir(data));
+    names
+        .iter()
+        .filter_map(|it| it.strip_suffix(".log")?.parse().ok())
+        .collect()
+}
+
+fn starts_after(data: &Path, offset: i64) -> bool {
+    segments(data).first().is_some_and(|start| *start > offset)
+}
+
+fn topics(broker: &Weir) -> Vec<String> {
+    let listed = broker.json(&["topic", "list"]);
+    let names = listed.as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
+    names.map(str::to_owned).collect()
+}
+
+fn take_data(mut broker: Weir) -> tempfile::TempDir {
+    std::mem::replace(&mut broker.data, tempfile::tempdir().unwrap())
+}
+
+/// Starts one of three nodes in the background.
+fn start_node(node: i32, data: tempfile::TempDir, secret: &Path) -> std::thread::JoinHandle<Weir> {
+    // No other test has these addresses.
+    let process = 1 + std::process::id() % 250;
+    let nodes = [1, 2, 3].map(|node| format!("{node}@127.{process}.217.{node}:9391"));
+    let secret = secret.to_owned();
+    std::thread::spawn(move || {
+        Weir::start_as(data, |command| {
+            command.args(["--node-id", &node.to_string(), "--cluster", &nodes.join(",")]);
+            command.arg("--cluster-secret-file").arg(secret);
+            command.args(EAGER).stderr(Stdio::null());
+        })
+    })
+}
+
+#[test]
+fn nodes_join_and_catch_up_after_the_log_is_trimmed() {
+    let mut alone = Weir::open(tempfile::tempdir().unwrap(), &EAGER);
+    alone.ok(&["topic", "create", "kept"], "");
+    alone.ok(&["produce", "kept"], "first\n");
+    wait_until("a trim", || starts_after(alone.data.path(), 0));
+    assert_eq!(alone.stop(), Some(0));
+    let meta = std::fs::read_to_string(alone.data.path().join("weir.meta")).unwrap();
+    assert!(meta.starts_with("format=6\n"), "{meta}");
+
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "a secret of three brokers").unwrap();
+    let empty = || tempfile::tempdir().unwrap();
+    let starting = [(1, take_data(alone)), (2, empty()), (3, empty())];
+    let starting = starting.map(|(node, data)| start_node(node, data, secret.path()));
+    let [first, second, mut third] = starting.map(|node| node.join().unwrap());
+    assert_eq!(third.ok(&["consume", "kept", "--exit"], ""), "first\n");
+    first.ok(&["topic", "create", "gone", "--replication-factor", "3"], "");
+    wait_until("the replica", || third.data.path().join("gone-0").exists());
+
+    // Node 3 misses a deletion, and the record of it is trimmed before the node returns.
+    assert_eq!(third.stop(), Some(0));
+    let (data, newest) = (take_data(third), *segments(first.data.path()).last().unwrap());
+    first.ok(&["topic", "delete", "gone", "--yes"], "");
+    let newest = newest.max(*segments(first.data.path()).last().unwrap());
+    first.ok(&["topic", "create", "later"], "");
+    for broker in [&first, &second] {
+        wait_until("another trim", || starts_after(broker.data.path(), newest));
+    }
+    let third = start_node(3, data, secret.path()).join().unwrap();
+    wait_until("the topics", || topics(&third) == ["kept", "later"]);
+    let mut left = names_in(third.data.path());
+    left.retain(|name| name.starts_with("gone-0") && !name.ends_with("-delete"));
+    assert!(left.is_empty(), "{left:?}");
+
+    // The installed logs elect a controller and take changes.
+    drop(first);
+    wait_until("a new controller", || {
+        third.say(&["topic", "create", "last", "--replication-factor", "1"]);
+        third.say(&["topic", "list"]).out.contains("last")
+    });
+}
