@@ -24,8 +24,8 @@ from .history import Kind
 
 # The commits of the releases from which one node after the other can be upgraded, the newest first.
 RELEASES = ["7690576f", "ae8d843f"]
-# Releases with this build's feature levels: after an upgrade from them there is nothing to finalize.
-SAME_LEVELS = {"7690576f"}
+# The release without `weir.version`. Its clusters store no quota before they are finalized.
+UNVERSIONED = "ae8d843f"
 NODES = (1, 2, 3)
 PARTITIONS = [f"rolled-{index}" for index in range(3)]
 SETTINGS = ["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "group.initial.rebalance.delay.ms=500"]
@@ -140,16 +140,17 @@ def _expect(has_failed: bool, said: str, words: str) -> None:
     print(f"  refused: {said.strip()}", flush=True)
 
 
-def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespace, finalizes: bool) -> None:
+def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespace, unversioned: bool) -> None:
     """The upgrade, with all that has to be refused on the way."""
     def refused(node: int, words: str, *arguments: str) -> None:
         done = cluster.tool(*arguments, node=node)
         _expect(done.returncode != 0, done.stderr, words)
 
+    finalizes = not options.same_levels
     quota = ("quota", "set", "producer_byte_rate=100MB", "--default-user")
     cluster.start(NODES, earlier)
     cluster.does("topic", "create", "rolled", "--partitions", str(len(PARTITIONS)), "--replication-factor", "3")
-    if finalizes:
+    if unversioned:
         refused(1, "runs an earlier release", "cluster", "upgrade")
     bootstrap = ",".join(map(cluster.address, NODES))
     for family in options.clients:
@@ -163,14 +164,18 @@ def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespac
             cluster.does("topic", "create", f"made.{step}.{node}", "--partitions", "1")
             which = "this release" if binary == ours else "the earlier one"
             print(f"  node {node} runs {which} after {time.monotonic() - begun:.1f} s; {len(cluster.errors)} errors", flush=True)
-            if finalizes and step == 0 and node == 1:
+            if unversioned and step == 0 and node == 1:
                 refused(1, "weir cluster upgrade", *quota)
             if finalizes and step == 0 and node == 2:
                 for asked in (1, 3):
                     refused(asked, "node 3 runs an earlier release", "cluster", "upgrade")
-    if finalizes:
+    if unversioned:
         refused(1, "weir cluster upgrade", *quota)
-        print("  " + cluster.does("cluster", "upgrade").strip().replace("\n", "; "), flush=True)
+    if finalizes:
+        raised = cluster.does("cluster", "upgrade").strip().replace("\n", "; ")
+        print(f"  {raised}", flush=True)
+        if "weir.version was raised" not in raised:
+            raise Failure("weir.version was raised before the cluster was finalized")
         cluster.does(*quota)
         cluster.await_progress()
         cluster.stop(3)
@@ -230,6 +235,7 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=1, help="how often the cluster goes forth and back before it stays")
     parser.add_argument("--transactions", action="store_true", help="clients read and write in transactions")
     parser.add_argument("--same-levels", action="store_true", help="the earlier binary has the same feature levels: finalize nothing")
+    parser.add_argument("--unversioned", action="store_true", help="the earlier binary has no weir.version")
     parser.add_argument("--pack", type=Path, metavar="FILE", help="only leave a cluster's data of the earlier release there")
     options = parser.parse_args()
     for name in options.earlier:
@@ -246,7 +252,7 @@ def main() -> int:
                     continue
                 prepare = install.venv if options.clients == ["librdkafka"] else load.prepare
                 prepare()
-                roll(cluster, earlier, options.weir.resolve(), options, finalizes=not options.same_levels and name not in SAME_LEVELS)
+                roll(cluster, earlier, options.weir.resolve(), options, unversioned=options.unversioned or name == UNVERSIONED)
             except Failure as failure:
                 print(f"FAIL: {failure}\nlogs are in {directory}", file=sys.stderr)
                 return 1

@@ -117,7 +117,7 @@ fn a_cluster_of_each_release_goes_on_and_is_finalized() {
         done(&["cluster", "upgrade"]);
         done(&QUOTA);
         until(&["quota", "list"], |said| {
-            said.out.contains("1000000") && (1..=3).all(|node| cluster.has_format(node, 4))
+            said.out.contains("1000000") && (1..=3).all(|node| cluster.has_format(node, 6))
         });
     }
 }

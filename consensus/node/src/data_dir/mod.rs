@@ -277,7 +277,7 @@ pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32, is_new: boo
     if !is_new {
         log::info!(
             format,
-            "upgradedthe data directory format; releases that do not support it can no longer open the directory"
+            "upgraded the data directory format; releases that do not support it can no longer open the directory"
         );
     }
     Ok(())
