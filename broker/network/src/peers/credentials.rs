@@ -21,6 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use weir_config::{HostPort, PeerTls};
 
 use super::handshake::{self, Identity, Purpose};
+use super::secret::Secrets;
 use super::socket::Wire;
 
 /// So long a connection may take to be made.
@@ -32,7 +33,7 @@ const HANDSHAKE: u8 = 0x16;
 
 /// The secret, and the certificate.
 pub(super) struct Keys {
-    secret: Vec<u8>,
+    secrets: Secrets,
     pub(super) tls: Option<Arc<tls::Server>>,
     allows_plaintext: bool,
     /// Why the last node that was dialled was not met, if that is for a person to mend.
@@ -46,10 +47,10 @@ pub struct Session {
 }
 
 impl Keys {
-    pub(super) fn new(secret: Vec<u8>, config: Option<&PeerTls>) -> Result<Self, TlsError> {
+    pub(super) fn new(secrets: Secrets, config: Option<&PeerTls>) -> Result<Self, TlsError> {
         let tls = config.map(|config| tls::Server::between_nodes(&config.properties));
         Ok(Keys {
-            secret,
+            secrets,
             tls: tls.transpose()?.map(Arc::new),
             allows_plaintext: config.is_none_or(|config| config.allows_plaintext),
             refusal: Mutex::default(),
@@ -70,7 +71,7 @@ impl Keys {
         purpose: Purpose,
     ) -> io::Result<(Wire, Identity)> {
         let greeted = self.open(connect, address).and_then(|mut wire| {
-            let peer = handshake::dial(&mut wire, own, purpose, &self.secret)?;
+            let peer = handshake::dial(&mut wire, own, purpose, &self.secrets)?;
             wire.set_deadline(None)?;
             Ok((wire, peer))
         });
@@ -94,7 +95,7 @@ impl Keys {
         {
             wire.encrypt(ServerConnection::new(tls.config()).map_err(io::Error::other)?.into())?;
         }
-        let greeted = handshake::answer(wire, own, &self.secret, takes_streams)?;
+        let greeted = handshake::answer(wire, own, &self.secrets, takes_streams)?;
         wire.set_deadline(None).map(|()| greeted)
     }
 

@@ -6,7 +6,8 @@
 //! who dials:   HMAC-SHA256 over both greetings, with another word in front
 //! ```
 //!
-//! With TLS each HMAC also covers a key that is derived from the session.
+//! With TLS each HMAC also covers a key that is derived from the session. The listener proves its current secret, and the dialler
+//! proves the same one, if that is one of its [`Secrets`].
 //!
 //! The nonce begins with `level=` and an i16: the highest level of `weir.version` that the node's release has. Releases without that
 //! feature take these bytes for random ones, so they can be greeted while a cluster is upgraded.
@@ -18,6 +19,7 @@ use node::metadata::record::Directory;
 use sha2::Sha256;
 use uuid::Uuid;
 
+use super::secret::Secrets;
 use super::socket::Wire;
 
 /// What a greeting begins with.
@@ -80,11 +82,11 @@ impl Identity {
 }
 
 /// Greets a node that was dialled; who it is.
-pub(super) fn dial(wire: &mut Wire, own: &Identity, purpose: Purpose, secret: &[u8]) -> io::Result<Identity> {
+pub(super) fn dial(wire: &mut Wire, own: &Identity, purpose: Purpose, secrets: &Secrets) -> io::Result<Identity> {
     let greeting = own.greeting(purpose);
     wire.write_all(&greeting)?;
     let (answer, peer, _) = read_greeting(wire)?;
-    check(mac(secret, [b"listens", &greeting, &answer], wire)?, wire)?;
+    let secret = check(secrets, [b"listens", &greeting, &answer], wire)?;
     let proof = mac(secret, [b"dials", &greeting, &answer], wire)?.finalize();
     wire.write_all(&proof.into_bytes())?;
     Ok(peer)
@@ -94,7 +96,7 @@ pub(super) fn dial(wire: &mut Wire, own: &Identity, purpose: Purpose, secret: &[
 pub(super) fn answer(
     wire: &mut Wire,
     own: &Identity,
-    secret: &[u8],
+    secrets: &Secrets,
     takes_streams: bool,
 ) -> io::Result<(Identity, Purpose)> {
     let (greeting, peer, purpose) = read_greeting(wire)?;
@@ -102,9 +104,9 @@ pub(super) fn answer(
         return Err(io::Error::other("the node is not ready for replication yet"));
     }
     let answer = own.greeting(purpose);
-    let proof = mac(secret, [b"listens", &greeting, &answer], wire)?.finalize();
+    let proof = mac(&secrets.current, [b"listens", &greeting, &answer], wire)?.finalize();
     wire.write_all(&[&answer[..], &proof.into_bytes()].concat())?;
-    check(mac(secret, [b"dials", &greeting, &answer], wire)?, wire)?;
+    check(secrets, [b"dials", &greeting, &answer], wire)?;
     Ok((peer, purpose))
 }
 
@@ -168,12 +170,15 @@ fn mac(secret: &[u8], parts: [&[u8]; 3], wire: &Wire) -> io::Result<Hmac<Sha256>
     Ok(mac)
 }
 
-/// Reads the other node's proof, and compares in constant time.
-fn check(expected: Hmac<Sha256>, wire: &mut Wire) -> io::Result<()> {
+/// Reads the other node's proof of `parts`, and compares in constant time. Returns the secret that it has proven.
+fn check<'s>(secrets: &'s Secrets, parts: [&[u8]; 3], wire: &mut Wire) -> io::Result<&'s [u8]> {
     let mut proof = [0; MAC];
     wire.read_exact(&mut proof)?;
-    expected.verify_slice(&proof).map_err(|_| {
-        let what = "the peer does not know this cluster's secret: all nodes need the same --cluster-secret-file";
-        io::Error::new(io::ErrorKind::PermissionDenied, what)
-    })
+    for secret in secrets.all() {
+        if mac(secret, parts, wire)?.verify_slice(&proof).is_ok() {
+            return Ok(secret);
+        }
+    }
+    let what = "the peer does not know this cluster's secret: all nodes need the same --cluster-secret-file";
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, what))
 }

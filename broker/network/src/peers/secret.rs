@@ -1,4 +1,7 @@
 //! The secret that the nodes of a cluster have in common.
+//!
+//! During a rotation a node also accepts a second secret, from a file with the suffix `.accepted` beside the first. It is a separate
+//! file because a secret is the whole content of its file, which may have several lines or be binary.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -9,12 +12,31 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use weir_config::ClusterConfig;
 
+const LOG_TARGET: &str = "broker::peers::secret";
+
 /// The file in the data directory.
 const FILE: &str = "cluster.secret";
+/// Appended to the name of a secret's file for that of the second secret.
+const ACCEPTED_SUFFIX: &str = ".accepted";
 /// Bytes of one that is made here.
 const LEN: usize = 32;
 /// The fewest bytes that one may have.
 const LEAST: usize = 16;
+
+/// The secrets of a node.
+pub(super) struct Secrets {
+    /// The one that it proves to nodes that dial it.
+    pub(super) current: Vec<u8>,
+    /// Another one that peers may prove.
+    pub(super) accepted: Option<Vec<u8>>,
+}
+
+impl Secrets {
+    /// Those that a peer may prove.
+    pub(super) fn all(&self) -> impl Iterator<Item = &[u8]> {
+        std::iter::once(&self.current[..]).chain(self.accepted.as_deref())
+    }
+}
 
 /// Why there is no secret.
 #[derive(Debug, thiserror::Error)]
@@ -40,20 +62,34 @@ pub enum SecretError {
 
 /// The secret: of the file that is named, of the data directory, or, where all nodes are on this machine, one that the first of
 /// them makes.
-pub(super) fn load(config: &ClusterConfig, data_dir: &Path) -> Result<Vec<u8>, SecretError> {
+pub(super) fn load(config: &ClusterConfig, data_dir: &Path) -> Result<Secrets, SecretError> {
     if let Some(path) = &config.secret_file {
-        return read(path);
+        return read_with_accepted(path);
     }
     let own = data_dir.join(FILE);
     if own.exists() {
-        return read(&own);
+        return read_with_accepted(&own);
     }
     let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
     let all_here = config.founders.iter().all(|founder| is_local(&founder.address.host));
     match all_here.then(state_dir).flatten() {
-        Some(dir) => shared_here(&dir),
+        Some(dir) => shared_here(&dir).and_then(|_| read_with_accepted(&dir.join(FILE))),
         None => Err(SecretError::Missing),
     }
+}
+
+fn read_with_accepted(path: &Path) -> Result<Secrets, SecretError> {
+    let current = read(path)?;
+    let mut second = path.as_os_str().to_owned();
+    second.push(ACCEPTED_SUFFIX);
+    let accepted = match read(Path::new(&second)) {
+        Err(SecretError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => None,
+        accepted => Some(accepted?),
+    };
+    if accepted.is_some() {
+        tracing::info!(target: LOG_TARGET, file = %second.display(), "accepting a second cluster secret; remove it after the rotation");
+    }
+    Ok(Secrets { current, accepted })
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, SecretError> {
@@ -120,5 +156,19 @@ mod tests {
         let path = dir.path().join("short");
         fs::write(&path, "secret\n").unwrap();
         assert!(matches!(read(&path), Err(SecretError::Short(_))));
+    }
+
+    #[test]
+    fn a_file_is_one_secret_and_the_second_has_a_file_of_its_own() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, second) = (dir.path().join("s"), dir.path().join("s.accepted"));
+        let all = || read_with_accepted(&path).map(|secrets| Vec::from_iter(secrets.all().map(<[u8]>::to_vec)));
+        let two_lines = b"the first line of it\nthe second line of it".to_vec();
+        fs::write(&path, &two_lines).unwrap();
+        assert_eq!(all().unwrap(), std::slice::from_ref(&two_lines));
+        fs::write(&second, "short\n").unwrap();
+        assert!(matches!(all(), Err(SecretError::Short(named)) if named == second));
+        fs::write(&second, "the next secret of it\n").unwrap();
+        assert_eq!(all().unwrap(), [two_lines, b"the next secret of it".to_vec()]);
     }
 }

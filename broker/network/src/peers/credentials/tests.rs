@@ -37,7 +37,12 @@ fn certified() -> PeerTls {
 }
 
 fn keys(secret: &str, tls: Option<&PeerTls>) -> Keys {
-    Keys::new(secret.into(), tls).unwrap()
+    rotating(secret, None, tls)
+}
+
+fn rotating(current: &str, accepted: Option<&str>, tls: Option<&PeerTls>) -> Keys {
+    let (current, accepted) = (current.into(), accepted.map(Vec::from));
+    Keys::new(Secrets { current, accepted }, tls).unwrap()
 }
 
 fn listen() -> (TcpListener, HostPort) {
@@ -86,6 +91,21 @@ fn the_secret_is_needed_with_a_certificate_and_without() {
         assert_eq!(wire.plain().is_none(), tls.is_some());
         let refusal = meet(&keys("guessed", tls), &keys("the same", tls)).unwrap_err();
         assert!(refusal.contains("does not know this cluster's secret"), "{refusal}");
+    }
+}
+
+#[test]
+fn nodes_meet_if_they_are_at_most_one_step_of_a_rotation_apart() {
+    let steps = [("old", None), ("old", Some("new")), ("new", Some("old")), ("new", None)];
+    for tls in [None, Some(&certified())] {
+        let nodes = steps.map(|(current, accepted)| rotating(current, accepted, tls));
+        for pair in nodes.windows(2) {
+            meet(&pair[0], &pair[1]).unwrap();
+            meet(&pair[1], &pair[0]).unwrap();
+        }
+        meet(&nodes[0], &nodes[3]).unwrap_err();
+        meet(&nodes[3], &nodes[0]).unwrap_err();
+        meet(&rotating("guessed", Some("again"), tls), &nodes[1]).unwrap_err();
     }
 }
 
