@@ -167,6 +167,7 @@ async fn serve(
     let api = Arc::new(Api::new(context.clone()));
     if let Some(cluster) = &cluster {
         cluster.serve(&api);
+        tokio::spawn(context.clone().reserve_producer_ids());
     }
     let server = Server::new(api, workers, listen::limits(&config), quotas, metrics.clone());
     let tables = Arc::new(Tables::new(node.clone(), &config.node));

@@ -1,6 +1,7 @@
 //! What only the controller answers: another broker passes it on, and gives the answer to the client.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -119,8 +120,8 @@ fn is_for_other(context: &Context, request: &Request) -> bool {
     };
     match key {
         ApiKey::IncrementalAlterConfigs => !is_of_loggers(),
+        ApiKey::InitProducerId if context.with_id_reserves().is_some() || context.node.lacks_controller() => false,
         // One with a transactional id is for its coordinator.
-        ApiKey::InitProducerId if context.node.lacks_controller() => false,
         ApiKey::InitProducerId => {
             let body = request.decode::<InitProducerIdRequest>();
             body.is_ok_and(|body| body.transactional_id.is_none())
@@ -172,6 +173,14 @@ impl ForwardedRequests for Api {
 
     fn handle<'a>(&'a self, asker: &'a RequestOrigin, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>> {
         Box::pin(self.answer_forwarded(asker, frame))
+    }
+
+    fn allocate_producer_ids(&self, broker_id: i32) -> BoxFuture<'_, Option<Range<i64>>> {
+        Box::pin(self.context.allocate_id_block(broker_id))
+    }
+
+    fn share_producer_ids(&self) -> Option<Range<i64>> {
+        self.context.share_producer_ids()
     }
 }
 

@@ -4,9 +4,13 @@
 //! id without an epoch, or the reverse, is 42.
 //!
 //! With one, its [coordinator](weir_coordinator::transaction) answers.
+//!
+//! A standalone broker allocates small blocks of ids on demand. The brokers of a cluster keep a [reserve].
+
+mod reserve;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use consensus::BatchEnd;
 use kafka_protocol::error::ResponseError;
@@ -24,6 +28,7 @@ use super::{Context, answer};
 use crate::controller::decide::{
     Decision, PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids,
 };
+use reserve::Reserve;
 
 const LOG_TARGET: &str = "broker::api::init_producer_id";
 
@@ -63,13 +68,17 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 async fn next_id(context: &Context) -> Result<i64, ResponseError> {
+    if context.with_id_reserves().is_some() {
+        return context.next_reserved_id().await;
+    }
     let id = tokio::time::timeout(DEFAULT_TIMEOUT, context.producer_ids.next(context)).await;
     id.unwrap_or(Err(ResponseError::RequestTimedOut))
 }
 
-/// A producer id that nobody has had, for a transaction coordinator. The controller gives them.
+/// A producer id that nobody has had, for a transaction coordinator. Without reserves, only the controller has any.
 pub(super) async fn new_id(context: &Context) -> Result<i64, ResponseError> {
-    let Some(cluster) = context.controlled_by_other() else {
+    let controller = context.controlled_by_other();
+    let Some(cluster) = controller.filter(|_| context.with_id_reserves().is_none()) else {
         return next_id(context)
             .await
             .map_err(|_| ResponseError::CoordinatorLoadInProgress);
@@ -106,7 +115,13 @@ fn respond(request: &Request, result: Result<Producer, ResponseError>) -> Outcom
 /// Invariant: an id is given once, and only when the record of its block has committed. Whoever waits for a block may
 /// go away at any moment: no other waiter depends on it.
 #[derive(Debug, Default)]
-pub(super) struct ProducerIds(Mutex<Blocks>);
+pub(super) struct ProducerIds {
+    blocks: Mutex<Blocks>,
+    reserve: Reserve,
+    /// Ids that partitions knew at the first block though the metadata had not given them: as after a repair of that. To ask all
+    /// partitions takes too long for every block.
+    remembered: OnceLock<BTreeSet<i64>>,
+}
 
 #[derive(Debug, Default)]
 struct Blocks {
@@ -115,37 +130,48 @@ struct Blocks {
     end: i64,
     /// A block that was appended, and the end of its record, which is to be committed.
     appended: Option<(ProducerIdBlock, BatchEnd)>,
-    /// Ids that partitions knew at the first block though the metadata had not given them: as after a repair of that. To ask all
-    /// partitions takes too long for every block.
-    remembered: Option<BTreeSet<i64>>,
 }
 
 impl ProducerIds {
     /// An id, if there is one left.
     fn take(&self, context: &Context) -> Option<i64> {
-        self.0.lock().take(context)
+        match context.with_id_reserves() {
+            Some(_) => context.take_reserved_id(),
+            None => self.blocks.lock().take(context),
+        }
+    }
+
+    /// Appends the record of a new block for a broker.
+    fn append_block(
+        &self,
+        context: &Context,
+        broker_id: i32,
+        size: u32,
+    ) -> Result<(ProducerIdBlock, BatchEnd), ResponseError> {
+        let node = &context.node;
+        let look = || node.producer_ids_from(node.image().next_producer_id());
+        append_block(context, (broker_id, size), self.remembered.get_or_init(look))
     }
 
     /// An id, of a new block if need be. All who need it wait for the same one.
     async fn next(&self, context: &Context) -> Result<i64, ResponseError> {
         loop {
             let (block, end) = {
-                let mut blocks = self.0.lock();
+                let mut blocks = self.blocks.lock();
                 if let Some(id) = blocks.take(context) {
                     return Ok(id);
                 }
                 match blocks.appended {
                     Some(appended) => appended,
                     None => {
-                        let node = &context.node;
-                        let look = || node.producer_ids_from(node.image().next_producer_id());
-                        let appended = append_block(context, blocks.remembered.get_or_insert_with(look))?;
+                        let appended =
+                            self.append_block(context, context.config.load().node_id, PRODUCER_ID_BLOCK_SIZE)?;
                         *blocks.appended.insert(appended)
                     }
                 }
             };
             let result = committed(&context.node, end).await;
-            let mut blocks = self.0.lock();
+            let mut blocks = self.blocks.lock();
             // Another waiter may have been here before, and even have used up the block.
             if blocks.appended == Some((block, end)) {
                 blocks.appended = None;
@@ -170,16 +196,18 @@ impl Blocks {
     }
 }
 
-/// Appends the record of a new block.
-fn append_block(context: &Context, remembered: &BTreeSet<i64>) -> Result<(ProducerIdBlock, BatchEnd), ResponseError> {
-    let node_id = context.config.load().node_id;
+fn append_block(
+    context: &Context,
+    (broker_id, size): (i32, u32),
+    remembered: &BTreeSet<i64>,
+) -> Result<(ProducerIdBlock, BatchEnd), ResponseError> {
     let proposal = context.node.propose(|image| {
         let epoch = context
             .cluster
             .as_ref()
             .and(context.node.metadata_partition().leader_epoch())
             .unwrap_or(0);
-        let allocated = allocate_producer_ids(image, node_id, epoch, PRODUCER_ID_BLOCK_SIZE, remembered);
+        let allocated = allocate_producer_ids(image, broker_id, epoch, size, remembered);
         match allocated {
             Ok(decision) => Decision {
                 records: decision.records,

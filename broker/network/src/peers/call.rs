@@ -5,6 +5,7 @@
 //! ```
 
 use std::io::{self, Read, Write};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +37,10 @@ pub(super) enum PeerRequest {
         #[serde(default)]
         further_dirs: u32,
     },
+    /// To allocate a block of producer ids for a broker, as the controller. Level 2 of `weir.version`.
+    AllocateProducerIds { node_id: i32 },
+    /// To give up a part of its reserve of producer ids. Level 2 of `weir.version`.
+    ShareProducerIds,
     /// The files of a partition that the node leads.
     Files { topic_id: Uuid, partition: i32 },
     /// A client's request, which follows: its frame without the size.
@@ -132,6 +137,8 @@ pub(super) enum PeerResponse {
     /// It is done, and stands in the metadata below this offset. The answer to a request follows; to [`PeerRequest::Table`] it is a byte, and 0
     /// where there was no such index.
     Done { applied: i64 },
+    /// These producer ids now belong to the broker that asked.
+    ProducerIds(Range<i64>),
     /// That node is heard here, and leads these.
     Leads(Vec<Lead>),
     /// Another node decides, this one if it is known.

@@ -5,6 +5,7 @@ mod handlers;
 mod join;
 mod leave;
 mod mixed_versions;
+mod producer_ids;
 mod reload_tls;
 mod requests;
 

@@ -1,5 +1,6 @@
 //! The interface through which the controller runs the Kafka requests that other brokers forward to it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,4 +16,10 @@ pub trait ForwardedRequests: Send + Sync {
 
     /// Runs a forwarded request as `asker`. Returns the whole response frame, or the reason why there is none.
     fn handle<'a>(&'a self, asker: &'a RequestOrigin, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>>;
+
+    /// As the controller, allocates a block of producer ids for a broker. It is committed when it is returned.
+    fn allocate_producer_ids(&self, broker_id: i32) -> BoxFuture<'_, Option<Range<i64>>>;
+
+    /// Removes a part of this broker's reserve of producer ids, for another broker.
+    fn share_producer_ids(&self) -> Option<Range<i64>>;
 }

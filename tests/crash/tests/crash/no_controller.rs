@@ -1,5 +1,6 @@
 //! Four brokers, of which two voters of the metadata are dead.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crash_tests::cluster::{Cluster, create_topic};
@@ -21,6 +22,15 @@ fn voters(cluster: &Cluster) -> Vec<i32> {
     voters.iter().map(|voter| voter.replica_id.0).collect()
 }
 
+fn new_producer_id(cluster: &Cluster, node: i32) -> i64 {
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    cluster.await_that("a producer gets an id", || {
+        let response = cluster.connect(node).call(&request).unwrap();
+        let is_given = response.error_code == 0;
+        is_given.then_some(response.producer_id.0).ok_or_else(|| format!("{response:?}"))
+    })
+}
+
 #[test]
 fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
     let mut cluster = Cluster::start(4, |_| Vec::new());
@@ -29,6 +39,10 @@ fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
     let [first, second, survivor] = voters(&cluster)[..] else {
         panic!("there are three voters");
     };
+    let mut ids = BTreeSet::new();
+    for node in 1..=4 {
+        assert!(ids.insert(new_producer_id(&cluster, node)));
+    }
     cluster.kill(first);
     cluster.kill(second);
     let listener = format!("PLAINTEXT://{}", cluster.address(survivor));
@@ -47,11 +61,13 @@ fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
         .with_topics(Some(vec![unknown]))
         .with_allow_auto_topic_creation(true);
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![StrBytes::from_static_str("group")]);
-    let producer_id = InitProducerIdRequest::default().with_transactional_id(None);
     let (mut connection, begun) = (cluster.connect(survivor), Instant::now());
     for _ in 0..REQUESTS {
         assert_ne!(connection.call(&create).unwrap().topics[0].error_code, 0);
-        assert_ne!(connection.call(&producer_id).unwrap().error_code, 0);
+        // The restarted broker has a part of the other one's reserve.
+        for node in cluster.running() {
+            assert!(ids.insert(new_producer_id(&cluster, node)));
+        }
         assert_ne!(connection.call(&find).unwrap().coordinators[0].error_code, 0);
     }
     assert!(begun.elapsed() < REQUESTS * Duration::from_secs(2));
@@ -64,6 +80,9 @@ fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
 
     cluster.start_together(&[first, second]);
     cluster.await_whole();
+    for node in 1..=4 {
+        assert!(ids.insert(new_producer_id(&cluster, node)));
+    }
     cluster.await_that("a change is made", || cluster.tool(survivor, &alter));
     cluster.stop();
 }

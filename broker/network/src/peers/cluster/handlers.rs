@@ -65,6 +65,8 @@ impl Cluster {
                 let applied = self.node().map_or(0, |node| *node.applied().borrow());
                 PeerResponse::Done { applied }
             }
+            PeerRequest::AllocateProducerIds { node_id } => self.allocate_producer_ids(node_id),
+            PeerRequest::ShareProducerIds => self.share_producer_ids(),
             PeerRequest::LedBy { node_id } => self.led_by(node_id),
             PeerRequest::Stopping { node_id, life } => self.note_stopping(node_id, life),
             // Answered where the connection is.
@@ -82,7 +84,7 @@ impl Cluster {
     }
 
     /// The node and `service`, if both have started and this node is the controller; otherwise the response to send.
-    fn as_controller<T>(&self, service: Option<T>) -> Result<(Arc<Node>, T), PeerResponse> {
+    pub(super) fn as_controller<T>(&self, service: Option<T>) -> Result<(Arc<Node>, T), PeerResponse> {
         let starting = || PeerResponse::Later("the node is still starting".to_owned());
         let (node, service) = self.node().zip(service).ok_or_else(starting)?;
         if !node.is_controller() {

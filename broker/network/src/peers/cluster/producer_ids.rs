@@ -1,0 +1,60 @@
+//! How brokers get producer ids for their reserves: from the controller, or from each other. Requires level 2 of `weir.version`.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Cluster;
+use crate::peers::call::{PeerRequest, PeerResponse, ask};
+use crate::peers::handshake::Purpose;
+
+/// How long a broker waits for another one's ids.
+const BORROW_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// Asks the controller for a new block of producer ids.
+    pub async fn request_producer_ids(self: &Arc<Self>) -> Option<Range<i64>> {
+        let (cluster, node_id) = (self.clone(), self.node_id);
+        let request = move || ids_of(cluster.ask_controller(&PeerRequest::AllocateProducerIds { node_id })?);
+        tokio::task::spawn_blocking(request).await.ok()?
+    }
+
+    /// Asks the connected nodes in turn for a part of their reserve.
+    pub async fn borrow_producer_ids(self: &Arc<Self>) -> Option<Range<i64>> {
+        let (cluster, peers) = (self.clone(), self.node()?.peers().connected());
+        let borrow = move |peer| {
+            let request = (&PeerRequest::ShareProducerIds, &[][..]);
+            ids_of(ask(cluster.dial(peer, Purpose::Call), request, BORROW_TIMEOUT).ok()?.0)
+        };
+        tokio::task::spawn_blocking(move || peers.into_iter().find_map(borrow))
+            .await
+            .ok()?
+    }
+
+    /// The response to [`PeerRequest::AllocateProducerIds`].
+    pub(super) fn allocate_producer_ids(&self, node_id: i32) -> PeerResponse {
+        match self.as_controller(self.api.get()) {
+            Ok((_, api)) => response_with(self.runtime.block_on(api.allocate_producer_ids(node_id))),
+            Err(response) => response,
+        }
+    }
+
+    /// The response to [`PeerRequest::ShareProducerIds`].
+    pub(super) fn share_producer_ids(&self) -> PeerResponse {
+        response_with(self.api.get().and_then(|api| api.share_producer_ids()))
+    }
+}
+
+fn response_with(ids: Option<Range<i64>>) -> PeerResponse {
+    ids.map_or_else(
+        || PeerResponse::Later("no producer ids are available".to_owned()),
+        PeerResponse::ProducerIds,
+    )
+}
+
+fn ids_of(response: PeerResponse) -> Option<Range<i64>> {
+    match response {
+        PeerResponse::ProducerIds(ids) if ids.start >= 0 => Some(ids),
+        _ => None,
+    }
+}
