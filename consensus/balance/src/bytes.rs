@@ -1,0 +1,106 @@
+//! The steps that even out bytes: a large replica changes places with a small one, so that the numbers of replicas stay even.
+
+use crate::layout::{Layout, Role};
+use crate::pairs::narrow;
+
+const ROLE: Role = Role::Replica;
+
+/// Which items a candidate may be exchanged for without making a large topic less even.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    /// Those of this topic.
+    Topic(usize),
+    /// Any of this weight whose own step does no such harm either.
+    Weight(i64),
+}
+
+/// Narrows the difference between any two brokers to a tenth of the mean.
+pub(crate) fn even_out(layout: &mut Layout) {
+    let bytes = |layout: &Layout, broker: usize| layout.brokers[broker].bytes;
+    let sum: i64 = layout.active.iter().map(|broker| bytes(layout, *broker)).sum();
+    let mean = sum / layout.active.len().max(1) as i64;
+    let tolerance = (mean / 10).max(layout.byte_tolerance);
+    narrow(layout, tolerance, bytes, |layout, from, to| {
+        let steps = layout.steps;
+        // Both lists are made once for many steps.
+        let mut large = candidates(layout, from, to);
+        large.retain(|(size, _)| *size >= least_gain(layout, from, to));
+        if large.is_empty() {
+            return false;
+        }
+        let mut small: Vec<(Class, i64, usize)> = Vec::new();
+        for (size, item) in candidates(layout, to, from) {
+            small.extend(classes(layout, item, to, from).map(|class| (class, size, item)));
+        }
+        large.sort_unstable();
+        small.sort_unstable();
+        for (size, item) in large.into_iter().rev() {
+            exchange(layout, (size, item), &mut small, from, to);
+            let (high, low) = (bytes(layout, from), bytes(layout, to));
+            if layout.steps > steps && (high - low <= tolerance || high <= mean || low >= mean) {
+                break;
+            }
+        }
+        layout.steps > steps
+    });
+}
+
+/// The items that can go from one broker to the other, with their sizes.
+fn candidates(layout: &Layout, from: usize, to: usize) -> Vec<(i64, usize)> {
+    let items = layout.tally(ROLE).items[from].iter().copied();
+    let possible = items.filter(|item| layout.can_shift(ROLE, *item, from, to));
+    possible.map(|item| (layout.size(item, from), item)).collect()
+}
+
+fn classes(layout: &Layout, item: usize, from: usize, to: usize) -> impl Iterator<Item = Class> + use<> {
+    let topic = layout.parts[item].topic;
+    let of_topic = layout.is_large(ROLE, topic).then_some(Class::Topic(topic));
+    let is_harmless = layout.keeps_spread(ROLE, item, from, to);
+    let of_weight = is_harmless.then(|| Class::Weight(layout.weight(ROLE, item, from)));
+    of_topic.into_iter().chain(of_weight)
+}
+
+/// A step must shift this many bytes. Otherwise a broker with one huge partition would trade all its others for next to nothing.
+fn least_gain(layout: &Layout, from: usize, to: usize) -> i64 {
+    let gap = layout.brokers[from].bytes - layout.brokers[to].bytes;
+    (gap / (4 * layout.tally(ROLE).total[from].max(1))).max(1)
+}
+
+/// Moves an item, alone or in exchange for one of `small`, if that shifts at least a quarter of its size and at most three
+/// quarters of the gap between the brokers.
+fn exchange(
+    layout: &mut Layout,
+    (size, item): (i64, usize),
+    small: &mut Vec<(Class, i64, usize)>,
+    from: usize,
+    to: usize,
+) {
+    let gap = layout.brokers[from].bytes - layout.brokers[to].bytes;
+    let gains = least_gain(layout, from, to).max(size / 4)..=gap / 4 * 3;
+    if gains.is_empty() || !layout.can_shift(ROLE, item, from, to) {
+        return;
+    }
+    if gains.contains(&size)
+        && layout.gap(ROLE, from, to) >= layout.weight(ROLE, item, from)
+        && layout.keeps_spread(ROLE, item, from, to)
+    {
+        return layout.shift(ROLE, item, from, to);
+    }
+    let ideal = size - (gap / 2).clamp(*gains.start(), *gains.end());
+    let nearest = classes(layout, item, from, to).flat_map(|class| {
+        let above = small.partition_point(|(other, size, _)| (*other, *size) < (class, ideal));
+        let around = small[above.saturating_sub(1)..].iter().take(2);
+        around.filter(move |(other, ..)| *other == class)
+    });
+    // Earlier steps may have changed what was possible when the list was made.
+    let possible = nearest.filter(|(class, other_size, other)| {
+        gains.contains(&(size - other_size))
+            && layout.can_shift(ROLE, *other, to, from)
+            && classes(layout, *other, to, from).any(|it| it == *class)
+    });
+    if let Some(&(_, _, other)) = possible.min_by_key(|(_, size, _)| (size - ideal).abs()) {
+        layout.shift(ROLE, item, from, to);
+        layout.shift(ROLE, other, to, from);
+        small.retain(|(_, _, it)| *it != other);
+    }
+}

@@ -1,0 +1,334 @@
+//! The assignment that the search changes, with its totals, and the one step that changes it.
+//!
+//! Brokers, racks and partitions are indexes here. An *item* is what one step takes from a broker: a preferred leadership, a
+//! replica, or all its replicas of a topic that stays together. It is named by the index of its first partition.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::{BrokerState, Cluster, Load};
+
+/// Larger partitions count as this large, so that no sum overflows.
+const MAX_BYTES: u64 = 1 << 44;
+
+/// What a step moves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Replica,
+    Leader,
+}
+
+#[derive(Debug)]
+pub(crate) struct Host {
+    pub(crate) id: i32,
+    pub(crate) rack: usize,
+    pub(crate) state: BrokerState,
+    pub(crate) room: i64,
+    pub(crate) bytes: i64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Part {
+    pub(crate) topic: usize,
+    pub(crate) index: usize,
+    pub(crate) replicas: Vec<usize>,
+    pub(crate) original: Vec<usize>,
+    /// How many of the replicas, from the first on, may be the preferred leader.
+    pub(crate) electable: usize,
+    pub(crate) bytes: i64,
+    pub(crate) pinned: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct TopicParts {
+    pub(crate) parts: Range<usize>,
+    together: bool,
+}
+
+/// The counts of one role.
+#[derive(Debug, Default)]
+pub(crate) struct Tally {
+    /// By broker.
+    pub(crate) total: Vec<i64>,
+    /// By topic and broker. Empty for a topic that is a single item.
+    pub(crate) by_topic: Vec<Vec<i32>>,
+    /// Each broker's items that are not pinned, shuffled, so that neighbours are a fair sample.
+    pub(crate) items: Vec<Vec<usize>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Layout {
+    pub(crate) brokers: Vec<Host>,
+    pub(crate) active: Vec<usize>,
+    pub(crate) topics: Vec<TopicParts>,
+    pub(crate) parts: Vec<Part>,
+    pub(crate) byte_tolerance: i64,
+    /// The number of steps so far.
+    pub(crate) steps: u64,
+    tallies: [Tally; 2],
+}
+
+impl Layout {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        let mut brokers = hosts(cluster);
+        let indexes: BTreeMap<i32, usize> = brokers.iter().map(|host| host.id).zip(0..).collect();
+        let (mut topics, mut parts) = (Vec::new(), Vec::new());
+        for topic in &cluster.topics {
+            let first = parts.len();
+            let all_pinned = topic.together && topic.partitions.iter().any(|it| it.pinned);
+            for (index, partition) in topic.partitions.iter().enumerate() {
+                let replicas: Vec<usize> = partition.replicas.iter().map(|id| indexes[id]).collect();
+                let bytes = partition.bytes.min(MAX_BYTES) as i64;
+                replicas.iter().for_each(|broker| brokers[*broker].bytes += bytes);
+                parts.push(Part {
+                    topic: topics.len(),
+                    index,
+                    original: replicas.clone(),
+                    electable: replicas.len() - usize::from(partition.has_tie_breaker && replicas.len() > 1),
+                    replicas,
+                    bytes,
+                    pinned: partition.pinned || all_pinned,
+                });
+            }
+            topics.push(TopicParts {
+                parts: first..parts.len(),
+                together: topic.together,
+            });
+        }
+        let is_active = |broker: &usize| brokers[*broker].state == BrokerState::Active;
+        let mut layout = Layout {
+            active: (0..brokers.len()).filter(is_active).collect(),
+            brokers,
+            topics,
+            parts,
+            byte_tolerance: cluster.byte_tolerance.min(MAX_BYTES) as i64,
+            steps: 0,
+            tallies: Default::default(),
+        };
+        layout.index(Role::Replica);
+        layout
+    }
+
+    /// Counts a role. Moving a replica does not update the leaders' tally, so they are counted after the last such step.
+    pub(crate) fn index(&mut self, role: Role) {
+        let count = self.brokers.len();
+        let counts = |topic: &TopicParts| match topic.parts.len() > 1 && (role == Role::Leader || !topic.together) {
+            true => vec![0; count],
+            false => Vec::new(),
+        };
+        let mut tally = Tally {
+            total: vec![0; count],
+            by_topic: self.topics.iter().map(counts).collect(),
+            items: vec![Vec::new(); count],
+        };
+        for (index, part) in self.parts.iter().enumerate() {
+            let item = self.parts_of(role, index).start;
+            for &broker in part.holders(role) {
+                tally.total[broker] += 1;
+                if let Some(count) = tally.by_topic[part.topic].get_mut(broker) {
+                    *count += 1;
+                }
+                if !part.pinned && tally.items[broker].last() != Some(&item) {
+                    tally.items[broker].push(item);
+                }
+            }
+        }
+        for items in &mut tally.items {
+            items.sort_unstable_by_key(|item| mix(*item as u64));
+        }
+        self.tallies[role as usize] = tally;
+    }
+
+    pub(crate) fn tally(&self, role: Role) -> &Tally {
+        &self.tallies[role as usize]
+    }
+
+    pub(crate) fn is_active(&self, broker: usize) -> bool {
+        self.brokers[broker].state == BrokerState::Active
+    }
+
+    pub(crate) fn is_leaving(&self, broker: usize) -> bool {
+        self.brokers[broker].state == BrokerState::Leaving
+    }
+
+    /// Whether a topic's own spread is a goal: if it has a partition for each broker. The partitions of a topic that stays
+    /// together share their leaders among its few brokers.
+    pub(crate) fn is_large(&self, role: Role, topic: usize) -> bool {
+        let TopicParts { parts, together } = &self.topics[topic];
+        !self.tally(role).by_topic[topic].is_empty() && (*together || parts.len() >= self.active.len())
+    }
+
+    /// The partitions of the item that a partition belongs to.
+    fn parts_of(&self, role: Role, part: usize) -> Range<usize> {
+        match &self.topics[self.parts[part].topic] {
+            topic if topic.together && role == Role::Replica => topic.parts.clone(),
+            _ => part..part + 1,
+        }
+    }
+
+    /// The partitions of a replica item that are on a broker.
+    pub(crate) fn held(&self, item: usize, broker: usize) -> impl Iterator<Item = &Part> {
+        let parts = self.parts[self.parts_of(Role::Replica, item)].iter();
+        parts.filter(move |part| part.replicas.contains(&broker))
+    }
+
+    /// The number of partitions that an item takes from a broker.
+    pub(crate) fn weight(&self, role: Role, item: usize, from: usize) -> i64 {
+        match role {
+            Role::Replica => self.held(item, from).count() as i64,
+            Role::Leader => i64::from(self.parts[item].replicas[0] == from),
+        }
+    }
+
+    /// The bytes that a replica item takes from a broker.
+    pub(crate) fn size(&self, item: usize, from: usize) -> i64 {
+        self.held(item, from).map(|part| part.bytes).sum()
+    }
+
+    /// How many more items `from` has than `to`.
+    pub(crate) fn gap(&self, role: Role, from: usize, to: usize) -> i64 {
+        self.tally(role).total[from] - self.tally(role).total[to]
+    }
+
+    /// The same of an item's topic.
+    pub(crate) fn topic_gap(&self, role: Role, item: usize, from: usize, to: usize) -> i64 {
+        match &self.tally(role).by_topic[self.parts[item].topic][..] {
+            [] => 1,
+            counts => i64::from(counts[from] - counts[to]),
+        }
+    }
+
+    /// Whether a step leaves the spread of every large topic at least as even.
+    pub(crate) fn keeps_spread(&self, role: Role, item: usize, from: usize, to: usize) -> bool {
+        self.topic_gap(role, item, from, to) >= 1 || !self.is_large(role, self.parts[item].topic)
+    }
+
+    /// By how much a step lengthens the plan: −1 if it undoes a move, 0 if it redirects one, otherwise 1.
+    pub(crate) fn cost(&self, role: Role, item: usize, from: usize, to: usize) -> i64 {
+        let original = &self.parts[item].original;
+        let is_new = |broker| match role {
+            Role::Replica => !original.contains(&broker),
+            Role::Leader => original[0] != broker,
+        };
+        i64::from(is_new(to)) - i64::from(is_new(from))
+    }
+
+    /// How many of these brokers are in a rack.
+    pub(crate) fn in_rack(&self, brokers: &[usize], rack: usize) -> usize {
+        brokers.iter().filter(|it| self.brokers[**it].rack == rack).count()
+    }
+
+    /// Whether `to` has room for a replica item, and none of its partitions.
+    pub(crate) fn fits(&self, item: usize, from: usize, to: usize) -> bool {
+        self.held(item, from).all(|part| !part.replicas.contains(&to))
+            && self.size(item, from) <= self.brokers[to].room.max(0)
+    }
+
+    /// Whether an item on `from` may go to the active broker `to`, without making a partition's racks less even.
+    pub(crate) fn can_shift(&self, role: Role, item: usize, from: usize, to: usize) -> bool {
+        if role == Role::Leader {
+            let part = &self.parts[item];
+            return part.replicas[0] == from && part.replicas[1..part.electable].contains(&to);
+        }
+        let (old, new) = (self.brokers[from].rack, self.brokers[to].rack);
+        let keeps =
+            |brokers: &[usize]| !brokers.contains(&from) || self.in_rack(brokers, new) < self.in_rack(brokers, old);
+        // Clients do not see a tie-breaker, so the other replicas must keep their racks too.
+        let keeps_racks = |part: &Part| keeps(&part.replicas) && keeps(&part.replicas[..part.electable]);
+        (old == new || self.held(item, from).all(keeps_racks)) && self.fits(item, from, to)
+    }
+
+    /// Moves an item. A new replica takes the position of the old one.
+    pub(crate) fn shift(&mut self, role: Role, item: usize, from: usize, to: usize) {
+        let parts = self.parts_of(role, item);
+        let tally = &mut self.tallies[role as usize];
+        for part in &mut self.parts[parts] {
+            assert!(!part.pinned, "a pinned partition was to move");
+            let position = |broker| part.replicas.iter().position(|it| *it == broker);
+            match (role, position(from), position(to)) {
+                (Role::Replica, None, _) => continue,
+                (Role::Replica, Some(old), None) => {
+                    part.replicas[old] = to;
+                    for (broker, bytes) in [(from, -part.bytes), (to, part.bytes)] {
+                        self.brokers[broker].bytes += bytes;
+                        self.brokers[broker].room = self.brokers[broker].room.saturating_sub(bytes);
+                    }
+                }
+                (Role::Leader, Some(0), Some(new)) => part.replicas.swap(0, new),
+                _ => panic!("an impossible step from {from} to {to}: {part:?}"),
+            }
+            tally.total[from] -= 1;
+            tally.total[to] += 1;
+            if let counts @ [_, ..] = &mut tally.by_topic[part.topic][..] {
+                counts[from] -= 1;
+                counts[to] += 1;
+            }
+        }
+        let position = tally.items[from].iter().rposition(|it| *it == item);
+        tally.items[from].swap_remove(position.expect("the item is on the broker that it leaves"));
+        // The target may already hold other partitions of a topic that stays together.
+        if !self.topics[self.parts[item].topic].together || !tally.items[to].contains(&item) {
+            tally.items[to].push(item);
+        }
+        self.steps += 1;
+    }
+
+    pub(crate) fn loads(&self) -> Vec<Load> {
+        let load = |(host, replicas): (&Host, &i64)| Load {
+            broker: host.id,
+            state: host.state,
+            replicas: *replicas as u64,
+            leaders: 0,
+            bytes: host.bytes as u64,
+        };
+        let totals = &self.tally(Role::Replica).total;
+        let mut loads: Vec<Load> = self.brokers.iter().zip(totals).map(load).collect();
+        for leader in self.parts.iter().filter_map(|part| part.replicas.first()) {
+            loads[*leader].leaders += 1;
+        }
+        loads
+    }
+}
+
+impl Part {
+    pub(crate) fn holders(&self, role: Role) -> &[usize] {
+        match role {
+            Role::Replica => &self.replicas,
+            Role::Leader => &self.replicas[..self.replicas.len().min(1)],
+        }
+    }
+}
+
+/// All brokers, ordered by id.
+fn hosts(cluster: &Cluster) -> Vec<Host> {
+    let mut racks = BTreeMap::new();
+    let mut host = |id, rack, state, room| {
+        let next = racks.len();
+        Host {
+            id,
+            rack: *racks.entry(rack).or_insert(next),
+            state,
+            room,
+            bytes: 0,
+        }
+    };
+    let mut hosts = BTreeMap::new();
+    for it in &cluster.brokers {
+        hosts.insert(it.id, host(it.id, it.rack.as_deref(), it.state, it.room));
+    }
+    let partitions = cluster.topics.iter().flat_map(|topic| &topic.partitions);
+    for &id in partitions.flat_map(|partition| &partition.replicas) {
+        hosts
+            .entry(id)
+            .or_insert_with(|| host(id, None, BrokerState::Unavailable, 0));
+    }
+    hosts.into_values().collect()
+}
+
+/// Spreads neighbouring numbers (SplitMix64's finalizer).
+pub(crate) fn mix(number: u64) -> u64 {
+    let mut mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
+}

@@ -1,0 +1,56 @@
+//! Chooses the two brokers of each step, and the item that goes from one to the other.
+
+use crate::layout::{Layout, mix};
+
+/// A step takes the best of this many possible items, which keeps its cost independent of the broker's size.
+const SAMPLE: usize = 48;
+
+/// Calls `shift` for the most and the least loaded brokers, again and again, while their loads differ by more than `tolerance`.
+/// A pair for which it returns `false` is not tried again.
+pub(crate) fn narrow(
+    layout: &mut Layout,
+    tolerance: i64,
+    load: impl Fn(&Layout, usize) -> i64,
+    mut shift: impl FnMut(&mut Layout, usize, usize) -> bool,
+) {
+    let loads = || layout.active.iter().map(|broker| load(layout, *broker));
+    if loads()
+        .max()
+        .zip(loads().min())
+        .is_none_or(|(max, min)| max - min <= tolerance)
+    {
+        return;
+    }
+    let count = layout.brokers.len();
+    let (mut is_blocked, mut is_exhausted) = (vec![false; count * count], vec![false; count]);
+    let mut order = layout.active.clone();
+    'steps: loop {
+        order.sort_by_key(|broker| load(layout, *broker));
+        for &from in order.iter().rev() {
+            if is_exhausted[from] {
+                continue;
+            }
+            for &to in &order {
+                if is_blocked[from * count + to] {
+                    continue;
+                }
+                if load(layout, from) - load(layout, to) <= tolerance {
+                    break;
+                }
+                if shift(layout, from, to) {
+                    continue 'steps;
+                }
+                is_blocked[from * count + to] = true;
+            }
+            is_exhausted[from] = true;
+        }
+        return;
+    }
+}
+
+/// The item with the lowest rank in a sample of those that have one. `None` only if no item has a rank.
+pub(crate) fn best<R: Ord>(layout: &Layout, items: &[usize], rank: impl Fn(usize) -> Option<R>) -> Option<usize> {
+    let (head, tail) = items.split_at((mix(layout.steps) % items.len().max(1) as u64) as usize);
+    let ranked = tail.iter().chain(head).filter_map(|item| Some((rank(*item)?, *item)));
+    ranked.take(SAMPLE).min().map(|(_, item)| item)
+}

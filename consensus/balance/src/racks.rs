@@ -1,0 +1,85 @@
+//! The steps that go by racks: emptying leaving brokers, and spreading a partition over more racks.
+
+use std::collections::BTreeSet;
+
+use crate::layout::{Layout, Part, Role};
+
+/// Moves replicas off the leaving brokers.
+pub(crate) fn evacuate(layout: &mut Layout) {
+    let leaving = (0..layout.brokers.len()).filter(|broker| layout.is_leaving(*broker));
+    for (item, from) in items_of(layout, leaving) {
+        if let Some(to) = refuge(layout, item, from) {
+            layout.shift(Role::Replica, item, from, to);
+        }
+    }
+}
+
+/// Moves replicas from a rack that has several of a partition to one that has at least two fewer.
+pub(crate) fn spread(layout: &mut Layout) {
+    let racks: BTreeSet<usize> = layout.active.iter().map(|it| layout.brokers[*it].rack).collect();
+    if racks.len() < 2 {
+        return;
+    }
+    for (item, from) in items_of(layout, layout.active.iter().copied()) {
+        let own = layout.brokers[from].rack;
+        let improves = |rack| {
+            let is_crowded = |it: &Part| layout.in_rack(&it.replicas, own) > layout.in_rack(&it.replicas, rack) + 1;
+            layout.held(item, from).any(is_crowded)
+        };
+        if !racks.iter().any(|rack| improves(*rack)) {
+            continue;
+        }
+        let candidates = layout.active.iter().copied();
+        let better = candidates
+            .filter(|to| improves(layout.brokers[*to].rack) && layout.can_shift(Role::Replica, item, from, *to));
+        let crowding = |to: usize| layout.in_rack(&layout.parts[item].replicas, layout.brokers[to].rack);
+        if let Some(to) = better.min_by_key(|to| (crowding(*to), load(layout, item, from, *to))) {
+            layout.shift(Role::Replica, item, from, to);
+        }
+    }
+}
+
+/// The replica items of these brokers, by partition: consecutive partitions then go to the least loaded brokers in turn.
+fn items_of(layout: &Layout, brokers: impl Iterator<Item = usize>) -> Vec<(usize, usize)> {
+    let items = &layout.tally(Role::Replica).items;
+    let mut all: Vec<_> = brokers
+        .flat_map(|broker| items[broker].iter().map(move |item| (*item, broker)))
+        .collect();
+    all.sort_unstable();
+    all
+}
+
+/// The broker for an item of a leaving one. Its rack may have more of the partition's replicas than the old rack only if no other
+/// rack has an active broker for it.
+fn refuge(layout: &Layout, item: usize, from: usize) -> Option<usize> {
+    let held: Vec<&Part> = layout.held(item, from).collect();
+    let staying = |brokers: &[usize], rack| {
+        let in_rack = brokers.iter().filter(|it| layout.brokers[**it].rack == rack);
+        in_rack.filter(|it| !layout.is_leaving(**it)).count()
+    };
+    let crowding = |broker: usize| {
+        let rack = layout.brokers[broker].rack;
+        let all = held.iter().map(|part| staying(&part.replicas, rack));
+        let electable = held.iter().map(|part| staying(&part.replicas[..part.electable], rack));
+        (all.sum::<usize>(), electable.sum::<usize>())
+    };
+    let is_free = |to: &usize| held.iter().all(|part| !part.replicas.contains(to));
+    let free = layout.active.iter().copied().filter(is_free);
+    let free: Vec<_> = free.map(|to| (crowding(to), to)).collect();
+    let ((least, _), _) = *free.iter().min()?;
+    let (allowed, size) = (least.max(crowding(from).0), layout.size(item, from));
+    let possible = free
+        .into_iter()
+        .filter(|((crowding, _), to)| *crowding <= allowed && size <= layout.brokers[*to].room.max(0));
+    let best = possible.min_by_key(|(crowding, to)| (*crowding, load(layout, item, from, *to)));
+    best.map(|(_, to)| to)
+}
+
+/// Ranks the brokers that could take an item.
+fn load(layout: &Layout, item: usize, from: usize, to: usize) -> (i64, i64, i64) {
+    (
+        layout.tally(Role::Replica).total[to],
+        -layout.topic_gap(Role::Replica, item, from, to),
+        layout.brokers[to].bytes,
+    )
+}
