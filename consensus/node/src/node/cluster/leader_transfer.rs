@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use storage::journal::GroupId;
 
+use crate::metadata::image::Partition as Assignment;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::OutboundFrame;
@@ -57,11 +58,21 @@ impl Node {
 
     /// Gives the lead of partitions back to the replica that stands first, where that has everything.
     pub fn return_leads(&self) {
+        self.return_leads_if(|_, _| true);
+    }
+
+    /// The same for the partitions whose preferred replica has never led them: it was too slow for their first election, as
+    /// happens while a cluster starts.
+    pub fn return_first_leads(&self) {
+        self.return_leads_if(|partition, known| partition.leader_epoch() == Some(1) && known.partition_epoch == 0);
+    }
+
+    fn return_leads_if(&self, is_meant: impl Fn(&Partition, &Assignment) -> bool) {
         let (image, now_ms) = (self.image(), self.context.clock.monotonic_ms());
         let topics = self.hosted.topics.load_full();
         for partition in topics.partitions().filter(|it| leads_others(it)) {
             let known = image.partition(partition.id);
-            let Some(known) = known.filter(|known| !known.is_changing()) else {
+            let Some(known) = known.filter(|known| !known.is_changing() && is_meant(partition, known)) else {
                 continue;
             };
             // A node with stale metadata would transfer the leadership again.

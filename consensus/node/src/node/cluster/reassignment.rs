@@ -9,12 +9,17 @@ use storage::journal::GroupId;
 use storage::planted::{Bug, is_planted};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
+use crate::base::clock::TICK_MS;
 use crate::metadata::decide::settle;
+use crate::metadata::features::has_level_2;
 use crate::metadata::image::{Image, Partition as Assignment};
 use crate::node::Node;
 use crate::store::flush::Urgency;
 use crate::store::partition::Partition;
 use crate::transport::OutboundFrame;
+
+/// How long a leader that is being removed tries to hand over, before it completes the change and lets the others hold an election.
+const HAND_OVER_MS: u64 = 2_000;
 
 /// How things stood when all partitions were last looked at.
 #[derive(Debug, Default)]
@@ -25,6 +30,8 @@ pub(crate) struct Reassignments {
     are_under_way: AtomicBool,
     /// Of each that was, by the epoch of its lead.
     briefings: Mutex<BTreeMap<(GroupId, i32), MetadataCatchUp>>,
+    /// Since when this node has been an outgoing voter of each partition that it leads, by the epoch of its lead.
+    outgoing: Mutex<BTreeMap<(GroupId, i32), u64>>,
 }
 
 /// How a leader learns all that the metadata said when it was elected. A node that was away may know of a move that is cancelled by
@@ -88,16 +95,37 @@ impl Node {
             if let Some((wanted, epoch)) = wanted.zip(partition.established_epoch()) {
                 let lead = (partition.id, epoch);
                 let briefing = MetadataCatchUp::advance(before.remove(&lead), &self.hosted.metadata());
-                if briefing.is_over(&image) {
+                if briefing.is_over(&image) && !(has_level_2(&image) && self.is_handing_over(partition, wanted, lead)) {
                     self.change_members(partition, wanted);
                 }
                 briefings.insert(lead, briefing);
             }
         }
+        self.changes
+            .outgoing
+            .lock()
+            .retain(|lead, _| briefings.contains_key(lead));
         let are_under_way = !briefings.is_empty();
         *self.changes.briefings.lock() = briefings;
         self.changes.seen.store(image.offset(), Ordering::Relaxed);
         self.changes.are_under_way.store(are_under_way, Ordering::Relaxed);
+    }
+
+    /// Hands a partition over if this node leads it and is about to be removed. A leader that removes itself only steps down, which
+    /// leaves the partition without a leader for an election timeout. Returns whether the change must wait.
+    fn is_handing_over(&self, partition: &Partition, wanted: &Assignment, lead: (GroupId, i32)) -> bool {
+        let members = partition.members();
+        if members.outgoing.is_empty() || members.voters.contains(&partition.member) {
+            return false;
+        }
+        let now_ms = self.context.clock.monotonic_ms();
+        let since_ms = *self.changes.outgoing.lock().entry(lead).or_insert(now_ms);
+        match now_ms - since_ms {
+            // A new voter campaigns only after it has applied the joint configuration.
+            waited if waited < TICK_MS => true,
+            ..HAND_OVER_MS => partition.hand_over(wanted.target().next(), now_ms) || partition.hand_over(None, now_ms),
+            _ => false,
+        }
     }
 
     fn change_members(&self, partition: &Arc<Partition>, wanted: &Assignment) {
