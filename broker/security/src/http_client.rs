@@ -6,13 +6,28 @@
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
+use reqwest::ClientBuilder;
 pub use reqwest::{Client, RequestBuilder, Response};
 use rustls::{ClientConfig, RootCertStore};
 
 /// Builds a client. Without `tls` it trusts no server, and so serves only `http://` URLs.
 pub fn new(tls: Option<ClientConfig>) -> io::Result<Client> {
-    Client::builder()
+    with_timeouts(tls, None, None)
+}
+
+/// The same, with limits on connecting and on each wait for data.
+pub(crate) fn with_timeouts(
+    tls: Option<ClientConfig>,
+    connect: Option<Duration>,
+    read: Option<Duration>,
+) -> io::Result<Client> {
+    let builder = connect
+        .into_iter()
+        .fold(Client::builder(), ClientBuilder::connect_timeout);
+    read.into_iter()
+        .fold(builder, ClientBuilder::read_timeout)
         .tls_backend_preconfigured(tls.map_or_else(without_roots, Ok)?)
         .http1_only()
         .no_proxy()
@@ -33,9 +48,10 @@ pub async fn read_body(mut response: Response, max_bytes: usize) -> io::Result<V
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(root_cause)? {
         if body.len() + chunk.len() > max_bytes {
-            return Err(io::Error::other(format!(
-                "the response is larger than {max_bytes} bytes"
-            )));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("the response is larger than {max_bytes} bytes"),
+            ));
         }
         body.extend_from_slice(&chunk);
     }
@@ -53,8 +69,11 @@ fn without_roots() -> io::Result<ClientConfig> {
         .with_no_client_auth())
 }
 
-/// reqwest's own message names the URL, whose query may be secret, and omits the cause.
+/// reqwest's own message names the URL, whose query may be secret, and omits the cause. A failure of TLS is `InvalidData`.
 fn root_cause(error: reqwest::Error) -> io::Error {
+    if let Some(refusal) = crate::tls::refusal(&error) {
+        return io::Error::new(io::ErrorKind::InvalidData, refusal);
+    }
     let error = error.without_url();
     let mut cause: &dyn Error = &error;
     while let Some(source) = cause.source() {

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::Uri;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use hyper::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use tokio::task::spawn_blocking;
@@ -21,15 +21,30 @@ use crate::http_client::{self, Client};
 use crate::{Properties, read_file, tls};
 
 const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
-/// From connecting to the end of the response.
+/// From connecting to the end of the response, unless [`Timeouts`] are set.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) enum Endpoint {
     File(PathBuf),
-    Http(Uri, Client),
+    Http(Uri, Client, Timeouts),
+}
+
+/// Limits of one request.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Timeouts {
+    pub(super) connect: Option<Duration>,
+    pub(super) read: Option<Duration>,
+}
+
+/// A failed request.
+pub(super) struct Failure {
+    pub(super) problem: String,
+    /// Whether the same request may succeed later.
+    pub(super) is_transient: bool,
 }
 
 /// What is posted.
+#[derive(Clone)]
 pub(super) struct Form {
     pub(super) authorization: String,
     pub(super) body: String,
@@ -37,7 +52,12 @@ pub(super) struct Form {
 
 impl Endpoint {
     /// The one that the setting `name` has, if it is set. The options of `jaas` say whom to trust there.
-    pub(super) fn of(settings: &Properties, name: &str, jaas: &Jaas) -> Result<Option<Self>, SaslError> {
+    pub(super) fn of(
+        settings: &Properties,
+        name: &str,
+        jaas: &Jaas,
+        timeouts: Timeouts,
+    ) -> Result<Option<Self>, SaslError> {
         let Some(url) = settings.get(name) else {
             return Ok(None);
         };
@@ -65,9 +85,9 @@ impl Endpoint {
             }
             _ => return Err(malformed()),
         };
-        let client = http_client::new(tls.map(Arc::unwrap_or_clone));
+        let client = http_client::with_timeouts(tls.map(Arc::unwrap_or_clone), timeouts.connect, timeouts.read);
         let client = client.map_err(|error| SaslError::setting(name, format!("cannot be used: {error}")))?;
-        Ok(Some(Endpoint::Http(uri, client)))
+        Ok(Some(Endpoint::Http(uri, client, timeouts)))
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -76,19 +96,30 @@ impl Endpoint {
 
     /// The file's bytes, or the answer to a GET, or to the POST of `form`.
     pub(super) async fn ask(&self, what: &'static str, form: Option<Form>) -> Result<Vec<u8>, SaslError> {
+        let answer = self.attempt(form).await;
+        answer.map_err(|failure| self.failed(what, failure.problem))
+    }
+
+    /// The same, for a caller that retries.
+    pub(super) async fn attempt(&self, form: Option<Form>) -> Result<Vec<u8>, Failure> {
         let answer = async {
             match self {
                 Endpoint::File(path) => {
                     let path = path.clone();
-                    spawn_blocking(move || read_file(path, MAX_RESPONSE_BYTES)).await?
+                    let read = spawn_blocking(move || read_file(path, MAX_RESPONSE_BYTES)).await;
+                    Ok(read.map_err(io::Error::from)??)
                 }
-                Endpoint::Http(uri, client) => request(client, uri, form).await,
+                Endpoint::Http(uri, client, _) => request(client, uri, form).await,
             }
         };
-        match timeout(REQUEST_TIMEOUT, answer).await {
-            Ok(answer) => answer.map_err(|error| self.failed(what, error.to_string())),
-            Err(_) => Err(self.failed(what, format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))),
-        }
+        let limit = match self {
+            Endpoint::File(_) => REQUEST_TIMEOUT,
+            Endpoint::Http(.., timeouts) => timeouts.total(),
+        };
+        timeout(limit, answer).await.map_err(|_| Failure {
+            problem: format!("no response within {} s", limit.as_secs_f32()),
+            is_transient: true,
+        })?
     }
 
     pub(super) fn failed(&self, what: &'static str, problem: impl Into<String>) -> SaslError {
@@ -100,11 +131,29 @@ impl Endpoint {
     }
 }
 
+impl Timeouts {
+    fn total(self) -> Duration {
+        match (self.connect, self.read) {
+            (None, None) => REQUEST_TIMEOUT,
+            (connect, read) => connect.unwrap_or(REQUEST_TIMEOUT) + read.unwrap_or(REQUEST_TIMEOUT),
+        }
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Failure {
+            problem: error.to_string(),
+            is_transient: error.kind() != io::ErrorKind::InvalidData,
+        }
+    }
+}
+
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Endpoint::File(path) => write!(f, "{}", path.display()),
-            Endpoint::Http(uri, _) => write!(f, "{}{}", uri.authority().map_or("", |it| it.as_str()), uri.path()),
+            Endpoint::Http(uri, ..) => write!(f, "{}{}", uri.authority().map_or("", |it| it.as_str()), uri.path()),
         }
     }
 }
@@ -121,7 +170,7 @@ fn tls_options(settings: &Properties, jaas: &Jaas) -> Properties {
     options
 }
 
-async fn request(client: &Client, uri: &Uri, form: Option<Form>) -> io::Result<Vec<u8>> {
+async fn request(client: &Client, uri: &Uri, form: Option<Form>) -> Result<Vec<u8>, Failure> {
     let request = match form {
         None => client.get(uri.to_string()),
         Some(form) => client
@@ -139,5 +188,16 @@ async fn request(client: &Client, uri: &Uri, form: Option<Form>) -> io::Result<V
     // The code of RFC 6749, section 5.2; the rest of the body may repeat what was sent.
     let said: Value = serde_json::from_slice(&body).unwrap_or_default();
     let code = said["error"].as_str().map(|code| format!(" ({})", shown(code)));
-    Err(io::Error::other(format!("HTTP {status}{}", code.unwrap_or_default())))
+    Err(Failure {
+        problem: format!("HTTP {status}{}", code.unwrap_or_default()),
+        is_transient: is_transient(status),
+    })
+}
+
+fn is_transient(status: StatusCode) -> bool {
+    match status {
+        StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => true,
+        StatusCode::NOT_IMPLEMENTED | StatusCode::HTTP_VERSION_NOT_SUPPORTED => false,
+        _ => status.is_server_error(),
+    }
 }

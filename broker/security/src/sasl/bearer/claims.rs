@@ -14,6 +14,8 @@ pub(super) struct ExpectedClaims {
     pub(super) issuer: Option<String>,
     /// One of them has to be named. Where there are none, the token may name none.
     pub(super) audiences: Vec<String>,
+    /// The `aud` claim is not checked.
+    pub(super) allows_any_audience: bool,
     /// How far the provider's clock may be from ours.
     pub(super) skew_ms: i64,
     /// The claim that names the user.
@@ -35,7 +37,7 @@ impl ExpectedClaims {
                 "the token's issuer is {found}, but sasl.oauthbearer.expected.issuer is {issuer}"
             ));
         }
-        if !self.is_for_us(&claims["aud"]) {
+        if !self.allows_any_audience && !self.is_for_us(&claims["aud"]) {
             let found = shown(&claims["aud"].to_string());
             return Err(format!(
                 "the token's audience is {found}, which is not in sasl.oauthbearer.expected.audience"

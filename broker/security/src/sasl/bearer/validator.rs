@@ -6,7 +6,7 @@ use super::claims::ExpectedClaims;
 use super::key_source::KeySource;
 use super::keys::Unverified;
 use crate::Properties;
-use crate::sasl::endpoint::Endpoint;
+use crate::sasl::endpoint::{Endpoint, Timeouts};
 use crate::sasl::jaas::Jaas;
 use crate::sasl::mechanism::{check_class, number};
 use crate::sasl::{Login, Refusal, SaslError};
@@ -14,6 +14,8 @@ use crate::sasl::{Login, Refusal, SaslError};
 const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
+const UNVERIFIED_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
+const UNVERIFIED_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const VALIDATOR: &str = "sasl.oauthbearer.jwt.validator.class";
 
 /// RFC 7628's word for all that can be wrong with a token.
@@ -29,14 +31,18 @@ pub(in crate::sasl) struct Validator {
 impl Validator {
     pub(in crate::sasl) fn new(settings: &Properties, jaas: &Jaas) -> Result<Self, SaslError> {
         check_class(settings, VALIDATOR, &["DefaultJwtValidator", "BrokerJwtValidator"])?;
-        let endpoint = Endpoint::of(settings, KEYS, jaas)?.ok_or_else(|| {
+        let endpoint = Endpoint::of(settings, KEYS, jaas, Timeouts::default())?.ok_or_else(|| {
             let problem = "is not set, but OAUTHBEARER accepts only signed tokens: set it to the identity provider's key set, as \
                  https://HOST/PATH or file:/PATH";
             SaslError::setting(KEYS, problem)
         })?;
+        // As in Kafka, an expected value is verified even if the opt-out is set.
+        let allows_any_issuer = settings.get(ISSUER).is_none() && settings.is_true(UNVERIFIED_ISSUER);
+        let allows_any_audience = settings.list(AUDIENCE).is_empty() && settings.is_true(UNVERIFIED_AUDIENCE);
         let expected = ExpectedClaims {
             issuer: settings.get(ISSUER).map(str::to_owned),
             audiences: settings.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
+            allows_any_audience,
             skew_ms: i64::from(number(settings, "sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
             subject: settings
                 .get("sasl.oauthbearer.sub.claim.name")
@@ -45,15 +51,30 @@ impl Validator {
         };
         // Keys in a file are the operator's own choice. A provider signs for many services, and often for many companies.
         if !endpoint.is_file() {
-            if expected.issuer.is_none() {
-                let problem = "is not set, so tokens of any issuer that shares the provider's keys would be accepted: set it to the \
-                     \"iss\" of your tokens";
+            if expected.issuer.is_none() && !allows_any_issuer {
+                let problem = format!(
+                    "is not set, so tokens of any issuer that shares the provider's keys would be accepted: set it to the \"iss\" of \
+                     your tokens, or set {UNVERIFIED_ISSUER}=true"
+                );
                 return Err(SaslError::setting(ISSUER, problem));
             }
-            if expected.audiences.is_empty() {
-                let problem = "is not set, so tokens issued for other services would be accepted: set it to the \"aud\" of your tokens";
+            if expected.audiences.is_empty() && !allows_any_audience {
+                let problem = format!(
+                    "is not set, so tokens issued for other services would be accepted: set it to the \"aud\" of your tokens, or, if \
+                     they have none, set {UNVERIFIED_AUDIENCE}=true"
+                );
                 return Err(SaslError::setting(AUDIENCE, problem));
             }
+        }
+        if allows_any_issuer {
+            tracing::warn!(
+                "{UNVERIFIED_ISSUER} is set: tokens of any issuer that shares the provider's keys are accepted"
+            );
+        }
+        if allows_any_audience {
+            tracing::warn!(
+                "{UNVERIFIED_AUDIENCE} is set: tokens that the provider issued for other services are accepted"
+            );
         }
         let keys = KeySource::new(endpoint, settings)?;
         Ok(Validator { keys, expected })

@@ -1,5 +1,6 @@
 //! A client's side of SASL, with the property names of Kafka's Java client, and librdkafka's for name and password.
 
+mod extensions;
 mod tokens;
 
 use std::fmt;

@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::sync::Mutex;
+use tokio::time::sleep;
 use zeroize::Zeroizing;
 
-use super::basic;
+use super::{basic, extensions};
 use crate::Properties;
 use crate::sasl::SaslError;
-use crate::sasl::endpoint::{Endpoint, Form};
+use crate::sasl::endpoint::{Endpoint, Form, Timeouts};
 use crate::sasl::jaas::Jaas;
-use crate::sasl::mechanism::check_class;
+use crate::sasl::mechanism::{check_class, number};
 
 const WHAT: &str = "a token";
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
@@ -27,6 +28,7 @@ const RETRIEVERS: [&str; 3] = [
 
 /// No token is kept for longer, whatever the provider says.
 const MAX_KEPT: Duration = Duration::from_secs(3600);
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'*');
 
 pub(super) struct Tokens {
@@ -35,14 +37,37 @@ pub(super) struct Tokens {
     authorization: Option<Zeroizing<String>>,
     scope: Option<String>,
     pub(super) extensions: Vec<(String, String)>,
+    /// The wait after the first failed request. It doubles with each attempt.
+    first_backoff: Duration,
+    /// No attempt starts later than this after the first.
+    retry_period: Duration,
     /// Locked while a token is got, so that many connections ask once.
-    kept: Mutex<Option<(Zeroizing<String>, Instant)>>,
+    last: Mutex<Option<Fetched>>,
+}
+
+enum Fetched {
+    Token {
+        token: Zeroizing<String>,
+        until: Instant,
+    },
+    /// Logins that waited for the failed attempts share their error, instead of retrying one after another.
+    Failure {
+        error: SaslError,
+        at: Instant,
+    },
 }
 
 impl Tokens {
     pub(super) fn new(properties: &Properties, jaas: &Jaas) -> Result<Self, SaslError> {
         check_class(properties, "sasl.oauthbearer.jwt.retriever.class", &RETRIEVERS)?;
-        let endpoint = Endpoint::of(properties, ENDPOINT, jaas)?.ok_or_else(|| {
+        let millis = |name, default: u32| number(properties, name, default).map(|it| Duration::from_millis(it.into()));
+        // As in Java, 0 is the same as not set.
+        let timeout = |name| millis(name, 0).map(|it| Some(it).filter(|it| !it.is_zero()));
+        let timeouts = Timeouts {
+            connect: timeout("sasl.login.connect.timeout.ms")?,
+            read: timeout("sasl.login.read.timeout.ms")?,
+        };
+        let endpoint = Endpoint::of(properties, ENDPOINT, jaas, timeouts)?.ok_or_else(|| {
             let problem =
                 "is not set: use the identity provider's URL (https://HOST/PATH), or a token file (file:/PATH)";
             SaslError::setting(ENDPOINT, problem)
@@ -62,15 +87,14 @@ impl Tokens {
             let secret = credential(CLIENT_SECRET, "clientSecret", "sasl.oauthbearer.client.secret")?;
             authorization = Some(Zeroizing::new(basic(&id, &secret)));
         }
-        let extensions = jaas
-            .behind("extension_")
-            .map(|(name, value)| (name.to_owned(), value.to_owned()));
         Ok(Tokens {
             endpoint,
             authorization,
             scope: setting("sasl.oauthbearer.scope", "scope").map(encode),
-            extensions: extensions.collect(),
-            kept: Mutex::new(None),
+            extensions: extensions::read(properties, jaas)?,
+            first_backoff: millis("sasl.login.retry.backoff.ms", 100)?.max(MIN_BACKOFF),
+            retry_period: millis("sasl.login.retry.backoff.max.ms", 10_000)?,
+            last: Mutex::new(None),
         })
     }
 
@@ -79,22 +103,55 @@ impl Tokens {
             let bytes = Zeroizing::new(self.endpoint.ask(WHAT, None).await?);
             return self.token(str::from_utf8(&bytes).ok());
         };
-        let mut kept = self.kept.lock().await;
-        let asked = Instant::now();
-        if let Some((token, _)) = kept.as_ref().filter(|(_, until)| asked < *until) {
-            return Ok(token.clone());
+        let arrived = Instant::now();
+        let mut last = self.last.lock().await;
+        match &*last {
+            Some(Fetched::Token { token, until }) if Instant::now() < *until => return Ok(token.clone()),
+            Some(Fetched::Failure { error, at }) if arrived < *at => return Err(error.clone()),
+            _ => {}
         }
+        let fetched = self.fetch(authorization).await;
+        *last = Some(match fetched.clone() {
+            Ok((token, until)) => Fetched::Token { token, until },
+            Err(error) => Fetched::Failure {
+                error,
+                at: Instant::now(),
+            },
+        });
+        fetched.map(|(token, _)| token)
+    }
+
+    /// A new token, and until when to use it.
+    async fn fetch(&self, authorization: &str) -> Result<(Zeroizing<String>, Instant), SaslError> {
+        let asked = Instant::now();
         let scope = self.scope.as_ref().map(|scope| format!("&scope={scope}"));
         let form = Form {
-            authorization: authorization.to_string(),
+            authorization: authorization.to_owned(),
             body: format!("grant_type=client_credentials{}", scope.unwrap_or_default()),
         };
-        let answer = Zeroizing::new(self.endpoint.ask(WHAT, Some(form)).await?);
+        let answer = Zeroizing::new(self.post_with_retries(form).await?);
         let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
         let token = self.token(answer["access_token"].as_str())?;
         let life = Duration::from_secs(answer["expires_in"].as_u64().unwrap_or(0));
-        *kept = Some((token.clone(), asked + (life / 5 * 4).min(MAX_KEPT)));
-        Ok(token)
+        Ok((token, asked + (life / 5 * 4).min(MAX_KEPT)))
+    }
+
+    async fn post_with_retries(&self, form: Form) -> Result<Vec<u8>, SaslError> {
+        let (began, mut backoff) = (Instant::now(), self.first_backoff);
+        loop {
+            match self.endpoint.attempt(Some(form.clone())).await {
+                Ok(answer) => return Ok(answer),
+                Err(failure) if failure.is_transient && began.elapsed() + backoff < self.retry_period => {
+                    tracing::debug!(
+                        "{}; retrying in {backoff:?}",
+                        self.endpoint.failed(WHAT, failure.problem)
+                    );
+                }
+                Err(failure) => return Err(self.endpoint.failed(WHAT, failure.problem)),
+            }
+            sleep(backoff).await;
+            backoff *= 2;
+        }
     }
 
     fn token(&self, found: Option<&str>) -> Result<Zeroizing<String>, SaslError> {

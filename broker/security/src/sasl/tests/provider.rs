@@ -1,5 +1,6 @@
 //! Keys and tokens from an identity provider, which is a thread of the test.
 
+use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -15,10 +16,15 @@ use super::bearer::{Signer, trusting};
 use super::*;
 use crate::tls::tests::Authority;
 
+/// In the place of a status: the connection is closed without a response.
+const HANG_UP: u16 = 0;
+
 #[derive(Default)]
 struct Provider {
     /// Status and body.
     answer: Mutex<(u16, String)>,
+    /// Statuses for the next requests, before `answer` applies again.
+    failures: Mutex<VecDeque<u16>>,
     asked: Mutex<Vec<String>>,
 }
 
@@ -50,7 +56,11 @@ impl Provider {
         let length = length.map_or(0, |length| length.parse().unwrap());
         stream.by_ref().take(length).read_to_string(&mut request).ok()?;
         self.asked.lock().push(request);
-        let (status, body) = self.answer.lock().clone();
+        let (status, body) = match self.failures.lock().pop_front() {
+            Some(HANG_UP) => return None,
+            Some(status) => (status, String::new()),
+            None => self.answer.lock().clone(),
+        };
         let answer = format!(
             "HTTP/1.1 {status} X\r\nlocation: /moved\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
@@ -145,6 +155,8 @@ async fn a_token_comes_only_from_a_provider_that_the_given_ca_has_signed() {
             ("sasl.oauthbearer.token.endpoint.url", &url),
             ("sasl.oauthbearer.client.id", "id"),
             ("sasl.oauthbearer.client.secret", "secret"),
+            // A rejected certificate is not retried, or this test would not end.
+            ("sasl.login.retry.backoff.max.ms", "4000000000"),
             ca,
         ];
         Client::new(&properties(&settings)).unwrap()
@@ -158,7 +170,12 @@ async fn a_token_comes_only_from_a_provider_that_the_given_ca_has_signed() {
         assert_eq!(client(ca).authorization().await.unwrap(), "Bearer token");
     }
     let error = client(("https.ca.pem", &wrong)).authorization().await.unwrap_err();
-    assert!(error.to_string().contains("certificate"), "{error}");
+    assert!(
+        error
+            .to_string()
+            .contains("(CN=provider) has an untrusted issuer (CN=root)"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -213,6 +230,7 @@ async fn a_redirect_or_an_oversized_response_is_an_error_without_the_query() {
     assert_eq!(provider.asked.lock().len(), 2);
     // Not a status code, so the HTTP client itself fails.
     *provider.answer.lock() = (7, String::new());
+    let client = token_client(&url, &[("sasl.login.retry.backoff.max.ms", "0")]).unwrap();
     let error = client.authorization().await.unwrap_err().to_string();
     assert!(!error.contains("secret"), "{error}");
 }
@@ -234,5 +252,112 @@ async fn files_of_keys_and_of_a_token_are_read_again() {
         fs::write(&token, signer.token(json!({})) + "\n").unwrap();
         until(|| takes(&server, &signer)).await;
         log_in(&client, &server).await.unwrap();
+    }
+}
+
+fn token_client(url: &str, more: &[(&str, &str)]) -> Result<Client, SaslError> {
+    let usual = [
+        ("sasl.mechanism", "OAUTHBEARER"),
+        ("sasl.oauthbearer.token.endpoint.url", url),
+        ("sasl.oauthbearer.client.id", "id"),
+        ("sasl.oauthbearer.client.secret", "secret"),
+        ("sasl.login.retry.backoff.ms", "10"),
+        ("sasl.login.retry.backoff.max.ms", "60000"),
+    ];
+    Client::new(&properties(&[&usual, more].concat()))
+}
+
+#[tokio::test]
+async fn only_transient_failures_of_the_token_endpoint_are_retried() {
+    let (provider, url) = Provider::start(json!({"access_token": "token"}).to_string(), None);
+    let client = token_client(&url, &[("sasl.login.read.timeout.ms", "30000")]).unwrap();
+    provider.failures.lock().extend([503, 429, HANG_UP, 408]);
+    assert_eq!(client.authorization().await.unwrap(), "Bearer token");
+    assert_eq!(provider.asked.lock().drain(..).count(), 5);
+    for status in [400, 401, 403, 404, 501] {
+        provider.failures.lock().push_back(status);
+        let error = client.authorization().await.unwrap_err().to_string();
+        assert!(error.contains(&format!("HTTP {status}")), "{error}");
+        assert_eq!(provider.asked.lock().drain(..).count(), 1);
+    }
+}
+
+#[tokio::test]
+async fn retries_end_and_waiting_logins_share_the_failure() {
+    let (provider, url) = Provider::start(String::new(), None);
+    *provider.answer.lock() = (503, String::new());
+    let client = token_client(&url, &[("sasl.login.retry.backoff.max.ms", "100")]).unwrap();
+    let logins = [(); 8].map(|()| {
+        let client = client.clone();
+        tokio::spawn(async move { client.authorization().await })
+    });
+    for login in logins {
+        assert!(login.await.unwrap().unwrap_err().to_string().contains("HTTP 503"));
+    }
+    // After waits of 10, 20 and 40 ms, the next one would end too late.
+    assert!(provider.asked.lock().len() <= 4);
+    *provider.answer.lock() = (200, json!({"access_token": "token"}).to_string());
+    assert_eq!(client.authorization().await.unwrap(), "Bearer token");
+}
+
+#[tokio::test]
+async fn a_silent_token_endpoint_times_out() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let settings = [
+        ("sasl.login.read.timeout.ms", "20"),
+        ("sasl.login.retry.backoff.max.ms", "0"),
+    ];
+    let client = token_client(&format!("http://{}/", silent.local_addr().unwrap()), &settings).unwrap();
+    let error = client.authorization().await.unwrap_err().to_string();
+    assert!(error.contains("timed out"), "{error}");
+    assert!(token_client("http://localhost/", &[("sasl.login.connect.timeout.ms", "soon")]).is_err());
+}
+
+#[tokio::test]
+async fn extensions_of_both_clients_are_sent_and_accepted() {
+    const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
+    let signer = Signer::new("one");
+    let server = trusting(&Provider::start(signer.keys(), None).1, &[]).unwrap();
+    let (_, url) = Provider::start(json!({"access_token": signer.token(json!({}))}).to_string(), None);
+    let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required extension_a=\"1\" extension_pool=\"old\";";
+    let settings = [
+        ("sasl.jaas.config", jaas),
+        (EXTENSIONS, r"logicalCluster=lkc-1, pool=x\,y=z,"),
+    ];
+    let client = token_client(&url, &settings).unwrap();
+    let (_, message) = client.begin().await.unwrap();
+    assert!(message.ends_with(b"\x01a=1\x01logicalCluster=lkc-1\x01pool=x,y=z\x01\x01"));
+    assert_eq!(log_in(&client, &server).await.unwrap().identity.principal.name, "alice");
+    for bad in [
+        "name",
+        "name=",
+        "=value",
+        "auth=Bearer other",
+        "n4me=value",
+        "name=a\x01b",
+    ] {
+        let error = token_client(&url, &[(EXTENSIONS, bad)]).unwrap_err().to_string();
+        assert!(error.starts_with(EXTENSIONS), "{bad}: {error}");
+    }
+}
+
+#[test]
+fn audience_and_issuer_are_unverified_only_on_request() {
+    let signer = Signer::new("one");
+    let (_, url) = Provider::start(signer.keys(), None);
+    for (claim, name) in [("aud", "audience"), ("iss", "issuer")] {
+        let (expected, opt_out) = (
+            format!("sasl.oauthbearer.expected.{name}"),
+            format!("sasl.oauthbearer.allow.unverified.{name}"),
+        );
+        let error = trusting(&url, &[(&expected, "")]).unwrap_err().to_string();
+        assert!(error.contains(&opt_out), "{error}");
+        let accepts = |server: &Server, changes| server.check_bearer(&signer.token(changes), NOW_MS).is_ok();
+        let unverified = trusting(&url, &[(&expected, ""), (&opt_out, "true")]).unwrap();
+        let verified = trusting(&url, &[(&opt_out, "true")]).unwrap();
+        for changes in [json!({claim: null}), json!({claim: "other"})] {
+            assert!(accepts(&unverified, changes.clone()) && !accepts(&verified, changes));
+        }
+        assert!(!accepts(&unverified, json!({"aud": "other", "iss": "other"})));
     }
 }
