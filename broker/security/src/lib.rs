@@ -3,7 +3,8 @@
 //! Both ends use it: the broker, its tools, and programs that ask a broker for rows. Settings have Kafka's names, and come as
 //! [`Properties`]. Invariant: no secret is in an error, a log line, or what `Debug` prints.
 
-#![forbid(unsafe_code)]
+// `tls::x509` is the one exception.
+#![deny(unsafe_code)]
 
 pub mod acl;
 pub mod client;
@@ -19,7 +20,7 @@ pub mod tls;
 use std::io::{self, Read};
 
 pub use identity::{Identity, Principal, Proof};
-pub use properties::Properties;
+pub use properties::{Properties, ValueSource};
 pub use protocol::Protocol;
 
 /// Reads a whole file, unless it is larger than `max_bytes`.

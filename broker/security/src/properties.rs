@@ -2,10 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 /// What was set for one end of a connection. Defaults are not among it. `Debug` prints the names alone.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Properties(BTreeMap<String, String>);
+#[derive(Clone, Default)]
+pub struct Properties {
+    values: BTreeMap<String, String>,
+    sources: BTreeMap<String, ValueSource>,
+}
+
+/// Reads a property's value again from where it came, such as a config provider's file, or says why it cannot.
+pub type ValueSource = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
 
 impl Properties {
     /// The value of a name, without space around it; `None` where it is not set, or empty.
@@ -15,7 +22,7 @@ impl Properties {
 
     /// The value as it was set: to be empty means something for some names.
     pub fn exact(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+        self.values.get(name).map(String::as_str)
     }
 
     /// Whether a property is set to `true`, in any case.
@@ -31,24 +38,50 @@ impl Properties {
 
     /// Sets a name, in the place of what it had.
     pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
-        self.0.insert(name.into(), value.into());
+        let name = name.into();
+        self.sources.remove(&name);
+        self.values.insert(name, value.into());
+    }
+
+    /// Records where a property's value came from. Key stores, trust stores and their passwords are reloaded from there.
+    pub fn set_source(&mut self, name: impl Into<String>, source: ValueSource) {
+        self.sources.insert(name.into(), source);
+    }
+
+    /// The value that the property's source has now, or else the value that was set.
+    pub(crate) fn current(&self, name: &str) -> Result<Option<String>, String> {
+        match self.sources.get(name) {
+            Some(source) => source().map(Some),
+            None => Ok(self.values.get(name).cloned()),
+        }
     }
 
     /// All names with their values, ordered.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+        self.values.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 }
 
 impl<N: Into<String>, V: Into<String>> FromIterator<(N, V)> for Properties {
     fn from_iter<I: IntoIterator<Item = (N, V)>>(pairs: I) -> Self {
         let pairs = pairs.into_iter().map(|(name, value)| (name.into(), value.into()));
-        Properties(pairs.collect())
+        Properties {
+            values: pairs.collect(),
+            sources: BTreeMap::new(),
+        }
     }
 }
 
+impl PartialEq for Properties {
+    fn eq(&self, other: &Self) -> bool {
+        self.values == other.values && self.sources.keys().eq(other.sources.keys())
+    }
+}
+
+impl Eq for Properties {}
+
 impl fmt::Debug for Properties {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
+        f.debug_set().entries(self.values.keys()).finish()
     }
 }

@@ -168,7 +168,8 @@ impl IncomingConnection {
                 .await?
                 .await
         };
-        let stream = accepted.await.map_err(|error| failed(&self.explain(first, &error)))?;
+        let accepted = tls::with_specific_alerts(accepted).await;
+        let stream = accepted.map_err(|error| failed(&self.explain(first, &error)))?;
         if self.entrance.logins().is_none() {
             let identity = tls.identity(stream.get_ref().1.peer_certificates());
             let _ = self

@@ -105,7 +105,8 @@ impl Settings {
             return Ok(Stream::Plain(socket));
         };
         let name = tls::server_name(host)?;
-        match TlsConnector::from(config).connect(name, Stream::below(socket)).await {
+        let handshake = TlsConnector::from(config).connect(name, Stream::below(socket));
+        match tls::with_specific_alerts(handshake).await {
             Ok(tls) => Ok(Stream::Encrypted(Box::new(tls))),
             Err(error) => Err(io::Error::new(
                 error.kind(),

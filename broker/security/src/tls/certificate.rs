@@ -1,19 +1,19 @@
 //! What a certificate says: whose it is, for which hosts, and for how long.
 
 use std::net::IpAddr;
-use std::time::Duration;
 
-use rustls::CertificateError;
 use rustls::pki_types::{ServerName, UnixTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 
-use super::{TlsError, name};
+use super::rejection::Problem;
+use super::{TlsError, name, strength};
 
 /// A certificate's subject, issuer, hosts, validity and public key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CertificateInfo {
     pub subject: String,
+    pub encoded_subject: Vec<u8>,
     pub issuer: String,
     /// The most specific one of the subject.
     pub common_name: Option<String>,
@@ -25,8 +25,9 @@ pub(super) struct CertificateInfo {
     pub not_after: i64,
     /// Its SubjectPublicKeyInfo.
     pub key: Vec<u8>,
-    /// X.509 version 1, without extensions: what `openssl x509 -req` makes unless it is given some.
-    pub is_version_1: bool,
+    /// Why its key, or the algorithm that it is signed with, is not accepted.
+    pub weak_key: Option<String>,
+    pub weak_signature: Option<String>,
     /// It says so, or is a root of version 1, which cannot.
     pub may_issue: bool,
     pub constrains_names: bool,
@@ -51,6 +52,7 @@ impl CertificateInfo {
         let is_version_1 = parsed.version().0 == 0 && parsed.extensions().is_empty();
         Some(CertificateInfo {
             subject: name::written(parsed.subject().as_raw())?,
+            encoded_subject: parsed.subject().as_raw().to_vec(),
             issuer: name::written(parsed.issuer().as_raw())?,
             common_name: common_name.and_then(|it| it.as_str().ok()).map(str::to_ascii_lowercase),
             hosts,
@@ -58,7 +60,8 @@ impl CertificateInfo {
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
             key: parsed.public_key().raw.to_vec(),
-            is_version_1,
+            weak_key: strength::weak_key(parsed.public_key()),
+            weak_signature: strength::weak_signature(&parsed.signature_algorithm),
             may_issue: parsed.is_ca() || (is_version_1 && parsed.subject().as_raw() == parsed.issuer().as_raw()),
             constrains_names: !matches!(parsed.name_constraints(), Ok(None)),
         })
@@ -72,7 +75,7 @@ impl CertificateInfo {
 
     /// Whether it is for this host. As in Java, an issuer that `is_private` may let the common name stand for the hosts of one that
     /// lists none, and use wildcards freely.
-    pub(super) fn check_host(&self, host: &ServerName, is_private: bool) -> Result<(), CertificateError> {
+    pub(super) fn check_host(&self, host: &ServerName, is_private: bool) -> Result<(), Problem> {
         let common_name = self
             .common_name
             .as_ref()
@@ -88,18 +91,22 @@ impl CertificateInfo {
         if fits {
             return Ok(());
         }
-        Err(CertificateError::NotValidForNameContext {
-            expected: host.to_owned(),
-            presented: common_name.cloned().into_iter().chain(self.alternatives()).collect(),
+        let names: Vec<_> = common_name.cloned().into_iter().chain(self.alternatives()).collect();
+        Err(Problem::Host {
+            host: host.to_str().into_owned(),
+            names: if names.is_empty() {
+                "no host".to_owned()
+            } else {
+                names.join(", ")
+            },
         })
     }
 
     /// Whether `time` is within its time, for a handshake.
-    pub(super) fn check_time(&self, time: UnixTime) -> Result<(), CertificateError> {
-        let at = |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(seconds.max(0) as u64));
-        match (at(self.not_before), at(self.not_after)) {
-            (not_before, _) if time < not_before => Err(CertificateError::NotValidYetContext { time, not_before }),
-            (_, not_after) if time > not_after => Err(CertificateError::ExpiredContext { time, not_after }),
+    pub(super) fn check_time(&self, time: UnixTime) -> Result<(), Problem> {
+        match time.as_secs() as i64 {
+            now if now < self.not_before => Err(Problem::NotYetValid(self.not_before, time)),
+            now if now > self.not_after => Err(Problem::Expired(self.not_after)),
             _ => Ok(()),
         }
     }
@@ -108,9 +115,9 @@ impl CertificateInfo {
     pub(super) fn check_own_time(&self, time: UnixTime) -> Result<(), TlsError> {
         let subject = self.subject.clone();
         self.check_time(time).map_err(|error| match error {
-            CertificateError::ExpiredContext { not_after, .. } => TlsError::Expired {
+            Problem::Expired(not_after) => TlsError::Expired {
                 subject,
-                at: date(not_after.as_secs() as i64),
+                at: date(not_after),
             },
             _ => TlsError::NotYetValid {
                 subject,

@@ -5,8 +5,7 @@ use std::iter::successors;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 
-use super::certificate::date;
-use super::trust::UntrustedIssuer;
+use super::rejection::Rejection;
 
 const NO_TLS: &str = "the peer does not use TLS; security.protocol must match the listener: SSL or SASL_SSL on both sides, or on neither";
 const NO_VERSION: &str =
@@ -26,8 +25,12 @@ pub fn explain(error: &io::Error) -> String {
 
 /// What TLS has refused, if that is behind an error.
 pub fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<String> {
-    let mut causes = successors(Some(error), |error| error.source());
-    let refusal = causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref())?;
+    // The `source` of an I/O error skips the error that it wraps.
+    let mut causes = successors(Some(error), |error| match error.downcast_ref::<io::Error>() {
+        Some(error) => error.get_ref().map(|it| it as _),
+        None => error.source(),
+    });
+    let refusal = causes.find_map(|cause| cause.downcast_ref())?;
     Some(format!("TLS error: {}", in_words(refusal)))
 }
 
@@ -62,46 +65,8 @@ pub(super) fn in_words(error: &Error) -> String {
 
 fn of_certificate(error: &CertificateError) -> String {
     match error {
-        CertificateError::ExpiredContext { not_after, .. } => {
-            format!(
-                "the peer's certificate expired on {}, and must be renewed",
-                date(not_after.as_secs() as i64)
-            )
-        }
-        CertificateError::NotValidYetContext { time, not_before } => format!(
-            "the peer's certificate is not valid before {}, and the local time is {}",
-            date(not_before.as_secs() as i64),
-            date(time.as_secs() as i64),
-        ),
-        CertificateError::NotValidForNameContext { expected, presented } => format!(
-            "the peer's certificate is not valid for {}, but for {}; connect by a listed name, or add this one to its subject \
-             alternative names",
-            expected.to_str(),
-            if presented.is_empty() {
-                "no host".to_owned()
-            } else {
-                presented.join(", ")
-            },
-        ),
-        CertificateError::UnknownIssuer => {
-            "the peer's certificate has an untrusted issuer; add the issuer's certificate to ssl.truststore.location"
-                .to_owned()
-        }
-        CertificateError::Revoked => {
-            "the peer's certificate is revoked in ssl.crl.location, and must be replaced".to_owned()
-        }
-        CertificateError::BadSignature => {
-            "the peer's certificate was not signed by the trusted issuer of that name; one of the two has been reissued"
-                .to_owned()
-        }
-        CertificateError::InvalidPurposeContext { required, .. } => {
-            format!("the extended key usage of the peer's certificate does not allow {required}")
-        }
-        CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
-            "the peer's certificate uses an unsupported signature algorithm, such as SHA-1; have it signed with SHA-256"
-                .to_owned()
-        }
-        CertificateError::Other(other) if other.0.is::<UntrustedIssuer>() => other.0.to_string(),
+        CertificateError::Other(other) if other.0.is::<Rejection>() => other.0.to_string(),
+        CertificateError::BadEncoding => "the peer's certificate is not a well-formed X.509 certificate".to_owned(),
         other => format!("the peer's certificate was rejected: {other}"),
     }
 }

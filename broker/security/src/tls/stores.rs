@@ -19,6 +19,20 @@ pub(super) const KEY_PASSWORD: &str = "ssl.key.password";
 const KEY: &str = "ssl.keystore.key";
 const CHAIN: &str = "ssl.keystore.certificate.chain";
 const TRUSTED: &str = "ssl.truststore.certificates";
+const STORE_PASSWORD: &str = "ssl.keystore.password";
+const TRUST_PASSWORD: &str = "ssl.truststore.password";
+const PASSWORDS: [&str; 3] = [STORE_PASSWORD, KEY_PASSWORD, TRUST_PASSWORD];
+/// Each reading of the stores gets these anew from their [`crate::ValueSource`], if they have one.
+const RELOADED: [&str; 8] = [
+    KEY_STORE,
+    KEY,
+    CHAIN,
+    STORE_PASSWORD,
+    KEY_PASSWORD,
+    TRUST_STORE,
+    TRUSTED,
+    TRUST_PASSWORD,
+];
 
 /// The largest file that is taken for a store. All roots of a system are a fiftieth of it.
 pub(super) const MAX_STORE_BYTES: usize = 16 << 20;
@@ -45,8 +59,8 @@ pub(super) struct LocalIdentity {
 }
 
 /// The bytes of both stores, as they were at one time.
-pub(super) struct Stores<'a> {
-    properties: &'a Properties,
+pub(super) struct Stores {
+    properties: Properties,
     keys: Option<Source>,
     trusted: Option<Source>,
 }
@@ -63,9 +77,16 @@ enum Type {
     Jks,
 }
 
-impl<'a> Stores<'a> {
+impl Stores {
     /// Reads the files.
-    pub(super) fn read(properties: &'a Properties) -> Result<Self, TlsError> {
+    pub(super) fn read(properties: &Properties) -> Result<Self, TlsError> {
+        // If the files are swapped between reading a key and its certificate, the second reading differs, and the third is whole.
+        let first = current(properties)?;
+        let properties = if first == current(properties)? {
+            first
+        } else {
+            current(properties)?
+        };
         let key_text = match (properties.get(KEY), properties.get(CHAIN)) {
             (Some(key), Some(chain)) => Some([key, chain].join("\n")),
             (Some(_), None) => return Err(TlsError::setting(KEY, format!("requires its certificate in {CHAIN}"))),
@@ -74,25 +95,27 @@ impl<'a> Stores<'a> {
         };
         let trusted_text = properties.get(TRUSTED).map(str::to_owned);
         Ok(Stores {
+            keys: Source::of(&properties, KEY_STORE, KEY, key_text)?,
+            trusted: Source::of(&properties, TRUST_STORE, TRUSTED, trusted_text)?,
             properties,
-            keys: Source::of(properties, KEY_STORE, KEY, key_text)?,
-            trusted: Source::of(properties, TRUST_STORE, TRUSTED, trusted_text)?,
         })
     }
 
-    /// What differs when the bytes do.
+    /// What differs when the bytes or the passwords do.
     pub(super) fn fingerprint(&self) -> Vec<u8> {
         let mut context = Context::new(&SHA256);
-        for source in self.keys.iter().chain(&self.trusted) {
-            context.update(&source.bytes.len().to_be_bytes());
-            context.update(&source.bytes);
+        let stores = self.keys.iter().chain(&self.trusted).map(|it| &it.bytes[..]);
+        let passwords = PASSWORDS.map(|name| self.properties.get(name).unwrap_or_default().as_bytes());
+        for bytes in stores.chain(passwords) {
+            context.update(&bytes.len().to_be_bytes());
+            context.update(bytes);
         }
         context.finish().as_ref().to_vec()
     }
 
     /// The key with its chain, if a key store is named.
     pub(super) fn own(&self) -> Result<Option<LocalIdentity>, TlsError> {
-        let (of_store, of_key) = (self.password("ssl.keystore.password"), self.password(KEY_PASSWORD));
+        let (of_store, of_key) = (self.password(STORE_PASSWORD), self.password(KEY_PASSWORD));
         Source::open(self.keys.as_ref(), |kind, bytes| {
             LocalIdentity::of(match kind {
                 Type::Pem => pem::entry(bytes, of_key.text)?,
@@ -104,7 +127,7 @@ impl<'a> Stores<'a> {
 
     /// Who is trusted, if a trust store is named.
     pub(super) fn trust(&self) -> Result<Option<Trust>, TlsError> {
-        let password = self.password("ssl.truststore.password");
+        let password = self.password(TRUST_PASSWORD);
         Source::open(self.trusted.as_ref(), |kind, bytes| {
             let certificates = match kind {
                 Type::Pem => pem::certificates(bytes)?,
@@ -115,10 +138,20 @@ impl<'a> Stores<'a> {
         })
     }
 
-    fn password(&self, name: &'static str) -> Password<'a> {
+    fn password(&self, name: &'static str) -> Password<'_> {
         let text = self.properties.get(name);
         Password { name, text }
     }
+}
+
+/// The settings of the stores, with the values that their sources have now.
+fn current(properties: &Properties) -> Result<Properties, TlsError> {
+    let value = |name| {
+        let value = properties.current(name).transpose()?;
+        let unread = |error| TlsError::setting(name, error);
+        Some(value.map(|value| (name, value)).map_err(unread))
+    };
+    RELOADED.into_iter().filter_map(value).collect()
 }
 
 impl Source {

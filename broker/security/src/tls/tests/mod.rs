@@ -1,15 +1,19 @@
 //! Real handshakes, in memory.
 
+mod corpus;
 mod handshakes;
 mod names;
 mod reloads;
 mod stores;
 
+use std::cell::Cell;
 use std::io;
+use std::sync::Arc;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
-use rustls::{ClientConnection, Connection, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
+use super::rejection::{REJECTED, restore_message};
 use super::{Server, client_config, explain, server_name};
 use crate::Properties;
 
@@ -79,16 +83,8 @@ fn meet(server: &Properties, client: &Properties) -> Met {
 }
 
 fn meet_at(server: &Server, client: &Properties, host: &str) -> Met {
-    let dialling = ClientConnection::new(client_config(client).unwrap(), server_name(host).unwrap());
-    let mut dialling = Connection::from(dialling.unwrap());
-    let mut accepting = Connection::from(ServerConnection::new(server.config()).unwrap());
-    let mut met = Met::default();
-    for _ in 0..4 {
-        pass(&mut dialling, &mut accepting, &mut met.server_says);
-        pass(&mut accepting, &mut dialling, &mut met.client_says);
-    }
+    let (mut met, accepting) = handshake(server.config(), client_config(client).unwrap(), host);
     if met.server_says.is_empty() && met.client_says.is_empty() {
-        assert!(!dialling.is_handshaking() && !accepting.is_handshaking());
         met.suite = format!("{:?}", accepting.negotiated_cipher_suite().unwrap());
         match server.identity(accepting.peer_certificates()) {
             Ok(identity) => met.user = Some(identity.principal.name),
@@ -96,6 +92,24 @@ fn meet_at(server: &Server, client: &Properties, host: &str) -> Met {
         }
     }
     met
+}
+
+/// Also returns the server's end.
+fn handshake(server: Arc<ServerConfig>, client: Arc<ClientConfig>, host: &str) -> (Met, Connection) {
+    let mut dialling = Connection::from(ClientConnection::new(client, server_name(host).unwrap()).unwrap());
+    let mut accepting = Connection::from(ServerConnection::new(server).unwrap());
+    let mut met = Met::default();
+    for _ in 0..4 {
+        // As a listener does, by `with_specific_alerts`.
+        REJECTED.sync_scope(Cell::new(None), || {
+            pass(&mut dialling, &mut accepting, &mut met.server_says)
+        });
+        pass(&mut accepting, &mut dialling, &mut met.client_says);
+    }
+    if met.server_says.is_empty() && met.client_says.is_empty() {
+        assert!(!dialling.is_handshaking() && !accepting.is_handshaking());
+    }
+    (met, accepting)
 }
 
 fn pass(from: &mut Connection, to: &mut Connection, says: &mut String) {
@@ -110,7 +124,7 @@ fn receive(mut bytes: &[u8], to: &mut Connection, says: &mut String) {
     while !bytes.is_empty() && says.is_empty() {
         to.read_tls(&mut bytes).unwrap();
         if let Err(error) = to.process_new_packets() {
-            *says = explain(&io::Error::new(io::ErrorKind::InvalidData, error));
+            *says = explain(&restore_message(io::Error::new(io::ErrorKind::InvalidData, error)));
         }
     }
 }

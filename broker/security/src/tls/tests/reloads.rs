@@ -126,3 +126,49 @@ fn a_refused_key_store_does_not_hold_back_the_trust_store() {
     assert!(server.reload().unwrap());
     assert!(server.expires_at() > first_end);
 }
+
+#[test]
+fn values_are_reloaded_from_their_sources() {
+    let (root, dir) = (Authority::new("root"), tempfile::tempdir().unwrap());
+    let put = |year| {
+        let end = root.end_in((2020, year), "b", &["localhost"]);
+        end.iter()
+            .for_each(|(name, text)| fs::write(dir.path().join(name), text).unwrap());
+        end
+    };
+    let mut properties = put(2997);
+    for (name, _) in properties.clone().iter() {
+        let path = dir.path().join(name);
+        properties.set_source(
+            name,
+            Arc::new(move || fs::read_to_string(&path).map_err(|_| "gone".to_owned())),
+        );
+    }
+    let server = Server::new(&properties).unwrap();
+    let first_end = server.expires_at();
+    assert!(!server.reload().unwrap());
+    put(2998);
+    assert!(server.reload().unwrap() && server.expires_at() > first_end);
+
+    // A change of another setting does not bring back the certificate of the start.
+    properties.set("ssl.client.auth", "requested");
+    server.reconfigure(&properties).unwrap();
+    assert!(server.expires_at() > first_end);
+
+    fs::remove_file(dir.path().join("ssl.keystore.key")).unwrap();
+    assert_says(server.reload().unwrap_err(), "ssl.keystore.key: gone");
+    assert!(meet_at(&server, &root.trusted(), "localhost").user.is_some());
+}
+
+#[test]
+fn a_password_that_arrives_after_its_store_is_used() {
+    let password = Arc::new(parking_lot::Mutex::new("store-secret"));
+    let mut properties = Properties::from_iter([("ssl.keystore.location", made("openssl.p12"))]);
+    let source = password.clone();
+    properties.set_source("ssl.keystore.password", Arc::new(move || Ok(source.lock().to_string())));
+    let server = Server::new(&properties).unwrap();
+    *password.lock() = "outdated";
+    assert_says(server.reload().unwrap_err(), "wrong password");
+    *password.lock() = "store-secret";
+    assert!(server.reload().unwrap());
+}
