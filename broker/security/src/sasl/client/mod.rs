@@ -31,7 +31,7 @@ enum Secret {
         password: Zeroizing<String>,
         is_token: bool,
     },
-    Bearer(Tokens),
+    Bearer(Box<Tokens>),
 }
 
 impl Client {
@@ -50,7 +50,7 @@ impl Client {
             None => jaas.mechanism.unwrap_or(Mechanism::Scram(Hash::Sha512)),
         };
         let secret = Arc::new(match mechanism {
-            Mechanism::Bearer => Secret::Bearer(Tokens::new(properties, &jaas)?),
+            Mechanism::Bearer => Secret::Bearer(Box::new(Tokens::new(properties, &jaas)?)),
             _ => password(properties, &jaas)?,
         });
         Ok(Client { mechanism, secret })
