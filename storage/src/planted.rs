@@ -264,6 +264,10 @@ pub enum Defect {
     DeletesOnUnconfirmedSettings,
     /// Recovery cuts what a failed sync has lost, and leaves no trace of that for a start that follows before the journal has it.
     FailedSyncCutUnmarked,
+    /// An unlisted node keeps its vote on the metadata after the listed node is back.
+    SubstituteKeepsVote,
+    /// Each controller chooses the metadata's voters by its own node list.
+    QuorumFollowsOwnList,
     /// The write-ahead ring is freed before the segments are synced.
     RingFreedBeforeSync,
     /// The write-ahead ring is freed although the sync of a segment has failed.

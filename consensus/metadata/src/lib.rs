@@ -9,6 +9,7 @@ pub mod config;
 pub mod decide;
 pub mod features;
 pub mod image;
+pub mod quorum;
 pub mod record;
 pub mod snapshot;
 pub mod topic_name;

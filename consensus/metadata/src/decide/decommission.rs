@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use crate::Decision;
 use crate::image::{Broker, CORDONED, Image, ResourceType};
+use crate::quorum::{Quorum, forget};
 use crate::record::{Directory, Record, UnregisterBrokerRecord};
 
 /// What becomes of a node that is given up.
@@ -11,7 +12,7 @@ use crate::record::{Directory, Record, UnregisterBrokerRecord};
 pub enum GivenUp {
     /// It has left the cluster.
     Left,
-    /// It has replicas: the next empty directory that comes with its id takes them over.
+    /// It has replicas, or a [reserved](Quorum::reserves) vote: the next empty directory that comes with its id takes them over.
     ToBeReplaced,
     /// No such node is known.
     Unknown,
@@ -27,12 +28,14 @@ pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
         .is_cordoned(node_id)
         .then(|| Record::config(ResourceType::Broker, &node_id.to_string(), CORDONED, None));
     let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
-    if !partitions.any(|partition| partition.replicas.contains(&node_id)) {
+    let is_reserved = Quorum::of(image).is_some_and(|quorum| quorum.reserves(node_id));
+    if !is_reserved && !partitions.any(|partition| partition.replicas.contains(&node_id)) {
         let left = Record::UnregisterBroker(UnregisterBrokerRecord {
             broker_id: node_id,
             broker_epoch: known.epoch,
         });
-        return Decision::new([left].into_iter().chain(uncordoned).collect(), GivenUp::Left);
+        let records = [left].into_iter().chain(uncordoned).chain(forget(image, node_id));
+        return Decision::new(records.collect(), GivenUp::Left);
     }
     let is_new = !known.directory.is_some_and(|known| known.is_given_up());
     let waiting = is_new.then(|| Broker {

@@ -4,9 +4,11 @@ use std::sync::atomic::Ordering;
 
 use consensus::{MembershipChange, member_of};
 
+use super::voters::is_complete;
 use crate::base::log;
 use crate::metadata::decide::{grow_internal_topics, note_founder, set_fenced};
 use crate::metadata::image::Image;
+use crate::metadata::quorum::Quorum;
 use crate::node::Node;
 use crate::store::flush::Urgency;
 
@@ -16,8 +18,9 @@ const HEARD_MS: u64 = 2_500;
 /// From so many nodes on the metadata has three voters; with two it would survive no loss either, and more easily meet one.
 const VOTERS: usize = 3;
 
-/// The members that the metadata's group is to have: those that vote, and those that only follow. `None` until the founder has
-/// noted its own directory, for it is one of them.
+/// The voters and learners of a cluster without a configured [`Quorum`]. `None` until the founder has registered its directory.
+///
+/// Below level 2 of `weir.version` the next controller may run an earlier release, so this must stay exactly that release's choice.
 pub(crate) fn metadata_members(image: &Image) -> Option<(Vec<u64>, Vec<u64>)> {
     let known = image.brokers().map(|broker| {
         let directory = broker.directory?;
@@ -58,6 +61,8 @@ impl Node {
         self.maintain_members();
         self.drop_paused_installs();
         self.follow_starts();
+        // Refreshes the copy that is reported while the replica is busy.
+        self.voting_members();
         if !self.is_controller() {
             return;
         }
@@ -69,8 +74,7 @@ impl Node {
             let there = image.brokers().filter(|broker| !broker.fenced);
             self.sessions.begin(there.map(|broker| broker.id), now_ms);
         }
-        // Each node says once a second that it lives.
-        let session_ms = self.sessions.timeout_ms().max(HEARD_MS);
+        let session_ms = self.session_ms();
         for broker in image.brokers().filter(|broker| broker.id != own) {
             let is_registered = !broker.endpoints.is_empty();
             if !broker.fenced && self.sessions.is_silent(broker.id, session_ms, now_ms) {
@@ -84,6 +88,11 @@ impl Node {
                 self.decide("unfencing a broker", |image| set_fenced(image, broker.id, false));
             }
         }
+    }
+
+    /// The session timeout. Nodes send one heartbeat per second, so it has a minimum.
+    pub(super) fn session_ms(&self) -> u64 {
+        self.sessions.timeout_ms().max(HEARD_MS)
     }
 
     /// As the controller: see [`grow_internal_topics`].
@@ -118,10 +127,14 @@ impl Node {
     /// Whether the metadata has the voters that it is to have: until then it may hang on fewer nodes than it seems.
     pub fn has_metadata_voters(&self) -> bool {
         let members = self.hosted.metadata().with_replica(|replica| Ok(replica.membership()));
-        let wanted = metadata_members(&self.image());
-        wanted
-            .zip(members)
-            .is_some_and(|((voters, _), members)| members.voters == voters && members.outgoing.is_empty())
+        let Some(members) = members.filter(|members| members.outgoing.is_empty()) else {
+            return false;
+        };
+        let image = self.image();
+        match Quorum::of(&image) {
+            Some(quorum) => is_complete(&quorum, &image, &members.voters),
+            None => metadata_members(&image).is_some_and(|(voters, _)| members.voters == voters),
+        }
     }
 
     /// As the controller, proposes the next step towards the members that the metadata is to have.
@@ -135,7 +148,11 @@ impl Node {
                 note_founder(image, own, place.directory)
             });
         }
-        let Some((voters, followers)) = metadata_members(&image).filter(|(voters, _)| !voters.is_empty()) else {
+        let wanted = match Quorum::of(&image) {
+            Some(_) => self.configured_members(),
+            None => metadata_members(&image),
+        };
+        let Some((voters, followers)) = wanted.filter(|(voters, _)| !voters.is_empty()) else {
             return;
         };
         let metadata = self.hosted.metadata();

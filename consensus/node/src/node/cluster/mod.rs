@@ -15,6 +15,7 @@ mod sessions;
 mod snapshot_install;
 mod stale_metadata;
 mod status;
+mod voters;
 
 pub use leader_transfer::LeaderTransfer;
 pub(crate) use offline_replicas::OfflineReplicas;

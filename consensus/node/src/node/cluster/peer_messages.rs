@@ -8,6 +8,7 @@ use storage::journal::GroupId;
 
 use super::Sessions;
 use crate::base::METADATA_TOPIC_ID;
+use crate::metadata::quorum::Quorum;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::heartbeats::{self, COALESCED, Heartbeats};
@@ -64,6 +65,10 @@ impl Node {
                     .iter()
                     .filter(|id| **id != node_id)
                     .position(|id| *id == own),
+                None if Quorum::of(&image).is_some() => {
+                    let voters = self.metadata_voters();
+                    voters.iter().filter(|id| **id != node_id).position(|id| *id == own)
+                }
                 None => image
                     .brokers()
                     .filter(|it| it.id != node_id)

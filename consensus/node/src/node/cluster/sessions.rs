@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use super::voters::QuorumHealth;
+
 /// When each node was heard last, and how far it has applied the metadata.
 #[derive(Debug)]
 pub struct Sessions {
@@ -12,6 +14,8 @@ pub struct Sessions {
     /// When a third node has said last that it hears each.
     vouched: Mutex<BTreeMap<i32, u64>>,
     timeout_ms: AtomicU64,
+    /// On the controller: how well each node has followed the metadata log.
+    pub(super) quorum: QuorumHealth,
 }
 
 impl Default for Sessions {
@@ -20,6 +24,7 @@ impl Default for Sessions {
             heard: Mutex::default(),
             vouched: Mutex::default(),
             timeout_ms: AtomicU64::new(9_000),
+            quorum: QuorumHealth::default(),
         }
     }
 }

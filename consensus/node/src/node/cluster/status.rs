@@ -8,6 +8,7 @@ use storage::journal::GroupId;
 use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use crate::metadata::decide::{Refusal, RefusalKind};
 use crate::metadata::image::{Image, Partition};
+use crate::metadata::quorum::Quorum;
 use crate::node::Node;
 use crate::transport::{KnownLeader, OfflineReplica};
 
@@ -71,6 +72,8 @@ pub struct PartitionStatus {
 /// What this node knows of the cluster.
 struct ClusterView<'a> {
     image: &'a Image,
+    /// The members that vote on the metadata.
+    voters: &'a [u64],
     leader_of: &'a dyn Fn(GroupId) -> Option<KnownLeader>,
     lives: &'a dyn Fn(i32) -> bool,
     stranded: &'a dyn Fn(GroupId, &Partition) -> Vec<OfflineReplica>,
@@ -101,7 +104,9 @@ fn standing(known: &ClusterView<'_>) -> ClusterStatus {
     let led = (known.leader_of)(metadata).filter(|led| (known.lives)(led.node_id));
     let all: Vec<i32> = nodes.keys().copied().collect();
     let indispensable = led.as_ref().map_or(&all[..], |led| &led.indispensable);
-    let is_spread = nodes.len() >= REDUNDANT_FROM;
+    // With one controller, no number of brokers makes the metadata redundant.
+    let voters = Quorum::of(known.image).map_or(nodes.len(), |quorum| quorum.size(known.voters));
+    let is_spread = voters >= REDUNDANT_FROM;
     need(&mut nodes, indispensable, &(METADATA_TOPIC.into(), 0), is_spread);
     ClusterStatus {
         controller: led.map(|led| led.node_id),
@@ -199,6 +204,7 @@ impl Node {
     pub fn standing(&self) -> ClusterStatus {
         standing(&ClusterView {
             image: &self.image(),
+            voters: &self.voting_members(),
             leader_of: &|group| self.leader_of(group),
             lives: &|id| self.lives(id),
             stranded: &|group, known| self.survivors(group, known),
@@ -291,6 +297,7 @@ mod tests {
         let image = image(&[&[3, 4, 5]]);
         let known = ClusterView {
             image: &image,
+            voters: &[],
             leader_of: &|_| None,
             lives: &|id| id < 3,
             stranded: &|_, _| Vec::new(),
@@ -316,6 +323,7 @@ mod tests {
             };
             let standing = standing(&ClusterView {
                 image: &image,
+                voters: &[],
                 leader_of: &leader_of,
                 lives: &|id| id != dead,
                 stranded: &|_, _| Vec::new(),

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use consensus::{Replica, ReplicaError, Role};
+use consensus::{Membership, Replica, ReplicaError, Role};
 use storage::log::{Corruption, LogPosition};
 
 use super::Partition;
@@ -35,6 +35,11 @@ impl Partition {
         let replica = self.lock_replica();
         let failure = replica.failure().cloned();
         failure.filter(|error| matches!(error, ReplicaError::Panicked(_) | ReplicaError::Unavailable(_)))
+    }
+
+    /// The members of its group, unless the replica is locked: it may be waiting for a disk that hangs.
+    pub(crate) fn try_members(&self) -> Option<Membership> {
+        self.try_lock_replica().map(|replica| replica.membership())
     }
 
     /// Whether it only stands for one that could not be opened.

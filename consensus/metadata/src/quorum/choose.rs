@@ -1,0 +1,169 @@
+//! Chooses the voters among the nodes of a cluster.
+//!
+//! Invariants, which the property tests check:
+//!
+//! - A change never reduces the number of further failures that the quorum tolerates, except that a smaller quorum has the tolerance of
+//!   its size.
+//! - A quorum that survives the loss of any rack keeps that property, unless the operator's list, cordon or roles prevent it.
+//! - A voter loses its vote only to a better candidate, so repeated choices reach a fixed point.
+
+use std::collections::BTreeMap;
+
+/// How well a member follows the metadata log. Better is less.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    /// It responds and has the whole log. Only such a member can become a voter.
+    InSync,
+    /// It is behind or silent, perhaps for a restart. A voter keeps its vote.
+    Lagging,
+    /// It has been behind or silent for long. A voter loses its vote to any member that is in sync.
+    Down,
+}
+
+/// How much the operator wants a node to vote. Better is less.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Preference {
+    Listed,
+    Unlisted,
+    Cordoned,
+    /// It never becomes a voter. If it is one, it stays until another node can replace it.
+    Barred,
+    /// A voter whose data directory is gone.
+    Lost,
+}
+
+/// A member of the metadata's Raft group.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Candidate<'a> {
+    pub(super) member: u64,
+    pub(super) rack: Option<&'a str>,
+    pub(super) preference: Preference,
+    pub(super) health: Health,
+    pub(super) votes: bool,
+    pub(super) leads: bool,
+}
+
+impl Candidate<'_> {
+    pub(super) fn lost(member: u64) -> Self {
+        Candidate {
+            member,
+            rack: None,
+            preference: Preference::Lost,
+            health: Health::Down,
+            votes: true,
+            leads: false,
+        }
+    }
+
+    fn is_eligible(&self) -> bool {
+        self.votes || (self.health == Health::InSync && self.preference < Preference::Barred)
+    }
+}
+
+/// The wanted number of voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Size {
+    /// From the node list. The quorum passes through odd sizes only.
+    Odd(usize),
+    /// From the operator's additions and removals.
+    Exact(usize),
+}
+
+impl Size {
+    pub(super) fn count(self) -> usize {
+        let (Size::Odd(count) | Size::Exact(count)) = self;
+        count
+    }
+
+    /// The size in a cluster where this many nodes can vote.
+    pub(super) fn limited_to(self, nodes: usize) -> Self {
+        let count = self.count().min(nodes).max(1);
+        match self {
+            Size::Odd(_) => Size::Odd(count - usize::from(count.is_multiple_of(2))),
+            Size::Exact(_) => Size::Exact(count),
+        }
+    }
+
+    /// The sizes to try for a quorum of `current` voters, nearest to the wanted size first.
+    fn steps_from(self, current: usize) -> impl Iterator<Item = usize> {
+        let larger = (current + 1..=self.count()).rev();
+        let all = larger.chain(self.count()..current);
+        all.filter(move |count| matches!(self, Size::Exact(_)) || !count.is_multiple_of(2))
+    }
+}
+
+/// The next voters, sorted.
+pub(super) fn choose(candidates: &[Candidate<'_>], size: Size) -> Vec<u64> {
+    let current: Vec<_> = candidates.iter().copied().filter(|it| it.votes).collect();
+    let resized = size.steps_from(current.len()).find_map(|count| {
+        let next = best(candidates, count);
+        (next.len() == count && is_safe_resize(&current, &next)).then_some(next)
+    });
+    // At the same size, every new voter is in sync and replaces one that is no better, so no check is needed.
+    let next = resized.unwrap_or_else(|| best(candidates, current.len()));
+    let mut members: Vec<u64> = next.iter().map(|it| it.member).collect();
+    members.sort_unstable();
+    members
+}
+
+/// Up to `count` voters, picked one by one. Among equally preferred nodes, the rack with the fewest voters wins, and then the incumbent.
+fn best<'a>(candidates: &[Candidate<'a>], count: usize) -> Vec<Candidate<'a>> {
+    let mut left: Vec<_> = candidates.iter().copied().filter(Candidate::is_eligible).collect();
+    let mut chosen: Vec<Candidate<'a>> = Vec::with_capacity(count);
+    while chosen.len() < count {
+        let rank = |it: &Candidate<'_>| {
+            let is_down = it.health == Health::Down;
+            // Racks are no reason to prefer one node that is down to another.
+            let in_rack = chosen.iter().filter(|other| !is_down && other.rack == it.rack).count();
+            (
+                is_down,
+                it.preference,
+                in_rack,
+                !it.votes,
+                it.health,
+                !it.leads,
+                it.member,
+            )
+        };
+        let Some(next) = (0..left.len()).min_by_key(|index| rank(&left[*index])) else {
+            break;
+        };
+        chosen.push(left.swap_remove(next));
+    }
+    chosen
+}
+
+fn is_safe_resize(current: &[Candidate<'_>], next: &[Candidate<'_>]) -> bool {
+    let full_tolerance = (next.len() as isize - 1) / 2;
+    if tolerance(next) < tolerance(current).clamp(0, full_tolerance) {
+        return false;
+    }
+    if next.len() < current.len() {
+        // A lagging voter may be dead, while one that is dropped only seems to lag to a new leader.
+        return next.iter().all(|it| it.health != Health::Lagging);
+    }
+    let is_configured = next.iter().all(|it| it.votes || it.preference == Preference::Listed);
+    let keeps_racks = survives_any_rack(next) || !survives_any_rack(current);
+    next.iter().all(|it| it.health != Health::Down) && (is_configured || keeps_racks)
+}
+
+/// How many more voters may fail; negative if there is no majority in sync.
+pub(super) fn tolerance(voters: &[Candidate<'_>]) -> isize {
+    let in_sync = voters.iter().filter(|it| it.health == Health::InSync);
+    in_sync.count() as isize - (voters.len() / 2 + 1) as isize
+}
+
+/// Whether a majority remains in sync after the loss of any one rack. Nodes without a rack count as one rack.
+pub(super) fn survives_any_rack(voters: &[Candidate<'_>]) -> bool {
+    let mut racks: BTreeMap<Option<&str>, isize> = BTreeMap::new();
+    for voter in voters.iter().filter(|it| it.health == Health::InSync) {
+        *racks.entry(voter.rack).or_default() += 1;
+    }
+    racks
+        .values()
+        .max()
+        .is_some_and(|largest| *largest <= tolerance(voters))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,150 @@
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::Health::*;
+use super::Preference::*;
+use super::*;
+
+type Cluster = Vec<Candidate<'static>>;
+
+/// Up to nine nodes. The first one leads.
+fn clusters(preferences: &[Preference], healths: &[Health]) -> impl Strategy<Value = Cluster> + use<> {
+    let racks = select(vec![
+        None,
+        Some("a"),
+        Some("a"),
+        Some("b"),
+        Some("b"),
+        Some("c"),
+        Some("d"),
+    ]);
+    let node = (
+        racks,
+        select(preferences.to_vec()),
+        select(healths.to_vec()),
+        any::<bool>(),
+    );
+    proptest::collection::vec(node, 1..10).prop_map(|nodes| {
+        let candidate = |((rack, preference, health, votes), member): ((_, Preference, Health, bool), u64)| match member
+        {
+            2.. if preference == Lost => Candidate::lost(member),
+            _ => Candidate {
+                member,
+                rack,
+                preference: preference.min(Barred),
+                health: if member == 1 { InSync } else { health },
+                votes: votes || member == 1,
+                leads: member == 1,
+            },
+        };
+        nodes.into_iter().zip(1..).map(candidate).collect()
+    })
+}
+
+fn any_cluster() -> impl Strategy<Value = Cluster> {
+    clusters(
+        &[Listed, Listed, Listed, Unlisted, Unlisted, Cordoned, Barred, Lost],
+        &[InSync, InSync, InSync, InSync, Lagging, Down],
+    )
+}
+
+fn sizes() -> impl Strategy<Value = Size> {
+    prop_oneof![
+        select(vec![1, 3, 5]).prop_map(Size::Odd),
+        (1..8_usize).prop_map(Size::Exact)
+    ]
+}
+
+fn voters(cluster: &Cluster) -> Cluster {
+    cluster.iter().copied().filter(|it| it.votes).collect()
+}
+
+fn members(cluster: &Cluster) -> Vec<u64> {
+    voters(cluster).iter().map(|it| it.member).collect()
+}
+
+/// The cluster after one change. `turn` selects the next leader.
+fn step(cluster: &Cluster, size: Size, turn: usize) -> Cluster {
+    let next = choose(cluster, size);
+    let leader = next[turn % next.len()];
+    let after = |it: &Candidate<'static>| Candidate {
+        votes: next.contains(&it.member),
+        leads: it.member == leader,
+        ..*it
+    };
+    cluster.iter().map(after).collect()
+}
+
+fn settled(cluster: &Cluster, size: Size) -> Cluster {
+    (0..6).fold(cluster.clone(), |cluster, turn| step(&cluster, size, turn))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(1_000))]
+
+    #[test]
+    fn a_new_voter_is_in_sync_and_allowed_to_vote(cluster in any_cluster(), size in sizes()) {
+        for (before, after) in cluster.iter().zip(step(&cluster, size, 0)) {
+            prop_assert!(before.votes || !after.votes || (before.health == InSync && before.preference < Barred));
+        }
+    }
+
+    #[test]
+    fn the_size_only_moves_towards_the_wanted_one(cluster in any_cluster(), size in sizes()) {
+        let (before, after) = (voters(&cluster).len(), choose(&cluster, size).len());
+        prop_assert!((before.min(size.count())..=before.max(size.count())).contains(&after));
+        prop_assert!(after == before || after % 2 == 1 || matches!(size, Size::Exact(_)));
+    }
+
+    #[test]
+    fn no_change_tolerates_fewer_failures(cluster in any_cluster(), size in sizes()) {
+        let (before, after) = (voters(&cluster), voters(&step(&cluster, size, 0)));
+        let is_whole = after.iter().all(|it| it.health == InSync);
+        prop_assert!(tolerance(&after) >= tolerance(&before) || (after.len() < before.len() && is_whole));
+    }
+
+    #[test]
+    fn substitutes_never_make_a_rack_indispensable(
+        cluster in clusters(&[Unlisted], &[InSync, InSync, InSync, InSync, Lagging, Down]),
+        size in sizes(),
+    ) {
+        let (before, after) = (voters(&cluster), voters(&step(&cluster, size, 0)));
+        prop_assert!(after.len() < before.len() || !survives_any_rack(&before) || survives_any_rack(&after));
+    }
+
+    #[test]
+    fn the_choice_settles_whoever_leads(cluster in any_cluster(), size in sizes()) {
+        let cluster = settled(&cluster, size);
+        for turn in 0..5 {
+            let next = step(&step(&cluster, size, turn), size, 0);
+            prop_assert_eq!(members(&next), members(&cluster));
+        }
+    }
+
+    #[test]
+    fn a_restart_moves_no_vote(cluster in any_cluster(), size in sizes(), restarted in 0..9_usize) {
+        let mut cluster = settled(&cluster, size);
+        let before = members(&cluster);
+        let restarted = restarted % cluster.len();
+        cluster[restarted].health = cluster[restarted].health.max(Lagging);
+        // A resize that is still outstanding may go ahead.
+        prop_assert!(before.len() != size.count() || choose(&cluster, size) == before);
+    }
+
+    #[test]
+    fn listed_nodes_vote_before_all_others(cluster in any_cluster(), size in sizes()) {
+        let cluster = settled(&cluster, size);
+        let is_waiting = cluster.iter().any(|it| !it.votes && it.preference == Listed && it.health == InSync);
+        prop_assert!(!is_waiting || voters(&cluster).iter().all(|it| it.preference == Listed && it.health != Down));
+    }
+
+    #[test]
+    fn equal_nodes_are_spread_over_racks(cluster in clusters(&[Unlisted], &[InSync]), size in sizes()) {
+        let cluster = settled(&cluster, size);
+        let voters = voters(&cluster);
+        let in_rack = |rack| voters.iter().filter(|it| it.rack == rack).count();
+        for idle in cluster.iter().filter(|it| !it.votes) {
+            prop_assert!(voters.iter().all(|it| in_rack(it.rack) <= in_rack(idle.rack) + 1));
+        }
+    }
+}

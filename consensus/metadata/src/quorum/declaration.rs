@@ -1,0 +1,86 @@
+//! The settings that a node reports to the controller, kept in the controller state under its node id.
+
+use std::collections::BTreeSet;
+
+use super::EXPLICIT;
+use crate::image::{Image, Roles};
+use crate::record::Record;
+
+/// Node id to that node's list: node ids, or peer addresses if the list has no ids, separated by commas.
+pub(super) const LISTS: &str = "quorum/lists";
+/// Node id to that broker's settings for new topics, as `name=number` separated by commas.
+const TOPIC_DEFAULTS: &str = "topic-defaults";
+
+/// What the controller needs to know of a node's settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Declaration {
+    /// `process.roles`.
+    pub roles: Roles,
+    /// The entries of `controller.quorum.voters` or `controller.quorum.bootstrap.servers`: node ids, or else peer addresses.
+    pub list: BTreeSet<String>,
+    /// The settings for new topics that the node sets explicitly: see [`topic_default`].
+    pub topic_defaults: Vec<(String, i64)>,
+}
+
+impl Declaration {
+    /// With an empty list, and no settings for topics.
+    pub fn new(roles: Roles) -> Self {
+        Declaration {
+            roles,
+            ..Declaration::default()
+        }
+    }
+
+    /// Adds a node to the list by its id.
+    pub fn list_node(&mut self, node_id: i32) {
+        self.list.insert(node_id.to_string());
+    }
+
+    /// Adds a node to the list by its peer address.
+    pub fn list_address(&mut self, host: &str, port: u16) {
+        self.list.insert(address(host, port));
+    }
+
+    /// The records that store it for a node; none if it is stored already. They require [level 2](crate::features::has_level_2).
+    pub fn records(&self, image: &Image, node_id: i32) -> Vec<Record> {
+        let list = Vec::from_iter(self.list.iter().map(String::as_str)).join(",");
+        let defaults = self
+            .topic_defaults
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"));
+        let defaults = Some(Vec::from_iter(defaults).join(",")).filter(|text| !text.is_empty());
+        let entries = [(LISTS, Some(&*list)), (TOPIC_DEFAULTS, defaults.as_deref())];
+        changes(image, node_id, self.roles, &entries)
+    }
+}
+
+/// The records that delete what is stored about a node that leaves the cluster.
+pub fn forget(image: &Image, node_id: i32) -> Vec<Record> {
+    let entries = [(LISTS, None), (TOPIC_DEFAULTS, None), (EXPLICIT, None)];
+    changes(image, node_id, Roles::Combined, &entries)
+}
+
+/// The value of a setting for new topics, such as `num.partitions`, on the first broker that sets it.
+///
+/// In Kafka, the broker that needs a topic applies its own settings. In Weir the controller creates the topic, and a controller-only node
+/// usually has none of them.
+pub fn topic_default(image: &Image, name: &str) -> Option<i64> {
+    let mut entries = image.state_entries(TOPIC_DEFAULTS).flat_map(|(_, all)| all.split(','));
+    entries.find_map(|entry| entry.strip_prefix(name)?.strip_prefix('=')?.parse().ok())
+}
+
+/// A peer address as it appears in a list.
+pub(super) fn address(host: &str, port: u16) -> String {
+    format!("{}:{port}", host.to_ascii_lowercase())
+}
+
+fn changes(image: &Image, node_id: i32, roles: Roles, entries: &[(&str, Option<&str>)]) -> Vec<Record> {
+    let key = node_id.to_string();
+    let changed = entries
+        .iter()
+        .filter(|(section, value)| image.state(section, &key) != *value);
+    let changed = changed.map(|(section, value)| Record::state(section, &key, *value));
+    let roles = (image.roles(node_id) != roles).then(|| roles.record(node_id));
+    changed.chain(roles).collect()
+}

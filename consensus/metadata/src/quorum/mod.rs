@@ -1,0 +1,182 @@
+//! The metadata quorum: which nodes should vote.
+//!
+//! Each node [declares](Declaration) its roles and its `controller.quorum.voters` when it registers. [`Quorum`] derives the configured
+//! voters from these declarations, or from the operator's [changes](VoterChange), and chooses the next voters. It reads only the
+//! image and the nodes' [`Health`], never the controller's own settings, so successive controllers agree.
+//!
+//! Invariant: a node becomes a voter only while it is in sync, and never if it is broker-only.
+
+mod change;
+mod choose;
+mod declaration;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use consensus::{member_of, node_of};
+use storage::planted::Defect;
+
+pub use change::{VoterChange, VoterChangeError, change_voters};
+pub use choose::Health;
+pub use declaration::{Declaration, forget, topic_default};
+
+use crate::image::{Broker, Image, Roles};
+use choose::{Candidate, Preference, Size, choose};
+use declaration::LISTS;
+
+/// The name of the endpoint at which a node listens for the other nodes.
+pub const PEER_LISTENER: &str = "WEIR-PEER";
+
+/// The section of the controller state with the operator's choice: node id to [`ADDED`] or [`REMOVED`].
+const EXPLICIT: &str = "quorum/explicit";
+const ADDED: &str = "voter";
+const REMOVED: &str = "removed";
+
+/// The number of voters for a list of fewer than [`LARGE`] nodes. Two or four voters tolerate no more failures than one fewer.
+const SMALL: usize = 3;
+/// The number of voters for a list of this many nodes or more.
+const LARGE: usize = 5;
+
+/// The metadata's Raft group, as its leader sees it.
+#[derive(Clone, Debug, Default)]
+pub struct QuorumState {
+    /// The [members](member_of) that vote, sorted.
+    pub voters: Vec<u64>,
+    /// The leader's member.
+    pub leader: u64,
+    /// The health of each member. One without an entry is lagging.
+    pub health: BTreeMap<u64, Health>,
+}
+
+/// The configured metadata quorum.
+#[derive(Clone, Debug)]
+pub struct Quorum<'a> {
+    image: &'a Image,
+    /// The nodes that vote while they are alive.
+    listed: BTreeSet<i32>,
+    size: Size,
+}
+
+impl<'a> Quorum<'a> {
+    /// `None` until a node has declared its settings, which requires level 2 of `weir.version`.
+    pub fn of(image: &'a Image) -> Option<Self> {
+        image.state_entries(LISTS).next()?;
+        let explicit = image.state_entries(EXPLICIT).filter(|(_, value)| *value == ADDED);
+        let listed: BTreeSet<i32> = explicit.filter_map(|(node, _)| node.parse().ok()).collect();
+        if listed.is_empty() {
+            return Some(Self::of_lists(image, |_| true));
+        }
+        let size = Size::Exact(listed.len());
+        Some(Quorum { image, listed, size })
+    }
+
+    /// Follows the list that most of the listed nodes have; of two such lists, the longer. A node that is not in its own list may have
+    /// only a few contact addresses there, so it decides only if no listed node does.
+    fn of_lists(image: &'a Image, counts: impl Fn(i32) -> bool) -> Self {
+        let peer = |broker: &Broker| {
+            let endpoint = broker.endpoint(PEER_LISTENER)?;
+            Some((declaration::address(&endpoint.host, endpoint.port), broker.id))
+        };
+        let by_address: BTreeMap<String, i32> = image.brokers().filter_map(peer).collect();
+        let mut support: BTreeMap<(usize, BTreeSet<i32>), (usize, usize)> = BTreeMap::new();
+        for (node, list) in image.state_entries(LISTS) {
+            let Some(node) = node.parse().ok().filter(|node| counts(*node)) else {
+                continue;
+            };
+            let resolve = |entry: &str| entry.parse().ok().or_else(|| by_address.get(entry).copied());
+            let listed: BTreeSet<i32> = list.split(',').filter_map(resolve).collect();
+            let is_listed = listed.contains(&node);
+            let (insiders, outsiders) = support.entry((list.split(',').count(), listed)).or_default();
+            *insiders += usize::from(is_listed);
+            *outsiders += usize::from(!is_listed && image.roles(node) != Roles::Broker);
+        }
+        let best = support
+            .into_iter()
+            .max_by_key(|((length, _), (insiders, outsiders))| (*insiders, *length, *outsiders));
+        let (length, listed) = best.map(|(list, _)| list).unwrap_or_default();
+        let size = Size::Odd(if length >= LARGE { LARGE } else { SMALL });
+        Quorum { image, listed, size }
+    }
+
+    /// The nodes that vote while they are alive. Of more than five listed nodes, or of four, some are standbys.
+    pub fn listed(&self) -> &BTreeSet<i32> {
+        &self.listed
+    }
+
+    /// Whether a node stays in the cluster, to be replaced, if its data directory is lost and it has no replicas.
+    pub fn reserves(&self, node_id: i32) -> bool {
+        let is_explicit = matches!(self.size, Size::Exact(_));
+        self.listed.contains(&node_id) && (is_explicit || !self.image.hosts_replicas(node_id))
+    }
+
+    /// The number of voters that the quorum should have. It depends on the nodes that belong to the cluster, alive or not.
+    pub fn size(&self, voters: &[u64]) -> usize {
+        self.limited_size(voters).count()
+    }
+
+    fn limited_size(&self, voters: &[u64]) -> Size {
+        let votes = |node: i32| voters.iter().any(|member| node_of(*member) == Some(node));
+        let nodes = self.image.brokers().filter(|it| votes(it.id) || self.may_vote(it.id));
+        self.size.limited_to(nodes.count())
+    }
+
+    /// The voters after the next change, sorted; the current ones if there is nothing to improve.
+    pub fn next_voters(&self, state: &QuorumState) -> Vec<u64> {
+        if Defect::QuorumFollowsOwnList.is_planted() && matches!(self.size, Size::Odd(_)) {
+            return Self::of_lists(self.image, |node| node_of(state.leader) == Some(node)).choose(state);
+        }
+        self.choose(state)
+    }
+
+    fn choose(&self, state: &QuorumState) -> Vec<u64> {
+        let known = self.image.brokers().filter_map(|broker| self.candidate(broker, state));
+        let mut candidates: Vec<Candidate<'_>> = known.collect();
+        for &member in &state.voters {
+            if !candidates.iter().any(|known| known.member == member) {
+                candidates.push(Candidate::lost(member));
+            }
+        }
+        choose(&candidates, self.limited_size(&state.voters))
+    }
+
+    /// `None` for a node without a usable data directory.
+    fn candidate(&self, broker: &'a Broker, state: &QuorumState) -> Option<Candidate<'a>> {
+        let directory = broker.directory.filter(|directory| !directory.is_given_up())?;
+        let member = member_of(broker.id, directory.epoch);
+        let votes = state.voters.contains(&member);
+        let keeps_vote = votes && Defect::SubstituteKeepsVote.is_planted();
+        // The roles of a node that is fenced, or has not declared them yet, may be about to change.
+        let is_unknown = !votes && (broker.fenced || !self.is_declared(broker.id));
+        let preference = if self.is_barred(broker.id) || is_unknown {
+            Preference::Barred
+        } else if self.image.is_cordoned(broker.id) {
+            Preference::Cordoned
+        } else if self.listed.contains(&broker.id) || keeps_vote {
+            Preference::Listed
+        } else {
+            Preference::Unlisted
+        };
+        Some(Candidate {
+            member,
+            rack: broker.rack.as_deref(),
+            preference,
+            health: state.health.get(&member).copied().unwrap_or(Health::Lagging),
+            votes,
+            leads: member == state.leader,
+        })
+    }
+
+    fn may_vote(&self, node_id: i32) -> bool {
+        self.is_declared(node_id) && !self.is_barred(node_id)
+    }
+
+    fn is_declared(&self, node_id: i32) -> bool {
+        self.image.state(LISTS, &node_id.to_string()).is_some()
+    }
+
+    fn is_barred(&self, node_id: i32) -> bool {
+        self.image.roles(node_id) == Roles::Broker || self.image.state(EXPLICIT, &node_id.to_string()) == Some(REMOVED)
+    }
+}
