@@ -14,7 +14,8 @@ RUN python3 broker/package/image.py --files-only target/release/weir /files.tar 
 FROM scratch
 COPY --from=build /image/ /
 COPY --from=build --chown=1000:1000 /image/var/lib/weir/ /var/lib/weir/
-COPY --from=build --chown=1000:1000 /image/var/lib/kafka/data/ /var/lib/kafka/data/
+COPY --from=build --chown=1000:1000 /image/var/lib/kafka/ /var/lib/kafka/
+COPY --from=build --chown=1000:1000 /image/bitnami/ /bitnami/
 USER 1000
 WORKDIR /var/lib/weir
 ENV PATH=/usr/bin \

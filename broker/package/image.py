@@ -29,8 +29,8 @@ HERE = Path(__file__).resolve().parent
 # As in Apache Kafka's image, so that its volumes can be read.
 USER = 1000
 DATA = "/var/lib/weir"
-# Where the compose files of Kafka's image have their volumes and their data.
-KAFKA_DATA = "/var/lib/kafka/data"
+# Where the compose files for Kafka's images mount their volumes. An engine gives a new volume the owner of its mount point.
+KAFKA_VOLUMES = ("/var/lib/kafka", "/var/lib/kafka/data", "/bitnami", "/bitnami/kafka", "/bitnami/kafka/data")
 CONFIG = "/etc/weir/server.properties"
 DEFAULTS = "/usr/share/weir/defaults.properties"
 PORTS = ("9092/tcp", "9644/tcp")
@@ -120,7 +120,8 @@ def layer(binary: Path, when: int) -> bytes:
     for path in (CONFIG, DEFAULTS):
         root.file(path, (HERE / "image" / Path(path).name).read_bytes())
     root.folder(DATA, USER)
-    root.folder(KAFKA_DATA, USER)
+    for volume in KAFKA_VOLUMES:
+        root.folder(volume, USER)
     root.folder("/tmp", 0, 0o1777)
     # An engine mounts these, over a root that may be read-only.
     for name in ("/dev", "/proc", "/sys"):

@@ -42,21 +42,24 @@ def unpack(archive: Path, folder: Path) -> dict[str, Any]:
 class Container:
     """A container of an unpacked image. `with` starts it, and kills it where `stop` has not.
 
-    `mounts` are folders of the host, by where they lie in it. With `network` it is in the network of that process.
+    `mounts` and the writable `volumes` are folders of the host, by where they lie in it. With `network` it is in the network of
+    that process.
     """
 
     def __init__(self, root: Path, config: dict[str, Any], data: Path, environment: dict[str, str] | None = None, *,
-                 mounts: dict[str, Path] | None = None, network: int | None = None, names: str = "127.0.0.1 weir broker"):
+                 mounts: dict[str, Path] | None = None, network: int | None = None, names: str = "127.0.0.1 weir broker",
+                 volumes: dict[str, Path] | None = None, host_name: str | None = None):
         self.root, self.config, self.log, self.network = root, config, data.with_suffix(".log"), network
         self.environment = dict(each.split("=", 1) for each in config["Env"]) | (environment or {})
         (volume,) = config["Volumes"]
         # The names that other containers would have for this one.
         hosts = data.with_suffix(".hosts")
         hosts.write_text(f"127.0.0.1 localhost\n::1 localhost\n{names}\n")
-        for inside in mounts or {}:
+        for inside in (mounts or {}) | (volumes or {}):
             (root / inside.lstrip("/")).mkdir(parents=True, exist_ok=True)
         self.spec = {
             "hosts": str(hosts), "mounts": {inside: str(folder) for inside, folder in (mounts or {}).items()},
+            "volumes": {inside: str(folder) for inside, folder in (volumes or {}).items()}, "host_name": host_name,
             "root": str(root), "user": int(config["User"]), "folder": config["WorkingDir"], "volume": volume,
             "data": str(data), "environment": self.environment, "command": config["Entrypoint"] + config["Cmd"],
         }
@@ -130,13 +133,16 @@ def become(spec: dict[str, Any]) -> None:
     root, data = spec["root"], spec["data"]
     libc = ctypes.CDLL(None)
     loopback_up()
+    if spec["host_name"]:
+        socket.sethostname(spec["host_name"])
     for mount in (
         ["--make-rprivate", "/"],
         ["--bind", root, root],
         ["-o", "remount,bind,ro", root],
         ["--bind", spec["hosts"], root + "/etc/hosts"],
         ["--bind", data, root + spec["volume"]],
-        *(["--bind", "-o", "ro", folder, root + inside] for inside, folder in spec["mounts"].items()),
+        *(["--bind", folder, root + inside] for inside, folder in spec["volumes"].items()),
+        *(["--bind", "--mkdir", "-o", "ro", folder, root + inside] for inside, folder in spec["mounts"].items()),
         ["-t", "proc", "proc", root + "/proc"],
         ["--bind", "/dev", root + "/dev"],
     ):
