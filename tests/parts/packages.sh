@@ -4,9 +4,19 @@ part_package() {
     need dpkg-shlibdeps:dpkg-dev skopeo systemd-analyze:systemd
     pip_install -r broker/package/tests/requirements.txt
     [ -x "$tools/prometheus/usr/bin/prometheus" ] || in_folder "$tools" unpack_prometheus
+    PATH=$PATH:$tools/helm/bin
+    check need_helm
     cd broker/package
-    WEIR_BIN=$optimized_weir check "$tools/bin/python" -m unittest tests.test_{image,clusters,monitoring,traces}
+    WEIR_BIN=$optimized_weir check "$tools/bin/python" -m unittest tests.test_{image,clusters,chart,system_calls,monitoring,traces}
+    WEIR_BIN=$optimized_weir check python3 -m tests.throwaway "$tools/bin/python" -m unittest tests.setups.test_setups
     WEIR_BIN=$optimized_weir check python3 -m tests.throwaway python3 -m unittest tests.debian
+}
+
+# Debian has no package of it.
+need_helm() {
+    command -v helm >/dev/null && return
+    command -v micromamba >/dev/null || toolchains helm || return
+    micromamba create --yes --quiet --prefix "$tools/helm" --channel conda-forge kubernetes-helm=4.2.0
 }
 
 # Installing the package would start a service.

@@ -1,9 +1,9 @@
-# Three brokers, for Kubernetes 1.28 or later. They need the Secret `weir` and either settings-open.yaml or settings-secured.yaml.
-# See docs/operating/kubernetes.md.
+# Three brokers, for Kubernetes 1.28 or later. They need the Secret `weir` and one of the settings files.
+# Generated from the Helm chart by manifests.py. See docs/operating/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:
-  # The bootstrap address, weir:9092. Clients then connect to each broker by its own name.
+  # The bootstrap address. Clients then connect to each broker by its own name.
   name: weir
   labels: {app.kubernetes.io/name: weir}
 spec:
@@ -14,7 +14,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  # Gives each pod a DNS name, such as weir-0.weir-nodes.
+  # Gives each pod a DNS name.
   name: weir-nodes
   labels: {app.kubernetes.io/name: weir}
 spec:
@@ -81,7 +81,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: weir}
       containers:
         - name: weir
-          # Replace with the image in your registry; see docs/getting-started/install.md.
+          # The image in your registry; see docs/getting-started/install.md.
           image: weir
           imagePullPolicy: IfNotPresent
           envFrom:
@@ -91,16 +91,16 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - {name: DOMAIN, value: "weir-nodes.$(NAMESPACE).svc"}
+            - {name: POD_ADDRESS, value: "weir-$(KAFKA_NODE_ID).weir-nodes.$(NAMESPACE).svc"}
             # The nodes that bootstrap the cluster. The list must be the same at every start.
             - name: KAFKA_CONTROLLER_QUORUM_VOTERS
-              value: "0@weir-0.$(DOMAIN):9093,1@weir-1.$(DOMAIN):9093,2@weir-2.$(DOMAIN):9093"
+              value: "0@weir-0.weir-nodes.$(NAMESPACE).svc:9093,1@weir-1.weir-nodes.$(NAMESPACE).svc:9093,2@weir-2.weir-nodes.$(NAMESPACE).svc:9093"
             - {name: KAFKA_WEIR_PEER_LISTEN, value: "0.0.0.0:9093"}
             - {name: KAFKA_WEIR_CLUSTER_SECRET_FILE, value: /run/secrets/weir/cluster.secret}
             - {name: KAFKA_LISTENERS, value: "CLIENTS://:9092"}
-            - {name: KAFKA_ADVERTISED_LISTENERS, value: "CLIENTS://weir-$(KAFKA_NODE_ID).$(DOMAIN):9092"}
+            - {name: KAFKA_ADVERTISED_LISTENERS, value: "CLIENTS://$(POD_ADDRESS):9092"}
             # For tools run inside the pod.
-            - {name: WEIR_BOOTSTRAP, value: "weir-$(KAFKA_NODE_ID).$(DOMAIN):9092"}
+            - {name: WEIR_BOOTSTRAP, value: "$(POD_ADDRESS):9092"}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: nodes, containerPort: 9093}
@@ -123,20 +123,27 @@ spec:
             preStop:
               exec:
                 command: [weir, cluster, status, --spare, --wait, "300"]
+          # The memory limit includes the page cache.
           resources:
-            requests: {cpu: 500m, memory: 2Gi}
-            # The limit includes the page cache. With more memory, consumers can lag further before they read from disk.
-            limits: {memory: 2Gi}
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 500m
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/weir}
+            - {name: tmp, mountPath: /tmp}
             - {name: secrets, mountPath: /run/secrets/weir, readOnly: true}
       volumes:
+        # Exports and imports spool rows here.
+        - name: tmp
+          emptyDir: {sizeLimit: 1Gi}
+        # 288 is mode 0440.
         - name: secrets
-          # 288 is mode 0440.
           secret: {secretName: weir, defaultMode: 288}
   volumeClaimTemplates:
     - metadata: {name: data}
