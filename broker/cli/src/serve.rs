@@ -3,11 +3,13 @@
 use std::ffi::OsString;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
 use thiserror::Error;
 
 use weir_config::references::Outside;
+use weir_config::reloadable::Reloadable;
 use weir_config::{
     Assignment, BrokerConfig, ConfigError, HostPort, Origin, Problems, environment, java_properties, references, vendor,
 };
@@ -147,11 +149,12 @@ impl ServeArgs {
         take(self.set.iter().map(set).collect());
         take(self.flag_assignments());
         problems.extend(references::of_unsupported_providers(&assignments));
+        let reloadable = Reloadable::new(&assignments, Arc::new(Machine));
         let assignments = references::resolve(assignments, &Machine);
         let completed = vendor::complete(assignments, &Machine, self.kafka_env);
         problems.extend(completed.problems);
         let config = BrokerConfig::at_start(completed.assignments, problems, host_name)?;
-        Ok(config.with_warnings(completed.warnings))
+        Ok(config.with_warnings(completed.warnings).with_reloadable(reloadable))
     }
 
     /// A file that is mounted where a Kafka image expects it. It stands in for `--config` if that sets nothing, as in Weir's image.

@@ -10,6 +10,7 @@ use super::cluster::ClusterConfig;
 use super::error::{conflict, invalid};
 use super::key_source::KeySource;
 use super::listeners::Listeners;
+use super::reloadable::Reloadable;
 use super::secured::{self, HandshakeConfig};
 use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
@@ -66,6 +67,7 @@ pub struct BrokerConfig {
     /// How share groups get their records.
     pub shares: weir_coordinator::share::ShareConfig,
     host_name: String,
+    reloadable: Reloadable,
     /// Warnings about the environment, which the settings do not hold.
     environment_warnings: Vec<String>,
 }
@@ -320,6 +322,7 @@ impl BrokerConfig {
             transactions: TransactionsConfig::new(&settings),
             shares: super::share_delivery::read(&settings)?,
             host_name: host_name.to_owned(),
+            reloadable: Reloadable::default(),
             environment_warnings: Vec::new(),
             node,
         };
@@ -337,7 +340,19 @@ impl BrokerConfig {
                 problem: "max.connections must be at least 1, or no client could connect to change it".to_owned(),
             });
         }
-        BrokerConfig::new(settings, &self.host_name)
+        Ok(BrokerConfig::new(settings, &self.host_name)?.with_reloadable(self.reloadable.clone()))
+    }
+
+    /// Lets the listeners, and TLS between nodes, reload these settings.
+    pub fn with_reloadable(mut self, reloadable: Reloadable) -> Self {
+        let settings = self.settings().clone();
+        for listener in &mut self.listeners.clients {
+            reloadable.attach(&settings, &listener.name, &mut listener.security);
+        }
+        if let Some(tls) = self.cluster.as_mut().and_then(|cluster| cluster.tls.as_mut()) {
+            reloadable.attach(&settings, &tls.listener, &mut tls.properties);
+        }
+        BrokerConfig { reloadable, ..self }
     }
 
     /// Adds to [`BrokerConfig::warnings`].

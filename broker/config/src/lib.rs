@@ -33,6 +33,7 @@ pub mod password;
 pub mod problems;
 pub mod quotas;
 pub mod references;
+pub mod reloadable;
 mod secret;
 pub mod secured;
 mod share_delivery;

@@ -1,6 +1,7 @@
 //! TLS and logins of the tools, of programs, and between nodes.
 
 mod nodes;
+mod providers;
 mod tools;
 
 use std::fs;
