@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use crate::starter::Weir;
+use crate::starter::{Weir, log};
 
 /// A snapshot after every change, and no log before it.
 const EAGER: [&str; 4] = [
@@ -40,6 +40,10 @@ fn segments(data: &Path) -> Vec<i64> {
         .iter()
         .filter_map(|it| it.strip_suffix(".log")?.parse().ok())
         .collect()
+}
+
+fn segment(data: &Path, base: i64) -> PathBuf {
+    metadata_dir(data).join(format!("{base:020}.log"))
 }
 
 fn starts_after(data: &Path, offset: i64) -> bool {
@@ -112,4 +116,38 @@ fn nodes_join_and_catch_up_after_the_log_is_trimmed() {
         third.say(&["topic", "create", "last", "--replication-factor", "1"]);
         third.say(&["topic", "list"]).out.contains("last")
     });
+}
+
+#[test]
+fn corruption_before_a_snapshot_is_repaired_without_loss() {
+    let mut weir = Weir::open(tempfile::tempdir().unwrap(), &EAGER[..2]);
+    weir.ok(&["topic", "create", "t"], "");
+    weir.ok(&["produce", "t"], "first\n");
+    let is_snapshotted = || {
+        let newest = segment(weir.data.path(), *segments(weir.data.path()).last().unwrap());
+        log(&["dump", "--decode"], &newest).out.contains("SnapshotFooter")
+    };
+    wait_until("a snapshot", is_snapshotted);
+    assert_eq!(weir.stop(), Some(0));
+    let data = take_data(weir);
+    let dumped = log(&["dump", "--decode"], &metadata_dir(data.path())).out;
+    assert!(dumped.contains("SnapshotData { bytes: "), "{dumped}");
+    // A snapshot has all credentials.
+    let plain = log(&["dump", "--records"], &metadata_dir(data.path())).out;
+    assert!(plain.contains("--show-secrets"), "{plain}");
+
+    let mut bytes = std::fs::read(segment(data.path(), 0)).unwrap();
+    bytes[70] ^= 1;
+    std::fs::write(segment(data.path(), 0), bytes).unwrap();
+    assert_eq!(log(&["verify"], data.path()).code, Some(1));
+    let repaired = log(&["repair", "--accept-loss"], data.path());
+    assert!(
+        repaired.out.contains("no metadata is lost"),
+        "{}{}",
+        repaired.out,
+        repaired.err
+    );
+    let verified = log(&["verify"], data.path());
+    assert_eq!(verified.code, Some(0), "{}{}", verified.out, verified.err);
+    assert_eq!(Weir::open(data, &[]).ok(&["consume", "t", "--exit"], ""), "first\n");
 }

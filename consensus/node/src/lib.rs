@@ -54,6 +54,7 @@ pub use node::Node;
 pub use reconciler::TopicObserver;
 pub use reconciler::locator::{Leader, Located, Locator, TopicKey};
 pub use reconciler::metadata_log::{MetadataError, Proposal, replay_files};
+pub use reconciler::metadata_repair::drop_corrupt_metadata;
 pub use store::dirs::discovery::check_first;
 pub use store::fault;
 pub use store::fault::{FaultKind, PartitionFault};

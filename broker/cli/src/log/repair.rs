@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use storage::journal::{GroupId, GroupState, Journal};
+use storage::journal::{GroupId, GroupState, Journal, Record};
 use storage::log::repair::{RepairPlan, plan_with};
 use storage::log::{LogError, LogFiles, Recovery, StopKind, still_damaged};
 use storage::ring::RingBatches;
@@ -14,7 +14,7 @@ use super::ownership::give_to_owner;
 use super::rings::Rings;
 use super::target::Target;
 use super::verify::say;
-use node::{Clock, METADATA_TOPIC_ID, SystemClock};
+use node::{Clock, METADATA_TOPIC_ID, SystemClock, drop_corrupt_metadata};
 
 pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
     // The command line asks for it; whoever builds the arguments otherwise must, too.
@@ -58,15 +58,15 @@ fn repair_all(target: &Target) -> Result<(), String> {
         let state = journal.group(group).unwrap_or_default();
         let ring = rings.batches(group);
         replay(&partition.files, &state, stopped.stop, &ring).map_err(|error| error.to_string())?;
-        let noted = still_damaged(&partition.files, &state).map_err(|error| error.to_string())?;
-        let Some(plan) =
-            plan_with(&partition.files, &state, noted.as_ref(), &ring).map_err(|error| error.to_string())?
-        else {
+        let Some(mut plan) = plan_repair(&partition.files, &state, &ring)? else {
             continue;
         };
         let members = state.checkpoint.as_ref().map_or(&[][..], |it| &it.membership[..]);
         if consensus::has_other_voters(members) {
             return Err(shared(&partition.name));
+        }
+        if group.topic_id == METADATA_TOPIC_ID {
+            plan = plan_for_metadata(target, &partition.files, &state, plan)?;
         }
         repair(&partition.files, group, &journal, &plan)?;
         say(&line(&partition.name, &plan, had_damaged_ring));
@@ -83,6 +83,37 @@ fn repair_all(target: &Target) -> Result<(), String> {
         _ => format!("repaired {repaired} partitions"),
     });
     Ok(())
+}
+
+fn plan_repair(files: &LogFiles, group: &GroupState, ring: &RingBatches) -> Result<Option<RepairPlan>, String> {
+    let noted = still_damaged(files, group).map_err(|error| error.to_string())?;
+    plan_with(files, group, noted.as_ref(), ring).map_err(|error| error.to_string())
+}
+
+/// Drops corrupt parts of the metadata log that a later snapshot replaces, and plans the repair of the rest.
+fn plan_for_metadata(
+    target: &Target,
+    files: &LogFiles,
+    group: &GroupState,
+    mut plan: RepairPlan,
+) -> Result<RepairPlan, String> {
+    while plan.lost_before.is_none()
+        && let Some(snapshot) = drop_corrupt_metadata(&target.data_dir, files, group, plan.from.offset)
+            .map_err(|error| error.to_string())?
+    {
+        say(&format!(
+            "{}: {}; the snapshot at offset {snapshot} replaces that part, so no metadata is lost there",
+            files.dir.display(),
+            plan.reason
+        ));
+        let rest = plan_repair(files, group, &RingBatches::default())?;
+        plan = rest.ok_or("the journal does not know the new start of the metadata log")?;
+    }
+    if group.start_offset.is_some() {
+        // A node refuses to start if a trimmed log has lost its last snapshot. The operator accepts that loss.
+        plan.records.push(Record::StartOffset { offset: 0 });
+    }
+    Ok(plan)
 }
 
 /// Restores from the write-ahead ring what a start would: a torn tail whose batches the ring has is no damage.

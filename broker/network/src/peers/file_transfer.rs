@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use consensus::Offer;
-use node::Node;
 use node::peers::{InstallError, Manifest, Source};
+use node::{METADATA_TOPIC_ID, Node};
 use serde::{Deserialize, Serialize};
 use storage::journal::GroupId;
 use storage::log::{Beginning, Outline, Slice};
@@ -28,7 +28,8 @@ const LOG_TARGET: &str = "broker::peers::files";
 /// Transfers that a node takes at a time, and as many that it sends.
 const AT_ONCE: usize = 2;
 /// One more of each is for replicas that are throttled, and may take days: they keep no other waiting.
-pub(super) const LANES: [Lane; AT_ONCE + 1] = [Lane::Free, Lane::Free, Lane::Throttled];
+/// Another is for the metadata, without which the node is of no use.
+pub(super) const LANES: [Lane; AT_ONCE + 2] = [Lane::Free, Lane::Free, Lane::Throttled, Lane::Metadata];
 /// A transfer that stands still for so long is given up. Either side may have to read a whole segment before it goes on.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Between two looks for something to take over; and so long a leader that gave nothing is left alone.
@@ -41,6 +42,17 @@ const SENT_AT_ONCE: u64 = 128 << 10;
 pub(super) enum Lane {
     Free,
     Throttled,
+    Metadata,
+}
+
+impl Lane {
+    fn of(group: GroupId, is_throttled: bool) -> Lane {
+        match is_throttled {
+            _ if group.topic_id == METADATA_TOPIC_ID => Lane::Metadata,
+            true => Lane::Throttled,
+            false => Lane::Free,
+        }
+    }
 }
 
 /// What all transfers of a node share.
@@ -48,6 +60,7 @@ pub(super) enum Lane {
 pub(super) struct Transfers {
     sending: Semaphore,
     sending_throttled: Semaphore,
+    sending_metadata: Semaphore,
     taken: Rate,
     sent: Rate,
 }
@@ -57,6 +70,7 @@ impl Default for Transfers {
         Transfers {
             sending: Semaphore::new(AT_ONCE),
             sending_throttled: Semaphore::new(1),
+            sending_metadata: Semaphore::new(AT_ONCE),
             taken: Rate::new(Side::Follower),
             sent: Rate::new(Side::Leader),
         }
@@ -79,10 +93,10 @@ pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>, lane: Lane
     let mut left_alone = BTreeMap::<i32, Instant>::new();
     while !cluster.is_ending() {
         left_alone.retain(|_, since| since.elapsed() < PAUSE);
-        let takes = |group, leader| {
+        let takes = |group: GroupId, leader| {
             let is_throttled =
                 Side::Leader.throttles(node, group, leader) || Side::Follower.throttles(node, group, cluster.node_id);
-            !left_alone.contains_key(&leader) && is_throttled == (lane == Lane::Throttled)
+            !left_alone.contains_key(&leader) && Lane::of(group, is_throttled) == lane
         };
         let Some((group, leader)) = node.next_install(takes) else {
             node.await_lacking(PAUSE);
@@ -202,9 +216,10 @@ impl Source for Leader<'_> {
 
 /// Sends a replica what it lacks, until it hangs up.
 pub(super) fn send(cluster: &Cluster, stream: &mut Wire, group: GroupId) -> io::Result<()> {
-    let places = match cluster.transfers.sent.is_throttled(cluster, group) {
-        true => &cluster.transfers.sending_throttled,
-        false => &cluster.transfers.sending,
+    let places = match Lane::of(group, cluster.transfers.sent.is_throttled(cluster, group)) {
+        Lane::Free => &cluster.transfers.sending,
+        Lane::Throttled => &cluster.transfers.sending_throttled,
+        Lane::Metadata => &cluster.transfers.sending_metadata,
     };
     let Ok(_place) = places.try_acquire() else {
         return call::write(

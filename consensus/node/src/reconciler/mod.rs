@@ -4,6 +4,7 @@ pub(crate) mod locator;
 pub(crate) mod metadata_batches;
 pub(crate) mod metadata_cache;
 pub(crate) mod metadata_log;
+pub(crate) mod metadata_repair;
 pub(crate) mod metadata_snapshot;
 mod open_backoff;
 pub(crate) mod placement;

@@ -1,11 +1,11 @@
 //! How fast files go between nodes: all of them by `weir.install.bytes.per.second`, and those of the replicas that a topic names by
-//! Kafka's `*.replication.throttled.rate`, as `kafka-reassign-partitions --throttle` sets them.
+//! Kafka's `*.replication.throttled.rate`, as `kafka-reassign-partitions --throttle` sets them. The metadata log is exempt.
 
 use std::io;
 use std::time::Instant;
 
-use node::Node;
 use node::metadata::image::ResourceType;
+use node::{METADATA_TOPIC_ID, Node};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
@@ -90,6 +90,9 @@ impl Rate {
 
     /// Those that hold for a partition now, with their bytes a second.
     fn limits(&self, cluster: &Cluster, group: GroupId) -> Vec<(&Mutex<RateLimiter>, f64)> {
+        if group.topic_id == METADATA_TOPIC_ID {
+            return Vec::new();
+        }
         let rates = cluster.transfer_rates();
         let rate = match self.side {
             Side::Leader => rates.throttled_leader,

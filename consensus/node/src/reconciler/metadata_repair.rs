@@ -1,0 +1,43 @@
+//! Repairs a stopped node's metadata log without loss, if an intact snapshot follows the corruption.
+//!
+//! Order: `weir.meta` gets format 6; the segments before the snapshot are removed, and that is synced; the ordinary repair then finds
+//! a log that lacks its beginning, and tells the journal. An interrupted repair can be run again.
+
+use std::path::Path;
+
+use storage::disk::remove_if_there;
+use storage::journal::GroupState;
+use storage::log::{DAMAGE, LOG, LogError, LogFiles};
+
+use super::metadata_batches::{Batches, StoppedLog};
+use super::metadata_log::MetadataError;
+use super::metadata_snapshot::read_payload;
+use crate::data_dir::{WITH_LEVEL_2, raise_format};
+
+/// Removes the segments before the first intact snapshot after `corrupt_offset`. Returns that snapshot's offset, or `None` if there
+/// is none and nothing was changed. `group` is the log's state in the journal.
+pub fn drop_corrupt_metadata(
+    data_dir: &Path,
+    files: &LogFiles,
+    group: &GroupState,
+    corrupt_offset: i64,
+) -> Result<Option<i64>, MetadataError> {
+    let log = StoppedLog::open(files, group.synced_mark.map_or(0, |mark| mark.next_offset))?;
+    let can_start_log = |base: &i64| group.anchors.contains_key(base) || group.cleaned.contains_key(base);
+    let is_intact = |base: &i64| matches!(read_payload(&log, *base), Ok(Some(_)));
+    let mut later = log.segments().into_iter().filter(|base| *base > corrupt_offset);
+    let Some(snapshot) = later.find(|base| can_start_log(base) && is_intact(base)) else {
+        return Ok(None);
+    };
+    let disk = &*files.disk;
+    raise_format(disk, data_dir, WITH_LEVEL_2, false)?;
+    let earlier = log.segments().into_iter().filter(|base| *base < snapshot);
+    let segments = earlier.map(|base| files.path(base, LOG));
+    // Recovery removes their indexes.
+    for path in [files.dir.join(DAMAGE)].into_iter().chain(segments) {
+        remove_if_there(disk, &path).map_err(|error| LogError::plain_io("remove", path, error))?;
+    }
+    let synced = disk.sync_dir(&files.dir);
+    synced.map_err(|error| LogError::plain_io("sync", files.dir.clone(), error))?;
+    Ok(Some(snapshot))
+}
