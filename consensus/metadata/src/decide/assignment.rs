@@ -51,15 +51,15 @@ pub fn place(
 }
 
 /// A broker that can get replicas.
-struct Site<'i> {
-    id: i32,
-    rack: Option<&'i str>,
-    is_running: bool,
-    is_cordoned: bool,
+pub(super) struct Site<'i> {
+    pub(super) id: i32,
+    pub(super) rack: Option<&'i str>,
+    pub(super) is_running: bool,
+    pub(super) is_cordoned: bool,
 }
 
 /// The registered brokers, such that neighbours are in different racks as far as possible.
-fn sites(image: &Image) -> Vec<Site<'_>> {
+pub(super) fn sites(image: &Image) -> Vec<Site<'_>> {
     let mut racks: BTreeMap<Option<&str>, Vec<Site<'_>>> = BTreeMap::new();
     for broker in image.replica_hosts().filter(|broker| broker.has_registered()) {
         let rack = broker.rack.as_deref();

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::assignment::limited_partitions;
 use super::{
-    ConfigBudget, Context, InternalTopicSettings, MAX_RECORDS_PER_OPERATION, NewTopic, Refusal, TopicIds, create_topic,
-    too_many_records,
+    ConfigBudget, Context, InternalTopicSettings, MAX_RECORDS_PER_OPERATION, NewTopic, Refusal, TopicIds,
+    counted_records, create_topic, too_many_records,
 };
 use crate::Decision;
 use crate::image::Overrides;
@@ -36,7 +36,7 @@ pub fn auto_create_topics<'n>(
     new_topic_id: &mut dyn FnMut() -> Uuid,
 ) -> Decision<Vec<CreatedTopic>> {
     let mut ids = TopicIds::new(context.image, new_topic_id);
-    let mut records = Vec::new();
+    let (mut records, mut counted) = (Vec::new(), 0);
     let mut room = ConfigBudget::new(context);
     let mut partitions = limited_partitions(context.image);
     let mut seen = BTreeSet::new();
@@ -48,9 +48,11 @@ pub fn auto_create_topics<'n>(
         let result = match context.image.topic(name) {
             Some(_) => Ok(()),
             None => create_topic(context, &topic(context, name), partitions, &mut room, &mut ids).and_then(|created| {
-                if records.len() + created.records.len() > MAX_RECORDS_PER_OPERATION {
+                let added = counted_records(&created.records);
+                if counted + added > MAX_RECORDS_PER_OPERATION {
                     return Err(too_many_records());
                 }
+                counted += added;
                 partitions += created.limited_partitions;
                 records.extend(created.records);
                 Ok(())

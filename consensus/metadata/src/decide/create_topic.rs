@@ -6,7 +6,9 @@ use uuid::Uuid;
 
 use super::assignment::{check_room, check_together, manual, place, together};
 use super::configure::level_for;
-use super::{ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TopicIds, says_table};
+use super::{
+    ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TieBreakerPlacer, TopicIds, says_table,
+};
 use crate::image::{Overrides, Partition, ResourceType};
 use crate::record::{Record, TopicRecord};
 use crate::topic_name::{CLUSTER_METADATA_TOPIC, is_internal_topic, validate_topic_name};
@@ -37,7 +39,7 @@ pub struct MadeTopic {
     pub partitions: usize,
     /// How many of them count against the limit.
     pub limited_partitions: usize,
-    /// How many replicas each has.
+    /// How many replicas each has, without a tie-breaker.
     pub replicas: usize,
 }
 
@@ -78,8 +80,8 @@ pub fn create_topic(
             .iter()
             .map(|(property, value)| Record::config(ResourceType::Topic, name, property, Some(value))),
     );
-    let indexed = partitions.iter().zip(0i32..);
-    records.extend(indexed.map(|(partition, index)| Record::Partition(partition.record(id, index))));
+    let mut placer = TieBreakerPlacer::new(context.image, context.rules.wants_tie_breakers());
+    records.extend(placer.create(id, says_table(overrides), 0, &partitions));
     records.extend(level);
     Ok(MadeTopic {
         id,

@@ -3,7 +3,7 @@
 use storage::journal::GroupId;
 
 use super::assignment::place;
-use super::reassign;
+use super::move_replicas;
 use crate::Decision;
 use crate::image::{Image, Topic};
 use crate::record::Record;
@@ -22,15 +22,18 @@ pub fn grow_internal_topics(image: &Image, names: &[&str], replicas: i16) -> Dec
 
 fn grow(image: &Image, topic: &Topic, replicas: i16) -> impl Iterator<Item = Record> {
     let partitions = topic.partitions.iter().enumerate();
-    let small = partitions.filter(move |(_, it)| it.partition_epoch == 0 && it.replicas.len() < replicas as usize);
-    small.filter_map(move |(index, known)| {
+    let group = |index: usize| GroupId::new(topic.id, index as i32);
+    let small = partitions.filter(move |(index, it)| {
+        it.partition_epoch == 0 && image.listed_replicas(group(*index), it).len() < replicas as usize
+    });
+    let moves = small.filter_map(move |(index, known)| {
         let placed = place(image, 0, index, 1, replicas).ok()?.pop()?;
         // Those that have it keep it.
         let mut target = known.replicas.to_vec();
         target.extend(placed.replicas.iter().filter(|id| !known.replicas.contains(id)));
         target.truncate(replicas as usize);
         target.rotate_left(index % replicas as usize);
-        let group = GroupId::new(topic.id, index as i32);
-        reassign(known, group, &target)
-    })
+        Some(move_replicas(image, group(index), &target, None))
+    });
+    moves.flatten()
 }

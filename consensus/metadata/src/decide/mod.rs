@@ -17,6 +17,7 @@ mod recover_replica;
 mod refusal;
 mod register_broker;
 mod settings;
+mod tie_breakers;
 mod topic_ids;
 
 pub use auto_create::{CreatedTopic, auto_create_topics};
@@ -30,6 +31,7 @@ pub use recover_replica::renew;
 pub use refusal::{Refusal, RefusalKind};
 pub use register_broker::{Registration, admit, is_out, note_founder, register_broker, register_with_dirs, set_fenced};
 pub use settings::{InternalTopicSettings, Settings};
+pub use tie_breakers::{TieBreakerPlacer, maintain_tie_breakers};
 pub use topic_ids::TopicIds;
 
 use super::image::{Image, Overrides, ResourceType, Topic};
@@ -60,6 +62,11 @@ pub trait ConfigRules {
     fn validate_partitions(&self, _overrides: &Overrides, _partitions: usize) -> Result<(), Refusal> {
         Ok(())
     }
+
+    /// Whether partitions with two replicas get a [tie-breaker](Image::tie_breaker): `weir.tie.breakers.enable`.
+    fn wants_tie_breakers(&self) -> bool {
+        true
+    }
 }
 
 /// What every decision reads.
@@ -88,6 +95,12 @@ pub fn says_table(overrides: &Overrides) -> bool {
 /// The record that deletes a topic, its partitions and its configuration.
 pub fn delete_topic(topic: &Topic) -> Record {
     Record::RemoveTopic(RemoveTopicRecord { topic_id: topic.id })
+}
+
+/// How many of these records count against [`MAX_RECORDS_PER_OPERATION`]. The mark of a tie-breaker does not, so that Kafka's limits
+/// hold for every replication factor.
+pub fn counted_records(records: &[Record]) -> usize {
+    records.iter().filter(|record| !record.marks_tie_breaker()).count()
 }
 
 /// Refuses an operation of too many records.

@@ -120,6 +120,13 @@ fn group_of(entry: &ConfigRecord) -> Option<GroupId> {
     Some(GroupId::new(topic_id, partition))
 }
 
+impl Record {
+    /// Whether it sets or removes the entry that marks a partition's tie-breaker.
+    pub fn marks_tie_breaker(&self) -> bool {
+        self.is_state() && matches!(self, Record::Config(entry) if entry.name.starts_with(KEY_PREFIX))
+    }
+}
+
 impl Image {
     /// The tie-breaker of a partition; during a reassignment, that of the target.
     pub fn tie_breaker(&self, group: GroupId) -> Option<i32> {
@@ -132,6 +139,24 @@ impl Image {
     /// Whether any partition of a topic has a replica that clients do not see.
     pub fn has_tie_breakers(&self, topic_id: Uuid) -> bool {
         self.state.markings.0.get(&topic_id).is_some()
+    }
+
+    /// Whether any partition has a replica that clients do not see.
+    pub fn has_any_tie_breakers(&self) -> bool {
+        !self.state.markings.0.is_empty()
+    }
+
+    /// Whether a partition's listed replicas are in two racks, and its tie-breaker is in one of them. A majority can then be in a single
+    /// rack, so the tie-breaker's copy does not make up for a listed one.
+    pub fn tie_breaker_shares_rack(&self, group: GroupId) -> bool {
+        let Some(partition) = self.tie_breaker(group).and_then(|_| self.partition(group)) else {
+            return false;
+        };
+        let mut racks = partition.target().map(|node| self.broker(node)?.rack.as_deref());
+        match [(); 3].map(|()| racks.next().flatten()) {
+            [Some(first), Some(second), Some(third)] => first != second && (third == first || third == second),
+            _ => false,
+        }
     }
 
     /// Where a partition is; during a reassignment, its target.

@@ -1,5 +1,7 @@
 //! Reassignment: the leader changes its partition's Raft members to match the metadata.
 
+mod tie_breakers;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -76,6 +78,7 @@ impl Node {
         if !is_seen || self.changes.are_under_way.load(Ordering::Relaxed) {
             self.maintain_members();
         }
+        self.hand_back_leaderships();
     }
 
     /// Takes the next step for each partition that this node leads.
@@ -83,6 +86,7 @@ impl Node {
         let (image, topics) = (self.image(), self.hosted.topics.load_full());
         let mut before = std::mem::take(&mut *self.changes.briefings.lock());
         let mut briefings = BTreeMap::new();
+        topics.partitions().for_each(|it| it.note_tie_breaker(&image));
         // A leader may need members that lack files before it is established.
         for partition in topics
             .partitions()

@@ -2,6 +2,8 @@
 //!
 //! What is committed is kept by a majority. Where more are asked for, who waits for a batch waits until so many have it.
 
+mod tie_breaker;
+
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use consensus::{BatchEnd, Follower, Membership};
@@ -10,6 +12,7 @@ use tokio::sync::Notify;
 
 use super::Partition;
 use crate::transport::LeaderReport;
+use tie_breaker::TieBreaker;
 
 /// So long a replica counts as there that was not heard.
 const HEARD_MS: u64 = 3_000;
@@ -33,6 +36,7 @@ pub(super) struct InSync {
     away_ms: AtomicU64,
     /// Told whenever something was heard of a follower.
     pub(super) moved: Notify,
+    tie_breaker: TieBreaker,
 }
 
 impl Default for InSync {
@@ -43,6 +47,7 @@ impl Default for InSync {
             quorum: AtomicUsize::new(0),
             away_ms: AtomicU64::new(0),
             moved: Notify::new(),
+            tie_breaker: TieBreaker::default(),
         }
     }
 }
@@ -104,7 +109,7 @@ fn is_full(followers: &[SeenFollower], member: u64, now_ms: u64) -> bool {
 impl Partition {
     /// Whether fewer replicas are in sync than `min.insync.replicas` asks for: then acks=all is refused.
     pub fn lacks_replicas(&self) -> bool {
-        self.replication.in_sync.count.load(Ordering::Relaxed) < self.settings().in_sync.min_replicas
+        self.replication.in_sync.count.load(Ordering::Relaxed) < self.min_replicas()
     }
 
     /// Whether a committed batch is kept by as many replicas as are asked for.
@@ -112,7 +117,10 @@ impl Partition {
         if !self.has_company() {
             return true;
         }
-        let wanted = self.settings().in_sync.min_replicas;
+        if let Some(is_kept) = self.is_kept_by_listed(end) {
+            return is_kept;
+        }
+        let wanted = self.min_replicas();
         let quorum = self.replication.in_sync.quorum.load(Ordering::Relaxed).max(1);
         wanted <= quorum || self.lock_replica().is_held_by(end.offset, wanted)
     }
@@ -251,8 +259,10 @@ impl Partition {
         nodes.sort_unstable();
         // One that has only begun to lead has not heard all yet, and refuses nobody for that.
         let is_new = now_ms < seen.since_ms + HEARD_MS;
+        let uncounted = self.uncounted_node().is_some_and(|node| nodes.contains(&node));
+        self.note_listed_in_sync(own_node, &nodes);
         let count = match nodes.len() {
-            count if count <= seen.followers.len() && !is_new => count,
+            count if count <= seen.followers.len() && !is_new => count - usize::from(uncounted),
             _ => ALL,
         };
         in_sync.count.store(count, Ordering::Relaxed);

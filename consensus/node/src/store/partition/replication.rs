@@ -315,6 +315,7 @@ impl Partition {
         let (leader, epoch) = self.known_leader().unwrap_or((-1, 0));
         let known = (i64::from(leader) << 32) | i64::from(epoch);
         if self.replication.said.swap(known, Ordering::Relaxed) != known {
+            self.note_leader(leader);
             log::debug!(partition = %self, leader, epoch, "the partition leader changed");
         }
     }
@@ -373,6 +374,11 @@ impl Partition {
             });
             if others.is_empty() {
                 return Ok(false);
+            }
+            // The tie-breaker leads only if no other replica can.
+            let is_listed = |member: &u64| consensus::node_of(*member) != self.tie_breaker();
+            if others.iter().any(is_listed) {
+                others.retain(is_listed);
             }
             // Not all to the same node.
             let next = others[self.id.partition as usize % others.len()];

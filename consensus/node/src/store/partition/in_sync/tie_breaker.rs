@@ -1,0 +1,138 @@
+//! What a [tie-breaker](Image::tie_breaker) changes for a partition's leader.
+//!
+//! `min.insync.replicas` counts copies, the tie-breaker's included, and is capped at the two that clients see. A tie-breaker that
+//! [shares a rack](Image::tie_breaker_shares_rack) does not count: a write then also waits for the listed replicas, as in Kafka.
+
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering::Relaxed};
+
+use consensus::{BatchEnd, node_of};
+use parking_lot::Mutex;
+use storage::planted::Defect;
+
+use crate::metadata::image::Image;
+use crate::store::partition::Partition;
+
+/// The replication factor of a partition with a tie-breaker.
+const LISTED: usize = 2;
+const NO_NODE: i32 = -1;
+/// The pause between two attempts to hand the leadership back: writes are blocked while one fails. The previous leader is also passed
+/// over for this long, since it may be shutting down or starting.
+const HAND_BACK_PAUSE_MS: u64 = 5_000;
+
+/// A replica's knowledge of its partition's tie-breaker.
+#[derive(Debug)]
+pub(super) struct TieBreaker {
+    node: AtomicI32,
+    shares_rack: AtomicBool,
+    /// While this replica leads: how many other nodes than the tie-breaker are in sync and connected, its own included.
+    listed_in_sync: AtomicUsize,
+    /// The last leader on another node.
+    previous_leader: AtomicI32,
+    hand_back: Mutex<HandBack>,
+}
+
+/// The attempts to hand the leadership back in one leader epoch. Times are on the monotonic clock.
+#[derive(Debug, Default)]
+struct HandBack {
+    epoch: Option<i32>,
+    since_ms: u64,
+    next_ms: u64,
+    attempts: usize,
+}
+
+impl Default for TieBreaker {
+    fn default() -> Self {
+        TieBreaker {
+            node: AtomicI32::new(NO_NODE),
+            shares_rack: AtomicBool::new(false),
+            listed_in_sync: AtomicUsize::new(0),
+            previous_leader: AtomicI32::new(NO_NODE),
+            hand_back: Mutex::default(),
+        }
+    }
+}
+
+impl Partition {
+    /// Takes the tie-breaker from the metadata.
+    pub(crate) fn note_tie_breaker(&self, image: &Image) {
+        let state = &self.replication.in_sync.tie_breaker;
+        state.node.store(image.tie_breaker(self.id).unwrap_or(NO_NODE), Relaxed);
+        state.shares_rack.store(image.tie_breaker_shares_rack(self.id), Relaxed);
+    }
+
+    pub(crate) fn tie_breaker(&self) -> Option<i32> {
+        Some(self.replication.in_sync.tie_breaker.node.load(Relaxed)).filter(|node| *node != NO_NODE)
+    }
+
+    /// The tie-breaker, if its copy does not count towards `min.insync.replicas`.
+    pub(super) fn uncounted_node(&self) -> Option<i32> {
+        let shares_rack = self.replication.in_sync.tie_breaker.shares_rack.load(Relaxed);
+        self.tie_breaker().filter(|_| shares_rack)
+    }
+
+    /// `min.insync.replicas`, as it applies to this partition.
+    pub(super) fn min_replicas(&self) -> usize {
+        let configured = self.settings().in_sync.min_replicas;
+        match self.tie_breaker().is_some() && !Defect::MinIsrRequiresTieBreaker.is_planted() {
+            true => configured.min(LISTED),
+            false => configured,
+        }
+    }
+
+    /// Whether the listed replicas that must have a committed batch have it; `None` if any copy counts.
+    pub(super) fn is_kept_by_listed(&self, end: BatchEnd) -> Option<bool> {
+        let uncounted = self.uncounted_node().filter(|_| !Defect::AckedInOneRack.is_planted())?;
+        let in_sync = self.replication.in_sync.tie_breaker.listed_in_sync.load(Relaxed);
+        let wanted = self.min_replicas().max(in_sync).min(LISTED);
+        let counts = |member| node_of(member) != Some(uncounted);
+        Some(wanted < LISTED || self.lock_replica().is_held_by_some(end.offset, wanted, counts))
+    }
+
+    /// As the leader, notes which nodes are in sync. Writes do not wait for one that has disconnected.
+    pub(super) fn note_listed_in_sync(&self, own_node: i32, in_sync: &[i32]) {
+        let Some(tie_breaker) = self.tie_breaker() else { return };
+        let connected = self.replication.peers.connected();
+        let counts = |node: &&i32| **node != tie_breaker && (**node == own_node || connected.contains(node));
+        let count = in_sync.iter().filter(counts).count();
+        self.replication
+            .in_sync
+            .tie_breaker
+            .listed_in_sync
+            .store(count, Relaxed);
+    }
+
+    pub(crate) fn note_leader(&self, leader: i32) {
+        if leader != NO_NODE && Some(leader) != node_of(self.member) {
+            self.replication
+                .in_sync
+                .tie_breaker
+                .previous_leader
+                .store(leader, Relaxed);
+        }
+    }
+
+    /// As a leader that clients are not meant to see, transfers the leadership to one of these nodes if one has caught up.
+    pub(crate) fn hand_back(&self, mut listed: Vec<i32>, now_ms: u64) {
+        let (state, epoch) = (&self.replication.in_sync.tie_breaker, self.leader_epoch());
+        let mut hand_back = state.hand_back.lock();
+        if hand_back.epoch != epoch {
+            *hand_back = HandBack {
+                epoch,
+                since_ms: now_ms,
+                ..HandBack::default()
+            };
+        }
+        if now_ms < hand_back.since_ms + HAND_BACK_PAUSE_MS {
+            listed.retain(|node| *node != state.previous_leader.load(Relaxed));
+        }
+        if now_ms < hand_back.next_ms || listed.is_empty() {
+            return;
+        }
+        let first = hand_back.attempts % listed.len();
+        listed.rotate_left(first);
+        if listed.iter().any(|node| self.hand_over(Some(*node), now_ms)) {
+            hand_back.attempts += 1;
+            hand_back.next_ms = now_ms + HAND_BACK_PAUSE_MS;
+        }
+    }
+}
