@@ -97,6 +97,10 @@ fn message(kind: ResourceType, error: &ConfigError) -> String {
 }
 
 impl ConfigRules for BrokerSchema<'_> {
+    fn wants_tie_breakers(&self) -> bool {
+        self.config.settings().bool("weir.tie.breakers.enable")
+    }
+
     fn validate(
         &self,
         kind: ResourceType,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::{Disks, OffsetSpec, Topic, TopicPartition};
+use client::admin::{Disks, OffsetSpec, TieBreakerState, Topic, TopicPartition};
 use client::cluster::Node;
 use client::{ClientError, Cluster};
 
@@ -23,6 +23,10 @@ pub struct Facts {
     pub unanswered: BTreeMap<TopicPartition, ClientError>,
     /// `min.insync.replicas` by topic, if known.
     pub min_isr: BTreeMap<String, usize>,
+    /// The tie-breakers of partitions with two replicas.
+    pub tie_breakers: BTreeMap<TopicPartition, TieBreakerState>,
+    /// Whether the cluster has three brokers and tie-breakers are enabled. Checked only if some partition has two replicas.
+    pub wants_tie_breakers: bool,
     /// The node status, in a Weir cluster.
     pub status: Option<Status>,
 }
@@ -55,7 +59,17 @@ pub async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
     let min_isr = settings
         .into_iter()
         .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
+    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let (mut tie_breakers, mut wants_tie_breakers) = (BTreeMap::new(), false);
+    if disks.are_of_nodes && partitions.any(|it| it.replicas.len() == 2) {
+        tie_breakers = cluster.tie_breakers().await?;
+        if let Some(dir) = disks.dirs.first().filter(|_| info.nodes.len() >= 3) {
+            wants_tie_breakers = cluster.enables_tie_breakers(dir.broker).await.unwrap_or(false);
+        }
+    }
     Ok(Facts {
+        tie_breakers,
+        wants_tie_breakers,
         status: None,
         topics,
         nodes: info.nodes,

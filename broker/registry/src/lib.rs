@@ -37,7 +37,7 @@ use topic::{Topic, TopicError};
 
 pub use http::router;
 pub use schemas::registry::is_path;
-pub use topic::{AT_END, TOPIC, grow};
+pub use topic::{AT_END, TOPIC, grow, is_ours};
 pub use values::{Demand, NotTaken};
 
 /// So long a request is tried while the topic has no leader, or others write first.

@@ -263,7 +263,8 @@ pub fn grow(node: &Node, replicas: i16) {
     }
 }
 
-fn is_ours(image: &Image) -> bool {
+/// Whether the registry's topic exists and was created by this registry.
+pub fn is_ours(image: &Image) -> bool {
     let overrides = image.overrides(ResourceType::Topic, TOPIC);
     overrides
         .get(OURS)

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use node::Node;
 use node::metadata::topic_name::{
-    CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC,
+    CONSUMER_OFFSETS_TOPIC, INTERNAL_TOPICS, SHARE_GROUP_STATE_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC,
 };
 use tables::Tables;
 use tokio::sync::watch;
@@ -72,11 +72,16 @@ impl Maintenance {
             let replicas = config.offsets.topic_replication_factor;
             let of_transactions = config.transactions.topic_replication_factor;
             let of_shares = config.shares.topic_replication_factor;
+            let wants_tie_breakers = config.settings().bool("weir.tie.breakers.enable");
             let grow = move |node: &Node| {
                 node.grow_internal_topics(&[CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC], replicas);
                 node.grow_internal_topics(&[TRANSACTION_STATE_TOPIC], of_transactions);
                 node.grow_internal_topics(&[SHARE_GROUP_STATE_TOPIC], of_shares);
                 weir_registry::grow(node, replicas);
+                if wants_tie_breakers {
+                    let schemas = weir_registry::is_ours(&node.image()).then_some(weir_registry::TOPIC);
+                    node.maintain_tie_breakers(&Vec::from_iter(INTERNAL_TOPICS.into_iter().chain(schemas)));
+                }
             };
             tokio::spawn(now_and_then(node.clone(), GROWTH_INTERVAL, ending.subscribe(), grow));
         }

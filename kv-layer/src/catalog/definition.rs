@@ -308,6 +308,10 @@ impl ConfigRules for TableAdmin {
     fn validate_partitions(&self, overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {
         check_partitions(overrides, partitions)
     }
+
+    fn wants_tie_breakers(&self) -> bool {
+        self.settings.bool("weir.tie.breakers.enable")
+    }
 }
 
 pub(crate) fn own_topic(topic: &str) -> Refusal {

@@ -12,7 +12,7 @@ use crate::cluster_args::{ClusterArgs, tables_among};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, counted, id_list};
 use client::ClientError;
-use client::admin::{ConfigChange, Resource, Topic, TopicPartition};
+use client::admin::{ConfigChange, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
 use node::metadata::image::CORDONED;
 
@@ -44,6 +44,12 @@ struct DrainReport {
     moved: Vec<Reassignment>,
     /// Partitions that no other node can take.
     stay: Vec<String>,
+    /// Partitions whose tie-breaker leaves the node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tie_breakers: Vec<String>,
+    /// Partitions that are left without a tie-breaker, because no other node can take it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    without_tie_breaker: Vec<String>,
     #[serde(skip)]
     is_planned: bool,
 }
@@ -67,6 +73,17 @@ impl Report for DrainReport {
                 .draw(page);
         } else {
             page.line(Cell::plain(format!("moved {count} of node {id}")));
+        }
+        if !self.tie_breakers.is_empty() {
+            let count = counted(self.tie_breakers.len() as u64, "tie-breaker");
+            let verb = if self.is_planned { "would leave" } else { "left" };
+            page.line(Cell::plain(format!("{count} {verb} node {id}")));
+        }
+        if !self.without_tie_breaker.is_empty() {
+            page.line(Cell::bad(format!(
+                "no node is left for the tie-breaker of {}: add one, then run `weir cluster replicate --tie-breakers`",
+                named(&self.without_tie_breaker)
+            )));
         }
         page.line(match &self.stay[..] {
             [] if self.is_planned => Cell::good(format!("node {id} would have no replicas")),
@@ -155,6 +172,18 @@ fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) 
     (moved, stay)
 }
 
+/// The topics with their listed replicas. Metadata shows a tie-breaker in place of one of them while it leads.
+fn with_listed(mut topics: Vec<Topic>, states: &BTreeMap<TopicPartition, TieBreakerState>) -> Vec<Topic> {
+    for topic in &mut topics {
+        for partition in &mut topic.partitions {
+            if let Some(state) = states.get(&(topic.name.clone(), partition.index)) {
+                partition.replicas.clone_from(&state.listed);
+            }
+        }
+    }
+    topics
+}
+
 /// The topics as they will be when the moves are over that are under way.
 fn after_moves(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPartition, Vec<i32>>) -> Vec<Topic> {
     for topic in &mut topics {
@@ -196,8 +225,10 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let topics = cluster.topics().await?;
     let nodes = cluster.describe().await?.nodes;
+    let states = cluster.tie_breakers().await?;
+    let tie_breakers: Vec<_> = states.iter().filter(|(_, it)| it.broker == Some(args.node)).collect();
     let has_replicas = |topic: &Topic| topic.partitions.iter().any(|it| it.replicas.contains(&args.node));
-    if !nodes.iter().any(|node| node.id == args.node) && !topics.iter().any(has_replicas) {
+    if !nodes.iter().any(|node| node.id == args.node) && !topics.iter().any(has_replicas) && tie_breakers.is_empty() {
         return Err(unknown_node(args.node, nodes.iter().map(|node| node.id)));
     }
     if args.undo {
@@ -208,14 +239,21 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
     if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
         cordon(&cluster, args.node, true).await?;
     }
-    let topics = after_moves(topics, &cluster.reassigned().await?);
+    let topics = after_moves(with_listed(topics, &states), &cluster.reassigned().await?);
     let tables = tables_among(&cluster, &topics).await.unwrap_or_default();
-    let (moved, stay) = plan(args.node, &topics, &uncordoned(&cluster, nodes).await?, &tables);
+    let open = uncordoned(&cluster, nodes).await?;
+    let (moved, stay) = plan(args.node, &topics, &open, &tables);
+    let mut targets: Vec<(TopicPartition, Vec<i32>)> = moved
+        .iter()
+        .map(|it| ((it.topic.clone(), it.partition), it.replicas.clone()))
+        .chain(
+            tie_breakers
+                .iter()
+                .map(|(name, it)| ((*name).clone(), it.listed.clone())),
+        )
+        .collect();
+    targets.sort();
     if !args.dry_run {
-        let targets = moved
-            .iter()
-            .map(|it| ((it.topic.clone(), it.partition), it.replicas.clone()));
-        let targets: Vec<(TopicPartition, Vec<i32>)> = targets.collect();
         // A topic's partitions move together, for those of a table have to stay so.
         let mut left = &targets[..];
         while !left.is_empty() {
@@ -223,7 +261,9 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
             let last = &left[count - 1].0.0;
             let rest = left[count..].iter().take_while(|((topic, _), _)| topic == last);
             let (now, later) = left.split_at(count + rest.count());
-            cluster.reassign(now).await?;
+            cluster
+                .reassign_with(now, Some(TieBreakerChange::Leave(args.node)))
+                .await?;
             left = later;
         }
         let mut said = 0;
@@ -232,7 +272,16 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
             let is_awaited = |(name, leaving): &(&TopicPartition, &Vec<i32>)| {
                 leaving.contains(&args.node) || targets.iter().any(|(target, _)| target == *name)
             };
-            let left = left.iter().filter(is_awaited).count();
+            let mut left: BTreeSet<_> = left.iter().filter(is_awaited).map(|(name, _)| name).collect();
+            // Moves of tie-breakers are not listed as reassignments.
+            let states = cluster.tie_breakers().await?;
+            let is_moving = |name: &&TopicPartition| {
+                states
+                    .get(*name)
+                    .is_some_and(|it| it.is_moving || it.broker == Some(args.node))
+            };
+            left.extend(targets.iter().map(|(name, _)| name).filter(is_moving));
+            let left = left.len();
             if left == 0 {
                 break;
             }
@@ -244,7 +293,22 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
             tokio::time::sleep(PAUSE).await;
         }
     }
+    let name = |(topic, index): &TopicPartition| format!("{topic}-{index}");
+    let loses_it = |(partition, listed): &&(TopicPartition, Vec<i32>)| {
+        let has_room = open.iter().any(|it| it.id != args.node && !listed.contains(&it.id));
+        !has_room
+            && states
+                .get(partition)
+                .and_then(|it| it.broker)
+                .is_some_and(|id| id == args.node || listed.contains(&id))
+    };
     args.output.show(&DrainReport {
+        tie_breakers: tie_breakers.iter().map(|(partition, _)| name(partition)).collect(),
+        without_tie_breaker: targets
+            .iter()
+            .filter(loses_it)
+            .map(|(partition, _)| name(partition))
+            .collect(),
         node: args.node,
         moved,
         stay,

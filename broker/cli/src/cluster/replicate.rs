@@ -1,10 +1,12 @@
 //! `weir cluster replicate`: gives topics more replicas, such as those that a broker has brought which was alone, or was restored.
 
+mod tie_breakers;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use client::admin::TopicPartition;
+use client::admin::{Topic, TopicPartition};
 use client::cluster::Node;
 use serde::Serialize;
 
@@ -25,10 +27,22 @@ pub(super) struct ReplicateArgs {
     /// Minimum number of replicas per partition
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: u16,
+    /// Instead, add a tie-breaker to partitions with two replicas, so that they survive the loss of a broker
+    #[arg(long, conflicts_with = "replication_factor")]
+    tie_breakers: bool,
+    /// With --tie-breakers: only show how much data would be copied
+    #[arg(long, requires = "tie_breakers", conflicts_with = "replication_factor")]
+    dry_run: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
     output: OutputArgs,
+}
+
+impl ReplicateArgs {
+    fn selects(&self, topic: &Topic) -> bool {
+        self.topics.contains(&topic.name) || (self.topics.is_empty() && !topic.is_internal)
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -52,7 +66,11 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
     for name in &args.topics {
         existing_topic(&cluster, name).await?;
     }
+    if args.tie_breakers {
+        return tie_breakers::run(args, &cluster).await;
+    }
     let (topics, nodes) = (cluster.topics().await?, cluster.nodes().await);
+    let tie_breakers = cluster.tie_breakers().await?;
     if nodes.len() < wanted {
         let count = nodes.len();
         return Err(ToolError::Failed(format!(
@@ -65,10 +83,13 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         *held.entry(*id).or_default() += 1;
     }
     let mut targets: Vec<(TopicPartition, Vec<i32>)> = Vec::new();
-    for topic in &topics {
-        let is_meant = args.topics.contains(&topic.name) || (args.topics.is_empty() && !topic.is_internal);
-        for partition in (topic.partitions.iter()).filter(|it| is_meant && it.replicas.len() < wanted) {
-            let mut replicas = partition.replicas.clone();
+    for topic in topics.iter().filter(|topic| args.selects(topic)) {
+        for partition in topic.partitions.iter().filter(|it| it.replicas.len() < wanted) {
+            // A tie-breaker has the data already.
+            let mut replicas = match tie_breakers.get(&(topic.name.clone(), partition.index)) {
+                Some(state) => state.listed.iter().copied().chain(state.broker).collect(),
+                None => partition.replicas.clone(),
+            };
             grow(&mut replicas, wanted, &nodes, &mut held);
             // The first one leads before long.
             replicas.rotate_left(targets.len() % wanted);

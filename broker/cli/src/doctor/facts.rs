@@ -57,6 +57,8 @@ pub(crate) struct Topic {
     pub(crate) name: String,
     /// Of the partition that has the fewest.
     pub(crate) replicas: usize,
+    /// Each partition with two replicas has one.
+    pub(crate) has_tie_breakers: bool,
     pub(crate) min_in_sync: Option<usize>,
     /// `write.caching`.
     pub(crate) caches: bool,

@@ -14,7 +14,7 @@ use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list};
 use crate::partitions::{offsets_at_hand, tell_silent};
 use client::Cluster;
-use client::admin::{Disks, OffsetSpec, Resource, ResourceKind};
+use client::admin::{Disks, OffsetSpec, Resource, ResourceKind, TieBreakerState, TopicPartition};
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
@@ -45,6 +45,9 @@ struct Partition {
     leader_epoch: Option<i32>,
     replicas: Vec<i32>,
     isr: Vec<i32>,
+    /// The third copy of a partition with two replicas; only Weir has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tie_breaker: Option<TieBreaker>,
     /// The first offset that is there.
     earliest: Option<i64>,
     /// The next offset to be written.
@@ -53,6 +56,12 @@ struct Partition {
     /// Why a broker does not serve it, or not all of it; only Weir tells.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct TieBreaker {
+    broker: i32,
+    in_sync: bool,
 }
 
 impl Report for Vec<TopicDetails> {
@@ -71,7 +80,7 @@ impl Report for Vec<TopicDetails> {
             let config =
                 |(name, value): (&String, &Option<String>)| vec![Cell::plain(name), Cell::some(value.as_ref())];
             page.table(&["setting", "value"], topic.configs.iter().map(config).collect());
-            Table::of(&topic.partitions)
+            let mut table = Table::of(&topic.partitions)
                 .column(">partition", |it| Cell::strong(it.partition))
                 .column(">leader", |it| it.leader.map_or_else(|| Cell::bad("none"), Cell::plain))
                 .column(">epoch", |it| Cell::some(it.leader_epoch))
@@ -79,7 +88,15 @@ impl Report for Vec<TopicDetails> {
                 .column("in sync", |it| match it.isr.len() < it.replicas.len() {
                     true => Cell::bad(id_list(&it.isr)),
                     false => Cell::plain(id_list(&it.isr)),
-                })
+                });
+            if topic.partitions.iter().any(|it| it.tie_breaker.is_some()) {
+                table = table.column("tie-breaker", |it| match &it.tie_breaker {
+                    Some(it) if it.in_sync => Cell::plain(it.broker),
+                    Some(it) => Cell::bad(format!("{} (not in sync)", it.broker)),
+                    None => Cell::bad("none"),
+                });
+            }
+            table
                 .column(">earliest", |it| Cell::some(it.earliest))
                 .column(">latest", |it| Cell::some(it.latest))
                 .column(">size", |it| Cell::some(it.bytes.map(human_bytes)))
@@ -98,9 +115,10 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let disks = cluster.disks().await?;
     tell_silent(&disks, &args.output);
+    let tie_breakers = cluster.tie_breakers().await?;
     let mut all = Vec::with_capacity(args.names.len());
     for name in &args.names {
-        all.push(describe(&cluster, name, &disks, &args.output).await?);
+        all.push(describe(&cluster, name, &disks, &tie_breakers, &args.output).await?);
     }
     args.output.show(&all)
 }
@@ -109,6 +127,7 @@ async fn describe(
     cluster: &Arc<Cluster>,
     name: &str,
     disks: &Disks,
+    tie_breakers: &BTreeMap<TopicPartition, TieBreakerState>,
     output: &OutputArgs,
 ) -> Result<TopicDetails, ToolError> {
     let topic = existing_topic(cluster, name).await?;
@@ -121,7 +140,14 @@ async fn describe(
     let latest = offsets_at_hand(cluster, &with_offsets, OffsetSpec::Latest, output).await?;
     let partitions = topic.partitions.iter().map(|it| {
         let key = (name.to_owned(), it.index);
+        let state = tie_breakers.get(&key);
         Partition {
+            tie_breaker: state.and_then(|it| {
+                Some(TieBreaker {
+                    broker: it.broker?,
+                    in_sync: it.is_in_sync,
+                })
+            }),
             partition: it.index,
             leader: it.leader,
             leader_epoch: it.leader_epoch,

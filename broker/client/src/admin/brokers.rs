@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 };
 
 use super::offsets::TopicPartition;
+use super::tie_breakers::{TIE_BREAKER_TAG, TieBreakerChange};
 use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, check, check_code};
 use crate::topic_name;
@@ -49,6 +50,15 @@ impl Cluster {
 
     /// Gives partitions these replicas, the preferred leader first. It goes on when this has returned.
     pub async fn reassign(&self, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), ClientError> {
+        self.reassign_with(targets, None).await
+    }
+
+    /// As [`Cluster::reassign`], with a change of their tie-breakers.
+    pub async fn reassign_with(
+        &self,
+        targets: &[(TopicPartition, Vec<i32>)],
+        change: Option<TieBreakerChange>,
+    ) -> Result<(), ClientError> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for ((topic, index), replicas) in targets {
             let replicas = replicas.iter().copied().map(BrokerId).collect();
@@ -62,7 +72,9 @@ impl Cluster {
                 .with_name(topic_name(name))
                 .with_partitions(partitions)
         };
+        let tagged = change.map(|change| (TIE_BREAKER_TAG, change.encode()));
         let request = AlterPartitionReassignmentsRequest::default()
+            .with_unknown_tagged_fields(tagged.into_iter().collect())
             .with_timeout_ms(self.timeout_ms())
             .with_topics(topics.into_iter().map(topic).collect());
         self.retry(Effect::Change, async || {

@@ -7,6 +7,7 @@ use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use kafka_protocol::messages::{ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use super::offsets::TopicPartition;
+use super::tie_breakers::TIE_BREAKER_TAG;
 use crate::cluster::{COORDINATOR_OF, Cluster};
 use crate::error::{ClientError, ErrorCode};
 use crate::topic_name;
@@ -131,7 +132,14 @@ impl Cluster {
         request: &DescribeLogDirsRequest,
     ) -> Result<Option<DescribeLogDirsResponse>, ClientError> {
         let connection = self.broker(broker).await?;
+        const FIRST_WITH_TAGS: i16 = 2;
         match connection.serves(ApiKey::DescribeLogDirs) {
+            Some(_) if connection.version::<DescribeLogDirsRequest>()? >= FIRST_WITH_TAGS => {
+                let request = request
+                    .clone()
+                    .with_unknown_tagged_field(TIE_BREAKER_TAG, bytes::Bytes::new());
+                connection.call(&request).await.map(Some)
+            }
             Some(_) => connection.call(request).await.map(Some),
             None => Ok(None),
         }

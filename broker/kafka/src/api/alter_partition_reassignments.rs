@@ -9,7 +9,7 @@ use weir_network::connection::{Outcome, Request};
 use super::metadata_change::{DEFAULT_TIMEOUT, propose};
 use super::response_budget::check_names;
 use super::{Context, answer};
-use crate::controller::decide::alter_partition_reassignments;
+use crate::controller::decide::reassign_partitions;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AlterPartitionReassignmentsRequest = or_close!(request.decode());
@@ -17,7 +17,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     or_close!(check_names(&context.limits, count));
     let timeout = Duration::from_millis(body.timeout_ms.max(0) as u64);
     let change = propose(context, &request, |decide| {
-        alter_partition_reassignments(decide.image, &body)
+        reassign_partitions(decide.image, &body, decide.plain().rules.wants_tie_breakers())
     });
     let context = context.clone();
     Outcome::later(async move {

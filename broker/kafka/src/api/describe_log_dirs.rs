@@ -3,13 +3,14 @@
 //!
 //! A partition that is out of service says why, in a tagged field of our own ([`node::trouble`]); the first directory has
 //! that field for the metadata log. Unlike Kafka's, a directory that is offline lists its partitions. The lag of a copy is counted in
-//! whole segments. Another tagged field of the first directory lists the tables that cannot be loaded ([`TABLES_TAG`]).
+//! whole segments. A tie-breaker is listed only while it leads, or if the request has [`TIE_BREAKER_TAG`].
+//! Another tagged field of the first directory lists the tables that cannot be loaded ([`TABLES_TAG`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::admin::{TABLES_TAG, TableProblem};
+use client::admin::{TABLES_TAG, TIE_BREAKER_TAG, TableProblem};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -18,6 +19,7 @@ use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, 
 use kafka_protocol::protocol::StrBytes;
 use node::dirs::LogDir;
 use node::{Node, PartitionFault, fault, tagged_strays};
+use storage::journal::GroupId;
 use tables::Tables;
 use weir_network::broker_context::BrokerContext;
 use weir_network::connection::{Outcome, Request};
@@ -45,7 +47,8 @@ fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -
     }
 
     let node = &context.node;
-    let mut topics = contents(node, asked.as_ref());
+    let with_tie_breakers = body.unknown_tagged_fields.contains_key(&TIE_BREAKER_TAG);
+    let mut topics = contents(node, asked.as_ref(), with_tie_breakers);
     let describe = |dir: &Arc<LogDir>| describe(node, dir, topics.remove(&Arc::as_ptr(dir)).unwrap_or_default());
     let mut results: Vec<_> = node.log_dirs().iter().map(describe).collect();
     let problems = context
@@ -117,9 +120,15 @@ fn bytes(bytes: u64) -> i64 {
 }
 
 /// What is asked for of each directory.
-fn contents(node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> BTreeMap<*const LogDir, Content> {
+fn contents(
+    node: &Node,
+    asked: Option<&BTreeMap<&str, BTreeSet<i32>>>,
+    with_tie_breakers: bool,
+) -> BTreeMap<*const LogDir, Content> {
     let is_asked =
         |topic: &str, index| asked.is_none_or(|asked| asked.get(topic).is_some_and(|it| it.contains(&index)));
+    let image = node.image();
+    let is_listed = |group| with_tie_breakers || !image.is_unlisted(group, node.meta().node_id);
     let mut all: BTreeMap<_, Content> = BTreeMap::new();
     let mut add = |dir: &Arc<LogDir>, topic: &Arc<str>, told| {
         let content = all.entry(Arc::as_ptr(dir)).or_default();
@@ -127,7 +136,10 @@ fn contents(node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> BTree
     };
     // In this order: a move that ends in between is not told as one that was given up.
     let (moves, local) = (node.moves(), node.topics().load_full());
-    for partition in local.partitions().filter(|it| is_asked(&it.topic, it.id.partition)) {
+    let listed = local
+        .partitions()
+        .filter(|it| is_listed(it.id) || it.leader_epoch().is_some());
+    for partition in listed.filter(|it| is_asked(&it.topic, it.id.partition)) {
         let reader = partition.reader();
         let told = || DescribeLogDirsPartition::default().with_partition_index(partition.id.partition);
         let here = told()
@@ -148,7 +160,8 @@ fn contents(node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> BTree
     }
     // Those that could never be opened yet have no size, and a reason.
     for (topic, index, trouble) in node.missing_partitions() {
-        if is_asked(&topic, index) {
+        let group = image.topic(&topic).map(|it| GroupId::new(it.id, index));
+        if is_asked(&topic, index) && group.is_none_or(is_listed) {
             let told = DescribeLogDirsPartition::default()
                 .with_partition_index(index)
                 .with_unknown_tagged_fields(tagged(Some(&trouble)));

@@ -12,7 +12,7 @@ const REDUNDANT_FROM: usize = 3;
 /// Clocks that differ by so many seconds are not kept in step.
 const CLOCKS_APART: i64 = 3;
 /// What clients meet differently at each broker, where brokers differ in it.
-const ALIKE: [&str; 15] = [
+const ALIKE: [&str; 16] = [
     "allow.everyone.if.no.acl.found",
     "authorizer.class.name",
     "auto.create.topics.enable",
@@ -27,6 +27,7 @@ const ALIKE: [&str; 15] = [
     "num.partitions",
     "offsets.retention.minutes",
     "super.users",
+    "weir.tie.breakers.enable",
     "write.caching",
 ];
 
@@ -69,11 +70,11 @@ pub(super) fn of_topics(facts: &Facts, notes: &mut Findings) {
         "lower it by one with `weir topic alter NAME --set min.insync.replicas=N`",
     );
     of_those(
-        &|topic| facts.brokers.len() >= REDUNDANT_FROM && topic.replicas < REDUNDANT_FROM,
+        &|topic| facts.brokers.len() >= REDUNDANT_FROM && topic.replicas < REDUNDANT_FROM && !topic.has_tie_breakers,
         Warning,
         "few_replicas",
-        "with fewer than three replicas, a partition is unavailable whenever one of its brokers is down",
-        "add replicas with kafka-reassign-partitions.sh",
+        "with fewer than three replicas and no tie-breaker, a partition is unavailable whenever one of its brokers is down",
+        "add replicas with `weir cluster replicate`, or tie-breakers to those with two with `weir cluster replicate --tie-breakers`",
     );
     of_those(
         &|topic| topic.caches && topic.replicas == 1,

@@ -59,6 +59,7 @@ fn sound() -> Facts {
     let topic = Topic {
         name: "orders".to_owned(),
         replicas: 3,
+        has_tie_breakers: false,
         min_in_sync: Some(2),
         caches: true,
     };

@@ -73,7 +73,12 @@ async fn of_topics(cluster: &Cluster, topics: &[admin::Topic], unseen: &mut Vec<
             "the settings of {count} topics: the broker did not return them"
         ));
     }
+    let tie_breakers = cluster.tie_breakers().await.unwrap_or_default();
     let topic = |topic: &admin::Topic| Topic {
+        has_tie_breakers: topic
+            .partitions
+            .iter()
+            .all(|it| it.replicas.len() > 2 || tie_breakers.contains_key(&(topic.name.clone(), it.index))),
         name: topic.name.clone(),
         replicas: topic.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0),
         min_in_sync: least.get(&topic.name).and_then(|value| value.parse().ok()),

@@ -42,7 +42,7 @@ impl ReplicaSelector {
             return None;
         }
         let mut selector = partition.full_followers(node.clock().monotonic_ms());
-        selector.retain(is_near);
+        selector.retain(|id| is_near(id) && !image.is_unlisted(partition.id, *id));
         // Not all partitions at the same.
         selector
             .get(partition.id.partition as usize % selector.len().max(1))

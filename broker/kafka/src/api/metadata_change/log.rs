@@ -24,7 +24,9 @@ pub(in crate::api) enum Event {
     Created {
         topic: String,
         partitions: usize,
+        /// Without a tie-breaker.
         replicas: usize,
+        has_tie_breakers: bool,
         /// Those that it was given.
         settings: String,
     },
@@ -70,6 +72,7 @@ pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
                     topic: topic.name.clone(),
                     partitions: 0,
                     replicas: 0,
+                    has_tie_breakers: false,
                     settings: String::new(),
                 });
             }
@@ -101,6 +104,16 @@ pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
                 events.extend(topic.map(|topic| Event::Deleted {
                     topic: topic.name.clone(),
                 }));
+            }
+            Record::Config(_) if record.marks_tie_breaker() => {
+                if let Some(Event::Created {
+                    replicas,
+                    has_tie_breakers,
+                    ..
+                }) = events.last_mut()
+                {
+                    (*replicas, *has_tie_breakers) = (2, true);
+                }
             }
             Record::Config(_) if record.is_state() => {}
             Record::Config(config) => {
@@ -198,14 +211,15 @@ pub(in crate::api) fn log(events: &[Event], request: &Request) {
                 topic,
                 partitions,
                 replicas,
+                has_tie_breakers,
                 settings,
             } => {
                 tracing::info!(target: LOG_TARGET, topic, partitions, replicas, settings, client, %peer, "topic created");
-                if *replicas == 2 {
+                if *replicas == 2 && !has_tie_breakers {
                     tracing::warn!(
                         target: LOG_TARGET,
                         topic,
-                        "replication factor 2 tolerates no failure: writes stop if either replica is down"
+                        "replication factor 2 without a tie-breaker tolerates no failure: writes stop if either replica is down"
                     );
                 }
             }
@@ -279,6 +293,7 @@ mod tests {
             topic: "orders".to_owned(),
             partitions: 2,
             replicas: 1,
+            has_tie_breakers: false,
             settings: "cleanup.policy=compact,retention.ms=5".to_owned(),
         };
         assert_eq!(events(&empty, &records), [created]);

@@ -65,16 +65,19 @@ fn topics_of(image: &Image, records: &[Record]) -> Vec<(String, usize)> {
             .topic_by_id(id)
             .map_or(("", 0), |it| (&*it.name, it.partitions.len()))
     };
-    let mut topics = Vec::with_capacity(records.len());
+    let mut topics: Vec<(String, usize)> = Vec::with_capacity(records.len());
     for record in records {
         let (topic, partitions) = match record {
             Record::Topic(it) => (*made.entry(it.topic_id).or_insert(&it.name), 0),
             Record::Partition(it) => (made.get(&it.topic_id).copied().unwrap_or(known(it.topic_id).0), 1),
+            // It follows its topic's partitions, and is dropped with them.
+            _ if record.marks_tie_breaker() => (topics.last().map_or("", |(topic, _)| topic.as_str()), 0),
             Record::Config(it) => (&*it.resource_name, 0),
             Record::RemoveTopic(it) => known(it.topic_id),
             _ => ("", 0),
         };
-        topics.push((topic.to_owned(), partitions));
+        let topic = topic.to_owned();
+        topics.push((topic, partitions));
     }
     topics
 }

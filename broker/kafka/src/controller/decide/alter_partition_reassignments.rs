@@ -1,7 +1,11 @@
 //! AlterPartitionReassignments (api key 45), versions 0 and 1.
 //!
-//! The replicas move by and by: the partition's leader brings its group to them, and says when it is there.
+//! The replicas move by and by: the partition's leader brings its group to them, and says when it is there. A request names the
+//! listed replicas; the controller places the tie-breaker of a partition that gets two.
 
+use std::collections::BTreeMap;
+
+use client::admin::{TIE_BREAKER_TAG, TieBreakerChange};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use kafka_protocol::messages::alter_partition_reassignments_response::{
@@ -13,29 +17,43 @@ use kafka_protocol::protocol::StrBytes;
 use storage::journal::GroupId;
 
 use super::{ApiError, Decision};
-use node::metadata::decide::{MAX_RECORDS_PER_OPERATION, assignment, is_table, reassign};
-use node::metadata::image::Image;
+use node::metadata::decide::{MAX_RECORDS_PER_OPERATION, TieBreakerPlacer, assignment, cancel_move, is_table};
+use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
+use node::metadata::image::{Image, Partition};
 use node::metadata::record::Record;
 
-/// Decides on an AlterPartitionReassignments request.
+/// The records for each partition that changes. Each list fits the image before the request, so only a partition's last one counts.
+type Moves = BTreeMap<GroupId, Vec<Record>>;
+
+/// Decides on an AlterPartitionReassignments request, with tie-breakers enabled.
 pub fn alter_partition_reassignments(
     image: &Image,
     request: &AlterPartitionReassignmentsRequest,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
+    reassign_partitions(image, request, true)
+}
+
+/// Decides on an AlterPartitionReassignments request. `wants_tie_breakers` is `weir.tie.breakers.enable`.
+pub fn reassign_partitions(
+    image: &Image,
+    request: &AlterPartitionReassignmentsRequest,
+    wants_tie_breakers: bool,
+) -> Decision<AlterPartitionReassignmentsResponse> {
     let is_late = request.timeout_ms <= 0;
-    let mut records = Vec::new();
+    let mut planner = Planner::new(image, request, wants_tie_breakers);
+    let mut moves = Moves::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let begun = records.len();
+        let mut of_topic = Moves::new();
         let partitions = topic.partitions.iter().map(|target| {
             let result = match is_late {
                 true => Err(ApiError::bare(ResponseError::RequestTimedOut)),
-                false if records.len() >= MAX_RECORDS_PER_OPERATION => {
+                false if moves.len() + of_topic.len() >= MAX_RECORDS_PER_OPERATION => {
                     Err(ApiError::bare(ResponseError::PolicyViolation))
                 }
-                false => moved(image, &topic.name, target, request.allow_replication_factor_change),
+                false => planner.plan(&topic.name, target),
             };
-            let result = result.map(|record| records.extend(record));
+            let result = result.map(|planned| of_topic.extend(Some(planned).filter(|(_, it)| !it.is_empty())));
             let error = result.err();
             ReassignablePartitionResponse::default()
                 .with_partition_index(target.partition_index)
@@ -43,10 +61,12 @@ pub fn alter_partition_reassignments(
                 .with_error_message(error.as_ref().and_then(ApiError::text))
         });
         let mut partitions: Vec<_> = partitions.collect();
-        if let Err(error) = check_table(image, &topic.name, &records[begun..]) {
-            records.truncate(begun);
-            for it in partitions.iter_mut().filter(|it| it.error_code == 0) {
-                (it.error_code, it.error_message) = (error.code(), error.text());
+        match check_table(image, &topic.name, &of_topic) {
+            Ok(()) => moves.extend(of_topic),
+            Err(error) => {
+                for it in partitions.iter_mut().filter(|it| it.error_code == 0) {
+                    (it.error_code, it.error_message) = (error.code(), error.text());
+                }
             }
         }
         let answered = ReassignableTopicResponse::default()
@@ -66,74 +86,109 @@ pub fn alter_partition_reassignments(
         .with_error_code(late_code)
         .with_error_message(message.filter(|_| !is_late))
         .with_responses(topics);
+    let records = moves.into_values().flatten().collect();
     Decision { records, response }
 }
 
-/// Refuses moves after which no node has all of a table.
-fn check_table(image: &Image, topic: &str, moves: &[Record]) -> Result<(), ApiError> {
+/// Refuses moves after which no node has all of a table. Tie-breakers do not count, since they move and go independently.
+fn check_table(image: &Image, topic: &str, moves: &Moves) -> Result<(), ApiError> {
     let Some(topic) = image
         .topic(topic)
         .filter(|_| is_table(image, topic) && !moves.is_empty())
     else {
         return Ok(());
     };
-    let mut partitions = topic.partitions.clone();
-    for record in moves {
-        if let Record::PartitionChange(change) = record
-            && let Some(partition) = partitions.get_mut(change.partition_id as usize)
-        {
-            partition.change(change);
-        }
-    }
+    let after = image.after(moves.values().flatten(), image.offset(), image.epoch());
+    let after = after.expect("the records fit the image that they were decided on");
+    let placements = (0..).map_while(|index| after.placement(GroupId::new(topic.id, index)));
+    let partitions: Vec<_> = placements.map(|it| Partition::created(&it.listed, &[])).collect();
     Ok(assignment::check_together(&partitions)?)
 }
 
-/// The record that moves a partition's replicas; `None` where they are where they are to be.
-fn moved(
-    image: &Image,
-    topic: &str,
-    target: &ReassignablePartition,
+/// Decides the partitions of one request.
+struct Planner<'i> {
+    image: &'i Image,
+    placer: TieBreakerPlacer<'i>,
     may_change_factor: bool,
-) -> Result<Option<Record>, ApiError> {
-    let index = target.partition_index;
-    // Its name may be as long as a request, and stand at each of its partitions.
-    let unknown = || {
-        ApiError::new(
-            ResponseError::UnknownTopicOrPartition,
-            "Unable to find this partition in the topic.",
-        )
-    };
-    let topic = image.topic(topic).ok_or_else(unknown)?;
-    let partition = topic.partition(index).ok_or_else(unknown)?;
-    let group = GroupId {
-        topic_id: topic.id,
-        partition: index,
-    };
-    let Some(replicas) = &target.replicas else {
-        if !partition.is_changing() {
-            return Err(ApiError::bare(ResponseError::NoReassignmentInProgress));
+    wants_tie_breakers: bool,
+    /// The request is [`TieBreakerChange::Add`].
+    adds_tie_breakers: bool,
+}
+
+impl<'i> Planner<'i> {
+    fn new(image: &'i Image, request: &AlterPartitionReassignmentsRequest, wants_tie_breakers: bool) -> Self {
+        let tagged = request.unknown_tagged_fields.get(&TIE_BREAKER_TAG);
+        let change = tagged.and_then(|bytes| TieBreakerChange::decode(bytes));
+        let excluded = match change {
+            Some(TieBreakerChange::Leave(broker)) => Some(broker),
+            _ => None,
+        };
+        Planner {
+            image,
+            placer: TieBreakerPlacer::new(image, wants_tie_breakers).excluding(excluded),
+            may_change_factor: request.allow_replication_factor_change,
+            wants_tie_breakers,
+            adds_tie_breakers: change == Some(TieBreakerChange::Add),
         }
-        // Back to those from before: also to one that only has another disk, and is filled again.
-        let was_there = |node: &&i32| !partition.adding_replicas.contains(node) || partition.isr.contains(node);
-        let before = partition.replicas.iter().filter(was_there);
-        let before: Vec<i32> = before.copied().collect();
-        if before.is_empty() {
-            return Err(ApiError::new(
-                ResponseError::InvalidReplicaAssignment,
-                "Cannot cancel the reassignment: no original replica remains. Specify the target replicas instead.",
-            ));
-        }
-        return Ok(reassign(partition, group, &before));
-    };
-    let brokers: Vec<i32> = replicas.iter().map(|broker| broker.0).collect();
-    let wanted = assignment::manual(image, index, &brokers, None)?;
-    let factor = partition.target().count();
-    if !may_change_factor && wanted.replicas.len() != factor {
-        let message = format!(
-            "The replication factor is changed from {factor} to {}, which the request does not allow.",
-            wanted.replicas.len()
-        );
-        return Err(ApiError::new(ResponseError::InvalidReplicationFactor, message));
     }
-    Ok(reassign(partition, group, &wanted.replicas))
+
+    /// The records that move a partition's replicas; none if they are where they are to be.
+    fn plan(&mut self, topic: &str, target: &ReassignablePartition) -> Result<(GroupId, Vec<Record>), ApiError> {
+        let (image, index) = (self.image, target.partition_index);
+        // Its name may be as long as a request, and stand at each of its partitions.
+        let unknown = || {
+            ApiError::new(
+                ResponseError::UnknownTopicOrPartition,
+                "Unable to find this partition in the topic.",
+            )
+        };
+        let group = GroupId::new(image.topic(topic).ok_or_else(unknown)?.id, index);
+        let before = image.placement(group).ok_or_else(unknown)?;
+        let Some(replicas) = &target.replicas else {
+            return Ok((group, cancel(image, group)?));
+        };
+        let brokers: Vec<i32> = replicas.iter().map(|broker| broker.0).collect();
+        assignment::manual(image, index, &brokers, None)?;
+        let factor = before.listed.len();
+        if !self.may_change_factor && brokers.len() != factor {
+            let message = format!(
+                "The replication factor is changed from {factor} to {}, which the request does not allow.",
+                brokers.len()
+            );
+            return Err(ApiError::new(ResponseError::InvalidReplicationFactor, message));
+        }
+        match self.adds_tie_breakers && before.tie_breaker.is_none() {
+            true => Ok((group, self.add_tie_breaker(group, &brokers)?)),
+            false => Ok((group, self.placer.reassign(group, &brokers))),
+        }
+    }
+
+    fn add_tie_breaker(&mut self, group: GroupId, listed: &[i32]) -> Result<Vec<Record>, ApiError> {
+        let records = self.placer.place(group, listed);
+        let reason = if listed.len() != 2 {
+            "the replication factor is not 2"
+        } else if !self.wants_tie_breakers {
+            "the controller has weir.tie.breakers.enable=false"
+        } else if !has_level_2(self.image) {
+            NEEDS_LEVEL_2
+        } else if !records.iter().any(Record::marks_tie_breaker) {
+            "no third broker is running and uncordoned"
+        } else {
+            return Ok(records);
+        };
+        let message = format!("Cannot add a tie-breaker: {reason}.");
+        Err(ApiError::new(ResponseError::InvalidReplicaAssignment, message))
+    }
+}
+
+fn cancel(image: &Image, group: GroupId) -> Result<Vec<Record>, ApiError> {
+    if image.listed_change(group).is_none() {
+        return Err(ApiError::bare(ResponseError::NoReassignmentInProgress));
+    }
+    cancel_move(image, group).ok_or_else(|| {
+        ApiError::new(
+            ResponseError::InvalidReplicaAssignment,
+            "Cannot cancel the reassignment: no original replica remains. Specify the target replicas instead.",
+        )
+    })
 }

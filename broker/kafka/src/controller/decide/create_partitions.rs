@@ -9,10 +9,12 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 
 use node::metadata::decide::assignment::{check_room, limited_partitions, manual, place};
 use node::metadata::decide::{
-    MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, is_table, start_of, too_many_partitions,
+    MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TieBreakerPlacer, counted_records, is_table, start_of,
+    too_many_partitions,
 };
 use node::metadata::record::Record;
 use node::metadata::topic_name::is_internal_topic;
+use storage::journal::GroupId;
 
 use super::{ApiError, Context, Decision, occurrences};
 
@@ -81,7 +83,8 @@ fn add_partitions(
         );
         return Err(ApiError::new(ResponseError::InvalidReplicaAssignment, message));
     }
-    if records.len().saturating_add(additional) > MAX_PARTITIONS_PER_OPERATION {
+    let added = counted_records(records);
+    if added.saturating_add(additional) > MAX_PARTITIONS_PER_OPERATION {
         return Err(too_many_partitions().into());
     }
     let counted = if is_internal_topic(name) {
@@ -90,12 +93,10 @@ fn add_partitions(
     } else {
         limited_partitions(context.image)
     };
-    check_room(counted + records.len(), additional, context.settings.max_partitions)?;
+    check_room(counted + added, additional, context.settings.max_partitions)?;
 
-    let replication_factor = existing
-        .partitions
-        .first()
-        .map_or(1, |partition| partition.replicas.len());
+    let first = context.image.placement(GroupId::new(existing.id, 0));
+    let replication_factor = first.map_or(1, |placement| placement.listed.len());
     let partitions = match &topic.assignments {
         Some(assignments) => assignments
             .iter()
@@ -116,8 +117,8 @@ fn add_partitions(
             )?
         }
     };
-    let indexed = partitions.iter().zip(present as i32..);
-    records.extend(indexed.map(|(partition, index)| Record::Partition(partition.record(existing.id, index))));
+    let mut placer = TieBreakerPlacer::new(context.image, context.plain().rules.wants_tie_breakers());
+    records.extend(placer.create(existing.id, false, present as i32, &partitions));
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicN
 use node::metadata::decide::assignment::limited_partitions;
 use node::metadata::decide::{
     ConfigBudget, MAX_PARTITIONS_PER_OPERATION, MAX_RECORDS_PER_OPERATION, MadeTopic, NewTopic, TopicIds,
-    check_lengths, check_name, create_topic, too_many_partitions,
+    check_lengths, check_name, counted_records, create_topic, too_many_partitions,
 };
 use node::metadata::image::Overrides;
 use uuid::Uuid;
@@ -54,7 +54,7 @@ pub fn create_topics(
             Err(error) => failed_topic(&topic.name, &error),
         });
     }
-    if records.len() > MAX_RECORDS_PER_OPERATION {
+    if counted_records(&records) > MAX_RECORDS_PER_OPERATION {
         let error = ApiError::too_many_records();
         results = answered.iter().map(|name| failed_topic(name, &error)).collect();
         records.clear();

@@ -126,15 +126,16 @@ fn partition(
         .image
         .broker(leadership.leader)
         .is_some_and(|b| b.endpoint(view.listener).is_some());
+    let listed = view.listed((topic, index), partition, leadership.leader);
     DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(index)
         .with_leader_id(BrokerId(if is_reachable { leadership.leader } else { NO_BROKER }))
         .with_leader_epoch(leadership.epoch)
-        .with_replica_nodes(nodes(&partition.replicas))
-        .with_isr_nodes(nodes(view.in_sync(topic, index, partition).iter()))
+        .with_replica_nodes(nodes(listed.replicas.iter()))
+        .with_isr_nodes(nodes(listed.in_sync.iter()))
         .with_eligible_leader_replicas(Some(Vec::new()))
         .with_last_known_elr(Some(Vec::new()))
-        .with_offline_replicas(view.offline(partition))
+        .with_offline_replicas(view.offline(&listed.replicas))
 }
 
 /// A cursor that is negative, or at a topic that is not asked for: each topic of the request is answered with 42.

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use client::admin::TIE_BREAKER_TAG;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -86,7 +87,7 @@ pub fn topics_to_create(image: &Image, request: &MetadataRequest, version: i16) 
 
 /// Answers a Metadata request. Topics that were to be created are in the image by now, or answered with error 3.
 pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> MetadataResponse {
-    let topics: Vec<MetadataResponseTopic> = match asked(request, version) {
+    let mut topics: Vec<MetadataResponseTopic> = match asked(request, version) {
         RequestedTopics::All => view.topics().map(|topic| known_topic(view, &topic, version)).collect(),
         RequestedTopics::Names(names) => names
             .into_iter()
@@ -97,6 +98,9 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
             return MetadataResponse::default().with_topics(topics.iter().map(malformed).collect());
         }
     };
+    if request.unknown_tagged_fields.contains_key(&TIE_BREAKER_TAG) {
+        topics.iter_mut().for_each(|topic| view.tag_tie_breakers(topic));
+    }
     // One that the controller does not hear may lead all the same. It is told whatever topics were asked for: librdkafka drops a
     // broker that one answer lacks, with its connection, its requests and the group that it coordinates.
     let leads = |id: i32| {
@@ -191,8 +195,8 @@ fn partition(
 ) -> MetadataResponsePartition {
     let alive_only = version == 0;
     let shown = |ids: &[i32]| nodes(ids.iter().filter(|id| !alive_only || view.is_alive(**id)));
-    let in_sync = view.in_sync(topic, index, partition);
-    let (replicas, isr) = (shown(&partition.replicas), shown(&in_sync));
+    let listed = view.listed((topic, index), partition, leadership.leader);
+    let (replicas, isr) = (shown(&listed.replicas), shown(&listed.in_sync));
     let first_with_listener_error = 6;
     let error = match view.image.broker(leadership.leader) {
         None => Some(ResponseError::LeaderNotAvailable),
@@ -204,7 +208,7 @@ fn partition(
         Some(_) => None,
     };
     let leader = if error.is_some() { NO_BROKER } else { leadership.leader };
-    let some_left_out = replicas.len() < partition.replicas.len() || isr.len() < in_sync.len();
+    let some_left_out = replicas.len() < listed.replicas.len() || isr.len() < listed.in_sync.len();
     let error = error.or(some_left_out.then_some(ResponseError::ReplicaNotAvailable));
     MetadataResponsePartition::default()
         .with_error_code(error.map_or(0, |error| error.code()))
@@ -213,5 +217,5 @@ fn partition(
         .with_leader_epoch(leadership.epoch)
         .with_replica_nodes(replicas)
         .with_isr_nodes(isr)
-        .with_offline_replicas(view.offline(partition))
+        .with_offline_replicas(view.offline(&listed.replicas))
 }

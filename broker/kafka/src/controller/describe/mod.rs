@@ -11,6 +11,7 @@ mod config_resources;
 mod describe_cluster;
 mod describe_topic_partitions;
 mod elect_leaders;
+mod listed_replicas;
 mod metadata;
 mod partition_reassignments;
 mod users;
@@ -169,8 +170,8 @@ impl<'a> View<'a> {
         told.map_or(Cow::Borrowed(&partition.isr), |told| Cow::Owned(told.into_vec()))
     }
 
-    fn offline(&self, partition: &Partition) -> Vec<BrokerId> {
-        nodes(partition.replicas.iter().filter(|id| !self.is_alive(**id)))
+    fn offline(&self, replicas: &[i32]) -> Vec<BrokerId> {
+        nodes(replicas.iter().filter(|id| !self.is_alive(**id)))
     }
 }
 

@@ -7,9 +7,10 @@ use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionR
 
 use super::{nodes, topic_name};
 use node::metadata::image::{Image, Topic};
+use storage::journal::GroupId;
 
 /// Answers a ListPartitionReassignments request: the partitions that are being moved, of the topics that are named or of
-/// all. What is not moved, or does not exist, is left out.
+/// all. What is not moved, or does not exist, is left out, and so are tie-breakers.
 pub fn list_partition_reassignments(
     image: &Image,
     request: &ListPartitionReassignmentsRequest,
@@ -17,11 +18,17 @@ pub fn list_partition_reassignments(
     let topics: Vec<_> = match &request.topics {
         Some(topics) => topics
             .iter()
-            .filter_map(|asked| reassignments(image.topic(&asked.name)?, asked.partition_indexes.iter().copied()))
+            .filter_map(|asked| {
+                reassignments(
+                    image,
+                    image.topic(&asked.name)?,
+                    asked.partition_indexes.iter().copied(),
+                )
+            })
             .collect(),
         None => image
             .topics()
-            .filter_map(|topic| reassignments(topic, (0i32..).take(topic.partitions.len())))
+            .filter_map(|topic| reassignments(image, topic, (0i32..).take(topic.partitions.len())))
             .collect(),
     };
     ListPartitionReassignmentsResponse::default()
@@ -29,15 +36,15 @@ pub fn list_partition_reassignments(
         .with_topics(topics)
 }
 
-fn reassignments(topic: &Topic, indexes: impl Iterator<Item = i32>) -> Option<OngoingTopicReassignment> {
+fn reassignments(image: &Image, topic: &Topic, indexes: impl Iterator<Item = i32>) -> Option<OngoingTopicReassignment> {
     let ongoing = |index: i32| {
-        let partition = topic.partition(index).filter(|partition| partition.is_changing())?;
+        let change = image.listed_change(GroupId::new(topic.id, index))?;
         Some(
             OngoingPartitionReassignment::default()
                 .with_partition_index(index)
-                .with_replicas(nodes(&partition.replicas))
-                .with_adding_replicas(nodes(&partition.adding_replicas))
-                .with_removing_replicas(nodes(&partition.removing_replicas)),
+                .with_replicas(nodes(&change.replicas))
+                .with_adding_replicas(nodes(&change.adding))
+                .with_removing_replicas(nodes(&change.removing)),
         )
     };
     let partitions: Vec<_> = indexes.filter_map(ongoing).collect();

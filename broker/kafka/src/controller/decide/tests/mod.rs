@@ -4,3 +4,4 @@ mod create_topics;
 mod delete_topics;
 mod nodes;
 mod random;
+mod tie_breakers;

@@ -1,0 +1,85 @@
+//! `weir cluster replicate --tie-breakers`: adds the third copy to partitions with two replicas that lack it.
+
+use client::Cluster;
+use client::admin::{TieBreakerChange, TopicPartition};
+use serde::Serialize;
+
+use super::{LOOK_EACH, MOVED_AT_ONCE, ReplicateArgs};
+use crate::error::ToolError;
+use crate::output::{Cell, Page, Report, human_bytes};
+
+#[derive(Debug, Serialize)]
+struct TieBreakerReport {
+    /// Partitions that had none.
+    partitions: usize,
+    /// Their total size; unknown if a broker does not respond.
+    bytes: Option<u64>,
+    dry_run: bool,
+}
+
+impl Report for TieBreakerReport {
+    fn draw(&self, page: &mut Page) {
+        let (partitions, bytes) = match self.dry_run {
+            true => ("tie-breakers to add", "data to copy"),
+            false => ("tie-breakers added", "data copied"),
+        };
+        page.facts([
+            (partitions, Cell::plain(self.partitions)),
+            (bytes, Cell::some(self.bytes.map(human_bytes))),
+        ]);
+    }
+}
+
+pub(super) async fn run(args: &ReplicateArgs, cluster: &Cluster) -> Result<(), ToolError> {
+    let (topics, existing) = (cluster.topics().await?, cluster.tie_breakers().await?);
+    let leaving = cluster.reassigned().await?;
+    let mut targets: Vec<(TopicPartition, Vec<i32>)> = Vec::new();
+    for topic in topics.iter().filter(|topic| args.selects(topic)) {
+        for partition in &topic.partitions {
+            let name = (topic.name.clone(), partition.index);
+            let state = existing.get(&name);
+            // The target of a reassignment in progress stays as it is.
+            let mut listed = state.map_or(&partition.replicas, |it| &it.listed).clone();
+            listed.retain(|id| leaving.get(&name).is_none_or(|leaving| !leaving.contains(id)));
+            if listed.len() == 2 && state.is_none_or(|it| it.broker.is_none()) {
+                targets.push((name, listed));
+            }
+        }
+    }
+    let sizes = cluster.disks().await?.sizes;
+    let bytes = sizes.map(|sizes| targets.iter().filter_map(|(name, _)| sizes.get(name)).sum());
+    if !args.dry_run && !targets.is_empty() {
+        for some in targets.chunks(MOVED_AT_ONCE) {
+            cluster.reassign_with(some, Some(TieBreakerChange::Add)).await?;
+        }
+        args.output
+            .tell("waiting for the tie-breakers to catch up; Ctrl-C does not cancel the copying");
+        await_added(cluster, &targets).await?;
+    }
+    args.output.show(&TieBreakerReport {
+        partitions: targets.len(),
+        bytes,
+        dry_run: args.dry_run,
+    })
+}
+
+async fn await_added(cluster: &Cluster, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), ToolError> {
+    /// A broker's metadata may lag behind the controller's for so many polls.
+    const MAX_POLLS_WITHOUT: usize = 50;
+    let mut polls_without = 0;
+    loop {
+        let states = cluster.tie_breakers().await?;
+        let is_added = |name: &TopicPartition| states.get(name).is_some_and(|it| it.broker.is_some());
+        match targets.iter().find(|(name, _)| !is_added(name)) {
+            Some(((topic, index), _)) if polls_without == MAX_POLLS_WITHOUT => {
+                return Err(ToolError::Failed(format!(
+                    "{topic}-{index} has no tie-breaker: it was changed meanwhile, or the controller does not support them"
+                )));
+            }
+            Some(_) => polls_without += 1,
+            None if targets.iter().any(|(name, _)| states[name].is_moving) => {}
+            None => return Ok(()),
+        }
+        tokio::time::sleep(LOOK_EACH).await;
+    }
+}
