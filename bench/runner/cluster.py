@@ -27,6 +27,8 @@ class Cluster:
             secret.touch(0o600)
             secret.write_text(secrets.token_hex())
             settings["weir.cluster.secret.file"] = str(secret)
+            # The catch-up workload measures copying to a third broker, which a tie-breaker would have filled already.
+            settings["weir.tie.breakers.enable"] = "false"
         for (node, broker), *own in zip(self.brokers.items(), for_clients, for_nodes):
             broker.settings = broker.settings | settings | {"node.id": str(node)}
             broker.fix_address(own)

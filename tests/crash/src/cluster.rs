@@ -49,6 +49,11 @@ pub fn without_rebalancing(_: i32) -> Vec<Setting> {
     vec![("auto.leader.rebalance.enable", "false".to_owned())]
 }
 
+/// Settings for tests that need partitions with only two copies.
+pub fn without_tie_breakers() -> Setting {
+    ("weir.tie.breakers.enable", "false".to_owned())
+}
+
 /// Brokers with the ids from 1 on.
 #[derive(Debug)]
 pub struct Cluster {

@@ -40,7 +40,7 @@ pub(super) struct Deletion {
 
 impl World {
     pub(super) fn start(&mut self, id: i32) -> Result<(), Broken> {
-        if self.member(id).is_up() || self.gone == Some(id) {
+        if self.member(id).is_up() || self.gone == Some(id) || self.down == Some(id) {
             return Ok(());
         }
         if !self.member(id).is_settled() && !self.settle(id) {
@@ -144,20 +144,26 @@ impl World {
                     port: 9092,
                     security_protocol: 0,
                 }],
-                rack: None,
+                rack: self.rack_of(id),
             };
             _ = controller.propose(|image| register_broker(image, &registration));
         }
-        if nodes.clone().all(|id| is_registered(&id)) && image.topic_count() == 0 {
+        if nodes.clone().all(|id| is_registered(&id))
+            && image.topic_count() == 0
+            && self.allow_tie_breakers(&controller)
+        {
             _ = controller.propose(|image| Decision {
                 records: match image.topic_count() {
-                    0 => self.new_topics(),
+                    0 => self.new_topics(image),
                     _ => Vec::new(),
                 },
                 response: (),
             });
         }
         drop(image);
+        if self.options.has_tie_breakers {
+            controller.maintain_tie_breakers(&[]);
+        }
         self.send_all();
     }
 
@@ -170,7 +176,7 @@ impl World {
             let records = match known {
                 _ if image.topic_count() == 0 => Vec::new(),
                 Some(topic_id) => vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })],
-                None => self.new_topic(PASSING, new, 1),
+                None => self.new_topic(image, PASSING, new, 1),
             };
             Decision {
                 response: (!records.is_empty()).then_some(known),
@@ -234,6 +240,9 @@ impl World {
         let topics = self.options.topics();
         let (topic, partitions) = topics[self.random.below(topics.len() as u64) as usize];
         let index = self.random.below(partitions as u64) as i32;
+        if self.options.has_tie_breakers && self.random.percent(20) {
+            return self.cancel_reassignment(topic, index);
+        }
         // Where a disk may lose something, no partition rests on that one.
         // Nor does what is cached: a power cut of one node is to lose nothing.
         let least = if self.weak.is_some() || topic == FRAGILE {
@@ -241,7 +250,10 @@ impl World {
         } else {
             1
         };
-        let count = self.random.between(least, REPLICAS as u64) as usize;
+        let count = match self.options.has_tie_breakers {
+            true => REPLICAS - usize::from(self.random.percent(75)),
+            false => self.random.between(least, REPLICAS as u64) as usize,
+        };
         let mut nodes: Vec<i32> = (1..=self.options.nodes).collect();
         let mut target = Vec::new();
         while target.len() < count {
@@ -249,7 +261,7 @@ impl World {
         }
         // Of fewer than three none can be spared, and a leader may not have noticed yet that a disk has just been lost.
         let is_lost = |id: &i32| self.member(*id).lost_disks > 0 && !self.member(*id).is_settled();
-        if count == REPLICAS || !target.iter().any(is_lost) {
+        if count == REPLICAS || self.options.has_tie_breakers || !target.iter().any(is_lost) {
             self.reassign_to(topic, index, &target);
         }
     }
@@ -277,16 +289,20 @@ impl World {
     pub(super) fn reassign_to(&mut self, topic: &str, index: i32, target: &[i32]) {
         let Some(controller) = self.controller() else { return };
         let moved = controller.propose(|image| {
-            let record = image.topic(topic).and_then(|topic| {
+            let records = image.topic(topic).and_then(|topic| {
                 let group = GroupId {
                     topic_id: topic.id,
                     partition: index,
                 };
-                reassign(topic.partition(index)?, group, target)
+                Some(match self.options.has_tie_breakers {
+                    true => self.move_with_tie_breaker(image, group, target),
+                    false => Vec::from_iter(reassign(topic.partition(index)?, group, target)),
+                })
             });
+            let records = records.unwrap_or_default();
             Decision {
-                response: record.is_some(),
-                records: record.into_iter().collect(),
+                response: !records.is_empty(),
+                records,
             }
         });
         if moved.is_ok_and(|moved| moved.response) {
@@ -307,14 +323,14 @@ pub(super) fn partitions_of(image: &Image) -> impl Iterator<Item = (&str, i32, &
 
 /// What topics are made of.
 impl World {
-    fn new_topics(&self) -> Vec<Record> {
+    fn new_topics(&self, image: &Image) -> Vec<Record> {
         let topics = self.options.topics().iter().copied().zip(FIRST_TOPIC_ID..);
         let topics =
-            topics.flat_map(|((topic, partitions), id)| self.new_topic(topic, Uuid::from_u128(id), partitions));
+            topics.flat_map(|((topic, partitions), id)| self.new_topic(image, topic, Uuid::from_u128(id), partitions));
         topics.collect()
     }
 
-    fn new_topic(&self, topic: &str, topic_id: Uuid, partitions: i32) -> Vec<Record> {
+    fn new_topic(&self, image: &Image, topic: &str, topic_id: Uuid, partitions: i32) -> Vec<Record> {
         let mut records = vec![Record::Topic(TopicRecord {
             name: topic.to_owned(),
             topic_id,
@@ -341,13 +357,20 @@ impl World {
                 value: Some(value.to_owned()),
             }));
         }
-        for index in 0..partitions {
+        let placed = (0..partitions).map(|index| {
             let mut replicas: Vec<i32> = (1..=self.options.nodes).collect();
             replicas.rotate_left((index % self.options.nodes) as usize);
             replicas.truncate(count);
-            records.push(Record::Partition(
-                Assignment::created(&replicas, &replicas).record(topic_id, index),
-            ));
+            Assignment::created(&replicas, &replicas)
+        });
+        if self.options.has_tie_breakers && count > 2 {
+            records.extend(self.with_tie_breakers(image, (topic, topic_id), &Vec::from_iter(placed)));
+        } else {
+            records.extend(
+                placed
+                    .zip(0..)
+                    .map(|(it, index)| Record::Partition(it.record(topic_id, index))),
+            );
         }
         records
     }

@@ -51,6 +51,7 @@ impl World {
                 let member = &self.members[waiting.node as usize - 1];
                 let node = member.node.as_ref().expect("it answers");
                 self.history.look(node, member.is_damaged)?;
+                self.check_both_racks(waiting)?;
                 let line = self.history.line_of(&waiting.partition);
                 self.history.acknowledge(line, base_offset, crc)
             }

@@ -42,6 +42,9 @@ impl World {
         }
         self.producers.retain(|producer| producer.topic != PASSING);
         self.go_on("not all are acknowledged")?;
+        if self.options.has_tie_breakers && self.gone.is_none() {
+            self.survive_one_node()?;
+        }
         if self.fragile == Fragile::Cached && self.random.percent(60) {
             self.cut_caches()?;
             self.go_on("not all are acknowledged after a power cut")?;
@@ -67,7 +70,7 @@ impl World {
     }
 
     /// Waits until all producers and groups have been answered some more times.
-    fn go_on(&mut self, what: &str) -> Result<(), Broken> {
+    pub(super) fn go_on(&mut self, what: &str) -> Result<(), Broken> {
         let before: Vec<u64> = self.producers.iter().map(|producer| producer.acknowledged).collect();
         let commits = self.groups.acknowledged;
         let ended = |world: &World| {

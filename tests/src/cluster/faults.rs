@@ -120,7 +120,10 @@ impl World {
     fn lose_disk(&mut self, id: i32) {
         let Some(controller) = self.controller() else { return };
         let image = controller.image();
-        let is_whole = |known: &Assignment| !known.is_changing() && known.replicas.len() >= 3;
+        // With tie-breakers every target has three voters, so the first disk may be lost in the middle of a reassignment.
+        let may_be_moving =
+            self.options.has_tie_breakers && self.members.iter().all(|it| it.lost_disks == 0 && !it.is_damaged);
+        let is_whole = |known: &Assignment| (may_be_moving || !known.is_changing()) && known.replicas.len() >= 3;
         let may_go = self.weak.is_none_or(|weak| weak == id)
             && self.have_all_disks(&image)
             && image.topic_count() > 0

@@ -30,6 +30,7 @@ mod plots;
 mod producer;
 mod promises;
 mod stage;
+mod tie_breakers;
 mod transactions;
 mod world;
 
@@ -50,6 +51,8 @@ pub struct Options {
     pub moves: bool,
     /// Whether small flushes go into write-ahead rings.
     pub has_rings: bool,
+    /// Whether topics have replication factor 2 and a tie-breaker, instead of `replicas` replicas.
+    pub has_tie_breakers: bool,
     /// Who uses the cluster.
     pub clients: Clients,
     /// What goes wrong, where that is not left to chance.
@@ -79,6 +82,8 @@ pub const FIRST_WITH_PLOT: u64 = 2_000_000_000;
 pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
 /// Those from this one on have write-ahead rings. Of each seven, one has transactions and one has groups.
 pub const FIRST_WITH_RINGS: u64 = 4_000_000_000;
+/// The billion seeds from this one on are like those with rings, and have replication factor 2 with tie-breakers.
+pub const FIRST_WITH_TIE_BREAKERS: u64 = 5_000_000_000;
 /// So many runs with groups are run where nobody says how many.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
@@ -99,6 +104,7 @@ impl Options {
             replicas,
             moves,
             has_rings: seed >= FIRST_WITH_RINGS,
+            has_tie_breakers: (FIRST_WITH_TIE_BREAKERS..FIRST_WITH_TIE_BREAKERS + 1_000_000_000).contains(&seed),
             clients: match seed {
                 FIRST_WITH_RINGS.. => match seed % 7 {
                     0 => Clients::Transactions,
@@ -130,6 +136,7 @@ impl Default for Options {
             replicas: 3,
             moves: false,
             has_rings: false,
+            has_tie_breakers: false,
             clients: Clients::Plain,
             plot: None,
             faulty_ms: 8_000,

@@ -56,6 +56,7 @@ pub(super) enum Event {
 
 /// Everything.
 pub(super) struct World {
+    pub(super) seed: u64,
     pub(super) options: Options,
     pub(super) members: Vec<Member>,
     pub(super) links: BTreeMap<(i32, i32), Link>,
@@ -83,6 +84,8 @@ pub(super) struct World {
     pub(super) deletion: Option<Deletion>,
     /// A node that never comes back.
     pub(super) gone: Option<i32>,
+    /// A node that is not restarted for now.
+    pub(super) down: Option<i32>,
     pub(super) report: Report,
     trace: Trace,
 }
@@ -117,6 +120,7 @@ impl World {
             Fragile::OfTwo
         };
         let mut world = World {
+            seed,
             options,
             members: (1..=options.nodes)
                 .map(|id| Member::new(id, options.has_rings, &mut random))
@@ -140,6 +144,7 @@ impl World {
             fragile,
             deletion: None,
             gone: None,
+            down: None,
             report: Report {
                 seeds: 1,
                 ..Report::default()

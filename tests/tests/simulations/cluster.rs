@@ -39,6 +39,16 @@ fn every_seed_with_rings_keeps_the_invariants() {
 }
 
 #[test]
+fn every_seed_with_tie_breakers_keeps_the_invariants() {
+    let seeds = 12;
+    keep_invariants(
+        "WEIR_TIE_BREAKERS",
+        seeds,
+        run_from(weir_tests::cluster::FIRST_WITH_TIE_BREAKERS),
+    );
+}
+
+#[test]
 fn every_plot_keeps_the_invariants() {
     keep_invariants("WEIR_PLOTS", SEEDS_WITH_PLOT, run_from(FIRST_WITH_PLOT));
 }

@@ -57,6 +57,12 @@ fn with_groups(bug: impl Plantable, seed: u64) {
     });
 }
 
+/// The same, of the runs with replication factor 2.
+fn with_tie_breakers(bug: impl Plantable, seed: u64) {
+    let run = run_from(weir_tests::cluster::FIRST_WITH_TIE_BREAKERS);
+    catch(bug, candidates(seed), "WEIR_TIE_BREAKERS", run);
+}
+
 /// For those that chance would need hundreds of seeds for.
 fn in_a_plot(bug: impl Plantable, plot: Plot) {
     let seeds = (plot as u64..).step_by(Plot::ALL.len()).take(20);
@@ -115,6 +121,18 @@ caught! {
     waiter_by_offset: WaiterByOffset in 90,
     partial_install: PartialInstall in 3,
     empty_disk_votes: EmptyDiskVotes in 2,
+}
+
+caught! {
+    with_tie_breakers, Defect:
+    tie_breaker_keeps_leadership: TieBreakerKeepsLeadership in 0,
+    min_isr_requires_tie_breaker: MinIsrRequiresTieBreaker in 0,
+    acked_in_one_rack: AckedInOneRack in 0,
+}
+
+caught! {
+    with_tie_breakers:
+    ack_before_sync_with_tie_breakers: AckBeforeSync in 0,
 }
 
 caught! {

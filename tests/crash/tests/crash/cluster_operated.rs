@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::net::TcpStream;
 
-use crash_tests::cluster::{Cluster, create_topic};
+use crash_tests::cluster::{Cluster, create_topic, without_tie_breakers};
 
 fn page(cluster: &Cluster, id: i32, path: &str) -> String {
     let mut stream = TcpStream::connect(cluster.admin(id)).unwrap();
@@ -25,7 +25,7 @@ fn await_readiness(cluster: &Cluster, id: i32, status: &str) {
 
 #[test]
 fn nodes_that_know_only_addresses_are_one_cluster_and_ready_while_they_have_a_majority() {
-    let mut cluster = Cluster::new(3, |_| Vec::new());
+    let mut cluster = Cluster::new(3, |_| vec![without_tie_breakers()]);
     let addresses = [1, 2, 3].map(|id| cluster.peer_address(id).to_string());
     for (id, own) in (1..).zip(&addresses) {
         let settings = &mut cluster.options(id).settings;

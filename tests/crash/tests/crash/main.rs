@@ -14,3 +14,4 @@ mod recover;
 mod ring;
 mod tables;
 mod tables_in_cluster;
+mod tie_breakers;

@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crash_tests::binary;
-use crash_tests::cluster::{Cluster, PATIENCE, create_topic, hurried};
+use crash_tests::cluster::{Cluster, PATIENCE, create_topic, hurried, without_tie_breakers};
 
 /// What a command prints, or else why it fails.
 fn weir(cluster: &Cluster, args: &str, input: &str) -> Result<String, String> {
@@ -121,7 +121,7 @@ fn one_node_of_three_is_left_and_the_cluster_is_made_of_it_again() {
 
 #[test]
 fn a_node_that_was_given_up_for_lost_comes_back_and_keeps_its_log_aside() {
-    let mut cluster = Cluster::start(3, hurried);
+    let mut cluster = Cluster::start(3, |id| [hurried(id), vec![without_tie_breakers()]].concat());
     create_topic(cluster.any(), "pair", (1, 2), &[]);
     await_whole(&cluster);
     weir(&cluster, "produce pair", "a\n").unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crash_tests::cluster::{Cluster, create_topic, without_rebalancing};
+use crash_tests::cluster::{Cluster, create_topic, without_rebalancing, without_tie_breakers};
 
 use super::Client;
 
@@ -54,7 +54,7 @@ fn a_frozen_node_is_not_waited_for() {
 
 #[test]
 fn every_node_notices_a_watched_key_that_was_created_and_deleted() {
-    let cluster = Cluster::start(3, without_rebalancing);
+    let cluster = Cluster::start(3, |id| [without_rebalancing(id), vec![without_tie_breakers()]].concat());
     // A leader, a follower and a node without a replica; then keys that have different leaders.
     create_topic(cluster.any(), "redis", (1, 2), &BYTES);
     create_topic(cluster.any(), "redis-1", (6, 3), &BYTES);

@@ -1,0 +1,177 @@
+//! Runs in which topics have replication factor 2 and a tie-breaker. They are reassigned, and moves are cancelled.
+//!
+//! Checked in addition: with any one node down, every partition takes writes and no tie-breaker stays the leader; and a write that
+//! needs two racks is in both when it is acknowledged.
+
+use node::metadata::Decision;
+use node::metadata::decide::{TieBreakerPlacer, cancel_move, move_replicas};
+use node::metadata::features::{WEIR, has_level_2};
+use node::metadata::image::{Image, Partition as Assignment, ResourceType};
+use node::metadata::record::Record;
+use node::{Commit, Node};
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use super::admin::partitions_of;
+use super::answers::Waiting;
+use super::fragile::FRAGILE;
+use super::world::{Event, World};
+use crate::simulation::Broken;
+
+/// Where replicas do not move, this topic has a `min.insync.replicas` above its replication factor.
+const STRICT: &str = "a";
+
+fn group_of(image: &Image, topic: &str, index: i32) -> Option<GroupId> {
+    Some(GroupId::new(image.topic(topic)?.id, index))
+}
+
+impl World {
+    /// Raises `weir.version` if the run needs it. Returns whether topics can be created.
+    pub(super) fn allow_tie_breakers(&self, controller: &Node) -> bool {
+        if !self.options.has_tie_breakers || has_level_2(&controller.image()) {
+            return true;
+        }
+        _ = controller.propose(|image| Decision::from_iter((!has_level_2(image)).then(|| WEIR.at_max())));
+        false
+    }
+
+    /// Three nodes are in two racks in half of the runs, so that tie-breakers share one.
+    pub(super) fn rack_of(&self, id: i32) -> Option<String> {
+        let has_racks = self.options.has_tie_breakers && self.options.nodes == 3 && self.seed.is_multiple_of(4);
+        has_racks.then(|| format!("rack-{}", id % 2))
+    }
+
+    /// The records of a topic's partitions, given with three replicas: the controller chooses the third one. If it finds none, as
+    /// when nodes are cordoned, the partition keeps three listed replicas.
+    pub(super) fn with_tie_breakers(
+        &self,
+        image: &Image,
+        (topic, id): (&str, Uuid),
+        all: &[Assignment],
+    ) -> Vec<Record> {
+        let pair = |it: &Assignment| Assignment::created(&it.replicas[..2], &it.replicas[..2]);
+        let pairs: Vec<Assignment> = all.iter().map(pair).collect();
+        let mut records = TieBreakerPlacer::new(image, true).create(id, false, 0, &pairs);
+        if records.len() < 2 * all.len() {
+            return TieBreakerPlacer::new(image, false).create(id, false, 0, all);
+        }
+        if topic == STRICT && !self.options.moves {
+            records.push(Record::config(
+                ResourceType::Topic,
+                topic,
+                "min.insync.replicas",
+                Some(&"3".to_owned()),
+            ));
+        }
+        records
+    }
+
+    /// The records of a reassignment, as the controller makes them. Without a third node, only a lost node's replicas move.
+    pub(super) fn move_with_tie_breaker(&self, image: &Image, group: GroupId, listed: &[i32]) -> Vec<Record> {
+        let records = match self.gone {
+            Some(_) if listed.len() == 2 => return move_replicas(image, group, listed, None),
+            _ => TieBreakerPlacer::new(image, true).reassign(group, listed),
+        };
+        let after = image.after(&records, image.offset(), image.epoch()).expect("they fit");
+        match after.partition(group).is_some_and(|it| it.target().count() >= 3) {
+            true => records,
+            false => Vec::new(),
+        }
+    }
+
+    /// Cancels a partition's reassignment, unless that returns it to fewer than three voters.
+    pub(super) fn cancel_reassignment(&mut self, topic: &str, index: i32) {
+        let Some(controller) = self.controller() else { return };
+        let cancelled = controller.propose(|image| {
+            let group = group_of(image, topic, index).filter(|_| topic != FRAGILE);
+            let group = group.filter(|group| image.listed_change(*group).is_some());
+            let records = group.and_then(|group| cancel_move(image, group)).unwrap_or_default();
+            let after = image.after(&records, image.offset(), image.epoch()).expect("they fit");
+            let is_safe = group
+                .and_then(|it| after.partition(it))
+                .is_some_and(|it| it.target().count() >= 3);
+            Decision::from_iter(records.into_iter().filter(|_| is_safe))
+        });
+        if cancelled.is_ok_and(|it| it.end.is_some()) {
+            self.say(|| format!("the reassignment of {topic}-{index} is cancelled"));
+            self.report.fault("a cancelled reassignment");
+        }
+        self.send_all();
+    }
+
+    /// If a broker would acknowledge this committed batch of [`STRICT`] in two racks, both listed replicas must have it.
+    pub(super) fn check_both_racks(&self, waiting: &Waiting) -> Result<(), Broken> {
+        let (partition, end) = (&waiting.partition, waiting.end);
+        if self.rack_of(waiting.node).is_none() || &*partition.topic != STRICT {
+            return Ok(());
+        }
+        let image = self.member(waiting.node).node.as_ref().expect("it answers").image();
+        if !image.tie_breaker_shares_rack(partition.id) || !Commit::new(partition.clone(), end).is_done() {
+            return Ok(());
+        }
+        let lacks_it = |id: &i32| {
+            let member = self.member(*id);
+            let is_sound = member.lost_disks == 0 && self.weak != Some(*id);
+            let node = member.node.as_ref().filter(|_| is_sound);
+            let replica = node.and_then(|node| node.topics().partition(STRICT, partition.id.partition));
+            replica.is_some_and(|it| it.out_of_service().is_none() && it.reader().end_offset() < end.offset)
+        };
+        let mut listed = image.placement(partition.id).into_iter().flat_map(|it| it.listed);
+        match listed.find(lacks_it) {
+            Some(id) => Err(Broken::new(
+                "min.insync.replicas=2 keeps a write in both racks",
+                format!(
+                    "{partition} is acknowledged up to {}, which node {id} lacks",
+                    end.offset
+                ),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// After the faults: one node is down, nobody moves its replicas, and everything goes on.
+    pub(super) fn survive_one_node(&mut self) -> Result<(), Broken> {
+        self.wait_until("the cluster does not settle", |world| {
+            world.controller().is_some_and(|controller| {
+                let image = controller.image();
+                let is_settled = partitions_of(&image).all(|(_, _, known)| !known.is_changing());
+                is_settled && world.have_all_disks(&image) && world.all_know_the_voters()
+            })
+        })?;
+        let any = self.random.between(1, self.options.nodes as u64) as i32;
+        let id = self.weak.unwrap_or(any);
+        self.producers.retain(|producer| producer.topic != FRAGILE);
+        self.down = Some(id);
+        match self.random.percent(50) {
+            true => self.stop(id, "killed, and stays down", |member, _| member.kill(false)),
+            false => self.stop(id, "stopped, and stays down", |member, _| member.stop()),
+        }
+        self.go_on("replication factor 2 does not survive the loss of a node")?;
+        self.wait_until("a tie-breaker leads, or acks=all is refused", |world| {
+            world.serves_without(id)
+        })?;
+        self.down = None;
+        self.at(self.now + 1, Event::Start(id));
+        self.wait_until("the node does not return", |world| world.member(id).is_up())
+    }
+
+    /// Whether each partition with a tie-breaker has a listed leader that has noticed the node's absence and accepts `acks=all`.
+    fn serves_without(&self, down: i32) -> bool {
+        let Some(controller) = self.controller() else {
+            return false;
+        };
+        let image = controller.image();
+        partitions_of(&image).all(|(topic, index, _)| {
+            let group = group_of(&image, topic, index).expect("it is in the image");
+            let Some(tie_breaker) = image.tie_breaker(group).filter(|_| topic != FRAGILE) else {
+                return true;
+            };
+            let needs_both = topic == STRICT && image.tie_breaker_shares_rack(group) && tie_breaker != down;
+            let reported = controller.peers().leaders().of(group);
+            let has_noticed = topic != STRICT || reported.is_some_and(|it| !it.in_sync.contains(&down));
+            let leaders = self.leaders_of(topic, index);
+            has_noticed
+                && matches!(&leaders[..], [(id, led)] if *id != tie_breaker && (needs_both || !led.lacks_replicas()))
+        })
+    }
+}
