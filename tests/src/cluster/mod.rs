@@ -29,6 +29,7 @@ mod peer_requests;
 mod plots;
 mod producer;
 mod promises;
+mod snapshots;
 mod stage;
 mod tie_breakers;
 mod transactions;
@@ -53,6 +54,8 @@ pub struct Options {
     pub has_rings: bool,
     /// Whether topics have replication factor 2 and a tie-breaker, instead of `replicas` replicas.
     pub has_tie_breakers: bool,
+    /// Whether the metadata is snapshotted and trimmed all the time.
+    pub has_snapshots: bool,
     /// Who uses the cluster.
     pub clients: Clients,
     /// What goes wrong, where that is not left to chance.
@@ -84,6 +87,8 @@ pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
 pub const FIRST_WITH_RINGS: u64 = 4_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have replication factor 2 with tie-breakers.
 pub const FIRST_WITH_TIE_BREAKERS: u64 = 5_000_000_000;
+/// The billion seeds from this one on are like those with rings, and have frequent metadata snapshots.
+pub const FIRST_WITH_SNAPSHOTS: u64 = 7_000_000_000;
 /// So many runs with groups are run where nobody says how many.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
@@ -105,6 +110,7 @@ impl Options {
             moves,
             has_rings: seed >= FIRST_WITH_RINGS,
             has_tie_breakers: (FIRST_WITH_TIE_BREAKERS..FIRST_WITH_TIE_BREAKERS + 1_000_000_000).contains(&seed),
+            has_snapshots: (FIRST_WITH_SNAPSHOTS..FIRST_WITH_SNAPSHOTS + 1_000_000_000).contains(&seed),
             clients: match seed {
                 FIRST_WITH_RINGS.. => match seed % 7 {
                     0 => Clients::Transactions,
@@ -137,6 +143,7 @@ impl Default for Options {
             moves: false,
             has_rings: false,
             has_tie_breakers: false,
+            has_snapshots: false,
             clients: Clients::Plain,
             plot: None,
             faulty_ms: 8_000,

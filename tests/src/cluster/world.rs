@@ -16,6 +16,7 @@ use super::member::Member;
 use super::offsets::Groups;
 use super::producer::Producer;
 use super::promises::Promises;
+use super::snapshots::Snapshots;
 use super::transactions::Transactions;
 use super::{Clients, Options};
 use crate::simulation::{Broken, Random, Report, Trace};
@@ -52,6 +53,8 @@ pub(super) enum Event {
     Transact,
     /// The same for the members of groups.
     Consume,
+    /// Metadata snapshots are configured and checked.
+    Snapshots,
 }
 
 /// Everything.
@@ -67,6 +70,7 @@ pub(super) struct World {
     pub(super) groups: Groups,
     pub(super) transactions: Option<Transactions>,
     pub(super) assigned: Option<Assigned>,
+    pub(super) snapshots: Option<Snapshots>,
     pub(super) history: History,
     pub(super) promises: Promises,
     pub(super) random: Random,
@@ -132,6 +136,7 @@ impl World {
             groups: Groups::default(),
             transactions: (options.clients == Clients::Transactions).then(|| Transactions::new(random.next())),
             assigned: (options.clients == Clients::Groups).then(|| Assigned::new(random.next())),
+            snapshots: options.has_snapshots.then(|| Snapshots::new(seed, options.nodes)),
             history: History::default(),
             promises: Promises::default(),
             random,
@@ -177,6 +182,9 @@ impl World {
         }
         if options.moves {
             world.at(2_000, Event::Reassign);
+        }
+        if options.has_snapshots {
+            world.at(1, Event::Snapshots);
         }
         if options.plot.is_none() {
             let first_fault = world.random.between(500, 3_000);
@@ -234,6 +242,7 @@ impl World {
         }
         self.calm()?;
         self.audit_transactions()?;
+        self.audit_snapshots()?;
         for (id, partition) in self.sound_replicas() {
             self.history.check_whole(id, &partition)?;
         }
@@ -360,6 +369,7 @@ impl World {
                 self.unheard.remove(&(id, group));
                 Ok(())
             }
+            Event::Snapshots => self.tend_snapshots(),
             Event::Transact => self.transact(),
             Event::Consume => self.consume(),
             Event::Awake(id) => self.ask_for_offsets(Some(id)),

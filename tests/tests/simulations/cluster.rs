@@ -49,6 +49,12 @@ fn every_seed_with_tie_breakers_keeps_the_invariants() {
 }
 
 #[test]
+fn every_seed_with_snapshots_keeps_the_invariants() {
+    let run = run_from(weir_tests::cluster::FIRST_WITH_SNAPSHOTS);
+    keep_invariants("WEIR_SNAPSHOTS", 10, run);
+}
+
+#[test]
 fn every_plot_keeps_the_invariants() {
     keep_invariants("WEIR_PLOTS", SEEDS_WITH_PLOT, run_from(FIRST_WITH_PLOT));
 }

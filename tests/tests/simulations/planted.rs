@@ -63,6 +63,12 @@ fn with_tie_breakers(bug: impl Plantable, seed: u64) {
     catch(bug, candidates(seed), "WEIR_TIE_BREAKERS", run);
 }
 
+/// The same, of the runs with metadata snapshots.
+fn with_snapshots(bug: impl Plantable, seed: u64) {
+    let run = run_from(weir_tests::cluster::FIRST_WITH_SNAPSHOTS);
+    catch(bug, candidates(seed), "WEIR_SNAPSHOTS", run);
+}
+
 /// For those that chance would need hundreds of seeds for.
 fn in_a_plot(bug: impl Plantable, plot: Plot) {
     let seeds = (plot as u64..).step_by(Plot::ALL.len()).take(20);
@@ -133,6 +139,12 @@ caught! {
 caught! {
     with_tie_breakers:
     ack_before_sync_with_tie_breakers: AckBeforeSync in 0,
+}
+
+caught! {
+    with_snapshots, Defect:
+    trimmed_before_snapshot_is_synced: TrimmedBeforeSnapshotIsSynced in 2,
+    snapshot_loses_deletions: SnapshotLosesDeletions in 2,
 }
 
 caught! {

@@ -1,0 +1,141 @@
+//! Metadata snapshots, so frequent that most nodes that return, join or are replaced are behind the leader's log start.
+//!
+//! It draws from a random stream of its own, so it can be combined with the other options.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use node::config::SnapshotSettings;
+use node::metadata::features::{WEIR, has_level_2};
+use node::metadata::image::Image;
+use node::{Node, topic_id_of};
+use storage::disk::Disk;
+use uuid::Uuid;
+
+use super::member::{DATA, Member};
+use super::world::{Event, World};
+use crate::simulation::{Broken, Random};
+
+const SAME_IMAGE: &str = "all nodes have the same image at an offset, from a snapshot or not";
+const DELETED_GOES: &str = "every node learns of a deleted topic, and removes its directories";
+const STEP_MS: u64 = 20;
+
+/// The snapshot settings of a run, and what its nodes have shown.
+pub(super) struct Snapshots {
+    /// Of each node.
+    settings: Vec<SnapshotSettings>,
+    /// The first image that was seen at each offset.
+    images: BTreeMap<i64, Arc<Image>>,
+    /// The name of each topic that ever existed.
+    topics: BTreeMap<Uuid, Arc<str>>,
+    /// The log starts and the installed logs that were counted: what, node, offset.
+    counted: BTreeSet<(&'static str, i32, i64)>,
+}
+
+impl Snapshots {
+    pub(super) fn new(seed: u64, nodes: i32) -> Self {
+        let mut random = Random::new(!seed);
+        let max_bytes_between = [1, 300, 1_500][random.below(3) as usize];
+        let of_node = |_| {
+            let mut settings = SnapshotSettings::default();
+            settings.max_bytes_between = max_bytes_between;
+            settings.max_interval_ms = Some(random.between(200, 3_000));
+            settings.retention_bytes = random.percent(80).then(|| random.below(3) * 2_000);
+            settings.retention_ms = Some(random.between(0, 3_000));
+            settings.batch_bytes = random.between(80, 800) as usize;
+            settings
+        };
+        Snapshots {
+            settings: (0..nodes).map(of_node).collect(),
+            images: BTreeMap::new(),
+            topics: BTreeMap::new(),
+            counted: BTreeSet::new(),
+        }
+    }
+
+    fn check_image(&mut self, node: &Node) -> Result<(), Broken> {
+        let image = Arc::clone(&node.image());
+        self.topics.extend(image.topics().map(|it| (it.id, it.name.clone())));
+        let first = self.images.entry(image.offset()).or_insert_with(|| image.clone());
+        if *first == image {
+            return Ok(());
+        }
+        let what = format!("node {} has {image:?}, and another had {first:?}", node.meta().node_id);
+        Err(Broken::new(SAME_IMAGE, what))
+    }
+
+    /// What a node still has of deleted topics, or does not know about them.
+    fn missed_deletion(&self, member: &Member, node: &Node) -> Option<String> {
+        let image = node.image();
+        // If the disk refused a removal, it is left to the next start.
+        let entries = member.disk.list(Path::new(DATA)).ok().filter(|_| !member.has_refused());
+        let entries = entries.unwrap_or_default();
+        for (id, name) in self.topics.iter().filter(|(id, _)| image.topic_by_id(**id).is_none()) {
+            let is_left = |dir: &str| {
+                let owner = topic_id_of(&member.disk, &Path::new(DATA).join(dir));
+                !dir.ends_with("-delete") && !dir.ends_with("-damaged") && owner.is_ok_and(|it| it == Some(*id))
+            };
+            if let Some(dir) = entries.iter().find(|it| it.is_dir && is_left(&it.name)) {
+                return Some(format!("has {} of {name} ({id})", dir.name));
+            }
+            if !node.is_deleted(*id) || !node.reuses_topic_name(name, Uuid::max()) {
+                return Some(format!("does not know that {name} ({id}) was deleted"));
+            }
+        }
+        None
+    }
+}
+
+impl World {
+    /// Raises `weir.version`, configures the nodes that have started, and compares their images.
+    pub(super) fn tend_snapshots(&mut self) -> Result<(), Broken> {
+        self.at(self.now + STEP_MS, Event::Snapshots);
+        // The first registration sets Kafka's features only if there is no feature yet.
+        let is_due = |image: &Image| image.features().next().is_some() && !has_level_2(image);
+        if let Some(controller) = self.controller().filter(|it| is_due(&it.image())) {
+            _ = controller.propose(|image| is_due(image).then(|| WEIR.at_max()).into_iter().collect());
+            self.send_all();
+        }
+        let Some(snapshots) = &mut self.snapshots else {
+            return Ok(());
+        };
+        for (member, place) in self.members.iter().zip(0..) {
+            let Some(node) = &member.node else { continue };
+            node.set_snapshot_settings(snapshots.settings[place % snapshots.settings.len()]);
+            snapshots.check_image(node)?;
+            let metadata = node.metadata_partition();
+            let reader = metadata.reader();
+            let installed = reader.segments().iter().rev().find_map(|it| Some(it.cleaned()?.end_offset));
+            let install = match member.lost_disks {
+                0 => "metadata logs installed",
+                _ => "metadata logs installed after a disk was replaced",
+            };
+            let trimmed = Some(reader.start_offset()).filter(|start| *start > 0);
+            for (what, offset) in [("metadata logs trimmed", trimmed), (install, installed)] {
+                if offset.is_some_and(|offset| snapshots.counted.insert((what, member.id, offset))) {
+                    self.report.outcome(what);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// In the end, no node has missed the deletion of a topic.
+    pub(super) fn audit_snapshots(&mut self) -> Result<(), Broken> {
+        if self.snapshots.is_none() {
+            return Ok(());
+        }
+        let is_applied = |node: &Arc<Node>| node.image().offset() + 1 == node.metadata_partition().reader().end_offset();
+        let are_applied = |world: &World| world.members.iter().flat_map(|it| &it.node).all(is_applied);
+        self.wait_until("the metadata is not applied", are_applied)?;
+        for member in &self.members {
+            if let Some((node, snapshots)) = member.node.as_ref().zip(self.snapshots.as_ref())
+                && let Some(what) = snapshots.missed_deletion(member, node)
+            {
+                return Err(Broken::new(DELETED_GOES, format!("node {} {what}", member.id)));
+            }
+        }
+        Ok(())
+    }
+}
