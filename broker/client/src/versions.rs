@@ -13,7 +13,7 @@ const NEWEST_WITH_NAMES: [(ApiKey, i16); 4] = [
     (ApiKey::OffsetCommit, 9),
     (ApiKey::OffsetFetch, 9),
 ];
-/// Version 6 of InitProducerId is not stable in Kafka 4.3.
+/// Version 6 of InitProducerId is not stable in Kafka 4.4.
 const NEWEST_STABLE: [(ApiKey, i16); 1] = [(ApiKey::InitProducerId, 5)];
 
 /// What a broker serves.

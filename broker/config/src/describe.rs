@@ -145,7 +145,13 @@ pub fn describe_all_brokers(broker: &BrokerConfig) -> Vec<ConfigEntry> {
 /// A group's properties, ordered by name.
 pub fn describe_group(broker: &BrokerConfig, overrides: &Overrides) -> Vec<ConfigEntry> {
     let entry = |property: &'static Property| {
-        let of_broker = properties::broker_property(&format!("group.{}", property.name)).map(|broker| broker.name);
+        let of_broker = broker_synonym(property);
+        // Kafka shows its internal settings only where they are set.
+        let is_set = |name| broker.settings().at(ConfigSource::StaticBroker, name).is_some();
+        if of_broker.is_some_and(|it| !it.is_reported() && !is_set(it.name)) && !overrides.contains_key(property.name) {
+            return None;
+        }
+        let of_broker = of_broker.map(|it| it.name);
         let said = match of_broker {
             Some(name) => said_by_broker(broker.settings(), &[BrokerSynonym { name, unit: 1 }], false),
             // Kafka then names the property itself.
@@ -156,11 +162,17 @@ pub fn describe_group(broker: &BrokerConfig, overrides: &Overrides) -> Vec<Confi
             }],
         };
         let inherited = of_broker.map_or_else(|| property.default_value(), |name| broker.settings().value(name));
-        simple_entry(property, overrides, ConfigSource::Group, inherited, said)
+        Some(simple_entry(property, overrides, ConfigSource::Group, inherited, said))
     };
-    // Kafka 4.3 has no dead letters, so its tools are shown these properties only where they are set.
-    let is_shown = |it: &&Property| !it.name.starts_with("errors.deadletterqueue.") || overrides.contains_key(it.name);
-    properties::group_properties().filter(is_shown).map(entry).collect()
+    properties::group_properties().filter_map(entry).collect()
+}
+
+/// The broker's property that gives a group's property its default.
+fn broker_synonym(property: &Property) -> Option<&'static Property> {
+    match property.name {
+        "streams.assignor.name" => properties::broker_property("group.streams.assignors"),
+        name => properties::broker_property(&format!("group.{name}")),
+    }
 }
 
 /// The properties of a subscription to client metrics, ordered by name.

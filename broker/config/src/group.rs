@@ -20,6 +20,7 @@ pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigEr
         let property = property.ok_or_else(|| unknown(&origin, name, properties::group_properties()))?;
         let value = checked_property(property, name, text, &origin)?;
         super::share_delivery::check_text(name, text, &origin)?;
+        super::streams_groups::check_tags(name, text, &origin)?;
         if let Value::Int(value) = value {
             check_bounds(broker, name, value, &origin)?;
         }

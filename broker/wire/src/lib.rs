@@ -2,7 +2,7 @@
 //!
 //! Invariant: no bytes from the network panic here, or make more memory resident than a bounded multiple of the frame
 //! that carried them. Messages are the `kafka-protocol` crate's, except where a request is on the hot path
-//! ([`produce`]), a response stands around file ranges ([`fetch_response`]) or the crate stops short of Kafka 4.3
+//! ([`produce`]), a response stands around file ranges ([`fetch_response`]) or the crate stops short of Kafka 4.4
 //! ([`codec_gaps`], [`client::streams`]). Its decoder reserves whatever element count a message claims before it reads the elements, so every
 //! message that it gets has passed [`schema`].
 

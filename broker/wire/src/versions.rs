@@ -4,10 +4,10 @@
 //! Produce is advertised from version 0 (librdkafka before 2.11.1 otherwise stops compressing, KAFKA-18659) and served
 //! from 3, as Kafka does.
 //!
-//! Floors are Apache Kafka 4's (KIP-896); ceilings the newest stable versions of Kafka 4.3 (schemas in
+//! Floors are Apache Kafka 4's (KIP-896); ceilings the newest stable versions of Kafka 4.4 (schemas in
 //! `clients/src/main/resources/common/message`).
 
-use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT};
+use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT, STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE};
 use kafka_protocol::messages::ApiKey;
 
 /// One API: its key, versions, and from which version on its messages are flexible (KIP-482).
@@ -26,6 +26,9 @@ pub struct ApiSpec {
     /// First version with compact types and tagged fields, in body and header.
     pub flexible_from: i16,
 }
+
+/// The API key of UnregisterController, which the codec lacks. Its messages have the layout of UnregisterBroker's.
+pub const UNREGISTER_CONTROLLER: i16 = 94;
 
 /// For [`ApiSpec::flexible_from`]: no version is flexible.
 const NEVER: i16 = i16::MAX;
@@ -47,7 +50,7 @@ const fn numbered(key: i16, name: &'static str, min: i16, max: i16, flexible_fro
 
 /// How many APIs there are in [`APIS`]. A number of its own: where the length of [`APIS`] stands in a type, rustc 1.95
 /// finds a cycle when it optimises.
-pub const API_COUNT: usize = 75;
+pub const API_COUNT: usize = 77;
 
 /// Every API of this release, ordered by key.
 pub const APIS: [ApiSpec; API_COUNT] = [
@@ -68,18 +71,18 @@ pub const APIS: [ApiSpec; API_COUNT] = [
     api(ApiKey::DescribeGroups, "DescribeGroups", 0, 6, 5),
     api(ApiKey::ListGroups, "ListGroups", 0, 5, 3),
     api(ApiKey::SaslHandshake, "SaslHandshake", 0, 1, NEVER),
-    api(ApiKey::ApiVersions, "ApiVersions", 0, 4, 3),
+    api(ApiKey::ApiVersions, "ApiVersions", 0, 5, 3),
     api(ApiKey::CreateTopics, "CreateTopics", 2, 7, 5),
     api(ApiKey::DeleteTopics, "DeleteTopics", 1, 6, 4),
     api(ApiKey::DeleteRecords, "DeleteRecords", 0, 2, 2),
-    // Version 6 is unstable in Kafka 4.3 (two-phase commit).
+    // Version 6 is unstable in Kafka 4.4 (two-phase commit).
     api(ApiKey::InitProducerId, "InitProducerId", 0, 5, 2),
     api(ApiKey::OffsetForLeaderEpoch, "OffsetForLeaderEpoch", 2, 4, 4),
     api(ApiKey::AddPartitionsToTxn, "AddPartitionsToTxn", 0, 5, 3),
     api(ApiKey::AddOffsetsToTxn, "AddOffsetsToTxn", 0, 4, 3),
     api(ApiKey::EndTxn, "EndTxn", 0, 5, 3),
     api(ApiKey::WriteTxnMarkers, "WriteTxnMarkers", 1, 2, 1),
-    api(ApiKey::TxnOffsetCommit, "TxnOffsetCommit", 0, 5, 3),
+    api(ApiKey::TxnOffsetCommit, "TxnOffsetCommit", 0, 6, 3),
     api(ApiKey::DescribeAcls, "DescribeAcls", 1, 3, 2),
     api(ApiKey::CreateAcls, "CreateAcls", 1, 3, 2),
     api(ApiKey::DeleteAcls, "DeleteAcls", 1, 3, 2),
@@ -93,7 +96,7 @@ pub const APIS: [ApiSpec; API_COUNT] = [
     api(ApiKey::RenewDelegationToken, "RenewDelegationToken", 1, 2, 2),
     api(ApiKey::ExpireDelegationToken, "ExpireDelegationToken", 1, 2, 2),
     api(ApiKey::DescribeDelegationToken, "DescribeDelegationToken", 1, 3, 2),
-    api(ApiKey::DeleteGroups, "DeleteGroups", 0, 2, 2),
+    api(ApiKey::DeleteGroups, "DeleteGroups", 0, 3, 2),
     api(ApiKey::ElectLeaders, "ElectLeaders", 0, 2, 2),
     api(ApiKey::IncrementalAlterConfigs, "IncrementalAlterConfigs", 0, 1, 1),
     api(
@@ -149,15 +152,23 @@ pub const APIS: [ApiSpec; API_COUNT] = [
         1,
         0,
     ),
-    numbered(STREAMS_GROUP_HEARTBEAT, "StreamsGroupHeartbeat", 0, 0, 0),
-    numbered(STREAMS_GROUP_DESCRIBE, "StreamsGroupDescribe", 0, 0, 0),
+    numbered(STREAMS_GROUP_HEARTBEAT, "StreamsGroupHeartbeat", 0, 1, 0),
+    numbered(STREAMS_GROUP_DESCRIBE, "StreamsGroupDescribe", 0, 1, 0),
     api(ApiKey::DescribeShareGroupOffsets, "DescribeShareGroupOffsets", 0, 1, 0),
     api(ApiKey::AlterShareGroupOffsets, "AlterShareGroupOffsets", 0, 0, 0),
     api(ApiKey::DeleteShareGroupOffsets, "DeleteShareGroupOffsets", 0, 0, 0),
+    numbered(
+        STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
+        "StreamsGroupTopologyDescriptionUpdate",
+        0,
+        0,
+        0,
+    ),
+    numbered(UNREGISTER_CONTROLLER, "UnregisterController", 0, 0, 0),
 ];
 
 /// One more than the largest key of [`APIS`].
-pub const KEY_SLOTS: usize = 93;
+pub const KEY_SLOTS: usize = 95;
 
 /// Position in [`APIS`] of each key, or `u8::MAX`.
 const POSITIONS: [u8; KEY_SLOTS] = {

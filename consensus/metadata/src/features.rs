@@ -34,7 +34,11 @@ impl Feature {
 
 /// From level 1 on groups may use the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
-/// From level 1 on there are share groups (KIP-932).
+/// The schemas of the metadata's records, by Kafka's numbers. Weir writes the same records at all its levels.
+pub const METADATA_VERSION: &str = "metadata.version";
+/// From this level of [`METADATA_VERSION`] on (4.4-IV2) UnregisterController is served.
+pub const CONTROLLER_UNREGISTRATION: i16 = 33;
+/// From level 1 on there are share groups (KIP-932). Level 2 announces dead-letter topics (KIP-1191), which work at level 1 too.
 pub const SHARE_VERSION: &str = "share.version";
 /// From level 1 on groups may use the streams protocol (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
@@ -55,8 +59,11 @@ pub const NOT_UPGRADED: &str = "users, tokens, ACLs and quotas cannot be stored 
 
 /// Whether every node that reads this metadata knows the records of users, tokens, access rules and quotas.
 pub fn knows_security(image: &Image) -> bool {
-    let is_alone = image.brokers().all(|broker| broker.directory.is_none());
-    is_alone || image.feature_level(WEIR_VERSION) >= 1
+    is_alone(image) || image.feature_level(WEIR_VERSION) >= 1
+}
+
+fn is_alone(image: &Image) -> bool {
+    image.brokers().all(|broker| broker.directory.is_none())
 }
 
 /// The record that sets `weir.version` to 1, which keeps out releases without that feature.
@@ -72,11 +79,45 @@ pub fn has_level_2(image: &Image) -> bool {
     image.feature_level(WEIR_VERSION) >= 2
 }
 
-/// Every feature of Kafka's that this release has, ordered by name. Level 30 is Kafka's 4.3-IV0.
+/// Whether every node knows the feature levels and settings that Kafka 4.4 added.
+pub fn knows_kafka_4_4(image: &Image) -> bool {
+    is_alone(image) || has_level_2(image)
+}
+
+/// Whether Kafka 4.4 added this level of a feature.
+pub fn is_level_of_kafka_4_4(name: &str, level: i16) -> bool {
+    matches!((name, level), (METADATA_VERSION, 31..) | (SHARE_VERSION, 2..))
+}
+
+/// The dynamic settings of brokers, topics and groups that Kafka 4.4 added. A node of an earlier release would not enforce them, and as
+/// the controller it would refuse every later change to a resource that has one.
+pub const SETTINGS_OF_KAFKA_4_4: [&str; 19] = [
+    "consumer.assignor.offload.enable",
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.group.enable",
+    "errors.deadletterqueue.topic.name.prefix",
+    "group.consumer.assignor.offload.enable",
+    "group.share.assignor.offload.enable",
+    "group.streams.assignor.offload.enable",
+    "log.remote.copy.lag.bytes",
+    "log.remote.copy.lag.ms",
+    "max.decompressed.message.bytes",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
+    "share.assignor.offload.enable",
+    "streams.acceptable.recovery.lag",
+    "streams.assignor.name",
+    "streams.assignor.offload.enable",
+    "streams.num.warmup.replicas",
+    "streams.rack.aware.assignment.tags",
+    "streams.task.offset.interval.ms",
+];
+
+/// Every feature of Kafka's that this release has, ordered by name. Levels 30 to 33 are Kafka's 4.3-IV0 to 4.4-IV2.
 pub const SUPPORTED: [Feature; 5] = [
     Feature::new(GROUP_VERSION, 0..=1),
-    Feature::new("metadata.version", 30..=30),
-    Feature::new(SHARE_VERSION, 0..=1),
+    Feature::new(METADATA_VERSION, 30..=33),
+    Feature::new(SHARE_VERSION, 0..=2),
     Feature::new(STREAMS_VERSION, 0..=1),
     Feature::new(TRANSACTION_VERSION, 0..=2),
 ];

@@ -52,7 +52,9 @@ pub use records::{Record, RecordHeader, Records};
 pub use scan::MAX_REJECTIONS;
 pub use single_record::LoneRecord;
 pub use txn_verification::{Admission, Admitted, Guard};
-pub use validate::{ProduceRules, ProducedBatch, TopicCompression, check_front, only_batch, validate_produced};
+pub use validate::{
+    ProduceRules, ProducedBatch, TopicCompression, check_front, only_batch, validate_produced, validate_produced_within,
+};
 
 /// Base offset, batch length and leader epoch: what the CRC does not cover.
 pub const PREFIX_LEN: usize = 16;

@@ -4,6 +4,8 @@ use super::source::{ReadError, Source};
 
 /// A record as it stands in its batch, without its headers.
 pub(super) struct RawRecord<F> {
+    /// Its size in bytes, without the length prefix.
+    pub(super) length: usize,
     pub(super) timestamp_delta: i64,
     pub(super) offset_delta: i32,
     pub(super) key: Option<F>,
@@ -39,6 +41,7 @@ pub(super) fn read_record<S: Source>(
         return Err(ReadError::Malformed("its declared length does not match its content"));
     }
     Ok(RawRecord {
+        length,
         timestamp_delta,
         offset_delta,
         key,

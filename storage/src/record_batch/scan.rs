@@ -38,11 +38,15 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Reads all records. A record that cannot be read ends the scan; one that breaks a rule is noted.
-    pub(super) fn read<S: Source>(&mut self, mut source: S) -> Result<(), BatchError> {
+    /// Reads all records. A record that cannot be read, or is larger than `max_record_bytes`, ends the scan; one that breaks a rule is noted.
+    pub(super) fn read<S: Source>(&mut self, mut source: S, max_record_bytes: usize) -> Result<(), BatchError> {
         let record_count = self.header.record_count;
         for index in 0..record_count {
             let record = read_record(&mut source, |_, _| ()).map_err(|error| at(index, error))?;
+            if record.length > max_record_bytes {
+                let reason = "it is larger than max.decompressed.message.bytes";
+                return Err(BatchError::MalformedRecord { index, reason });
+            }
             self.check(index, &record);
         }
         match source.at_end().map_err(|error| at(record_count, error))? {

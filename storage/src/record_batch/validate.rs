@@ -104,6 +104,17 @@ impl ProducedBatch {
 
 /// Checks what a producer sent for one partition, and makes of it what is to be appended. `now_ms` is the wall clock.
 pub fn validate_produced(bytes: &Bytes, rules: &ProduceRules, now_ms: i64) -> Result<ProducedBatch, BatchError> {
+    validate_produced_within(bytes, rules, usize::MAX, now_ms)
+}
+
+/// Like [`validate_produced`], and refuses a compressed batch with a record of more than `max_record_bytes`
+/// (`max.decompressed.message.bytes`). As in Kafka, that limit does not apply to a batch that arrives uncompressed.
+pub fn validate_produced_within(
+    bytes: &Bytes,
+    rules: &ProduceRules,
+    max_record_bytes: usize,
+    now_ms: i64,
+) -> Result<ProducedBatch, BatchError> {
     let bytes = only_batch(bytes, rules.zstd_allowed)?;
     let header = check_header(&bytes, rules)?;
     let source = header.attributes.codec()?;
@@ -118,10 +129,18 @@ pub fn validate_produced(bytes: &Bytes, rules: &ProduceRules, now_ms: i64) -> Re
     if plain.is_none() && source != target {
         plain = Some(decompress(source, compressed, limit)?.into());
     }
+    let max_record_bytes = if source == Codec::None {
+        usize::MAX
+    } else {
+        max_record_bytes
+    };
     let mut scan = Scan::new(&header, rules, now_ms);
     match &plain {
-        Some(records) => scan.read(SliceSource::new(records, 0))?,
-        None => scan.read(StreamSource(Decompressor::new(source, compressed, limit)?))?,
+        Some(records) => scan.read(SliceSource::new(records, 0), max_record_bytes)?,
+        None => scan.read(
+            StreamSource(Decompressor::new(source, compressed, limit)?),
+            max_record_bytes,
+        )?,
     }
     let Scan {
         max_timestamp,

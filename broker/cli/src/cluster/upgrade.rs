@@ -8,11 +8,14 @@ use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 use client::Cluster;
 use client::admin::{ClusterInfo, Feature};
-use node::metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, WEIR_VERSION};
+use node::metadata::features::{
+    GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, WEIR_VERSION,
+};
 
-/// All but the last can be set back.
-const RAISED: [&str; 5] = [
+/// All but `metadata.version` and `weir.version` can be set back.
+const RAISED: [&str; 6] = [
     GROUP_VERSION,
+    METADATA_VERSION,
     SHARE_VERSION,
     STREAMS_VERSION,
     TRANSACTION_VERSION,

@@ -3,12 +3,19 @@
 use std::sync::Arc;
 
 use super::field::{api, structures};
-use super::{Endpoint, KeyValue, STREAMS_GROUP_DESCRIBE, TaskIds, TaskOffset, TopicInfo};
+use super::{Endpoint, KeyValue, STREAMS_GROUP_DESCRIBE, TaskIds, TaskOffset, TopicInfo, TopologyDescription};
 
 api!(
     STREAMS_GROUP_DESCRIBE,
+    0,
     StreamsGroupDescribeRequest,
     StreamsGroupDescribeResponse
+);
+api!(
+    STREAMS_GROUP_DESCRIBE,
+    1,
+    StreamsGroupDescribeRequestV1,
+    StreamsGroupDescribeResponseV1
 );
 
 structures! {
@@ -36,6 +43,36 @@ structures! {
         members: Vec<DescribedMember>,
         /// The least number where they were not asked for.
         authorized_operations: i32,
+    }
+
+    /// The request of version 1.
+    StreamsGroupDescribeRequestV1 {
+        group_ids: Vec<Arc<str>>,
+        include_authorized_operations: bool,
+        include_topology_description: bool,
+    }
+
+    /// The response of version 1.
+    StreamsGroupDescribeResponseV1 {
+        throttle_time_ms: i32,
+        groups: Vec<DescribedGroupV1>,
+    }
+
+    /// A [`DescribedGroup`] with the fields that version 1 adds.
+    DescribedGroupV1 {
+        error_code: i16,
+        error_message: Option<Arc<str>>,
+        group_id: Arc<str>,
+        group_state: Arc<str>,
+        group_epoch: i32,
+        assignment_epoch: i32,
+        topology: Option<DescribedTopology>,
+        members: Vec<DescribedMember>,
+        authorized_operations: i32,
+        topology_description: Option<TopologyDescription>,
+        /// 0 if it was not requested, else [`Self::NOT_STORED`] or [`Self::AVAILABLE`].
+        topology_description_status: i8,
+        assignor_name: Option<Arc<str>>,
     }
 
     /// A group's topology; once the group is ready, with the partitions that its internal topics have.
@@ -89,6 +126,56 @@ impl DescribedGroup {
             group_id: Arc::clone(group_id),
             authorized_operations: i32::MIN,
             ..Self::default()
+        }
+    }
+}
+
+impl DescribedGroupV1 {
+    /// The coordinator has no description of the group's topology.
+    pub const NOT_STORED: i8 = 1;
+    /// The response has the description.
+    pub const AVAILABLE: i8 = 3;
+}
+
+impl From<DescribedGroup> for DescribedGroupV1 {
+    fn from(group: DescribedGroup) -> Self {
+        Self {
+            error_code: group.error_code,
+            error_message: group.error_message,
+            group_id: group.group_id,
+            group_state: group.group_state,
+            group_epoch: group.group_epoch,
+            assignment_epoch: group.assignment_epoch,
+            topology: group.topology,
+            members: group.members,
+            authorized_operations: group.authorized_operations,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<DescribedGroupV1> for DescribedGroup {
+    fn from(group: DescribedGroupV1) -> Self {
+        Self {
+            error_code: group.error_code,
+            error_message: group.error_message,
+            group_id: group.group_id,
+            group_state: group.group_state,
+            group_epoch: group.group_epoch,
+            assignment_epoch: group.assignment_epoch,
+            topology: group.topology,
+            members: group.members,
+            authorized_operations: group.authorized_operations,
+        }
+    }
+}
+
+impl From<StreamsGroupDescribeRequest> for StreamsGroupDescribeRequestV1 {
+    fn from(request: StreamsGroupDescribeRequest) -> Self {
+        Self {
+            group_ids: request.group_ids,
+            include_authorized_operations: request.include_authorized_operations,
+            include_topology_description: false,
         }
     }
 }

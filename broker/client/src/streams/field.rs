@@ -187,25 +187,25 @@ macro_rules! structures {
     )*};
 }
 
-/// Gives a request and its response the codec's traits.
+/// Gives a request and its response, of one version, the codec's traits.
 macro_rules! api {
-    ($key:expr, $request:ident, $response:ident) => {
+    ($key:expr, $version:expr, $request:ident, $response:ident) => {
         impl kafka_protocol::protocol::Request for $request {
             const KEY: i16 = $key;
             type Response = $response;
         }
 
-        api!(message $request, 2);
-        api!(message $response, 1);
+        api!(message $request, $version, 2);
+        api!(message $response, $version, 1);
     };
-    (message $name:ident, $header_version:expr) => {
+    (message $name:ident, $version:expr, $header_version:expr) => {
         const _: () = {
             use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
             use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, VersionRange};
             use $crate::streams::Field;
 
             impl Message for $name {
-                const VERSIONS: VersionRange = VersionRange { min: 0, max: 0 };
+                const VERSIONS: VersionRange = VersionRange { min: $version, max: $version };
                 const DEPRECATED_VERSIONS: Option<VersionRange> = None;
             }
 

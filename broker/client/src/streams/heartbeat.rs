@@ -7,16 +7,18 @@ use super::field::{api, structures};
 
 api!(
     STREAMS_GROUP_HEARTBEAT,
+    0,
     StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse
 );
+api!(message StreamsGroupHeartbeatResponseV1, 1, 1);
 
 structures! {
     /// A member joins, goes on or leaves. What is null is as it was.
     StreamsGroupHeartbeatRequest {
         group_id: Arc<str>,
         member_id: Arc<str>,
-        /// 0 joins, −1 leaves.
+        /// 0 joins, −1 leaves, −2 leaves a static member's place open.
         member_epoch: i32,
         endpoint_information_epoch: i32,
         instance_id: Option<Arc<str>>,
@@ -49,6 +51,25 @@ structures! {
         active_tasks: Option<Vec<TaskIds>>,
         standby_tasks: Option<Vec<TaskIds>>,
         warmup_tasks: Option<Vec<TaskIds>>,
+        endpoint_information_epoch: i32,
+        partitions_by_user_endpoint: Option<Vec<EndpointPartitions>>,
+    }
+
+    /// The response of version 1, whose request is that of version 0.
+    StreamsGroupHeartbeatResponseV1 {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<Arc<str>>,
+        member_id: Arc<str>,
+        member_epoch: i32,
+        heartbeat_interval_ms: i32,
+        task_offset_interval_ms: i32,
+        acceptable_recovery_lag: i64,
+        status: Option<Vec<Status>>,
+        active_tasks: Option<Vec<TaskIds>>,
+        standby_tasks: Option<Vec<TaskIds>>,
+        warmup_tasks: Option<Vec<TaskIds>>,
+        topology_description_required: bool,
         endpoint_information_epoch: i32,
         partitions_by_user_endpoint: Option<Vec<EndpointPartitions>>,
     }
@@ -145,4 +166,29 @@ impl Status {
     pub const SHUTDOWN_APPLICATION: i8 = 4;
     /// The group's tasks are assigned later.
     pub const ASSIGNMENT_DELAYED: i8 = 5;
+    /// The member lacks a client tag that its group requires. From version 1 on.
+    pub const MISSING_CLIENT_TAGS: i8 = 6;
+}
+
+impl From<StreamsGroupHeartbeatResponse> for StreamsGroupHeartbeatResponseV1 {
+    /// The fields that version 1 adds have their defaults.
+    fn from(response: StreamsGroupHeartbeatResponse) -> Self {
+        Self {
+            throttle_time_ms: response.throttle_time_ms,
+            error_code: response.error_code,
+            error_message: response.error_message,
+            member_id: response.member_id,
+            member_epoch: response.member_epoch,
+            heartbeat_interval_ms: response.heartbeat_interval_ms,
+            task_offset_interval_ms: response.task_offset_interval_ms,
+            acceptable_recovery_lag: -1,
+            status: response.status,
+            active_tasks: response.active_tasks,
+            standby_tasks: response.standby_tasks,
+            warmup_tasks: response.warmup_tasks,
+            topology_description_required: false,
+            endpoint_information_epoch: response.endpoint_information_epoch,
+            partitions_by_user_endpoint: response.partitions_by_user_endpoint,
+        }
+    }
 }

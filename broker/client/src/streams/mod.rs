@@ -1,4 +1,5 @@
-//! The messages of streams groups (KIP-1071), which the codec crate lacks, with their API keys. Each has one version, 0.
+//! The messages of streams groups (KIP-1071), which the codec crate lacks, with their API keys. A type is of version 0 unless its
+//! name ends in `V1`.
 //!
 //! They have the codec's traits, so they are looked at, sent and answered as its own are. Unlike its own they hold no slice of
 //! the frame that they were read from.
@@ -6,6 +7,7 @@
 mod describe;
 mod field;
 mod heartbeat;
+mod topology_description;
 
 #[cfg(test)]
 mod tests;
@@ -13,8 +15,11 @@ mod tests;
 pub use describe::*;
 pub use field::Field;
 pub use heartbeat::*;
+pub use topology_description::*;
 
 /// The API key of StreamsGroupHeartbeat.
 pub const STREAMS_GROUP_HEARTBEAT: i16 = 88;
 /// The API key of StreamsGroupDescribe.
 pub const STREAMS_GROUP_DESCRIBE: i16 = 89;
+/// The API key of StreamsGroupTopologyDescriptionUpdate.
+pub const STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: i16 = 93;

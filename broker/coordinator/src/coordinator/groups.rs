@@ -3,10 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use client::streams::TopologyDescriptionUpdateRequest;
 use kafka_protocol::ResponseError;
 
 use super::{Answer, Coordinator, Coordinators};
-use crate::group::{JOINING_EPOCH, Lookup, MetadataSource, Now, Shard, Token};
+use crate::group::{GroupError, JOINING_EPOCH, Lookup, MetadataSource, Now, Shard, Token};
 use node::Node;
 
 /// The metadata as a node has it, for as long as there is the node.
@@ -50,6 +51,14 @@ impl Coordinator {
     /// See [`Shard::missing_topics_tried`].
     pub fn missing_topics_tried(&self, group_id: &str, refusal: Option<&str>) {
         self.tell(|shard, _| shard.missing_topics_tried(group_id, refusal));
+    }
+
+    /// See [`Shard::store_topology_description`].
+    pub fn store_topology_description(&self, request: TopologyDescriptionUpdateRequest) -> Result<(), GroupError> {
+        self.read(|_| ())?;
+        let mut result = Err(ResponseError::NotCoordinator.into());
+        self.tell(|shard, _| result = shard.store_topology_description(request));
+        result
     }
 
     /// Runs a lookup of its shard, without the lock, and gives that the result. It may take long: not for an I/O thread.

@@ -31,6 +31,8 @@ use crate::machine::VerifiedProducer;
 /// The version from which on a missing group is said to be missing.
 const GROUP_NOT_FOUND_VERSION: i16 = 9;
 const NEWEST_VERSION: i16 = 10;
+/// From this version of TxnOffsetCommit on, producers know GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
+const TXN_MEMBER_ERRORS_VERSION: i16 = 6;
 const NO_LEADER_EPOCH: i32 = -1;
 /// OffsetCommit without a retention of its own.
 const DEFAULT_RETENTION: i64 = -1;
@@ -57,20 +59,21 @@ impl Shard {
         self.group_or_new(&request.group_id).offsets_append = Some(append);
     }
 
-    /// Handles a TxnOffsetCommit, which is given, and answered, as an OffsetCommit.
+    /// Handles a TxnOffsetCommit of this version, which is given, and answered, as an OffsetCommit.
     pub fn offset_commit_in(
         &mut self,
         producer: VerifiedProducer,
         token: Token,
+        api_version: i16,
         request: &OffsetCommitRequest,
         now: Now,
     ) {
         self.runtime.now = now;
         let (changes, response) = match self.check_commit(NEWEST_VERSION, request, true) {
             Ok(()) => self.changes(request, true),
-            // Producers know one error for a member that is out of date.
+            // Earlier producers know one error for a member that is out of date.
             Err(ResponseError::GroupIdNotFound | ResponseError::StaleMemberEpoch)
-                if !self.is_share_group(&request.group_id) =>
+                if api_version < TXN_MEMBER_ERRORS_VERSION && !self.is_share_group(&request.group_id) =>
             {
                 let error = ResponseError::IllegalGeneration;
                 (Vec::new(), error_answer(empty_answer(request), error))

@@ -20,7 +20,7 @@ use node::{Node, Partition};
 pub use peer_request::PeerRequest;
 
 use crate::coordinator::Coordinators;
-use crate::share::Rules;
+use crate::share::{Refused, Rules};
 
 /// The process that this code runs in: its state, settings, clock, executor and network.
 pub trait Broker: Send + Sync + Sized + 'static {
@@ -38,6 +38,11 @@ pub trait Broker: Send + Sync + Sized + 'static {
 
     /// The current settings of a share group.
     fn share_rules(&self, group: &str) -> Rules;
+
+    /// Checks that a topic may receive dead letters, and creates it if the settings say so. By default every topic may.
+    fn prepare_dead_letter_topic(self: &Arc<Self>, _topic: &str) -> impl Future<Output = Result<(), Refused>> + Send {
+        std::future::ready(Ok(()))
+    }
 
     /// `transaction.partition.verification.enable`.
     fn verifies_partitions(&self) -> bool;

@@ -1,7 +1,8 @@
-//! ApiVersions, versions 0 to 4.
+//! ApiVersions, versions 0 to 5.
 //!
 //! A version that we lack is answered in version 0 with error 35 and only ApiVersions itself listed (KIP-511), so that
-//! the client can ask again. An empty or malformed name or version of the client software: 42. Features are those of
+//! the client can ask again. An empty or malformed name or version of the client software: 42. A client that intends to
+//! reach another cluster or node gets REBOOTSTRAP_REQUIRED (KIP-1242). Features are those of
 //! [`SUPPORTED`]; Weir's own is told in a cluster, to Weir's tools.
 //!
 //! The APIs for clients' metrics are told as long as there is a subscription. They are served always: a client asks for the
@@ -12,11 +13,12 @@ use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::features::{Feature, SUPPORTED, WEIR, WEIR_VERSION};
 use node::metadata::image::Image;
 use weir_network::connection::{ClientSoftware, Outcome, Request};
+use weir_wire::codec_gaps::api_versions::{self, IntendedBroker};
 use weir_wire::{ApiSpec, Response};
 
 use super::{Context, served};
@@ -31,12 +33,16 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             .map(|response| response.failed(true))
             .into();
     }
-    let body: ApiVersionsRequest = or_close!(request.decode());
+    let (body, intended) = or_close!(api_versions::decode(&request.body, header.api_version));
     if header.api_version >= 3 {
         let (name, version) = (&*body.client_software_name, &*body.client_software_version);
-        if !is_software_name(name) || !is_software_name(version) {
-            response.error_code = ResponseError::InvalidRequest.code();
-            return super::answer(&request, &response, true);
+        let checked = match is_software_name(name) && is_software_name(version) {
+            true => check_intended(context, &intended),
+            false => Err(ResponseError::InvalidRequest),
+        };
+        if let Err(error) = checked {
+            let response = api_versions::encode(header, &response.with_error_code(error.code()));
+            return response.map(|response| response.failed(true)).into();
         }
         // A client that says it again does not change it.
         let software = ClientSoftware {
@@ -55,7 +61,19 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let own = (has_company && *body.client_software_name == *"weir").then_some(&WEIR);
         add_features(&context.node.image(), header.api_version, own, &mut response);
     }
-    request.answer(&response)
+    api_versions::encode(header, &response).into()
+}
+
+fn check_intended(context: &Context, intended: &IntendedBroker) -> Result<(), ResponseError> {
+    match (&intended.cluster_id, intended.node_id) {
+        (None, None) => Ok(()),
+        (Some(cluster_id), Some(node_id)) => {
+            let is_own =
+                node_id == context.config.load().node_id && cluster_id.as_str() == context.node.image().cluster_id();
+            is_own.then_some(()).ok_or(ResponseError::RebootstrapRequired)
+        }
+        _ => Err(ResponseError::InvalidRequest),
+    }
 }
 
 /// What clients use only to push their metrics. Kafka, too, names it only where somebody takes them.

@@ -53,6 +53,10 @@ impl Broker for Context {
         self.config.load().shares.rules.with(overrides)
     }
 
+    async fn prepare_dead_letter_topic(self: &Arc<Self>, topic: &str) -> Result<(), weir_coordinator::share::Refused> {
+        super::dead_letter_topic::prepare(self, topic).await
+    }
+
     fn verifies_partitions(&self) -> bool {
         self.config.load().transactions.verifies_partitions
     }

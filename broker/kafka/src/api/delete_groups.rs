@@ -1,4 +1,4 @@
-//! DeleteGroups, versions 0 to 2. Each coordinator deletes its groups; answered once their tombstones are committed.
+//! DeleteGroups, versions 0 to 3. Each coordinator deletes its groups; answered once their tombstones are committed.
 //! A share group goes by itself, after its states.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,18 +6,19 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
-use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
+use kafka_protocol::messages::{DeleteGroupsResponse, GroupId};
 use weir_coordinator::coordinator::Coordinator;
 use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
+use weir_wire::codec_gaps::delete_groups;
 
 use super::Context;
-use super::group_response::{detached, encode, received};
+use super::group_response::{detached, received};
 use super::response_budget::check_names;
 use super::share_groups::change_offsets;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DeleteGroupsRequest = or_close!(request.decode());
+    let body = or_close!(delete_groups::decode(&request.body, request.header.api_version));
     or_close!(check_names(&context.limits, body.groups_names.len()));
     // Kafka answers each group once (`GroupCoordinatorService.deleteGroups` gathers them in a set).
     let groups: BTreeSet<GroupId> = body.groups_names.into_iter().collect();
@@ -60,7 +61,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             }
         }
         let failed = results.iter().any(|result| result.error_code != 0);
-        encode(&header, &DeleteGroupsResponse::default().with_results(results), failed)
+        let response = delete_groups::encode(&header, &DeleteGroupsResponse::default().with_results(results));
+        response.map(|response| response.failed(failed)).into()
     })
 }
 

@@ -29,6 +29,7 @@ mod consumer_groups;
 mod coordinator_runtime;
 mod create_partitions;
 mod create_topics;
+mod dead_letter_topic;
 mod delegation_tokens;
 mod delete_groups;
 mod delete_records;
@@ -82,6 +83,7 @@ mod sync_group;
 mod throttle;
 mod transactions;
 mod unregister_broker;
+mod unregister_controller;
 mod update_features;
 mod users;
 
@@ -98,7 +100,7 @@ mod topic_churn_tests;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT};
+use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT, STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Encodable;
 use node::Node;
@@ -117,7 +119,7 @@ use weir_network::peers::Cluster;
 use weir_network::quotas::Quotas;
 use weir_registry::{Registry, RegistryContext};
 use weir_wire::ApiSpec;
-use weir_wire::versions::{APIS, KEY_SLOTS};
+use weir_wire::versions::{APIS, KEY_SLOTS, UNREGISTER_CONTROLLER};
 
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
@@ -220,6 +222,11 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
 const NUMBERED_HANDLERS: &[(i16, Handler)] = &[
     (STREAMS_GROUP_HEARTBEAT, streams::heartbeat::handle),
     (STREAMS_GROUP_DESCRIBE, streams::describe::handle),
+    (
+        STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
+        streams::topology_description::handle,
+    ),
+    (UNREGISTER_CONTROLLER, unregister_controller::handle),
 ];
 
 /// What handlers work on.

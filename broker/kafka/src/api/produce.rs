@@ -480,7 +480,9 @@ impl Work {
         }
         let now_ms = node.clock().wall_ms();
         let admitted = admitted.transpose()?.unwrap_or_default();
-        let mut batch = validation_pool::validate(records, &settings.rules, zstd_allowed, now_ms, place)?;
+        let max_record_bytes = || validation_pool::max_record_bytes(&self.context, &partition.topic);
+        let mut batch =
+            validation_pool::validate(records, &settings.rules, max_record_bytes, zstd_allowed, now_ms, place)?;
         batch.admitted = admitted;
         row_validation::check(&self.context, partition, &batch, now_ms, || {
             Layout::of(&node.image(), &partition.topic)

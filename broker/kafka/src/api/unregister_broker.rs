@@ -14,7 +14,11 @@ use crate::controller::decide::{ApiError, Decision};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: UnregisterBrokerRequest = or_close!(request.decode());
-    let node_id = body.broker_id.0;
+    unregister(context, request, body.broker_id.0)
+}
+
+/// Gives up a node's data directory, and responds.
+pub(super) fn unregister(context: &Arc<Context>, request: Request, node_id: i32) -> Outcome {
     let refusal = context.node.refuses_to_give_up(node_id);
     let change = propose(context, &request, |decide| match refusal {
         Some(refusal) => Decision::without_records(Err(ApiError::from(refusal))),

@@ -26,7 +26,7 @@ pub fn decode(body: &Bytes, version: i16) -> Result<OffsetCommitRequest, DecodeE
     Ok(request)
 }
 
-fn topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTopic, DecodeError> {
+pub(super) fn topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTopic, DecodeError> {
     let mut topic = OffsetCommitRequestTopic::default();
     topic.topic_id = reader.uuid()?;
     for _ in 0..reader.count(18)? {

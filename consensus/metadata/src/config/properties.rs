@@ -1,4 +1,4 @@
-//! The table of properties: Kafka 4.3's, as its brokers report and check them, and Weir's own.
+//! The table of properties: Kafka 4.4's, as its brokers report and check them, and Weir's own.
 //!
 //! Invariant: every row of `properties.tsv` parses and its default passes its own check (tested), so that nothing that
 //! reads the table can fail at run time.

@@ -2,7 +2,7 @@
 
 use super::assignment::check_together;
 use super::{ConfigBudget, Context, Refusal, RefusalKind, says_table};
-use crate::features::{WEIR_VERSION, finalize, knows_security};
+use crate::features::{NEEDS_LEVEL_2, SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finalize, knows_kafka_4_4, knows_security};
 use crate::image::{Overrides, ResourceType};
 use crate::record::{MAX_STRING_LEN, ProducerIdsRecord, Record};
 
@@ -22,6 +22,7 @@ pub fn configure<'a>(
     let current = context.image.overrides(kind, name);
     room.check(kind, name, current, overrides)?;
     context.rules.validate(kind, name, overrides, current)?;
+    check_known_everywhere(context, overrides)?;
     let mut level = None;
     if kind == ResourceType::Topic {
         let topic = context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?;
@@ -59,12 +60,25 @@ fn skip_producer_ids(context: &Context<'_>) -> Option<Record> {
     })
 }
 
+/// Refuses settings that a node of an earlier release would not know.
+fn check_known_everywhere(context: &Context<'_>, overrides: &Overrides) -> Result<(), Refusal> {
+    let new = SETTINGS_OF_KAFKA_4_4.iter().find(|name| overrides.contains_key(**name));
+    match new.filter(|_| !knows_kafka_4_4(context.image)) {
+        Some(name) => Err(Refusal::new(
+            RefusalKind::Config,
+            format!("Cannot set {name}: {NEEDS_LEVEL_2}."),
+        )),
+        None => Ok(()),
+    }
+}
+
 /// The record that keeps earlier releases out, where they would misread a topic. It is refused while one may be in the cluster.
 pub(super) fn level_for(
     context: &Context<'_>,
     overrides: &Overrides,
     partitions: usize,
 ) -> Result<Option<Record>, Refusal> {
+    check_known_everywhere(context, overrides)?;
     if context.image.feature_level(WEIR_VERSION) >= 1 {
         return Ok(None);
     }

@@ -49,7 +49,7 @@ impl Handler<'_, Ledger> {
 
     async fn commit_offset(&self, identity: &Identity, offset: i64, asker: &Asker) -> Answer {
         let (broker, producer, request) = (self.broker(), producer_of(identity), commit(&identity.id, offset));
-        let mut submit = pin!(producer.commit_offsets(&*broker, &request));
+        let mut submit = pin!(producer.commit_offsets(&*broker, 5, &request));
         // The request ends with its connection. Before version 2 it would otherwise pass for one of the next transaction.
         let answer = poll_fn(|context| match !identity.bumps_epoch && asker.strong_count() == 0 {
             true => Poll::Ready(Err(ResponseError::RequestTimedOut)),

@@ -14,6 +14,8 @@ pub(crate) const FIRST_EPOCH: i32 = 1;
 pub(crate) const JOINING_EPOCH: i32 = 0;
 /// The epoch with which a member leaves.
 pub(crate) const LEAVING_EPOCH: i32 = -1;
+/// The epoch of a static member that has left, and will come back.
+pub(crate) const AWAY_EPOCH: i32 = -2;
 
 /// For which of a group's epochs its targets were made, and when.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,6 +71,11 @@ impl TargetEpoch {
     pub(crate) fn new(number: i32, wall_ms: i64) -> Self {
         let made_ms = wall_ms.max(0);
         Self { number, made_ms }
+    }
+
+    /// Of a group that has become empty: there is nothing to assign, and its next member does not wait for the assignment interval.
+    pub(crate) fn of_empty_group(number: i32) -> Self {
+        Self { number, made_ms: 0 }
     }
 
     /// Whether it is too early for the next targets. Targets from the future tell of a clock that was set back, and hold nothing up.

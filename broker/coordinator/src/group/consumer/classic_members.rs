@@ -48,8 +48,7 @@ fn joined(
     let protocol = &join.protocols[0];
     // Its lists take several times their bytes once they are read.
     runtime.config.member_memory.admit_size(protocol.metadata.len())?;
-    // Kafka fails so, too.
-    let subscription = read_subscription(&protocol.metadata).ok_or(ResponseError::UnknownServerError)?;
+    let subscription = read_subscription(&protocol.metadata).ok_or(ResponseError::InconsistentGroupProtocol)?;
     let old = before.map(|before| before.profile.clone()).unwrap_or_default();
     let profile = Profile {
         instance_id: join.instance_id.map(Into::into).or(old.instance_id),
@@ -112,8 +111,9 @@ fn admit<'a>(
     if runtime.appends.len() >= MAX_PENDING_APPENDS {
         return Err(ResponseError::CoordinatorLoadInProgress);
     }
-    rebalance::check_size(group, member_id, runtime)?;
-    if join.protocol_type != CONSUMER || !group.supports(&join.protocols) {
+    rebalance::check_size(group, member_id, join.instance_id, runtime)?;
+    let may_migrate = runtime.config.consumer.may_upgrade || runtime.config.consumer.may_downgrade;
+    if !may_migrate || join.protocol_type != CONSUMER || !group.supports(&join.protocols) {
         return Err(ResponseError::InconsistentGroupProtocol);
     }
     match (join.member_id, join.instance_id) {

@@ -15,13 +15,13 @@ use node::metadata::image::Image;
 
 use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
-use super::member::{AWAY_EPOCH, Current, Held, Profile};
+use super::member::{Current, Held, Profile};
 use super::rebalance::{self, ProfileChange};
 use super::subscriptions::{NAME_BYTES, Subscription};
 use super::{migration, regex};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
+use crate::group::assigned::epochs::{AWAY_EPOCH, JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
 use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::consumer_protocol::CONSUMER;
@@ -93,7 +93,7 @@ impl<'a> CheckedHeartbeat<'a> {
     fn admit(&self, group: &ConsumerGroup, runtime: &mut Runtime) -> Result<Admitted, GroupError> {
         let request = self.request;
         let instance_id = request.instance_id.as_deref();
-        rebalance::check_size(group, &request.member_id, runtime)?;
+        rebalance::check_size(group, &request.member_id, instance_id, runtime)?;
         let (member_id, before, replaced);
         if request.member_epoch == JOINING_EPOCH {
             replaced = instance_id.and_then(|instance_id| group.static_member(instance_id));

@@ -9,9 +9,6 @@ use crate::group::classic::member::Protocol;
 use crate::group::member_memory::Charge;
 use crate::group::topics::TopicPartition;
 
-/// The epoch of a static member that has left, and will come back.
-pub(super) const AWAY_EPOCH: i32 = -2;
-
 /// What a member takes beside names and partitions: itself, its timer, and the entries of its records, about.
 const MEMBER_BYTES: usize = size_of::<Member>() + 500;
 /// What a partition takes, about: in a target, where it is held, in the records of both, and among the group's held partitions.

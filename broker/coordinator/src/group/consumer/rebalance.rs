@@ -28,10 +28,17 @@ pub(super) struct ProfileChange {
     pub(super) needs_epoch: bool,
 }
 
-/// Whether the group can take a member of this id (`group.consumer.max.size`).
-pub(super) fn check_size(group: &ConsumerGroup, member_id: &str, runtime: &Runtime) -> Result<(), GroupError> {
+/// Whether the group can take a member of this id (`group.consumer.max.size`). A static member that returns takes no more room.
+pub(super) fn check_size(
+    group: &ConsumerGroup,
+    member_id: &str,
+    instance_id: Option<&str>,
+    runtime: &Runtime,
+) -> Result<(), GroupError> {
     let max_size = runtime.config.consumer.max_size;
-    if group.size() >= max_size && group.member(member_id).is_none() {
+    let has_place =
+        || group.member(member_id).is_some() || instance_id.is_some_and(|id| group.static_member(id).is_some());
+    if group.size() >= max_size && !has_place() {
         return Err(GroupError::full(Family::Consumer, max_size));
     }
     Ok(())
@@ -51,6 +58,22 @@ pub(super) fn check_memory(
 
 /// Gives a member its profile. It joins if it is not there: in the place of `replaced`, a static member, if there is one.
 pub(super) fn enter(
+    group: &mut ConsumerGroup,
+    member_id: &Arc<str>,
+    profile: Profile,
+    replaced: Option<&str>,
+    runtime: &mut Runtime,
+) -> ProfileChange {
+    let before = group.member(replaced.unwrap_or(member_id));
+    // Counting the votes takes time in the number of members.
+    let votes_anew = before.and_then(|before| before.profile.assignor.as_deref()) != profile.assignor.as_deref();
+    let preferred = (votes_anew && before.is_some()).then(|| assignors::preferred(group, &runtime.config.consumer));
+    let mut news = replace(group, member_id, profile, replaced, runtime);
+    news.needs_epoch |= preferred.is_some_and(|before| before != assignors::preferred(group, &runtime.config.consumer));
+    news
+}
+
+fn replace(
     group: &mut ConsumerGroup,
     member_id: &Arc<str>,
     profile: Profile,
@@ -176,6 +199,9 @@ pub(super) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime
     if !migration::downgrade(group, true, &image, runtime) {
         if let Kind::Consumer(consumer) = &mut group.kind {
             follow_topics(consumer, true, &image, runtime);
+            if consumer.size() == 0 {
+                consumer.set_target_epoch(TargetEpoch::of_empty_group(consumer.epoch()));
+            }
         }
         group.write(Vec::new(), runtime);
     }

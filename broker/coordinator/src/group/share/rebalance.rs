@@ -108,6 +108,9 @@ pub(super) fn step(group: &mut ShareGroup, member_id: &str, has_new_epoch: bool,
 pub(super) fn remove_member(group: &mut ShareGroup, member_id: &str, runtime: &mut Runtime) {
     group.remove(member_id, runtime);
     follow_topics(group, true, &runtime.image(), runtime);
+    if group.size() == 0 {
+        group.set_target_epoch(TargetEpoch::of_empty_group(group.epoch()));
+    }
 }
 
 /// A member's timer has fired.

@@ -124,7 +124,10 @@ pub(super) fn tend(group: &mut ShareGroup, image: &Image, runtime: &mut Runtime)
     for topic in group.topics().filter_map(|name| image.topic(name)) {
         let partitions = (0..topic.partitions.len() as i32).map(|index| (topic.id, index));
         let lacking = partitions.filter(|&partition| !states.is_initialized(partition));
-        offsets.extend(lacking.map(|partition| (partition, NOT_BEGUN)));
+        // A partition that was added to a topic which the group reads starts at 0, so that none of its records is skipped. One whose
+        // initialization is repeated may be of the group's first request, and keeps to `share.auto.offset.reset`.
+        let is_added = |partition| states.initialized.contains_key(&topic.id) && !states.is_initializing(partition);
+        offsets.extend(lacking.map(|partition| (partition, if is_added(partition) { 0 } else { NOT_BEGUN })));
     }
     if offsets.is_empty() {
         group.seen.complete_at = Some(image.offset());

@@ -5,17 +5,20 @@
 //! dealt out subtopology by subtopology, so that each is spread over the processes.
 //!
 //! A task with state gets its standbys in other processes, one in each, as far as there are any. They stay where they are unless that
-//! member has more than its share of all tasks. Racks and tags are not looked at, as in Kafka 4.3.
+//! member has more than its share of all tasks. Racks and tags are not looked at, as in Kafka 4.4.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::member::{Role, Task, Tasks};
 
+/// Its name in settings and descriptions.
+pub(super) const NAME: &str = "sticky";
+
 /// The assignor's view of a member.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AssignorMember<'a> {
     pub(super) process_id: &'a str,
-    /// Its last target.
+    /// Its last target, and as standbys the other tasks for which it has local state.
     pub(super) before: &'a Tasks,
 }
 

@@ -1,4 +1,4 @@
-//! What is to be seen of a streams group: StreamsGroupDescribe, version 0, and which partitions are behind which endpoint.
+//! What is to be seen of a streams group: StreamsGroupDescribe, and which partitions are behind which endpoint.
 //!
 //! Members are in the order of their ids.
 
@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use client::streams::{
-    DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology, Endpoint, EndpointPartitions, TopicInfo,
-    TopicPartitions,
+    DescribedGroup, DescribedGroupV1, DescribedMember, DescribedSubtopology, DescribedTopology, Endpoint,
+    EndpointPartitions, TopicInfo, TopicPartitions,
 };
 use node::metadata::image::Image;
 
+use super::assignor;
 use super::group::StreamsGroup;
 use super::member::{Member, Role, Task, Tasks};
 use super::rebalance;
@@ -41,11 +42,27 @@ impl Shard {
             ..DescribedGroup::refused(group_id, 0, None)
         }
     }
+
+    /// The same in version 1.
+    pub fn describe_streams_group_v1(&self, group_id: &Arc<str>, with_description: bool) -> DescribedGroupV1 {
+        let mut described = DescribedGroupV1::from(self.describe_streams_group(group_id));
+        if let Some(Kind::Streams(group)) = self.groups.get(group_id).map(|group| &group.kind) {
+            described.assignor_name = Some(assignor::NAME.into());
+            if with_description {
+                described.topology_description = group.passing.description.get().cloned();
+                described.topology_description_status = match described.topology_description {
+                    Some(_) => DescribedGroupV1::AVAILABLE,
+                    None => DescribedGroupV1::NOT_STORED,
+                };
+            }
+        }
+        described
+    }
 }
 
 /// For each endpoint, the partitions that the tasks of its members read.
 ///
-/// Deviation: Kafka has an entry for each member. Kafka Streams keeps one for each endpoint, and so misses the tasks of all other threads.
+/// Deviation: Kafka has an entry for each member. Kafka Streams before 4.4 keeps one for each endpoint, and so misses the tasks of all other threads.
 pub(super) fn endpoints(group: &StreamsGroup, topology: &Topology, image: &Image) -> Vec<EndpointPartitions> {
     let mut behind: BTreeMap<(&Arc<str>, u16), Tasks> = BTreeMap::new();
     for member in group.members() {
@@ -118,6 +135,7 @@ fn describe_member(member: &Member, topology: &Topology) -> DescribedMember {
     DescribedMember {
         member_id: Arc::clone(&member.id),
         member_epoch: member.current.epoch,
+        instance_id: profile.instance_id,
         rack_id: profile.rack_id,
         client_id: profile.client_id,
         client_host: profile.client_host,
@@ -125,6 +143,8 @@ fn describe_member(member: &Member, topology: &Topology) -> DescribedMember {
         process_id: profile.process_id,
         user_endpoint: profile.endpoint,
         client_tags: profile.tags,
+        task_offsets: member.task_offsets.clone(),
+        task_end_offsets: member.task_end_offsets.clone(),
         assignment: assignment(member.current.assigned.keys(), topology),
         target_assignment: assignment(member.target.iter(), topology),
         ..DescribedMember::default()

@@ -13,6 +13,7 @@ use super::layout::Layout;
 use super::member::{Current, Member, Profile, Role, Task, Tasks};
 use super::records::{self, Epoch, StreamsPart, Value};
 use super::topology::{self, Topology};
+use super::topology_description::Description;
 use crate::group::assigned::State;
 use crate::group::assigned::deadlines::{self, Deadlines};
 use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch};
@@ -32,6 +33,7 @@ pub(super) struct TransientState {
     /// Changes with what members that have an endpoint hold.
     pub(super) endpoints_epoch: i32,
     pub(super) creation: Creation,
+    pub(super) description: Description,
 }
 
 /// A layout, and the inputs that it was computed from.
@@ -247,6 +249,8 @@ impl StreamsGroup {
                 deadlines: Deadlines::new(&self.id, member_id),
                 new_until_ms: 0,
                 has_confirmed: false,
+                task_offsets: Vec::new(),
+                task_end_offsets: Vec::new(),
                 charge: self.memory.charge(),
             };
             self.members.insert(Arc::clone(member_id), member);

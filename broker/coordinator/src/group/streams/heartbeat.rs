@@ -1,9 +1,9 @@
-//! StreamsGroupHeartbeat, version 0 (Kafka: `GroupMetadataManager.streamsGroupHeartbeat`).
+//! StreamsGroupHeartbeat, versions 0 and 1 (Kafka: `GroupMetadataManager.streamsGroupHeartbeat`).
 //!
-//! Epoch 0 joins, −1 leaves. What a request leaves out is as it was. A refused request changes nothing.
+//! Epoch 0 joins, −1 leaves, −2 leaves a static member's place open. What a request leaves out is as it was. A refused request changes nothing.
 //!
 //! Deviations: a member that has just joined, or waits for tasks, is asked to come back sooner than the others. A member is told its
-//! tasks again and again until it says that it has them, for an answer may be lost. A full group lets in again who is in it.
+//! tasks again and again until it says that it has them, for an answer may be lost.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use storage::planted::{Bug, is_planted};
 
 use super::group::{CachedLayout, StreamsGroup};
 use super::layout::{Layout, status};
-use super::member::{Current, Member, Profile, Role, Task, Tasks};
+use super::member::{Current, Member, Profile, Role, Task, Tasks, offsets_bytes};
 use super::request::CheckedStreamsHeartbeat;
 use super::topology::Topology;
-use super::{STREAMS, describe, rebalance};
+use super::{STREAMS, describe, rebalance, static_member};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
+use crate::group::assigned::epochs::{AWAY_EPOCH, JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::group_entry::{Kind, names_bytes};
 use crate::group::group_error::GroupError;
@@ -28,6 +28,9 @@ use crate::group::runtime::{Now, Response, Runtime, Token, millis};
 use crate::group::shard::Shard;
 
 const LOG_TARGET: &str = "broker::group::streams::heartbeat";
+
+/// From this version on members know the status MISSING_CLIENT_TAGS.
+const MISSING_TAGS_VERSION: i16 = 1;
 
 type Answer = Result<StreamsGroupHeartbeatResponse, GroupError>;
 
@@ -38,6 +41,11 @@ struct Admitted {
     laid: CachedLayout,
     /// `None` where it is as it was.
     profile: Option<Profile>,
+    /// The profile's change calls for a new assignment.
+    needs_epoch: bool,
+    has_other_endpoint: bool,
+    /// The static member whose place it takes.
+    replaced: Option<Arc<str>>,
     owned: Option<Tasks>,
 }
 
@@ -52,7 +60,7 @@ impl Shard {
                 Err(ResponseError::CoordinatorLoadInProgress.into())
             }
             JOINING_EPOCH => self.join_streams_group(heartbeat),
-            LEAVING_EPOCH => self.leave_streams_group(request),
+            LEAVING_EPOCH | AWAY_EPOCH => self.leave_streams_group(request),
             _ => self.go_on_in_streams_group(heartbeat),
         };
         self.answer_heartbeat(&request.group_id, token, result, Response::StreamsGroupHeartbeat);
@@ -91,10 +99,13 @@ impl Shard {
         if request.shutdown_application {
             stop(group, &request.member_id);
         }
-        rebalance::remove_member(group, &request.member_id, runtime);
+        match request.member_epoch {
+            AWAY_EPOCH => static_member::leave(group, &request.member_id),
+            _ => rebalance::remove_member(group, &request.member_id, runtime),
+        }
         Ok(StreamsGroupHeartbeatResponse {
             member_id: Arc::clone(&request.member_id),
-            member_epoch: LEAVING_EPOCH,
+            member_epoch: request.member_epoch,
             status: Some(Vec::new()),
             ..StreamsGroupHeartbeatResponse::default()
         })
@@ -112,8 +123,12 @@ impl CheckedStreamsHeartbeat<'_> {
     fn admit(&self, group: &StreamsGroup, image: &Image, runtime: &Runtime) -> Result<Admitted, GroupError> {
         let (request, config) = (self.request, &runtime.config);
         let is_joining = request.member_epoch == JOINING_EPOCH;
+        let replaced = match request.instance_id.as_deref().filter(|_| is_joining) {
+            Some(instance_id) => static_member::predecessor(group, instance_id)?,
+            None => None,
+        };
         let before = match is_joining {
-            true => group.member(&request.member_id),
+            true => replaced.or_else(|| group.member(&request.member_id)),
             false => Some(identify(group, request)?),
         };
         if before.is_none() && group.size() >= config.streams.max_size {
@@ -131,7 +146,9 @@ impl CheckedStreamsHeartbeat<'_> {
             check_epoch(request.member_epoch, owned.as_ref(), &member.current)?;
         }
         let profile = match before {
-            Some(member) => Some(self.profile(&member.profile)).filter(|new| *new != member.profile),
+            Some(member) => {
+                Some(self.profile(&member.profile)).filter(|new| replaced.is_some() || *new != member.profile)
+            }
             None => Some(self.profile(&Profile::default())),
         };
         if let Some(profile) = &profile {
@@ -139,11 +156,34 @@ impl CheckedStreamsHeartbeat<'_> {
             let admitted = config.member_memory.admit(profile.bytes(&request.member_id), before);
             admitted.map_err(GroupError::too_large)?;
         }
+        if self.offsets.iter().any(Option::is_some) {
+            let bytes = self.offsets.iter().flatten().map(|it| offsets_bytes(it)).sum();
+            let admitted = config
+                .member_memory
+                .admit(bytes, before.map_or(0, Member::offsets_bytes));
+            admitted.map_err(GroupError::too_large)?;
+        }
         let laid = rebalance::lay_out(group, &topology, image)?;
         if laid.layout.is_ready() {
-            check_tasks(owned.iter().flatten(), before, &laid.layout)?;
+            // None is ever assigned, so they are only checked.
+            let warmups = topology.tasks(request.warmup_tasks.as_deref().unwrap_or_default());
+            let warmups = warmups.map(|task| (Role::Standby, task));
+            check_tasks(owned.iter().flatten().copied().chain(warmups), before, &laid.layout)?;
         }
+        // If another member had this id, the group has one member less.
+        let displaces =
+            replaced.is_some_and(|it| it.id != request.member_id) && group.member(&request.member_id).is_some();
+        let needs_epoch = profile.as_ref().is_some_and(|new| match before {
+            Some(before) if request.instance_id.is_some() => static_member::affects_assignment(&before.profile, new),
+            _ => true,
+        });
+        let endpoint_before = before.and_then(|member| member.profile.endpoint.as_ref());
         Ok(Admitted {
+            needs_epoch: needs_epoch || displaces,
+            has_other_endpoint: profile
+                .as_ref()
+                .is_some_and(|new| new.endpoint.as_ref() != endpoint_before),
+            replaced: replaced.map(|member| Arc::clone(&member.id)),
             topology,
             laid,
             profile,
@@ -187,11 +227,14 @@ impl CheckedStreamsHeartbeat<'_> {
             let delay_ms = runtime.config.streams.initial_rebalance_delay_ms(&group.id, image);
             group.passing.delayed_until_ms = now_ms.saturating_add(millis(delay_ms));
         }
-        let has_other_profile = admitted.profile.is_some();
         if let Some(profile) = admitted.profile {
             group.set_profile(member_id, profile);
         }
-        rebalance::follow(group, admitted.laid, has_other_profile, image, runtime);
+        if let Some(predecessor) = &admitted.replaced {
+            static_member::take_over(group, member_id, predecessor, runtime);
+        }
+        self.note_offsets(group);
+        rebalance::follow(group, admitted.laid, admitted.needs_epoch, image, runtime);
         let delay = rebalance::assign(group, &topology, &layout, image, runtime).err();
         let has_other_tasks = rebalance::step(group, member_id, admitted.owned.as_ref(), runtime);
         if request.shutdown_application {
@@ -219,6 +262,7 @@ impl CheckedStreamsHeartbeat<'_> {
             member_id: Arc::clone(member_id),
             member_epoch: member.current.epoch,
             heartbeat_interval_ms: interval_ms,
+            task_offset_interval_ms: runtime.config.streams.task_offset_interval_ms(&request.group_id, image),
             active_tasks: lists(Role::Active),
             standby_tasks: lists(Role::Standby),
             warmup_tasks: tells_tasks.then(Vec::new),
@@ -226,7 +270,8 @@ impl CheckedStreamsHeartbeat<'_> {
         };
 
         let is_stale = member.profile.topology_epoch < topology.epoch();
-        let moves_endpoint = member.profile.endpoint.is_some() && (is_joining || has_other_tasks || has_other_profile);
+        let missing_tags = self.missing_tags(&member.profile, image, runtime);
+        let moves_endpoint = admitted.has_other_endpoint || (member.profile.endpoint.is_some() && has_other_tasks);
         if moves_endpoint && !is_first {
             rebalance::endpoints_changed(group);
         }
@@ -234,8 +279,33 @@ impl CheckedStreamsHeartbeat<'_> {
         if moves_endpoint || request.endpoint_information_epoch != group.passing.endpoints_epoch {
             response.partitions_by_user_endpoint = Some(describe::endpoints(group, &topology, image));
         }
-        response.status = Some(statuses(group, &layout, is_stale, delay));
+        response.status = Some(statuses(group, &layout, is_stale, delay).chain(missing_tags).collect());
         response
+    }
+
+    fn note_offsets(&self, group: &mut StreamsGroup) {
+        let has_offsets = self.offsets.iter().any(Option::is_some);
+        if let Some(member) = group.member_mut(&self.request.member_id).filter(|_| has_offsets) {
+            for (known, reported) in [&mut member.task_offsets, &mut member.task_end_offsets]
+                .into_iter()
+                .zip(&self.offsets)
+            {
+                reported.iter().for_each(|reported| known.clone_from(reported));
+            }
+            member.recharge(&self.request.group_id);
+        }
+    }
+
+    fn missing_tags(&self, profile: &Profile, image: &Image, runtime: &Runtime) -> Option<Status> {
+        let mut missing = runtime.config.streams.required_tags(&self.request.group_id, image);
+        missing.retain(|key| !profile.tags.iter().any(|tag| *tag.key == **key));
+        (!missing.is_empty() && self.client.api_version >= MISSING_TAGS_VERSION).then(|| {
+            let detail = format!(
+                "Required client tags are missing: {}. Set client.tag.<key>.",
+                missing.join(", ")
+            );
+            status(Status::MISSING_CLIENT_TAGS, detail)
+        })
     }
 }
 
@@ -252,8 +322,7 @@ impl From<GroupError> for StreamsGroupHeartbeatResponse {
 }
 
 fn identify<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a Member, GroupError> {
-    let member = group.member(&request.member_id);
-    member.ok_or_else(|| GroupError::no_member(&group.id, &request.member_id))
+    static_member::identify(group, &request.member_id, request.instance_id.as_deref())
 }
 
 /// A member that has missed the answer with its epoch is let through, if it has no task that is not its own.
@@ -268,14 +337,14 @@ fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &Current) -> Result<(
 }
 
 /// A member may still have what it was given when the topics were larger.
-fn check_tasks<'a>(
-    mut owned: impl Iterator<Item = &'a (Role, Task)>,
+fn check_tasks(
+    mut owned: impl Iterator<Item = (Role, Task)>,
     member: Option<&Member>,
     layout: &Layout,
 ) -> Result<(), GroupError> {
     let exists = |task: Task| (0..*layout.tasks.get(task.subtopology).unwrap_or(&0)).contains(&task.partition);
-    let was_given = |task| {
-        member.is_some_and(|it| it.current.assigned.contains_key(task) || it.current.revoking.contains_key(task))
+    let was_given = |task: (Role, Task)| {
+        member.is_some_and(|it| it.current.assigned.contains_key(&task) || it.current.revoking.contains_key(&task))
     };
     let refusal = || {
         GroupError::new(
@@ -311,7 +380,12 @@ fn stop(group: &mut StreamsGroup, member_id: &Arc<str>) {
     }
 }
 
-fn statuses(group: &StreamsGroup, layout: &Layout, is_stale: bool, delay: Option<&str>) -> Vec<Status> {
+fn statuses(
+    group: &StreamsGroup,
+    layout: &Layout,
+    is_stale: bool,
+    delay: Option<&str>,
+) -> impl Iterator<Item = Status> {
     let stale = is_stale.then(|| {
         status(
             Status::STALE_TOPOLOGY,
@@ -324,5 +398,5 @@ fn statuses(group: &StreamsGroup, layout: &Layout, is_stale: bool, delay: Option
         let detail = format!("Member {member_id} requested a shutdown of the application.");
         status(Status::SHUTDOWN_APPLICATION, detail)
     });
-    [stale, delayed, problem, stopped].into_iter().flatten().collect()
+    [stale, delayed, problem, stopped].into_iter().flatten()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use client::streams::{Endpoint, KeyValue};
+use client::streams::{Endpoint, KeyValue, TaskOffset};
 
 use crate::group::assigned::deadlines::Deadlines;
 use crate::group::assigned::epochs::Progress;
@@ -15,6 +15,9 @@ const MEMBER_BYTES: usize = size_of::<Member>() + 1_000;
 const TAG_BYTES: usize = 80;
 /// What a task takes, about: in a target, where it is held, in the records of both, and among the group's held tasks.
 pub(super) const TASK_BYTES: usize = 200;
+
+/// What a reported offset takes beside its subtopology's name, about.
+const OFFSET_BYTES: usize = 64;
 
 /// The work of one subtopology on one partition of each of its inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,12 +53,18 @@ pub(super) struct Member {
     pub(super) new_until_ms: u64,
     /// It has said that it owns what it is assigned. Until then each answer has its tasks: one may have been lost.
     pub(super) has_confirmed: bool,
+    /// The changelog offsets that it last reported for its local state, in the order of their tasks. They are not stored.
+    pub(super) task_offsets: Vec<TaskOffset>,
+    /// The same for the ends of those changelogs.
+    pub(super) task_end_offsets: Vec<TaskOffset>,
     pub(super) charge: Charge,
 }
 
 /// What a member says of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Profile {
+    /// Of a static member.
+    pub(super) instance_id: Option<Arc<str>>,
     pub(super) rack_id: Option<Arc<str>>,
     pub(super) client_id: Arc<str>,
     pub(super) client_host: Arc<str>,
@@ -93,8 +102,17 @@ impl Member {
         let tasks = self.target.len().max(held) * TASK_BYTES;
         // Each of its three records has the group's id in its key, in appends and checkpoints.
         self.charge
-            .set(self.profile.bytes(&self.id) + tasks + 3 * group_id.len());
+            .set(self.profile.bytes(&self.id) + tasks + 3 * group_id.len() + self.offsets_bytes());
     }
+
+    pub(super) fn offsets_bytes(&self) -> usize {
+        offsets_bytes(&self.task_offsets) + offsets_bytes(&self.task_end_offsets)
+    }
+}
+
+/// What reported offsets take.
+pub(super) fn offsets_bytes(offsets: &[TaskOffset]) -> usize {
+    offsets.iter().map(|it| OFFSET_BYTES + it.subtopology_id.len()).sum()
 }
 
 impl Profile {
@@ -103,6 +121,7 @@ impl Profile {
         let tags = self.tags.iter().flat_map(|tag| [&tag.key, &tag.value]);
         let names = [&self.client_id, &self.client_host, &self.process_id].into_iter();
         let names = names
+            .chain(&self.instance_id)
             .chain(&self.rack_id)
             .chain(self.endpoint.iter().map(|it| &it.host));
         let own: usize = names.chain(tags).map(|name| name.len()).sum();

@@ -5,15 +5,15 @@
 //!                                          members come or go ────────┴▶ group epoch ─assignor─▶ targets ─heartbeats─▶ each member
 //! ```
 //!
-//! Invariants: a task is made active at a member only while it is active at no other, be it assigned or still to be revoked. A
-//! process is given no task that it has already, active or as a standby: its threads share one directory for the task's state.
+//! Invariants: a task is made active at a member only while it is active at no other, be it assigned or still to be revoked. No
+//! two threads of a process have the same task, active or as a standby: they share one directory for the task's state.
 //!
 //! `request` checks a heartbeat, `heartbeat` takes it, `rebalance` moves group and member on, with `assignor` and `reconcile`.
 //! `topology` is what the application says of itself, `layout` what comes of that in this cluster, `internal_topics` asks for the
 //! topics that are missing. `records` has what is stored, `offsets` says who may commit, `describe` what is to be seen.
+//! `static_member` has the rules for instance ids, `topology_description` keeps the processor graph for display.
 //!
-//! As in Kafka 4.3 there are no warm-up tasks (its clients do not say how far they have come), static members, regular expressions
-//! or changes of a group's topology.
+//! As in Kafka 4.4 no warm-up tasks are assigned, and there are no regular expressions or changes of a group's topology.
 
 mod assignor;
 mod config;
@@ -28,7 +28,9 @@ mod rebalance;
 mod reconcile;
 pub(super) mod records;
 mod request;
+mod static_member;
 mod topology;
+mod topology_description;
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! Rebalances a streams group: membership changes, epochs and target assignments.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use node::metadata::image::Image;
 use super::assignor::{self, AssignorMember, Work};
 use super::group::{CachedLayout, StreamsGroup};
 use super::layout::Layout;
-use super::member::{Member, TASK_BYTES, Tasks};
+use super::member::{Member, Role, TASK_BYTES, Tasks};
 use super::reconcile;
 use super::records::Epoch;
 use super::topology::Topology;
@@ -87,16 +88,20 @@ pub(super) fn assign(
         has_state: !subtopology.state_changelog_topics.is_empty(),
     });
     let work: Vec<Work> = work.collect();
-    let seats = group.members().map(|member| AssignorMember {
+    let states: Vec<_> = group
+        .members()
+        .map(|member| with_local_state(member, topology))
+        .collect();
+    let seats = group.members().zip(&states).map(|(member, before)| AssignorMember {
         process_id: &member.profile.process_id,
-        before: &member.target,
+        before,
     });
     let seats: Vec<AssignorMember<'_>> = seats.collect();
     let processes: BTreeSet<&str> = seats.iter().map(|seat| seat.process_id).collect();
     let replicas = usize::try_from(epoch.standby_replicas.unwrap_or(0)).unwrap_or(0);
     let replicas = replicas.min(processes.len().saturating_sub(1));
     let copies = |it: &Work| it.tasks as usize * (1 + usize::from(it.has_state) * replicas);
-    let before: usize = seats.iter().map(|seat| seat.before.len()).sum();
+    let before: usize = group.members().map(|member| member.target.len()).sum();
     let more = work.iter().map(copies).sum::<usize>().saturating_sub(before);
     if more > 0 && !runtime.config.member_memory.has_room(more * TASK_BYTES) {
         return Err("Cannot assign tasks: the limit weir.max.group.memory.bytes is reached.");
@@ -118,6 +123,18 @@ pub(super) fn assign(
         "new task assignment"
     );
     Ok(())
+}
+
+/// A member's target. Other tasks whose offsets it has reported count as its standbys, since it has their state on disk.
+fn with_local_state<'a>(member: &'a Member, topology: &Topology) -> Cow<'a, Tasks> {
+    let mut tasks = Cow::Borrowed(&member.target);
+    for offset in &member.task_offsets {
+        let task = topology.task(&offset.subtopology_id, offset.partition);
+        if !tasks.contains(&(Role::Active, task)) && !tasks.contains(&(Role::Standby, task)) {
+            tasks.to_mut().insert((Role::Standby, task));
+        }
+    }
+    tasks
 }
 
 /// Takes a member's next step; true where it is assigned other tasks by that.
@@ -146,6 +163,9 @@ pub(super) fn remove_member(group: &mut StreamsGroup, member_id: &str, runtime: 
         endpoints_changed(group);
     }
     next_epoch(group, group.epoch(), runtime);
+    if group.size() == 0 {
+        group.set_target_epoch(TargetEpoch::of_empty_group(group.epoch().number));
+    }
 }
 
 /// All members are to hear again which partitions are behind which endpoint.

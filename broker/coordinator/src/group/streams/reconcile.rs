@@ -1,8 +1,8 @@
 //! A member's next step towards its target (Kafka: `CurrentAssignmentBuilder`).
 //!
 //! First it gives up what is not its any more, and stays in its epoch until it says that it has. Then it gets the targets' epoch,
-//! and of its target what is free; the rest follows as others let go. A task changes its role in the same way: it is given up in
-//! one, and then assigned in the other.
+//! and of its target what is free; the rest follows as others let go. A task changes its role in place, so that the
+//! member keeps its state open: an active task becomes a standby while it is revoked, and a standby stays until it can become active.
 
 use storage::planted::{Bug, is_planted};
 
@@ -25,8 +25,17 @@ pub(super) fn next(group: &StreamsGroup, member: &Member, owned: Option<&Tasks>)
         Progress::Stable | Progress::Waiting => current.epoch,
     };
     let held = current.assigned.iter().map(|(task, since)| (*task, *since));
-    let (mut assigned, revoking): (Held, Held) = held.partition(|(task, _)| member.target.contains(task));
+    // A standby that is to become active here is not revoked.
+    let stays = |&(role, task): &(Role, Task)| {
+        member.target.contains(&(role, task)) || member.target.contains(&(Role::Active, task))
+    };
+    let (mut assigned, revoking): (Held, Held) = held.partition(|(task, _)| stays(task));
+    let lacking = member.target.iter().filter(|it| !current.assigned.contains_key(it));
     if !revoking.is_empty() && may_own(&revoking) {
+        let demoted = lacking.filter(|&&(role, task)| {
+            role == Role::Standby && revoking.contains_key(&(Role::Active, task)) && is_free(group, member, role, task)
+        });
+        assigned.extend(demoted.map(|&standby| (standby, 0)));
         return Some(Current {
             epoch: epoch_while_revoking,
             previous_epoch: current.epoch,
@@ -37,8 +46,9 @@ pub(super) fn next(group: &StreamsGroup, member: &Member, owned: Option<&Tasks>)
     }
     let epoch = group.target_epoch();
     let mut progress = Progress::Stable;
-    for &(role, task) in member.target.iter().filter(|it| !current.assigned.contains_key(it)) {
+    for &(role, task) in lacking {
         if is_free(group, member, role, task) {
+            assigned.remove(&(Role::Standby, task));
             assigned.insert((role, task), if role == Role::Active { epoch } else { 0 });
         } else {
             progress = Progress::Waiting;
@@ -54,10 +64,16 @@ pub(super) fn next(group: &StreamsGroup, member: &Member, owned: Option<&Tasks>)
     (next != *current).then_some(next)
 }
 
+/// Whether the member can take a task in this role. Its own assignment of the task in the other role is no obstacle.
 fn is_free(group: &StreamsGroup, member: &Member, role: Role, task: Task) -> bool {
-    !group.holders(task).iter().any(|(held_as, process_id)| {
-        let is_active_twice = (role, *held_as) == (Role::Active, Role::Active) && !is_planted(Bug::HeldTaskGiven);
-        let is_in_process = *process_id == member.profile.process_id && !is_planted(Bug::TaskTwiceInProcess);
-        is_active_twice || is_in_process
-    })
+    let holders = group.holders(task);
+    let is_active_twice = role == Role::Active && holders.iter().any(|(held_as, _)| *held_as == Role::Active);
+    let in_process = holders
+        .iter()
+        .filter(|(_, process_id)| *process_id == member.profile.process_id);
+    let own = [Role::Active, Role::Standby].into_iter();
+    let own = own.filter(|role| member.current.assigned.contains_key(&(*role, task)));
+    let is_twice_in_process = in_process.count() > own.count();
+    (!is_active_twice || is_planted(Bug::HeldTaskGiven))
+        && (!is_twice_in_process || is_planted(Bug::TaskTwiceInProcess))
 }

@@ -29,7 +29,7 @@ use crate::machine::RecordError;
 const VERSION: i16 = 0;
 /// The one setting that an assignment rests on.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
-/// Kafka 4.3 assigns no warm-up tasks; they are not read.
+/// Kafka 4.4 assigns no warm-up tasks; they are not read.
 const LISTS: [Option<Role>; 3] = [Some(Role::Active), Some(Role::Standby), None];
 
 // The states of a member.
@@ -172,19 +172,17 @@ impl Value {
                 made_ms: tagged(read_tags(bytes)?[0].take())?.unwrap_or(0),
             }),
             StreamsPart::Topology => Self::Topology(Field::read(bytes)?),
-            StreamsPart::Member(_) => {
-                let _instance_id = Option::<Arc<str>>::read(bytes)?;
-                Self::Member(Profile {
-                    rack_id: Field::read(bytes)?,
-                    client_id: Field::read(bytes)?,
-                    client_host: Field::read(bytes)?,
-                    rebalance_timeout_ms: Field::read(bytes)?,
-                    topology_epoch: Field::read(bytes)?,
-                    process_id: Field::read(bytes)?,
-                    endpoint: Field::read(bytes)?,
-                    tags: Field::read(bytes)?,
-                })
-            }
+            StreamsPart::Member(_) => Self::Member(Profile {
+                instance_id: Field::read(bytes)?,
+                rack_id: Field::read(bytes)?,
+                client_id: Field::read(bytes)?,
+                client_host: Field::read(bytes)?,
+                rebalance_timeout_ms: Field::read(bytes)?,
+                topology_epoch: Field::read(bytes)?,
+                process_id: Field::read(bytes)?,
+                endpoint: Field::read(bytes)?,
+                tags: Field::read(bytes)?,
+            }),
             StreamsPart::Target(_) => Self::Target(Field::read(bytes)?),
             StreamsPart::Current(_) => Self::Current(StoredCurrent {
                 epoch: Field::read(bytes)?,
@@ -305,7 +303,7 @@ pub(super) fn epoch_value(epoch: &Epoch) -> Bytes {
 
 pub(super) fn member_value(profile: &Profile) -> Bytes {
     value(|out| {
-        None::<Arc<str>>.write(out);
+        profile.instance_id.write(out);
         profile.rack_id.write(out);
         profile.client_id.write(out);
         profile.client_host.write(out);

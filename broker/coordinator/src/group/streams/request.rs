@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::streams::{KeyValue, StreamsGroupHeartbeatRequest, TaskIds};
+use client::streams::{KeyValue, StreamsGroupHeartbeatRequest, TaskIds, TaskOffset};
 use kafka_protocol::ResponseError;
 
 use super::member::{Profile, Role, Tasks};
 use super::topology::{self, Topology};
-use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH};
+use crate::group::assigned::epochs::{AWAY_EPOCH, JOINING_EPOCH};
 use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::Client;
@@ -18,11 +18,13 @@ use crate::group::shard::are_storable;
 #[derive(Debug)]
 pub struct CheckedStreamsHeartbeat<'a> {
     pub(super) request: &'a StreamsGroupHeartbeatRequest,
-    client: Client<'a>,
+    pub(super) client: Client<'a>,
     /// Of a member that joins, with what it takes.
     pub(super) topology: Option<(Arc<Topology>, usize)>,
     /// In order, each key once.
     tags: Option<Vec<KeyValue>>,
+    /// The task offsets and the task end offsets: in order, each task once.
+    pub(super) offsets: [Option<Vec<TaskOffset>>; 2],
 }
 
 impl<'a> CheckedStreamsHeartbeat<'a> {
@@ -44,7 +46,15 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
             let by_key: BTreeMap<_, _> = tags.iter().map(|tag| (&tag.key, tag)).collect();
             by_key.into_values().cloned().collect()
         });
+        let offsets = [&request.task_offsets, &request.task_end_offsets].map(|offsets| {
+            let by_task = offsets
+                .as_ref()?
+                .iter()
+                .map(|it| ((&it.subtopology_id, it.partition), it));
+            Some(by_task.collect::<BTreeMap<_, _>>().into_values().cloned().collect())
+        });
         Ok(Self {
+            offsets,
             request,
             client,
             topology: said.map(|said| (Arc::new(Topology::new(said.clone())), topology::bytes(said))),
@@ -54,7 +64,11 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
 
     /// How many tasks the member says that it has.
     pub(super) fn owned_count(&self) -> usize {
-        let lists = [&self.request.active_tasks, &self.request.standby_tasks];
+        let lists = [
+            &self.request.active_tasks,
+            &self.request.standby_tasks,
+            &self.request.warmup_tasks,
+        ];
         let lists = lists.into_iter().flatten().flatten();
         lists.map(|list| list.partitions.len()).sum()
     }
@@ -74,7 +88,13 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
             true => Arc::clone(before),
             false => said.into(),
         };
+        // A member that joins has the endpoint that it names, or none.
+        let kept_endpoint = before
+            .endpoint
+            .as_ref()
+            .filter(|_| request.member_epoch != JOINING_EPOCH);
         Profile {
+            instance_id: request.instance_id.as_ref().or(before.instance_id.as_ref()).cloned(),
             rack_id: request.rack_id.as_ref().or(before.rack_id.as_ref()).cloned(),
             client_id: same_or(&before.client_id, self.client.id),
             client_host: same_or(&before.client_host, self.client.host),
@@ -84,26 +104,17 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
             },
             topology_epoch: request.topology.as_ref().map_or(before.topology_epoch, |it| it.epoch),
             process_id: Arc::clone(request.process_id.as_ref().unwrap_or(&before.process_id)),
-            endpoint: request.user_endpoint.as_ref().or(before.endpoint.as_ref()).cloned(),
+            endpoint: request.user_endpoint.as_ref().or(kept_endpoint).cloned(),
             tags: self.tags.as_ref().unwrap_or(&before.tags).clone(),
         }
     }
 }
 
-/// What the protocol has fields for, and Kafka 4.3 does not serve either.
+/// What the protocol has fields for, and Kafka 4.4 does not serve either.
 fn unserved(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
     let mut subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
-    if request.instance_id.is_some() {
-        Some("Streams groups do not support static members. Unset group.instance.id.")
-    } else if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
-        Some("Streams groups do not support task offsets.")
-    } else if request.warmup_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) {
-        Some("Streams groups do not support warm-up tasks.")
-    } else if subtopologies.any(|it| !it.source_topic_regex.is_empty()) {
-        Some("Streams groups do not support regular expressions for source topics.")
-    } else {
-        None
-    }
+    let has_regex = subtopologies.any(|it| !it.source_topic_regex.is_empty());
+    has_regex.then_some("Streams groups do not support regular expressions for source topics.")
 }
 
 /// Why a request is no valid one.
@@ -114,6 +125,7 @@ fn fault(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&
     Some(match request.member_epoch {
         _ if is_blank(&request.member_id) => "The member id is empty.",
         _ if is_blank(&request.group_id) => "The group id is empty.",
+        _ if request.instance_id.as_deref().is_some_and(is_blank) => "The instance id is empty.",
         _ if request.rack_id.as_deref().is_some_and(is_blank) => "The rack is empty.",
         _ if !are_storable([&*request.group_id, &*request.member_id, client.id, client.host]) => {
             "A name is longer than 32767 bytes."
@@ -128,7 +140,8 @@ fn fault(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&
         JOINING_EPOCH if !are_empty => "A joining member must send empty task lists.",
         JOINING_EPOCH if request.topology.is_none() => "A joining member must send its topology.",
         JOINING_EPOCH => return None,
-        epoch if epoch < LEAVING_EPOCH => "The member epoch must be at least -1.",
+        AWAY_EPOCH if request.instance_id.is_none() => "Only a member with an instance id can leave with epoch -2.",
+        ..AWAY_EPOCH => "The member epoch must be at least -2.",
         _ if said != 0 && said != lists.len() => "A member must send all three task lists, or none.",
         _ if request.topology.is_some() => "Only a joining member may send a topology.",
         _ => return None,

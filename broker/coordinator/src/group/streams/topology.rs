@@ -65,15 +65,21 @@ impl Topology {
     /// The tasks of a list. Those of a subtopology that there is not are no tasks of any other.
     pub(super) fn tasks<'a>(&'a self, lists: &'a [TaskIds]) -> impl Iterator<Item = Task> + 'a {
         lists.iter().flat_map(|list| {
-            let wanted = order(&list.subtopology_id);
-            let place = self
-                .subtopologies()
-                .binary_search_by(|it| order(&it.subtopology_id).cmp(&wanted));
-            let subtopology = place.unwrap_or(NOWHERE);
+            let subtopology = self.task(&list.subtopology_id, 0).subtopology;
             list.partitions
                 .iter()
                 .map(move |&partition| Task { subtopology, partition })
         })
+    }
+
+    /// One such task.
+    pub(super) fn task(&self, subtopology_id: &str, partition: i32) -> Task {
+        let wanted = order(subtopology_id);
+        let place = self
+            .subtopologies()
+            .binary_search_by(|it| order(&it.subtopology_id).cmp(&wanted));
+        let subtopology = place.unwrap_or(NOWHERE);
+        Task { subtopology, partition }
     }
 
     /// Whether it has a task's subtopology.

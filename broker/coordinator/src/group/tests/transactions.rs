@@ -26,7 +26,7 @@ fn who_waits_for_stable_offsets_is_not_told_that_a_producer_is_fenced() {
         epoch: 0,
         admitted: Admitted::IfOpen,
     };
-    shard.offset_commit_in(zombie, Token(1), &commit, now);
+    shard.offset_commit_in(zombie, Token(1), 5, &commit, now);
     let Some(Effect::AppendInTransaction { id, .. }) = shard.poll_effect() else {
         panic!("nothing is appended");
     };

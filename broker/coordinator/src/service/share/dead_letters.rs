@@ -64,6 +64,7 @@ async fn write_some<B: Broker>(
     let Some(topic) = rules.dead_letter_topic else {
         return Ok(i64::MAX);
     };
+    broker.prepare_dead_letter_topic(&topic).await?;
     let max_decompressed_bytes = broker.max_decompressed_batch_bytes();
     let now_ms = broker.node().clock().wall_ms();
     for (max_bytes, may_copy) in SIZES {

@@ -96,6 +96,7 @@ impl TransactionalProducer {
     pub async fn commit_offsets(
         &self,
         broker: &impl Broker,
+        api_version: i16,
         commit: &OffsetCommitRequest,
     ) -> Result<Answer, ResponseError> {
         let coordinator = broker.coordinators().find(&commit.group_id)?;
@@ -107,7 +108,7 @@ impl TransactionalProducer {
             admitted: results.pop().expect("one for each partition").map_err(append_error)?,
         };
         coordinator.call_for(&commit.group_id, |shard, token, now| {
-            shard.offset_commit_in(producer, token, commit, now);
+            shard.offset_commit_in(producer, token, api_version, commit, now);
         })
     }
 

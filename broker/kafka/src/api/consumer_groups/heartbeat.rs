@@ -2,8 +2,11 @@
 //!
 //! Where the group's regular expressions have to be matched against the topics, that is done afterwards, on a thread that may block.
 //! They match the topics that the member may describe whose heartbeat has begun that, as in Kafka.
+//!
+//! A response that revokes partitions because the member has just changed its subscription is held for [`REVOCATION_HOLD`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -16,7 +19,12 @@ use weir_wire::ApiSpec;
 use super::check_protocol;
 use crate::api::Context;
 use crate::api::group_members::{Sender, heartbeat_response};
-use crate::api::group_response::{detached, encode, respond};
+use crate::api::group_response::{detached, encode, received, respond};
+
+/// librdkafka 2.12 stops sending heartbeats for good if the application unsubscribes after a revocation has arrived and before it has
+/// polled for it. An application that calls subscribe and unsubscribe in a row hits that window if the response to its first call
+/// arrives between the calls. A response that arrives after both is discarded, which is what Kafka's slower responses usually do.
+const REVOCATION_HOLD: Duration = Duration::from_millis(50);
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ConsumerGroupHeartbeatRequest = or_close!(request.decode());
@@ -35,7 +43,24 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Response::ConsumerGroupHeartbeat(response) => (response.error_code, response),
         other => unreachable!("a ConsumerGroupHeartbeat is not answered by {other:?}"),
     });
-    respond(detached(&request.header), answer, response)
+    let (header, epoch) = (detached(&request.header), body.member_epoch);
+    if !changes_subscription(&body) {
+        return respond(header, answer, response);
+    }
+    Outcome::later(async move {
+        let (response, failed) = response(received(answer).await);
+        // A member stays in its epoch until it has revoked.
+        if response.assignment.is_some() && response.member_epoch == epoch {
+            tokio::time::sleep(REVOCATION_HOLD).await;
+        }
+        encode(&header, &response, failed)
+    })
+}
+
+/// A member repeats an unchanged subscription only when it joins or recovers from an error, and then with its rebalance timeout.
+fn changes_subscription(request: &ConsumerGroupHeartbeatRequest) -> bool {
+    let has_subscription = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
+    has_subscription && request.member_epoch > 0 && request.rebalance_timeout_ms == -1
 }
 
 fn ask(

@@ -53,8 +53,16 @@ impl AuditEvents {
         results: fn(R) -> Vec<EventResult>,
     ) -> Self {
         // The versions that the codec lacks are answered as its newest.
-        let read =
-            move |mut body: Bytes, version: i16| R::decode(&mut body, version.min(R::VERSIONS.max)).ok().map(results);
+        Self::with_reader(events, move |mut body, version| {
+            R::decode(&mut body, version.min(R::VERSIONS.max)).ok().map(results)
+        })
+    }
+
+    /// For a response that the codec cannot read in every version.
+    pub(super) fn with_reader(
+        events: impl IntoIterator<Item = AuditEvent>,
+        read: impl FnOnce(Bytes, i16) -> Option<Vec<EventResult>> + Send + 'static,
+    ) -> Self {
         // What is asked for many times costs no more here than in the answer. A long name is not hashed for each event that shares it.
         let mut seen = HashSet::new();
         let is_new = |it: &AuditEvent| {

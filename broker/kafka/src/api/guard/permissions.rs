@@ -1,12 +1,12 @@
-//! The permissions that each API requires, as in Apache Kafka 4.3. Documented in `docs/security/authorization.md`.
+//! The permissions that each API requires, as in Apache Kafka 4.4. Documented in `docs/security/authorization.md`.
 
 use std::sync::LazyLock;
 
-use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT};
+use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT, STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE};
 use kafka_protocol::messages::ApiKey as Api;
 use security::acl::Operation::{self, *};
 use security::acl::ResourceType::{self, *};
-use weir_wire::versions::KEY_SLOTS;
+use weir_wire::versions::{KEY_SLOTS, UNREGISTER_CONTROLLER};
 
 use super::audit_events::{self, ReadEvents};
 use super::denied::{self, Refuse};
@@ -127,6 +127,8 @@ pub(super) const ROWS: &[Row] = &[
     api(Api::DescribeShareGroupOffsets, ONLOOKER),
     api(Api::AlterShareGroupOffsets, CONSUMER).noted(audit_events::alter_share_offsets),
     api(Api::DeleteShareGroupOffsets, &[(Delete, Group), (Read, Topic)]).noted(audit_events::delete_share_offsets),
+    numbered(STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, MEMBER),
+    numbered(UNREGISTER_CONTROLLER, ALTERS_CLUSTER).whole(denied::unregister_broker).noted(audit_events::unregister_controller),
 ];
 
 /// The row of an API.

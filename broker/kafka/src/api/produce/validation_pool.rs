@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use storage::compression::{Codec, CompressionError};
 use storage::record_batch::{
-    BatchError, BatchHeader, ProduceRules, ProducedBatch, TopicCompression, validate_produced,
+    BatchError, BatchHeader, ProduceRules, ProducedBatch, TopicCompression, validate_produced, validate_produced_within,
 };
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinError;
@@ -37,10 +37,22 @@ const UNIT: usize = 1 << 20;
 /// (`queued.max.request.bytes`); closed ones leave theirs behind.
 const QUEUE_BYTES: usize = 128 << 20;
 
-/// Checks a batch, unless that takes too much for this place.
+/// `max.decompressed.message.bytes` of a topic.
+pub(super) fn max_record_bytes(context: &crate::api::Context, topic: &str) -> usize {
+    const NAME: &str = "max.decompressed.message.bytes";
+    let image = context.node.image();
+    let own = image
+        .overrides(node::metadata::image::ResourceType::Topic, topic)
+        .get(NAME);
+    own.and_then(|text| text.trim().parse().ok())
+        .unwrap_or_else(|| context.config.load().settings().count(NAME))
+}
+
+/// Checks a batch, unless that takes too much for this place. `max_record_bytes` is called only for a compressed batch.
 pub(super) fn validate(
     records: &Bytes,
     rules: &ProduceRules,
+    max_record_bytes: impl FnOnce() -> usize,
     zstd_allowed: bool,
     now_ms: i64,
     place: ValidationSite,
@@ -67,15 +79,20 @@ pub(super) fn validate(
         INLINE_RECOMPRESSED_BYTES
     };
     let most = rules.max_decompressed_bytes;
+    let max_record_bytes = if codec == Codec::None {
+        usize::MAX
+    } else {
+        max_record_bytes()
+    };
     if is_light || place == ValidationSite::Pool || most <= limit {
-        return Ok(validate_produced(records, &rules, now_ms)?);
+        return Ok(validate_produced_within(records, &rules, max_record_bytes, now_ms)?);
     }
     let weight = || weight(codec, records.len(), most);
     if codec != target && records.len() > limit {
         return Err(Stop::TooHeavy(weight()));
     }
     rules.max_decompressed_bytes = limit;
-    match validate_produced(records, &rules, now_ms) {
+    match validate_produced_within(records, &rules, max_record_bytes, now_ms) {
         Err(BatchError::Compression(CompressionError::TooLarge { .. })) => Err(Stop::TooHeavy(weight())),
         checked => Ok(checked?),
     }

@@ -1,9 +1,10 @@
-//! StreamsGroupDescribe, version 0. Each group is described by its own coordinator, in the order of the request.
+//! StreamsGroupDescribe, versions 0 and 1. Each group is described by its own coordinator, in the order of the request.
 
 use std::sync::Arc;
 
 use client::streams::{
-    DescribedGroup, DescribedMember, Field, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    DescribedGroup, DescribedGroupV1, DescribedMember, Field, StreamsGroupDescribeRequest,
+    StreamsGroupDescribeRequestV1, StreamsGroupDescribeResponse, StreamsGroupDescribeResponseV1,
 };
 use kafka_protocol::ResponseError;
 use security::acl::ResourceType;
@@ -18,25 +19,26 @@ use crate::api::group_response::encode;
 const BYTES_PER_SENT: usize = 6;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: StreamsGroupDescribeRequest = or_close!(request.decode());
+    let is_v0 = request.header.api_version == 0;
+    let body: StreamsGroupDescribeRequestV1 = or_close!(match is_v0 {
+        true => request.decode::<StreamsGroupDescribeRequest>().map(Into::into),
+        false => request.decode(),
+    });
     let is_on = check_protocol(context).map_err(ResponseError::from);
     let authorizer = context.authorizer(&request);
     let describe = |id: &Arc<str>| {
-        is_on
-            .and_then(|()| authorizer.group(id))
-            .and_then(|()| look_at(context, id, |shard| shard.describe_streams_group(id)))
+        is_on.and_then(|()| authorizer.group(id))?;
+        look_at(context, id, |shard| {
+            shard.describe_streams_group_v1(id, body.include_topology_description)
+        })
     };
-    let bytes = |group: &DescribedGroup| {
-        let in_memory = size_of::<DescribedGroup>() + group.members.len() * size_of::<DescribedMember>();
+    let refused =
+        |id: &Arc<str>, code, message: Option<&str>| DescribedGroupV1::from(DescribedGroup::refused(id, code, message));
+    let bytes = |group: &DescribedGroupV1| {
+        let in_memory = size_of::<DescribedGroupV1>() + group.members.len() * size_of::<DescribedMember>();
         in_memory + BYTES_PER_SENT * group.size()
     };
-    let mut groups = or_close!(describe_each(
-        context,
-        &body.group_ids,
-        describe,
-        DescribedGroup::refused,
-        bytes
-    ));
+    let mut groups = or_close!(describe_each(context, &body.group_ids, describe, refused, bytes));
     for group in &mut groups {
         let parts = group.topology.iter().flat_map(|it| &it.subtopologies).flatten();
         let topics = parts.flat_map(|it| {
@@ -46,7 +48,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             )
         });
         if let Err(error) = authorizer.topics(topics) {
-            *group = DescribedGroup::refused(&group.group_id, error.code(), Some(HIDDEN_TOPICS));
+            *group = refused(&group.group_id, error.code(), Some(HIDDEN_TOPICS));
         }
     }
     if body.include_authorized_operations {
@@ -55,10 +57,24 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             group.authorized_operations = authorizer.operations(ResourceType::Group, &group.group_id)
         });
     }
-    let failed = groups.iter().any(|group| group.error_code != 0);
-    let response = StreamsGroupDescribeResponse {
-        throttle_time_ms: 0,
-        groups,
-    };
-    encode(&request.header, &response, failed)
+    let (throttle_time_ms, failed) = (0, groups.iter().any(|group| group.error_code != 0));
+    if is_v0 {
+        let groups = groups.into_iter().map(Into::into).collect();
+        return encode(
+            &request.header,
+            &StreamsGroupDescribeResponse {
+                throttle_time_ms,
+                groups,
+            },
+            failed,
+        );
+    }
+    encode(
+        &request.header,
+        &StreamsGroupDescribeResponseV1 {
+            throttle_time_ms,
+            groups,
+        },
+        failed,
+    )
 }

@@ -1,8 +1,8 @@
-//! StreamsGroupHeartbeat, version 0. Internal topics that the group lacks are made afterwards; the answer does not wait for that.
+//! StreamsGroupHeartbeat, versions 0 and 1. Internal topics that the group lacks are made afterwards; the answer does not wait for that.
 
 use std::sync::Arc;
 
-use client::streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use client::streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, StreamsGroupHeartbeatResponseV1};
 use kafka_protocol::ResponseError;
 use weir_coordinator::coordinator::Answer;
 use weir_coordinator::group::{CheckedStreamsHeartbeat, Now, Response, Shard};
@@ -29,15 +29,37 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         }))?;
         Ok(checked)
     };
+    let is_v0 = request.header.api_version == 0;
+    let mut wants_description = false;
     let answer = match check_protocol(context).and_then(check) {
-        Ok(checked) => ask(context, &request, &body, &checked),
-        Err(refusal) => return encode(&request.header, &StreamsGroupHeartbeatResponse::from(refusal), true),
+        Ok(checked) => ask(context, &request, &body, &checked, &mut wants_description),
+        Err(refusal) => {
+            let response = StreamsGroupHeartbeatResponse::from(refusal);
+            return match is_v0 {
+                true => encode(&request.header, &response, true),
+                false => encode(&request.header, &StreamsGroupHeartbeatResponseV1::from(response), true),
+            };
+        }
     };
     let response = heartbeat_response(context, |answer| match answer {
         Response::StreamsGroupHeartbeat(response) => (response.error_code, response),
         other => unreachable!("a StreamsGroupHeartbeat is not answered by {other:?}"),
     });
-    respond_detached(&request.header, answer, response)
+    if is_v0 {
+        return respond_detached(&request.header, answer, response);
+    }
+    let streams = &context.config.load().groups.streams;
+    let recovery_lag = streams.acceptable_recovery_lag(&body.group_id, &context.node.image());
+    let stays = body.member_epoch >= 0;
+    respond_detached(&request.header, answer, move |answer| {
+        let (response, failed) = response(answer);
+        let mut response = StreamsGroupHeartbeatResponseV1::from(response);
+        if stays && !failed {
+            response.acceptable_recovery_lag = recovery_lag;
+            response.topology_description_required = wants_description;
+        }
+        (response, failed)
+    })
 }
 
 fn ask(
@@ -45,11 +67,13 @@ fn ask(
     request: &Request,
     body: &StreamsGroupHeartbeatRequest,
     checked: &CheckedStreamsHeartbeat<'_>,
+    wants_description: &mut bool,
 ) -> Result<Answer, ResponseError> {
     let coordinator = context.coordinators.find(&body.group_id)?;
     let mut missing = None;
     let handle = |shard: &mut Shard, token, now: Now| {
         shard.streams_group_heartbeat(token, checked, now);
+        *wants_description = shard.asks_for_topology_description(checked, now);
         // Where too many are under way, a later heartbeat begins it.
         if let Ok(place) = Arc::clone(&context.creation_places).try_acquire_owned() {
             let topics = shard.take_missing_topics(&body.group_id, now);

@@ -1,8 +1,9 @@
-//! The APIs of streams groups (KIP-1071). Both are answered UNSUPPORTED_VERSION while the protocol is switched off.
+//! The APIs of streams groups (KIP-1071). All are answered UNSUPPORTED_VERSION while the protocol is switched off.
 
 pub(super) mod describe;
 pub(super) mod heartbeat;
 mod internal_topics;
+pub(super) mod topology_description;
 
 use std::sync::Arc;
 

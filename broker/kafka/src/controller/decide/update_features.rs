@@ -9,7 +9,9 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::Decision;
-use node::metadata::features::{SUPPORTED, WEIR, WEIR_VERSION};
+use node::metadata::features::{
+    METADATA_VERSION, NEEDS_LEVEL_2, SUPPORTED, WEIR, WEIR_VERSION, is_level_of_kafka_4_4, knows_kafka_4_4,
+};
 use node::metadata::image::Image;
 use node::metadata::record::{FeatureLevelRecord, Record};
 
@@ -21,6 +23,9 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 /// From this version on the answer has no result for each feature.
 const NO_RESULTS_VERSION: i16 = 2;
 
+/// The lowest `metadata.version` that Kafka does not downgrade from.
+const FINAL_METADATA_VERSION: i16 = 32;
+
 /// Decides an UpdateFeatures request of this version.
 pub fn update_features(
     image: &Image,
@@ -28,8 +33,13 @@ pub fn update_features(
     version: i16,
 ) -> Decision<UpdateFeaturesResponse> {
     let mut records = Vec::new();
+    let reaches_level_2 = |it: &FeatureUpdateKey| *it.feature == *WEIR_VERSION && it.max_version_level >= 2;
+    let is_upgraded = knows_kafka_4_4(image) || request.feature_updates.iter().any(reaches_level_2);
     for update in &request.feature_updates {
         match update_feature(image, update, version) {
+            Ok(Some(_)) if !is_upgraded && is_level_of_kafka_4_4(&update.feature, update.max_version_level) => {
+                return refuse_features(&update.feature, NEEDS_LEVEL_2);
+            }
             Ok(record) => records.extend(record),
             Err(problem) => return refuse_features(&update.feature, &problem),
         }
@@ -84,6 +94,9 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
         return Err(
             "it cannot be downgraded: the metadata may contain records that earlier releases cannot read".to_owned(),
         );
+    }
+    if level < current && name == METADATA_VERSION && current >= FINAL_METADATA_VERSION {
+        return Err(format!("it cannot be downgraded from level {current}"));
     }
     if level < current && kind == UPGRADE {
         return Err(format!(

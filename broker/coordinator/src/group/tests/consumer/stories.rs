@@ -175,7 +175,7 @@ fn a_transaction_commits_for_nobody_or_for_a_member_of_its_epoch() {
             epoch: 0,
             admitted: Default::default(),
         };
-        rig.harness.shard.offset_commit_in(producer, token, &request, now);
+        rig.harness.shard.offset_commit_in(producer, token, 5, &request, now);
         match rig.harness.shard.poll_effect() {
             Some(Effect::Respond {
                 response: Response::OffsetCommit(answer),

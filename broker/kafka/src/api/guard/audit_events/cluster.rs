@@ -207,6 +207,15 @@ pub(in crate::api::guard) fn update_features(_: &Context, request: &Request) -> 
     ))
 }
 
+/// Its messages have the layout of UnregisterBroker's.
+pub(in crate::api::guard) fn unregister_controller(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let id = request.decode::<UnregisterBrokerRequest>().ok()?.broker_id.0;
+    Some(AuditEvents::new(
+        [only(format!("Controller:{id}"), None)],
+        |answer: UnregisterBrokerResponse| vec![whole(answer.error_code)],
+    ))
+}
+
 pub(in crate::api::guard) fn unregister_broker(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<UnregisterBrokerRequest>().ok()?.broker_id.0;
     Some(AuditEvents::new(

@@ -15,11 +15,11 @@ fn group(id: &str) -> Arc<str> {
 }
 
 pub(in crate::api::guard) fn delete_groups(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body: DeleteGroupsRequest = request.decode().ok()?;
+    let body = codec_gaps::delete_groups::decode(&request.body, request.header.api_version).ok()?;
     let events = body.groups_names.iter().map(|id| event(id, group(id), None));
-    Some(AuditEvents::new(events, |answer: DeleteGroupsResponse| {
-        let results = answer.results.iter();
-        results.map(|it| result(&it.group_id, it.error_code)).collect()
+    Some(AuditEvents::with_reader(events, |body, version| {
+        let results = codec_gaps::delete_groups::decode_response(body, version).ok()?.results;
+        Some(results.iter().map(|it| result(&it.group_id, it.error_code)).collect())
     }))
 }
 

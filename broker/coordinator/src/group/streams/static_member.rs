@@ -1,0 +1,100 @@
+//! Static members of a streams group (`group.instance.id`): one that leaves with epoch −2 keeps its tasks until its session ends, and
+//! the next member with its instance id takes them over.
+//!
+//! Invariants: no two members have the same instance id; tasks pass to another member id only after their owner has left.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+
+use super::group::StreamsGroup;
+use super::member::{Current, Held, Member, Profile};
+use crate::group::assigned::deadlines::DeadlineKind;
+use crate::group::assigned::epochs::{AWAY_EPOCH, JOINING_EPOCH, Progress};
+use crate::group::group_error::GroupError;
+use crate::group::runtime::Runtime;
+
+/// The member that a request names. Takes time in the number of members only if its ids do not match.
+pub(super) fn identify<'a>(
+    group: &'a StreamsGroup,
+    member_id: &str,
+    instance_id: Option<&str>,
+) -> Result<&'a Member, GroupError> {
+    let member = group.member(member_id);
+    let Some(instance_id) = instance_id else {
+        return member.ok_or_else(|| GroupError::no_member(&group.id, member_id));
+    };
+    let member = member.filter(|member| member.profile.instance_id.as_deref() == Some(instance_id));
+    member.ok_or_else(|| match holder(group, instance_id) {
+        Some(holder) => {
+            let message = format!("The instance id belongs to member {}.", holder.id);
+            GroupError::new(ResponseError::FencedInstanceId, message)
+        }
+        None => GroupError::new(ResponseError::UnknownMemberId, "The instance id is unknown."),
+    })
+}
+
+/// The member whose place a joining member with this instance id takes.
+///
+/// # Errors
+/// UNRELEASED_INSTANCE_ID: that member has not left.
+pub(super) fn predecessor<'a>(group: &'a StreamsGroup, instance_id: &str) -> Result<Option<&'a Member>, GroupError> {
+    match holder(group, instance_id) {
+        Some(holder) if holder.current.epoch != AWAY_EPOCH => {
+            let message = format!("The instance id is still in use by member {}.", holder.id);
+            Err(GroupError::new(ResponseError::UnreleasedInstanceId, message))
+        }
+        holder => Ok(holder),
+    }
+}
+
+/// Whether a static member's new profile can change the assignment. A restart alone must not.
+pub(super) fn affects_assignment(before: &Profile, after: &Profile) -> bool {
+    (before.topology_epoch, &before.rack_id, &before.process_id, &before.tags)
+        != (after.topology_epoch, &after.rack_id, &after.process_id, &after.tags)
+}
+
+/// A member leaves, and its place stays open.
+pub(super) fn leave(group: &mut StreamsGroup, member_id: &str) {
+    let Some(member) = group.member_mut(member_id) else {
+        return;
+    };
+    member.deadlines.clear(DeadlineKind::Revoke);
+    let current = &member.current;
+    let away = Current {
+        epoch: AWAY_EPOCH,
+        previous_epoch: current.previous_epoch,
+        progress: match current.progress {
+            Progress::Revoking => Progress::Waiting,
+            progress => progress,
+        },
+        // Its successor begins at epoch 0, and may commit for these tasks from then on.
+        assigned: current.assigned.keys().map(|task| (*task, JOINING_EPOCH)).collect(),
+        revoking: Held::new(),
+    };
+    group.set_current(member_id, away);
+}
+
+/// Gives a member that has just joined the target and the tasks of its predecessor, which is removed.
+pub(super) fn take_over(group: &mut StreamsGroup, member_id: &Arc<str>, predecessor: &str, runtime: &mut Runtime) {
+    let Some(before) = group.member(predecessor) else {
+        return;
+    };
+    let target = before.target.clone();
+    let current = Current {
+        epoch: JOINING_EPOCH,
+        previous_epoch: JOINING_EPOCH,
+        ..before.current.clone()
+    };
+    if *predecessor != **member_id {
+        group.remove(predecessor, runtime);
+    }
+    group.set_target(member_id, target);
+    group.set_current(member_id, current);
+}
+
+fn holder<'a>(group: &'a StreamsGroup, instance_id: &str) -> Option<&'a Member> {
+    group
+        .members()
+        .find(|member| member.profile.instance_id.as_deref() == Some(instance_id))
+}

@@ -1,0 +1,110 @@
+//! An application's processor graph, which a member sends on request and StreamsGroupDescribe returns (KIP-1331).
+//!
+//! It is kept in memory only, like that of Kafka's own plug-in. A new coordinator asks for it again.
+
+use client::streams::{
+    Field, NodeDescription, TopologyDescription, TopologyDescriptionUpdateRequest, TopologyDescriptionUpdateResponse,
+};
+use kafka_protocol::ResponseError;
+
+use super::request::CheckedStreamsHeartbeat;
+use crate::group::group_entry::Kind;
+use crate::group::group_error::GroupError;
+use crate::group::member_memory::Charge;
+use crate::group::runtime::Now;
+use crate::group::shard::Shard;
+
+/// After one member was asked, no other is for so long.
+const REQUEST_INTERVAL_MS: u64 = 30_000;
+/// What a description takes in memory for each byte on the wire, about: it has many short names and lists.
+const BYTES_PER_SENT: usize = 8;
+
+/// A group's description, or the wait for it.
+#[derive(Debug, Default)]
+pub(super) struct Description {
+    /// It stays as long as the group's offsets, and counts with them.
+    stored: Option<(TopologyDescription, Charge)>,
+    /// On the monotonic clock.
+    next_request_ms: u64,
+}
+
+impl Description {
+    pub(super) fn get(&self) -> Option<&TopologyDescription> {
+        self.stored.as_ref().map(|(description, _)| description)
+    }
+}
+
+impl Shard {
+    /// Whether the response to a heartbeat that was just handled is to ask its member for the description.
+    pub fn asks_for_topology_description(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>, now: Now) -> bool {
+        let request = heartbeat.request;
+        let can_send = heartbeat.client.api_version >= 1 && request.member_epoch >= 0;
+        if !can_send || !self.runtime.config.streams.keeps_topology_descriptions {
+            return false;
+        }
+        let Some(Kind::Streams(group)) = self.groups.get_mut(&request.group_id).map(|group| &mut group.kind) else {
+            return false;
+        };
+        let epoch = group
+            .member(&request.member_id)
+            .map(|member| member.profile.topology_epoch);
+        let is_current = group.topology().is_some_and(|topology| epoch == Some(topology.epoch()));
+        let description = &mut group.passing.description;
+        let asks = is_current && description.stored.is_none() && now.monotonic_ms >= description.next_request_ms;
+        if asks {
+            description.next_request_ms = now.monotonic_ms.saturating_add(REQUEST_INTERVAL_MS);
+        }
+        asks
+    }
+
+    /// Handles a StreamsGroupTopologyDescriptionUpdate.
+    ///
+    /// # Errors
+    /// GROUP_ID_NOT_FOUND, UNKNOWN_MEMBER_ID, INVALID_REQUEST; or a memory limit is reached.
+    pub fn store_topology_description(&mut self, request: TopologyDescriptionUpdateRequest) -> Result<(), GroupError> {
+        let (group, runtime) = self.streams_group(&request.group_id)?;
+        super::static_member::identify(group, &request.member_id, None)?;
+        let description = request.topology_description;
+        let is_current = group.topology().is_some_and(|it| it.epoch() == request.topology_epoch);
+        let stale = (!is_current).then_some("The topology epoch is not the group's.");
+        if let Some(fault) = stale.or_else(|| fault(&description)) {
+            return Err(GroupError::new(ResponseError::InvalidRequest, fault));
+        }
+        let (bytes, config) = (description.size() * BYTES_PER_SENT, &runtime.config);
+        config.member_memory.admit_size(bytes).map_err(GroupError::too_large)?;
+        if !config.offset_memory.has_room(bytes) {
+            return Err(GroupError::no_room());
+        }
+        let mut charge = config.offset_memory.charge();
+        charge.set(bytes);
+        group.passing.description.stored = Some((description, charge));
+        Ok(())
+    }
+}
+
+impl From<GroupError> for TopologyDescriptionUpdateResponse {
+    fn from(refusal: GroupError) -> Self {
+        let (error_code, message) = refusal.into_wire();
+        Self {
+            throttle_time_ms: 0,
+            error_code,
+            error_message: message.map(|message| message.as_str().into()),
+        }
+    }
+}
+
+/// Why a client could not read this description.
+fn fault(description: &TopologyDescription) -> Option<&'static str> {
+    let mut nodes = description.subtopologies.iter().flat_map(|it| &it.nodes);
+    let mut stores = description
+        .global_stores
+        .iter()
+        .map(|it| (it.source.node_type, it.processor.node_type));
+    if nodes.any(|node| !(NodeDescription::SOURCE..=NodeDescription::SINK).contains(&node.node_type)) {
+        Some("A node has an unknown type.")
+    } else if stores.any(|types| types != (NodeDescription::SOURCE, NodeDescription::PROCESSOR)) {
+        Some("A global store must consist of a source and a processor.")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,78 @@
+//! Which topics may receive a share group's dead letters, and their automatic creation (KIP-1191).
+//!
+//! Deviation: Kafka's two restrictions, a name prefix and an opt-in by the topic, are off by default. The release before them accepted
+//! any topic, and naming a dead-letter topic requires the permission to write to it.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
+use kafka_protocol::protocol::StrBytes;
+use node::metadata::features::knows_kafka_4_4;
+use node::metadata::image::ResourceType;
+use weir_coordinator::service::{Broker, PeerRequest};
+use weir_coordinator::share::Refused;
+
+use super::Context;
+
+const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+const OPT_IN: &str = "errors.deadletterqueue.group.enable";
+const CREATE_VERSION: i16 = 7;
+const CREATE_TIMEOUT_MS: i32 = 30_000;
+
+/// Checks that a topic may receive dead letters, and creates it if it is missing and the settings say so.
+pub(super) async fn prepare(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
+    match must_create(context, topic)? {
+        true => create(context, topic).await,
+        false => Ok(()),
+    }
+}
+
+fn must_create(context: &Context, topic: &str) -> Result<bool, Refused> {
+    let (config, image) = (context.config.load(), context.node.image());
+    let prefix = config.settings().text(PREFIX).unwrap_or_default();
+    let opt_in = image.overrides(ResourceType::Topic, topic).get(OPT_IN);
+    let why = if !topic.starts_with(&prefix) {
+        format!("the name of topic {topic} does not begin with {prefix} ({PREFIX})")
+    } else if opt_in.is_some_and(|text| text.trim().eq_ignore_ascii_case("false")) {
+        format!("topic {topic} has {OPT_IN}=false")
+    } else {
+        return Ok(image.topic(topic).is_none() && config.settings().bool(AUTO_CREATE));
+    };
+    Err(Refused::new(ResponseError::InvalidConfig, why))
+}
+
+async fn create(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
+    let opt_in = knows_kafka_4_4(&context.node.image()).then_some((OPT_IN, "true"));
+    let configs = opt_in.into_iter().chain([("message.timestamp.type", "CreateTime")]);
+    let configs = configs.map(|(name, value)| {
+        CreatableTopicConfig::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_value(Some(StrBytes::from_static_str(value)))
+    });
+    let creation = CreatableTopic::default()
+        .with_name(StrBytes::from_string(topic.to_owned()).into())
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_configs(configs.collect());
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![creation])
+        .with_timeout_ms(CREATE_TIMEOUT_MS);
+    let request = PeerRequest::of(ApiKey::CreateTopics, CREATE_VERSION, &request);
+    let response = context.call_self(&request).await;
+    let response = response.and_then(|frame| request.read::<CreateTopicsResponse>(frame, CREATE_VERSION));
+    let result = response.and_then(|mut response| response.topics.pop());
+    let result = result.ok_or(ResponseError::NotController)?;
+    match ResponseError::try_from_code(result.error_code) {
+        None | Some(ResponseError::TopicAlreadyExists) => Ok(()),
+        Some(error) => {
+            let why = result.error_message.unwrap_or_default();
+            Err(Refused::new(
+                error,
+                format!("cannot create topic {topic}. {}", why.as_str()),
+            ))
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! UnregisterController, version 0: a controller-only node that has stopped leaves the cluster.
+//!
+//! Deviation: a node has one registration for all its roles, so a node that is also a broker is removed with UnregisterBroker.
+
+use std::sync::Arc;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use node::metadata::features::{CONTROLLER_UNREGISTRATION, METADATA_VERSION};
+use node::metadata::image::Roles;
+use weir_network::connection::{Outcome, Request};
+
+use super::unregister_broker::unregister;
+use super::{Context, answer};
+use crate::controller::decide::ApiError;
+
+/// Kafka's CONTROLLER_ID_NOT_REGISTERED, which the codec lacks.
+const NOT_REGISTERED: ResponseError = ResponseError::Unknown(136);
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    // The messages of both APIs have the same layout.
+    let body: UnregisterBrokerRequest = or_close!(request.decode());
+    let node_id = body.broker_id.0;
+    let Err(error) = check(context, node_id) else {
+        return unregister(context, request, node_id);
+    };
+    let response = UnregisterBrokerResponse::default()
+        .with_error_code(error.code())
+        .with_error_message(error.text());
+    answer(&request, &response, true)
+}
+
+/// Whether `metadata.version` allows this API.
+pub(super) fn is_enabled(context: &Context) -> bool {
+    context.node.image().feature_level(METADATA_VERSION) >= CONTROLLER_UNREGISTRATION
+}
+
+fn check(context: &Context, node_id: i32) -> Result<(), ApiError> {
+    let image = context.node.image();
+    if !is_enabled(context) {
+        let why = format!("This requires {METADATA_VERSION} {CONTROLLER_UNREGISTRATION}: run `weir cluster upgrade`.");
+        Err(ApiError::new(ResponseError::UnsupportedVersion, why))
+    } else if !context.node.is_controller() {
+        Err(ApiError::new(ResponseError::NotController, "No controller is active."))
+    } else if node_id == context.config.load().node_id {
+        Err(ApiError::invalid_request(
+            "The active controller cannot unregister itself.",
+        ))
+    } else if image.broker(node_id).is_none() || image.roles(node_id) == Roles::Broker {
+        let why = format!("Controller ID {node_id} is not currently registered.");
+        Err(ApiError::new(NOT_REGISTERED, why))
+    } else if image.roles(node_id) == Roles::Combined {
+        let why = format!("Node {node_id} is also a broker: unregister the broker instead.");
+        Err(ApiError::invalid_request(why))
+    } else {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::test_node::TestNode;
+
+    #[tokio::test]
+    async fn the_active_controller_and_unknown_nodes_are_refused() {
+        let node = TestNode::start(&[]);
+        let code = |id| check(&node.context, id).unwrap_err().code();
+        assert_eq!((code(1), code(77)), (ResponseError::InvalidRequest.code(), 136));
+    }
+}
