@@ -38,7 +38,7 @@ pub struct GroupConfig {
 }
 
 impl Default for GroupConfig {
-    /// Kafka 4.3's defaults.
+    /// Kafka 4.4's defaults.
     fn default() -> Self {
         Self {
             min_session_timeout_ms: 6_000,

@@ -34,7 +34,7 @@ pub struct Bounded {
 }
 
 impl Timing {
-    /// Kafka 4.3's defaults, which are the same for all families.
+    /// Kafka 4.4's defaults, which are the same for all families.
     pub(crate) fn default_of(family: Family) -> Self {
         let bounded = |default_ms, min_ms, max_ms| Bounded {
             default_ms,

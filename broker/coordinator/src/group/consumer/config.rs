@@ -24,7 +24,7 @@ pub struct ConsumerConfig {
 }
 
 impl Default for ConsumerConfig {
-    /// Kafka 4.3's defaults.
+    /// Kafka 4.4's defaults.
     fn default() -> Self {
         Self {
             is_enabled: true,

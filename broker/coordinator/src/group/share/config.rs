@@ -15,7 +15,7 @@ pub struct ShareGroupConfig {
 }
 
 impl Default for ShareGroupConfig {
-    /// Kafka 4.3's defaults.
+    /// Kafka 4.4's defaults.
     fn default() -> Self {
         Self {
             timing: Timing::default_of(Family::Share),

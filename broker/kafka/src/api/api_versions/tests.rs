@@ -81,18 +81,18 @@ fn lists_what_is_served_at_every_version() {
             response
                 .api_keys
                 .iter()
-                .any(|api| (api.api_key, api.min_version, api.max_version) == (18, 0, 4))
+                .any(|api| (api.api_key, api.min_version, api.max_version) == (18, 0, 5))
         );
         let all = vec![
             ("group.version", 1),
-            ("metadata.version", 30),
-            ("share.version", 1),
+            ("metadata.version", 33),
+            ("share.version", 2),
             ("streams.version", 1),
             ("transaction.version", 2),
         ];
         let expected = match version {
             4 => (all.clone(), all),
-            3 => (vec![("metadata.version", 30)], all),
+            3 => (vec![("metadata.version", 33)], all),
             _ => (vec![], vec![]),
         };
         let supported = response.supported_features.iter();
@@ -152,10 +152,29 @@ async fn metrics_are_spoken_of_while_somebody_wants_them() {
 
 #[test]
 fn unknown_versions_are_answered_in_version_0() {
-    for version in [5, 99, i16::MAX, -1] {
+    for version in [6, 99, i16::MAX, -1] {
         let (bytes, _) = ask(version, b"anything");
-        assert_eq!(&bytes[..], [0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]);
+        assert_eq!(&bytes[..], [0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
     }
+}
+
+#[test]
+fn a_client_that_intends_another_broker_is_told_to_bootstrap_again() {
+    let error = |cluster_id: Option<&str>, node_id: i32| {
+        let mut out = weir_wire::Writer::new(BytesMut::new(), true);
+        out.string("client");
+        out.string("1");
+        out.nullable_string(cluster_id);
+        out.i32(node_id);
+        out.no_tagged_fields();
+        ApiVersionsResponse::decode(&mut ask(5, &out.bytes).0, 4)
+            .unwrap()
+            .error_code
+    };
+    let own = NODE.context.node.image().cluster_id().to_owned();
+    assert_eq!([error(None, -1), error(Some(&own), 1)], [0, 0]);
+    assert_eq!([error(Some("other"), 1), error(Some(&own), 2)], [129, 129]);
+    assert_eq!([error(None, 1), error(Some(&own), -1)], [42, 42]);
 }
 
 #[test]

@@ -102,3 +102,6 @@ async fn look_up(
     // It fails only when the broker stops.
     let _ = tokio::task::spawn_blocking(move || coordinator.look_up_among(lookup, is_seen)).await;
 }
+
+#[cfg(test)]
+mod tests;

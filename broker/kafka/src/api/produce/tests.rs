@@ -177,3 +177,30 @@ async fn a_batch_behind_one_that_was_turned_away_is_told_the_same() {
         assert_eq!(response.responses[0].partition_responses[0].error_code, code);
     }
 }
+
+#[tokio::test]
+async fn a_compressed_record_is_limited_by_its_topic_or_else_by_the_broker() {
+    const LIMIT: &str = "max.decompressed.message.bytes";
+    let node = TestNode::start(&[(LIMIT, "2000")]);
+    node.create_topic("own", 1, &[(LIMIT, "1000")]).await;
+    node.create_topic("inherited", 1, &[]).await;
+    node.create_topic("recompressed", 1, &[("compression.type", "lz4")])
+        .await;
+    let refused = ResponseError::InvalidRecord.code();
+    // A record is 7 bytes longer than its value.
+    for (topic, codec, bytes, error) in [
+        ("own", Codec::Gzip, 993, 0),
+        ("own", Codec::Gzip, 994, refused),
+        ("inherited", Codec::Zstd, 1_993, 0),
+        ("inherited", Codec::Zstd, 1_994, refused),
+        ("inherited", Codec::Zstd, 2 << 20, refused),
+        ("inherited", Codec::None, 5_000, 0),
+        ("recompressed", Codec::Snappy, 1_994, refused),
+        ("recompressed", Codec::None, 5_000, 0),
+    ] {
+        let mut builder = BatchBuilder::new(codec);
+        builder.push(0, None, Some(&vec![0; bytes]), &[]);
+        let answer = produce(&node, &[(topic, &[(0, builder.try_build().unwrap())])]).await;
+        assert_eq!(answer[0].1.error_code, error, "{topic} {codec:?} {bytes}");
+    }
+}

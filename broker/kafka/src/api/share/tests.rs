@@ -395,6 +395,32 @@ async fn dead_letters_wait_for_their_topic_and_say_where_from_and_why() {
 }
 
 #[tokio::test]
+async fn a_dead_letter_topic_is_created_and_restricted_as_configured() {
+    let properties = [
+        ("errors.deadletterqueue.auto.create.topics.enable", "true"),
+        ("errors.deadletterqueue.topic.name.prefix", "dlq."),
+    ];
+    let scene = Scene::with(&properties, 1, 0).await;
+    let closed = [("errors.deadletterqueue.group.enable", "false")];
+    scene.node.create_topic("dlq.closed", 1, &closed).await;
+    for topic in ["dead", "dlq.closed"] {
+        let prepared = crate::api::dead_letter_topic::prepare(&scene.node.context, topic).await;
+        assert_eq!(prepared.unwrap_err().error, ResponseError::InvalidConfig, "{topic}");
+    }
+    assert_eq!(
+        scene.configure("errors.deadletterqueue.topic.name", "dlq.jobs").await,
+        0
+    );
+    let mut one = consumer("one");
+    scene.take(&mut one, 9).await;
+    assert_eq!(scene.say(&mut one, &[REJECT]).await, 0);
+    scene.until_start_is(1).await;
+    let dead = scene.node.context.node.topics().partition("dlq.jobs", 0).unwrap();
+    assert_eq!(dead.reader().high_watermark(), 1);
+    assert!(scene.node.context.node.image().topic("dead").is_none());
+}
+
+#[tokio::test]
 async fn a_locked_shard_blocks_no_other_member_and_no_other_share_partition() {
     let node = TestNode::start(&[]);
     node.create_topic("jobs", 1, &[]).await;

@@ -1,4 +1,4 @@
-//! Who is to hold what. As in Kafka 4.3, no assignor looks at racks.
+//! Who is to hold what. As in Kafka 4.4, no assignor looks at racks.
 //!
 //! Invariant: every partition of a topic that has subscribers is in the target of one of them, and of nobody else.
 

@@ -255,3 +255,11 @@ fn records_are_in_kafkas_schemas_and_one_that_is_cut_is_refused() {
         assert!((0..needed).all(|end| ShareValue::decode(&part, &value[..end]).is_err()));
     }
 }
+
+#[test]
+fn a_partition_that_is_added_starts_at_its_first_record() {
+    let mut rig = Rig::stable();
+    rig.topics.grow("t", 1);
+    rig.send(&beat("a", 3));
+    assert_eq!(rig.carry_out(&[]), [(2, initialize(4, 0))]);
+}

@@ -1,5 +1,6 @@
 //! Streams groups.
 
+mod members;
 mod random;
 mod rig;
 mod stories;

@@ -2,15 +2,15 @@
 //! grow and go; standbys are asked for and not; appends fail or are late; the coordinator restarts from its log, from a compacted
 //! one, or from a checkpoint.
 //!
-//! Checked at every step, among the threads that the group has as members: no task is active at two; no process has a task twice; an
-//! old epoch commits for no task that is another's. Whenever nothing is under way: the group is what its records say. Once the faults have
+//! Checked at every step, among the threads that the group has as members: no task is active at two; no two threads of a process have the same task; no two
+//! members have the same instance id; an old epoch commits for no task that is another's. Whenever nothing is under way: the group is what its records say. Once the faults have
 //! ended: every task is active, evenly, with its standbys. When all have gone nothing is left.
 //!
-//! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one.
+//! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one. From seed 1,000,000 on, some threads are static members.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use client::streams::StreamsGroupHeartbeatResponse;
+use client::streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -18,7 +18,7 @@ use node::metadata::image::ResourceType;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use storage::planted::{Bug, plant};
+use storage::planted::{Bug, Defect, plant};
 
 use super::rig::*;
 use crate::group::group_entry::Kind;
@@ -28,6 +28,7 @@ use crate::group::tests::harness::{GROUP, Record, text, topic_name, uuids};
 use crate::group::*;
 
 const SEEDS: u64 = 15;
+const FIRST_STATIC_SEED: u64 = 1_000_000;
 const STEPS: usize = 500;
 /// The process of each thread.
 const PROCESSES: [&str; 5] = ["one", "one", "two", "two", "three"];
@@ -52,6 +53,7 @@ struct World {
     config: GroupConfig,
     topics: Topics,
     standbys: usize,
+    has_static_members: bool,
     shard: Shard,
     now: Now,
     threads: Vec<Thread>,
@@ -65,12 +67,16 @@ impl Thread {
         self.awaited = None;
         match ResponseError::try_from_code(answer.error_code) {
             None => self.epoch = answer.member_epoch,
-            Some(ResponseError::UnknownMemberId | ResponseError::FencedMemberEpoch) => {
+            Some(
+                ResponseError::UnknownMemberId | ResponseError::FencedMemberEpoch | ResponseError::FencedInstanceId,
+            ) => {
                 *self = Thread {
                     id: self.id.take(),
                     ..Thread::default()
                 };
             }
+            // It tries again until the session of its predecessor has ended.
+            Some(ResponseError::UnreleasedInstanceId) => {}
             Some(error) if error.is_retriable() => self.said = None,
             Some(error) => panic!("{error:?}: {:?}", answer.error_message),
         }
@@ -105,6 +111,7 @@ impl World {
         let mut world = Self {
             shard: topics.shard(&config, uuids(), &[]),
             standbys: config.streams.standby_replicas as usize,
+            has_static_members: seed >= FIRST_STATIC_SEED,
             now: Now {
                 monotonic_ms: 0,
                 wall_ms: 1_000_000,
@@ -170,8 +177,18 @@ impl World {
     fn stop(&mut self, number: usize) {
         if let Some(id) = std::mem::take(&mut self.threads[number]).id {
             let token = Token(self.number());
-            post(&mut self.shard, token, &beat(&id, -1), self.now);
+            let instance_id = self.instance_id(number);
+            let epoch = if instance_id.is_some() { -2 } else { -1 };
+            let request = StreamsGroupHeartbeatRequest {
+                instance_id,
+                ..beat(&id, epoch)
+            };
+            post(&mut self.shard, token, &request, self.now);
         }
+    }
+
+    fn instance_id(&self, number: usize) -> Option<std::sync::Arc<str>> {
+        (self.has_static_members && number != 1).then(|| format!("instance-{number}").into())
     }
 
     fn release(&mut self, number: usize) {
@@ -180,7 +197,7 @@ impl World {
     }
 
     fn send(&mut self, number: usize) {
-        let token = Token(self.number());
+        let (token, instance_id) = (Token(self.number()), self.instance_id(number));
         let thread = &mut self.threads[number];
         let (Some(id), None) = (&thread.id, thread.awaited) else {
             return;
@@ -190,6 +207,7 @@ impl World {
             epoch if thread.said.as_ref() == Some(&thread.owned) => beat(id, epoch),
             epoch => owning(id, epoch, &thread.owned),
         };
+        let request = StreamsGroupHeartbeatRequest { instance_id, ..request };
         (thread.said, thread.awaited) = (Some(thread.owned.clone()), Some(token));
         post(&mut self.shard, token, &request, self.now);
         make_missing(&mut self.shard, &self.topics, self.now);
@@ -286,13 +304,22 @@ impl World {
                 process,
             ))
         });
+        let mut instances = BTreeSet::new();
+        for id in described
+            .members
+            .iter()
+            .filter_map(|member| member.instance_id.as_ref())
+        {
+            assert!(instances.insert(id), "two members have the instance id {id}");
+        }
         let (mut active, mut in_process) = (BTreeMap::new(), BTreeSet::new());
         for (member, thread, process) in members.clone() {
             for task in &thread.owned[0] {
                 let other = active.insert(task, &member.member_id);
                 assert_eq!(other, None, "{task:?} is active at {} as well", member.member_id);
             }
-            for task in thread.owned.iter().flatten() {
+            // While a task changes its role, its thread has it in both.
+            for task in thread.owned[0].union(&thread.owned[1]) {
                 assert!(
                     in_process.insert((process, task)),
                     "process {process} has {task:?} twice"
@@ -360,6 +387,9 @@ impl World {
     fn end(&mut self) {
         (0..PROCESSES.len()).for_each(|number| self.stop(number));
         self.commit_all();
+        // Static members stay until their sessions end.
+        self.pass(10_000);
+        self.commit_all();
         self.pass(1_000_000);
         self.commit_all();
         let left = (self.shard.group_count(), self.config.member_memory.used());
@@ -395,7 +425,8 @@ fn threads_at_random_never_share_a_task() {
             .ok()
             .map(|text: String| text.parse::<u64>().unwrap())
     };
-    let seeds = number("WEIR_SEED").map_or(0..number("WEIR_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1);
+    let all = (0..number("WEIR_SEEDS").unwrap_or(SEEDS)).flat_map(|seed| [seed, FIRST_STATIC_SEED + seed]);
+    let seeds: Vec<u64> = number("WEIR_SEED").map_or_else(|| all.collect(), |seed| vec![seed]);
     for seed in seeds {
         assert_eq!(run(seed), None, "WEIR_SEED={seed}");
     }
@@ -417,4 +448,13 @@ fn planted_bugs_are_caught() {
         eprintln!("{bug:?}: seed {caught:?}");
         assert!(caught.is_some(), "{bug:?} is not caught");
     }
+}
+
+#[test]
+fn a_predecessor_that_stays_is_caught() {
+    Defect::plant(Some(Defect::StaticPredecessorKept));
+    let is_caught = |seed| run(seed).is_some_and(|found| found.contains("have the instance id"));
+    let caught = (FIRST_STATIC_SEED..FIRST_STATIC_SEED + 100).any(is_caught);
+    Defect::plant(None);
+    assert!(caught);
 }

@@ -332,6 +332,11 @@ async fn groups(m: &mut Matrix<'_>) {
         ..Default::default()
     };
     m.check(&[MEMBER, SEES], |_| heartbeat.clone()).await;
+    let update = client::streams::TopologyDescriptionUpdateRequest {
+        group_id: "g".into(),
+        ..Default::default()
+    };
+    m.check(&[MEMBER], |_| update.clone()).await;
 }
 
 async fn share_groups(m: &mut Matrix<'_>) {
@@ -610,6 +615,16 @@ async fn cluster(m: &mut Matrix<'_>) {
     m.check(&[ADMIN], |_| UpdateFeaturesRequest::default()).await;
     m.check(&[ADMIN], |_| message!(UnregisterBrokerRequest { broker_id: 9.into() }))
         .await;
+    // The codec lacks UnregisterController, whose messages have the same layout.
+    let key = weir_wire::versions::UNREGISTER_CONTROLLER;
+    m.asked.insert(key);
+    for (rights, code) in [(ONLOOKER, 31), (ADMIN, 136)] {
+        let client = Client::with(m.node, &format!("{:?}", [rights]), &[rights]).await;
+        let response = client
+            .call_as(key, 0, &message!(UnregisterBrokerRequest { broker_id: 9.into() }))
+            .await;
+        assert_eq!(response.error_code, code);
+    }
 }
 
 /// Last, for afterwards there are coordinators, and no topic `t`.

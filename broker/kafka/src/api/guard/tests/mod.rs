@@ -97,11 +97,16 @@ impl<'a> Client<'a> {
     }
 
     async fn call<R: CodecRequest>(&self, version: i16, body: &R) -> R::Response {
-        let mut request = request(R::KEY, version, body);
+        self.call_as(R::KEY, version, body).await
+    }
+
+    /// Sends a body under another API key, whose messages have the same layout.
+    async fn call_as<R: CodecRequest>(&self, key: i16, version: i16, body: &R) -> R::Response {
+        let mut request = request(key, version, body);
         request.connection = self.connection.clone();
         match self.node.settled(request).await {
             Outcome::Ready(response) => decode(response, version),
-            other => panic!("API {} has no answer in version {version}, but {other:?}", R::KEY),
+            other => panic!("API {key} has no answer in version {version}, but {other:?}"),
         }
     }
 }

@@ -12,8 +12,8 @@ fn a_broker_registers_once_and_again_when_its_address_changes() {
     let mut cluster = Cluster::of(1);
     let features = [
         ("group.version", 1),
-        ("metadata.version", 30),
-        ("share.version", 1),
+        ("metadata.version", 33),
+        ("share.version", 2),
         ("streams.version", 1),
         ("transaction.version", 2),
     ];

@@ -1,0 +1,153 @@
+//! Static members, tasks that change their role, reported offsets, client tags and topology descriptions.
+
+use client::streams::*;
+use kafka_protocol::ResponseError;
+
+use super::rig::*;
+use crate::group::tests::consumer::rig::CLIENT;
+use crate::group::tests::harness::{GROUP, code};
+use crate::group::*;
+
+fn as_static(request: StreamsGroupHeartbeatRequest) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest {
+        instance_id: Some("i".into()),
+        ..request
+    }
+}
+
+fn offset(partition: i32) -> TaskOffset {
+    TaskOffset {
+        subtopology_id: "1".into(),
+        partition,
+        offset: 7,
+    }
+}
+
+#[test]
+fn a_static_member_gets_its_tasks_back_without_a_rebalance_also_from_the_next_coordinator() {
+    let mut rig = Rig::ready();
+    let first = rig.send(&as_static(joining("a", "one")));
+    let early = rig.send(&as_static(joining("b", "one")));
+    assert_eq!(early.error_code, code(ResponseError::UnreleasedInstanceId));
+    assert_eq!(rig.send(&as_static(beat("a", -2))).member_epoch, -2);
+    rig.restart();
+    let second = rig.send(&as_static(joining("b", "one")));
+    assert_eq!((second.member_epoch, told(&second)), (first.member_epoch, told(&first)));
+    let late = rig.send(&as_static(beat("a", first.member_epoch)));
+    assert_eq!(late.error_code, code(ResponseError::FencedInstanceId));
+
+    rig.send(&as_static(beat("b", -2)));
+    rig.harness.pass(45_000);
+    assert_eq!(rig.state(), "Empty");
+}
+
+#[test]
+fn a_task_changes_its_role_without_leaving_its_member() {
+    let mut rig = Rig::ready();
+    rig.set("streams.num.standby.replicas", "1");
+    let first = rig.send(&joining("a", "one"));
+    let second = rig.send(&joining("b", "two"));
+    let first = rig.confirm(&first);
+    let [active, demoted] = told(&first).unwrap();
+    assert_eq!(
+        (active.len(), demoted.len()),
+        (2, 1),
+        "the standby comes with the revocation"
+    );
+    rig.confirm(&first);
+    let second = rig.confirm(&second);
+    let [_, standbys] = told(&second).unwrap();
+    assert_eq!(standbys.len(), 1);
+
+    rig.send(&beat("a", -1));
+    let [active, left] = told(&rig.confirm(&second)).unwrap();
+    assert!(
+        active.is_superset(&standbys) && left.is_empty(),
+        "one step makes it active"
+    );
+}
+
+#[test]
+fn a_task_goes_to_the_member_that_reports_its_state() {
+    for partition in [0, 1] {
+        let mut rig = Rig::ready();
+        rig.set("streams.initial.rebalance.delay.ms", "3000");
+        for (member, own) in [("a", partition), ("b", 1 - partition)] {
+            rig.send(&StreamsGroupHeartbeatRequest {
+                task_offsets: Some(vec![offset(own)]),
+                ..joining(member, member)
+            });
+        }
+        rig.harness.pass(3_000);
+        let [active, _] = told(&rig.send(&beat("a", 1))).unwrap();
+        assert!(active.contains(&("1".into(), partition)));
+        assert_eq!(
+            describe(&rig.harness.shard).members[0].task_offsets,
+            [offset(partition)]
+        );
+    }
+}
+
+#[test]
+fn reported_offsets_count_against_the_memory_of_members() {
+    let mut rig = Rig::with(|config| config.member_memory = MemberMemory::new(10_000, 20_000));
+    let reporting = |count| StreamsGroupHeartbeatRequest {
+        task_end_offsets: Some((0..count).map(offset).collect()),
+        ..joining("a", "one")
+    };
+    assert_eq!(
+        rig.send(&reporting(1_000)).error_code,
+        code(ResponseError::PolicyViolation)
+    );
+    rig.send(&reporting(0));
+    let before = rig.config.member_memory.used();
+    assert_eq!(rig.send(&reporting(10)).error_code, 0);
+    assert!(rig.config.member_memory.used() > before);
+}
+
+#[test]
+fn a_member_is_told_of_the_tags_that_it_lacks() {
+    let mut rig = Rig::ready();
+    rig.set("streams.rack.aware.assignment.tags", "zone");
+    assert_eq!(statuses(&rig.send(&joining("a", "one"))), [Status::MISSING_CLIENT_TAGS]);
+    let (key, value) = ("zone".into(), "1".into());
+    let tagged = StreamsGroupHeartbeatRequest {
+        client_tags: Some(vec![KeyValue { key, value }]),
+        ..joining("a", "one")
+    };
+    assert_eq!(statuses(&rig.send(&tagged)), [0; 0]);
+}
+
+#[test]
+fn one_member_at_a_time_is_asked_for_the_description_until_it_is_stored() {
+    let mut rig = Rig::with(|config| config.streams.keeps_topology_descriptions = true);
+    let is_asked = |rig: &mut Rig, member: &str| {
+        let request = joining(member, member);
+        rig.send(&request);
+        let checked = CheckedStreamsHeartbeat::new(&request, CLIENT).unwrap();
+        rig.harness
+            .shard
+            .asks_for_topology_description(&checked, rig.harness.now)
+    };
+    assert!(is_asked(&mut rig, "a") && !is_asked(&mut rig, "b"));
+    rig.harness.pass(30_000);
+    assert!(is_asked(&mut rig, "b"));
+
+    let description = TopologyDescription {
+        subtopologies: vec![SubtopologyDescription::default()],
+        global_stores: Vec::new(),
+    };
+    let update = TopologyDescriptionUpdateRequest {
+        group_id: GROUP.into(),
+        member_id: "b".into(),
+        topology_epoch: 0,
+        topology_description: description.clone(),
+    };
+    assert!(rig.harness.shard.store_topology_description(update).is_ok());
+    let described = rig.harness.shard.describe_streams_group_v1(&GROUP.into(), true);
+    assert_eq!(described.topology_description, Some(description));
+    rig.harness.pass(30_000);
+    assert!(!is_asked(&mut rig, "b"));
+    rig.restart();
+    assert!(is_asked(&mut rig, "b"));
+}
