@@ -115,3 +115,6 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
         })
     }))
 }
+
+#[cfg(test)]
+mod tests;

@@ -16,7 +16,10 @@ fn released() -> Cluster {
     let mut cluster = Cluster::of(2);
     // Only the nodes of a cluster register their directories.
     let mut member = cluster.image.broker(2).unwrap().clone();
-    member.directory = Some(Directory { id: Uuid::from_u128(7), epoch: 0 });
+    member.directory = Some(Directory {
+        id: Uuid::from_u128(7),
+        epoch: 0,
+    });
     let levels = [(METADATA_VERSION, 30), (SHARE_VERSION, 1), (WEIR_VERSION, 1)].map(|(name, feature_level)| {
         let name = name.to_owned();
         Record::FeatureLevel(FeatureLevelRecord { name, feature_level })
@@ -42,7 +45,12 @@ fn new_feature_levels_and_settings_need_level_2() {
     let mut cluster = released();
     let limited = topic("t", 1, 1).with_configs(vec![config("max.decompressed.message.bytes", Some("9"))]);
     let request = CreateTopicsRequest::default().with_topics(vec![limited]);
-    let create = |cluster: &mut Cluster| cluster.decide(|context, ids| create_topics(context, &request, ids)).topics[0].error_code;
+    let create = |cluster: &mut Cluster| {
+        cluster
+            .decide(|context, ids| create_topics(context, &request, ids))
+            .topics[0]
+            .error_code
+    };
     assert_eq!(create(&mut cluster), ResponseError::InvalidConfig.code());
     assert!(!raise(&mut cluster, &[(SHARE_VERSION, 2)]) && !raise(&mut cluster, &[(METADATA_VERSION, 31)]));
 
