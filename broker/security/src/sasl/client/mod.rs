@@ -1,5 +1,6 @@
 //! A client's side of SASL, with the property names of Kafka's Java client, and librdkafka's for name and password.
 
+mod extensions;
 mod tokens;
 
 use std::fmt;
@@ -30,7 +31,7 @@ enum Secret {
         password: Zeroizing<String>,
         is_token: bool,
     },
-    Bearer(Tokens),
+    Bearer(Box<Tokens>),
 }
 
 impl Client {
@@ -49,7 +50,7 @@ impl Client {
             None => jaas.mechanism.unwrap_or(Mechanism::Scram(Hash::Sha512)),
         };
         let secret = Arc::new(match mechanism {
-            Mechanism::Bearer => Secret::Bearer(Tokens::new(properties, &jaas)?),
+            Mechanism::Bearer => Secret::Bearer(Box::new(Tokens::new(properties, &jaas)?)),
             _ => password(properties, &jaas)?,
         });
         Ok(Client { mechanism, secret })
