@@ -23,7 +23,7 @@ fn said(entry: &ConfigEntry) -> Vec<(&str, &str, ConfigSource)> {
 
 #[test]
 fn a_topic_has_the_names_that_kafka_reports_and_weirs_own() {
-    let section = include_str!("../testdata/kafka-4.3-reported.tsv")
+    let section = include_str!("../testdata/kafka-4.4-reported.tsv")
         .split("# TOPIC\n")
         .nth(1)
         .unwrap();
@@ -119,7 +119,7 @@ fn a_broker_has_the_names_that_kafka_reports_and_weirs_own() {
         .filter(|entry| !own(entry))
         .map(|entry| entry.name.as_str())
         .collect();
-    let section = include_str!("../testdata/kafka-4.3-reported.tsv")
+    let section = include_str!("../testdata/kafka-4.4-reported.tsv")
         .split("# BROKER\n")
         .nth(1)
         .unwrap();
@@ -206,7 +206,7 @@ fn a_brokers_value_says_where_it_is_from() {
 fn groups_and_client_metrics_are_described() {
     let broker = broker(&[("group.consumer.session.timeout.ms", "50000")]);
     let group = describe_group(&broker, &overrides(&[("share.isolation.level", "read_committed")]));
-    assert_eq!(group.len(), 17);
+    assert_eq!(group.len(), 21);
     assert_eq!(entry(&group, "share.isolation.level").source, ConfigSource::Group);
     let timeout = entry(&group, "consumer.session.timeout.ms");
     assert_eq!(

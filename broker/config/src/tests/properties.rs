@@ -6,11 +6,14 @@ use crate::properties::{
 };
 use crate::topic::SYNONYMS;
 
-/// What a broker of Kafka 4.3 reports of itself, a topic, a group and client metrics.
-const REPORTED: &str = include_str!("../testdata/kafka-4.3-reported.tsv");
+/// What a broker of Kafka 4.4 reports of itself, a topic, a group and client metrics.
+const REPORTED: &str = include_str!("../testdata/kafka-4.4-reported.tsv");
 
 /// Weir's own defaults: it runs with no configuration, in `./data`, for this machine alone, and bounds what it holds.
-const OWN_DEFAULTS: [(&str, &str); 4] = [
+/// It writes dead letters to any topic, as it did before Kafka had them.
+const OWN_DEFAULTS: [(&str, &str); 6] = [
+    ("errors.deadletterqueue.group.enable", "true"),
+    ("errors.deadletterqueue.topic.name.prefix", ""),
     ("listeners", "PLAINTEXT://127.0.0.1:9092"),
     ("log.dir", "data"),
     ("node.id", "1"),
@@ -58,7 +61,7 @@ fn every_property_that_kafka_reports_is_in_the_table_as_kafka_has_it() {
         assert_eq!(property.kind.word(), kind, "{name}");
         let own = OWN_DEFAULTS
             .iter()
-            .find(|(own, _)| *own == name && section == "BROKER")
+            .find(|(own, _)| *own == name)
             .map(|(_, default)| *default);
         match (own, default) {
             (Some(own), _) => assert_eq!(property.default, Some(own)),
@@ -79,7 +82,7 @@ fn every_property_that_kafka_reports_is_in_the_table_as_kafka_has_it() {
             );
         }
     }
-    assert_eq!(rows, 393);
+    assert_eq!(rows, 411);
 }
 
 #[test]
@@ -93,10 +96,18 @@ fn the_table_reports_nothing_that_kafka_does_not_but_weirs_own() {
     ];
     for (section, properties) in sections {
         for property in properties.iter().filter(|property| property.is_reported()) {
-            let own = ["weir.", "write.caching", "kv.", "errors.deadletterqueue."]
+            let own = ["weir.", "write.caching", "kv."]
                 .iter()
                 .any(|prefix| property.name.starts_with(prefix));
-            assert_ne!(own, kafka.contains(&(section, property.name)), "{}", property.name);
+            // A group's setting is internal if the broker's is.
+            let of_broker = properties::broker_property(&format!("group.{}", property.name));
+            let is_internal = section == "GROUP" && of_broker.is_some_and(|it| !it.is_reported());
+            assert_ne!(
+                own || is_internal,
+                kafka.contains(&(section, property.name)),
+                "{}",
+                property.name
+            );
         }
     }
 }

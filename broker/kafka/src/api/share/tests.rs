@@ -416,7 +416,7 @@ async fn a_dead_letter_topic_is_created_and_restricted_as_configured() {
     assert_eq!(scene.say(&mut one, &[REJECT]).await, 0);
     scene.until_start_is(1).await;
     let dead = scene.node.context.node.topics().partition("dlq.jobs", 0).unwrap();
-    assert_eq!(dead.reader().high_watermark(), 1);
+    assert_eq!(dead.reader().high_watermark().offset, 1);
     assert!(scene.node.context.node.image().topic("dead").is_none());
 }
 
