@@ -316,6 +316,10 @@ pub enum Defect {
     RingNeverRemoved,
     /// The file of a write-ahead ring is removed while `weir.meta` still lists it.
     RingRemovedBeforeUnlisted,
+    /// A rebalance moves a partition that an operator is reassigning.
+    RebalanceOverridesReassignment,
+    /// A rebalance empties a broker as soon as it is fenced.
+    RebalanceSkipsGracePeriod,
     /// A tie-breaker that has won an election stays the leader.
     TieBreakerKeepsLeadership,
     /// `min.insync.replicas` above 2 also requires the tie-breaker.

@@ -10,6 +10,7 @@ pub mod decide;
 pub mod features;
 pub mod image;
 pub mod quorum;
+pub mod rebalance;
 pub mod record;
 pub mod snapshot;
 pub mod topic_name;

@@ -29,6 +29,7 @@ pub use host_port::HostPort;
 pub use metadata_log::{SnapshotSettings, configured_metadata_partition};
 pub use node::{CleanerConfig, LogConfig, NodeConfig, ProducersConfig};
 pub use partition_settings::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
+pub(crate) use partitions::FILES_FROM_BYTES;
 pub use partitions::{ConfiguredTopics, metadata_partition};
 pub use settings::{Assignment, Origin, Settings};
 pub use similarity::keeps_unit;

@@ -28,7 +28,7 @@ const MAX_REMEMBERED_BYTES: usize = 4096;
 /// The property that lets consumers read at followers.
 const SELECTOR: &str = "replica.selector.class";
 /// Less is sent as entries in about the time that files need to take a replica's place.
-const FILES_FROM_BYTES: u64 = 16 << 20;
+pub(crate) const FILES_FROM_BYTES: u64 = 16 << 20;
 /// Enough for a machine to be started anew, or looked after.
 const SPARED_MS: u64 = 3_600_000;
 

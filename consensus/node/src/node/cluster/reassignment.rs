@@ -2,6 +2,8 @@
 
 mod tie_breakers;
 
+mod rebalancing;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -19,6 +21,7 @@ use crate::node::Node;
 use crate::store::flush::Urgency;
 use crate::store::partition::Partition;
 use crate::transport::OutboundFrame;
+use rebalancing::Rebalancing;
 
 /// How long a leader that is being removed tries to hand over, before it completes the change and lets the others hold an election.
 const HAND_OVER_MS: u64 = 2_000;
@@ -34,6 +37,7 @@ pub(crate) struct Reassignments {
     briefings: Mutex<BTreeMap<(GroupId, i32), MetadataCatchUp>>,
     /// Since when this node has been an outgoing voter of each partition that it leads, by the epoch of its lead.
     outgoing: Mutex<BTreeMap<(GroupId, i32), u64>>,
+    rebalancing: Rebalancing,
 }
 
 /// How a leader learns all that the metadata said when it was elected. A node that was away may know of a move that is cancelled by

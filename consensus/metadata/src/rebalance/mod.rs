@@ -1,0 +1,95 @@
+//! Rebalancing: the controller has [`weir_balance`] plan moves, and carries them out as ordinary reassignments.
+//!
+//! A rebalance is a [`Job`], which an operator starts or, with `weir.rebalance.enable`, the controller itself. The job and its
+//! moves in progress are in the controller state, so they need level 2 of `weir.version`. The rest of the plan is only in the
+//! [`Executor`]'s memory: a new controller plans again.
+//!
+//! Invariant: a partition that is being reassigned is changed only if the controller state has a move to its present target.
+
+mod brokers;
+mod disks;
+mod executor;
+mod moves;
+mod planning;
+mod queue;
+mod report;
+mod state;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use storage::journal::GroupId;
+
+pub use brokers::Liveness;
+pub use disks::DiskUsage;
+pub use executor::Executor;
+pub use moves::{is_moving, throttle};
+pub use report::{BrokerChange, Command, Preview, PreviewMove, Query, Report, Share, decode, encode, preview};
+pub use state::{Amount, Job, JobState, carry_out};
+
+/// The settings `weir.rebalance.*`, and constants that simulations scale down.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Settings {
+    /// `weir.rebalance.enable`.
+    pub is_continuous: bool,
+    /// `weir.rebalance.bytes.per.second`.
+    pub bytes_per_second: u64,
+    /// `weir.rebalance.moves.per.broker`.
+    pub moves_per_broker: usize,
+    /// `weir.rebalance.interval.ms`.
+    pub interval_ms: u64,
+    /// `weir.rebalance.dead.broker.ms`.
+    pub dead_broker_ms: u64,
+    /// `weir.rebalance.disk.reserve.percent`.
+    pub reserve_percent: u64,
+    /// See [`weir_balance::Cluster::byte_tolerance`].
+    pub byte_tolerance: u64,
+    /// A job ends if nothing is moving, and nothing could be started for this long.
+    pub stall_ms: u64,
+}
+
+impl Settings {
+    /// Those of a node.
+    pub fn new(node: &crate::config::Settings) -> Self {
+        let number = |name| node.long(name).max(0) as u64;
+        Settings {
+            is_continuous: node.bool("weir.rebalance.enable"),
+            bytes_per_second: number("weir.rebalance.bytes.per.second"),
+            moves_per_broker: node.count("weir.rebalance.moves.per.broker"),
+            interval_ms: number("weir.rebalance.interval.ms"),
+            dead_broker_ms: number("weir.rebalance.dead.broker.ms"),
+            reserve_percent: number("weir.rebalance.disk.reserve.percent"),
+            byte_tolerance: 16 << 20,
+            stall_ms: 60_000,
+        }
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let defaults = crate::config::Settings::new([]);
+        Settings::new(&defaults.expect("the defaults are valid"))
+    }
+}
+
+/// A partition's leader and its in-sync replicas.
+pub type Leadership = (i32, Box<[i32]>);
+
+/// Asks these brokers for their disk usage. Those that do not respond are left out.
+pub type UsageSource<'a> = &'a dyn Fn(&[i32]) -> BTreeMap<i32, DiskUsage>;
+
+/// What decisions read besides the image.
+#[derive(Clone, Copy)]
+pub struct Facts<'a> {
+    /// The controller's settings.
+    pub settings: &'a Settings,
+    /// The time on its monotonic clock.
+    pub now_ms: u64,
+    /// Which brokers are down.
+    pub liveness: &'a Liveness,
+    /// Finds a partition's leader, if it has one that is running.
+    pub leader_of: &'a dyn Fn(GroupId) -> Option<Leadership>,
+}

@@ -1,0 +1,162 @@
+//! The moves in progress: JSON entries of the controller state, with the keys `<topic id>/<partition>` in the section
+//! `rebalance/moves`.
+//!
+//! An entry is written in the batch that starts its reassignment. It tells the move from an operator's, has what a cancellation
+//! restores, and makes brokers throttle the transfer, so no setting has to be removed afterwards. The entries of a table stay
+//! until all its moves have ended.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use super::{Amount, Job};
+use crate::decide::{is_table, move_replicas};
+use crate::image::Image;
+use crate::record::Record;
+
+const SECTION: &str = "rebalance/moves";
+
+/// All replicas of a partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Replicas {
+    /// The preferred leader first, the tie-breaker last.
+    pub(super) nodes: Vec<i32>,
+    pub(super) tie_breaker: Option<i32>,
+}
+
+impl Replicas {
+    /// During a reassignment, those of the target.
+    pub(super) fn of(image: &Image, group: GroupId) -> Option<Self> {
+        let placement = image.placement(group)?;
+        Some(Replicas {
+            nodes: placement.nodes().collect(),
+            tie_breaker: placement.tie_breaker,
+        })
+    }
+
+    pub(super) fn assign(&self, image: &Image, group: GroupId) -> Vec<Record> {
+        move_replicas(image, group, &self.nodes, self.tie_breaker)
+    }
+}
+
+/// A change of one partition's replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Move {
+    pub(super) from: Replicas,
+    pub(super) to: Replicas,
+    /// The size of one replica.
+    pub(super) bytes: u64,
+}
+
+/// How far a move in the controller state is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    Copying,
+    Done,
+    /// The partition was given another target, or deleted.
+    Superseded,
+}
+
+impl Move {
+    pub(super) fn of(image: &Image, group: GroupId) -> Option<Move> {
+        serde_json::from_str(image.state(SECTION, &key(group))?).ok()
+    }
+
+    pub(super) fn added(&self) -> impl Iterator<Item = i32> {
+        self.to.nodes.iter().copied().filter(|it| !self.from.nodes.contains(it))
+    }
+
+    pub(super) fn amount(&self) -> Amount {
+        let replicas = self.added().count() as u64;
+        Amount {
+            replicas,
+            bytes: self.bytes.saturating_mul(replicas),
+        }
+    }
+
+    pub(super) fn progress(&self, image: &Image, group: GroupId) -> Progress {
+        match image.partition(group) {
+            Some(_) if Replicas::of(image, group).as_ref() != Some(&self.to) => Progress::Superseded,
+            Some(partition) if partition.is_changing() => Progress::Copying,
+            Some(_) => Progress::Done,
+            None => Progress::Superseded,
+        }
+    }
+
+    pub(super) fn record(&self, group: GroupId) -> Record {
+        let value = serde_json::to_string(self).expect("it has only numbers");
+        Record::state(SECTION, &key(group), Some(&value))
+    }
+}
+
+fn key(group: GroupId) -> String {
+    format!("{}/{}", group.topic_id.simple(), group.partition)
+}
+
+pub(super) fn removal(group: GroupId) -> Record {
+    Record::state(SECTION, &key(group), None)
+}
+
+pub(super) fn any(image: &Image) -> bool {
+    image.state_entries(SECTION).next().is_some()
+}
+
+pub(super) fn all(image: &Image) -> Vec<(GroupId, Move, Progress)> {
+    let parse = |(key, value): (&str, &str)| {
+        let (topic_id, partition) = key.split_once('/')?;
+        let group = GroupId::new(Uuid::try_parse(topic_id).ok()?, partition.parse().ok()?);
+        let entry: Move = serde_json::from_str(value).ok()?;
+        let progress = entry.progress(image, group);
+        Some((group, entry, progress))
+    };
+    image.state_entries(SECTION).filter_map(parse).collect()
+}
+
+/// The tables with a move for which `is_meant` holds.
+pub(super) fn tables_with(
+    image: &Image,
+    all: &[(GroupId, Move, Progress)],
+    is_meant: impl Fn(&Move, Progress) -> bool,
+) -> BTreeSet<Uuid> {
+    let meant = all.iter().filter(|(_, entry, progress)| is_meant(entry, *progress));
+    let mut topics: BTreeSet<Uuid> = meant.map(|(group, ..)| group.topic_id).collect();
+    topics.retain(|id| image.topic_by_id(*id).is_some_and(|topic| is_table(image, &topic.name)));
+    topics
+}
+
+/// Reverts the moves in progress. A move goes on instead if it would return to a broker that is down, where it could never end,
+/// or if a table's partitions would be separated.
+pub(super) fn revert(image: &Image) -> Vec<Record> {
+    let is_up = |id: &i32| image.broker(*id).is_some_and(|broker| !broker.fenced);
+    let can_revert = |entry: &Move, progress| {
+        let mut removed = entry.from.nodes.iter().filter(|id| !entry.to.nodes.contains(id));
+        progress == Progress::Copying && removed.all(is_up)
+    };
+    let all = all(image);
+    let continuing = tables_with(image, &all, |entry, progress| !can_revert(entry, progress));
+    let mut records = Vec::new();
+    for (group, entry, progress) in &all {
+        if can_revert(entry, *progress) && !continuing.contains(&group.topic_id) {
+            records.extend(entry.from.assign(image, *group));
+            records.push(removal(*group));
+        }
+    }
+    records
+}
+
+/// Whether a partition is being reassigned by a rebalance.
+pub fn is_moving(image: &Image, group: GroupId) -> bool {
+    Move::of(image, group).is_some_and(|entry| entry.progress(image, group) == Progress::Copying)
+}
+
+/// The bytes per second that a broker may send, and receive, for all moves together, if this partition's is one of them.
+/// `default` gives `weir.rebalance.bytes.per.second`.
+pub fn throttle(image: &Image, group: GroupId, default: impl FnOnce() -> u64) -> Option<u64> {
+    is_moving(image, group).then(|| {
+        Job::of(image)
+            .and_then(|job| job.bytes_per_second)
+            .unwrap_or_else(default)
+    })
+}

@@ -1,0 +1,115 @@
+//! Describes the cluster to the planner, and reads its plan.
+
+use storage::journal::GroupId;
+use storage::planted::Defect;
+use weir_balance::{Broker, BrokerState, Cluster, Goal, Partition, Plan, Topic};
+
+use super::Facts;
+use super::brokers::Brokers;
+use super::disks::Disks;
+use super::moves::{Move, Replicas, is_moving};
+use crate::decide::is_table;
+use crate::image::Image;
+
+/// A plan in the metadata's terms.
+#[derive(Debug)]
+pub(super) struct Planned {
+    pub(super) plan: Plan,
+    pub(super) steps: Vec<Step>,
+    /// The partitions that keep a replica on a leaving broker.
+    pub(super) stuck: Vec<GroupId>,
+    /// The brokers that are down or silent but not dead. If there is one, the plan only empties leaving brokers.
+    pub(super) awaited: Vec<i32>,
+}
+
+/// Moves that start in one batch: that of a partition, or all of a table.
+#[derive(Debug)]
+pub(super) struct Step(pub(super) Vec<PlannedMove>);
+
+#[derive(Debug)]
+pub(super) struct PlannedMove {
+    pub(super) group: GroupId,
+    /// The partition epoch at which it was planned.
+    pub(super) epoch: i32,
+    pub(super) change: Move,
+}
+
+pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks, goal: Goal) -> Planned {
+    let absent = brokers.down.iter().filter(|id| !brokers.is_dead(**id));
+    let awaited: Vec<i32> = absent.chain(&disks.silent).copied().collect();
+    let goal = if awaited.is_empty() { goal } else { Goal::Evacuate };
+    let topics: Vec<_> = image.topics().collect();
+    let cluster = describe(image, facts, brokers, disks);
+    let plan = weir_balance::plan(&cluster, goal);
+    let group_of = |topic: usize, partition: usize| GroupId::new(topics[topic].id, partition as i32);
+    let replicas = |nodes: &[i32], has_tie_breaker: bool| Replicas {
+        nodes: nodes.to_vec(),
+        tie_breaker: nodes.last().copied().filter(|_| has_tie_breaker),
+    };
+    let planned = |it: &weir_balance::Move| {
+        let before = &cluster.topics[it.topic].partitions[it.partition];
+        PlannedMove {
+            group: group_of(it.topic, it.partition),
+            epoch: topics[it.topic].partitions[it.partition].partition_epoch,
+            change: Move {
+                from: replicas(&before.replicas, before.has_tie_breaker),
+                to: replicas(&it.replicas, before.has_tie_breaker),
+                bytes: before.bytes,
+            },
+        }
+    };
+    let steps = plan
+        .moves
+        .chunk_by(|a, b| a.topic == b.topic && cluster.topics[a.topic].together)
+        .map(|moves| Step(moves.iter().map(planned).collect()));
+    let mut steps: Vec<Step> = steps.collect();
+    // Lost replicas are restored first.
+    steps.sort_by_key(|step| !brokers.any_down(&step.0[0].change.from.nodes));
+    let stuck = plan.stuck.iter().map(|(topic, index)| group_of(*topic, *index));
+    Planned {
+        stuck: stuck.collect(),
+        plan,
+        steps,
+        awaited,
+    }
+}
+
+/// A partition that is being reassigned counts for its target.
+fn describe(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks) -> Cluster {
+    let broker = |(&id, &state): (&i32, &BrokerState)| Broker {
+        id,
+        rack: image.broker(id).and_then(|it| it.rack.clone()),
+        state: match state {
+            BrokerState::Active if !disks.room.contains_key(&id) => BrokerState::Unavailable,
+            state => state,
+        },
+        room: disks.room.get(&id).copied().unwrap_or(0),
+    };
+    let partition = |group: GroupId, known: &crate::image::Partition| {
+        let replicas = Replicas::of(image, group).expect("the partition is of this image");
+        // A move to a broker that has died needs a new target.
+        let is_stranded = || replicas.nodes.iter().any(|id| brokers.is_dead(*id)) && is_moving(image, group);
+        let is_busy = known.is_changing() && !is_stranded() && !Defect::RebalanceOverridesReassignment.is_planted();
+        // Only a leader can change the members.
+        let is_offline = brokers.any_down(&known.replicas) && (facts.leader_of)(group).is_none();
+        Partition {
+            has_tie_breaker: replicas.tie_breaker.is_some(),
+            replicas: replicas.nodes,
+            bytes: disks.size(group),
+            pinned: is_busy || is_offline,
+        }
+    };
+    let topics = image.topics().map(|topic| {
+        let partitions = topic.partitions.iter().zip(0..);
+        let partitions = partitions.map(|(known, index)| partition(GroupId::new(topic.id, index), known));
+        Topic {
+            together: is_table(image, &topic.name),
+            partitions: partitions.collect(),
+        }
+    });
+    Cluster {
+        brokers: brokers.states.iter().map(broker).collect(),
+        topics: topics.collect(),
+        byte_tolerance: facts.settings.byte_tolerance,
+    }
+}

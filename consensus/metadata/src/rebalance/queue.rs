@@ -1,0 +1,162 @@
+//! The steps of a plan that have not started, and the limits on starting them.
+
+use std::collections::BTreeMap;
+
+use storage::journal::GroupId;
+
+use super::brokers::Brokers;
+use super::disks::Disks;
+use super::moves::{Move, Progress, Replicas};
+use super::planning::{PlannedMove, Step};
+use super::{Amount, Facts, Job};
+use crate::config::FILES_FROM_BYTES;
+use crate::image::Image;
+use crate::record::Record;
+
+/// The most partitions that one pass moves or gives another leader, unless a single table has more.
+pub(super) const MAX_PER_PASS: usize = 50;
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    steps: Vec<Step>,
+    /// The moves that were dropped because their partition had changed since the plan.
+    pub(super) dropped: u64,
+    /// When each broker may take part in its next move. Small logs are sent as Raft entries, which brokers do not throttle, so
+    /// their moves are spaced out instead.
+    next_start_ms: BTreeMap<i32, u64>,
+}
+
+/// What a pass of the executor reads and produces.
+pub(super) struct Pass<'a> {
+    pub(super) image: &'a Image,
+    pub(super) facts: &'a Facts<'a>,
+    pub(super) brokers: &'a Brokers,
+    pub(super) records: Vec<Record>,
+    /// The partitions whose leader is to hand over, each with the new leader.
+    pub(super) transfers: Vec<(GroupId, i32)>,
+    /// The moves that remain in the controller state.
+    pub(super) moving: Vec<(GroupId, Move, Progress)>,
+}
+
+impl Queue {
+    pub(super) fn replace(&mut self, steps: Vec<Step>) {
+        (self.steps, self.dropped) = (steps, 0);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    pub(super) fn partitions(&self) -> u64 {
+        self.steps.iter().map(|step| step.0.len() as u64).sum()
+    }
+
+    pub(super) fn amount(&self) -> Amount {
+        let moves = self.steps.iter().flat_map(|step| &step.0);
+        moves.fold(Amount::default(), |sum, it| sum.plus(it.change.amount()))
+    }
+
+    pub(super) fn is_throttled(&self, now_ms: u64) -> bool {
+        self.next_start_ms.values().any(|ms| now_ms < *ms)
+    }
+
+    /// Starts the steps that can start now. Returns whether there were any.
+    pub(super) fn start(&mut self, pass: &mut Pass<'_>, job: &Job, disks: &mut Disks) -> bool {
+        let (settings, now_ms) = (pass.facts.settings, pass.facts.now_ms);
+        let rate = job.bytes_per_second.unwrap_or(settings.bytes_per_second).max(1);
+        let mut busy: BTreeMap<i32, usize> = BTreeMap::new();
+        // A move that waits for a broker to return occupies no other.
+        let is_active = |(_, change, progress): &&(GroupId, Move, Progress)| {
+            *progress == Progress::Copying && !change.added().any(|id| pass.brokers.down.contains(&id))
+        };
+        for (group, change, _) in pass.moving.iter().filter(is_active) {
+            for id in participants(pass.facts, *group, change) {
+                *busy.entry(id).or_default() += 1;
+            }
+        }
+        let mut started = 0;
+        self.steps.retain(|Step(moves)| {
+            let is_free = |id: i32| {
+                busy.get(&id).is_none_or(|count| *count < settings.moves_per_broker)
+                    && self.next_start_ms.get(&id).is_none_or(|ms| *ms <= now_ms)
+            };
+            let are_free = |it: &PlannedMove| participants(pass.facts, it.group, &it.change).all(is_free);
+            if started >= MAX_PER_PASS || !moves.iter().all(are_free) {
+                return true;
+            }
+            if !moves.iter().all(|it| is_current(pass.image, it)) {
+                self.dropped += moves.len() as u64;
+                return false;
+            }
+            if !moves.iter().all(|it| is_healthy(pass, it)) || !have_room(disks, moves) {
+                return true;
+            }
+            for planned in moves {
+                let bytes = disks.size(planned.group);
+                planned.change.added().for_each(|id| disks.take(id, bytes));
+                let unthrottled = if bytes < FILES_FROM_BYTES { bytes } else { 0 };
+                for id in participants(pass.facts, planned.group, &planned.change) {
+                    *busy.entry(id).or_default() += 1;
+                    let next_ms = self.next_start_ms.entry(id).or_default();
+                    *next_ms = now_ms.max(*next_ms) + unthrottled * 1_000 / rate;
+                }
+                begin(pass, planned, bytes);
+            }
+            started += moves.len();
+            false
+        });
+        started > 0
+    }
+}
+
+/// The brokers that receive a copy, then the leader once for each copy that it sends.
+fn participants<'a>(facts: &'a Facts<'a>, group: GroupId, change: &'a Move) -> impl Iterator<Item = i32> + 'a {
+    let senders = change.added().filter_map(move |_| (facts.leader_of)(group));
+    change.added().chain(senders.map(|(leader, _)| leader))
+}
+
+fn is_current(image: &Image, planned: &PlannedMove) -> bool {
+    let partition = image.partition(planned.group);
+    partition.is_some_and(|it| it.partition_epoch == planned.epoch)
+        && Replicas::of(image, planned.group).as_ref() == Some(&planned.change.from)
+}
+
+/// A partition is not moved while it has no leader, or while a replica that stays is catching up.
+fn is_healthy(pass: &Pass<'_>, planned: &PlannedMove) -> bool {
+    let (Move { from, to, .. }, partition) = (&planned.change, pass.image.partition(planned.group));
+    let is_excused = |id: &i32| {
+        !to.nodes.contains(id)
+            || pass.brokers.down.contains(id)
+            || partition.is_some_and(|it| it.adding_replicas.contains(id))
+    };
+    let leadership = (pass.facts.leader_of)(planned.group);
+    leadership.is_some_and(|(_, in_sync)| from.nodes.iter().all(|id| in_sync.contains(id) || is_excused(id)))
+}
+
+fn have_room(disks: &Disks, moves: &[PlannedMove]) -> bool {
+    let mut needed: BTreeMap<i32, u64> = BTreeMap::new();
+    for planned in moves {
+        for id in planned.change.added() {
+            let bytes = needed.entry(id).or_default();
+            *bytes = bytes.saturating_add(disks.size(planned.group));
+        }
+    }
+    needed.into_iter().all(|(id, bytes)| disks.has_room(id, bytes))
+}
+
+fn begin(pass: &mut Pass<'_>, PlannedMove { group, change, .. }: &PlannedMove, bytes: u64) {
+    pass.records.extend(change.to.assign(pass.image, *group));
+    // A move that gets a new target keeps its origin.
+    let earlier = pass.moving.iter().position(|(other, ..)| other == group);
+    let earlier = earlier.map(|index| pass.moving.swap_remove(index).1.from);
+    if change.added().next().is_none() && earlier.is_none() {
+        return pass.transfers.push((*group, change.to.nodes[0]));
+    }
+    let entry = Move {
+        from: earlier.unwrap_or_else(|| change.from.clone()),
+        to: change.to.clone(),
+        bytes,
+    };
+    pass.records.push(entry.record(*group));
+    pass.moving.push((*group, entry, Progress::Copying));
+}
