@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod advice;
+mod balance;
 mod facts;
 mod findings;
 mod group_lag;
@@ -11,6 +12,7 @@ pub mod status;
 mod tables;
 
 pub use advice::{SECURITY_ADVICE, advice};
+pub use balance::balance_finding;
 pub use facts::{Facts, facts_of};
 pub use findings::{Finding, Severity, cluster_findings, group_by_cause};
 pub use group_lag::{GroupOffset, GroupProgress, lag_of};

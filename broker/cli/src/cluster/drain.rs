@@ -15,6 +15,7 @@ use client::ClientError;
 use client::admin::{ConfigChange, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
 use node::metadata::image::CORDONED;
+use weir_balance::{BrokerState, Goal};
 
 /// Partitions that a request names.
 const AT_ONCE: usize = 1_000;
@@ -115,61 +116,39 @@ impl Report for UndoReport {
 /// Which partitions of a node go where, and which stay. Of those that stay another replica leads. `tables`: topics whose partitions stay
 /// together.
 fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) -> (Vec<Reassignment>, Vec<String>) {
-    let racks: BTreeMap<i32, Option<&str>> = nodes.iter().map(|it| (it.id, it.rack.as_deref())).collect();
-    let partitions = || {
-        topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
+    let broker = |id, rack, state| weir_balance::Broker {
+        id,
+        rack,
+        state,
+        room: 0,
     };
-    let mut load: BTreeMap<i32, usize> = nodes.iter().map(|it| (it.id, 0)).collect();
-    for (_, partition) in partitions() {
-        for id in &partition.replicas {
-            load.entry(*id).and_modify(|count| *count += 1);
-        }
-    }
-    let (mut moved, mut stay) = (Vec::new(), Vec::new());
-    let mut together: BTreeMap<&str, i32> = BTreeMap::new();
-    for (topic, partition) in partitions() {
-        let Some(place) = partition.replicas.iter().position(|id| *id == node) else {
-            continue;
-        };
-        let others: BTreeSet<_> = partition.replicas.iter().filter(|id| **id != node).collect();
-        let used: BTreeSet<_> = others
-            .iter()
-            .filter_map(|id| racks.get(id).copied().flatten())
-            .collect();
-        let free = load.iter().filter(|(id, _)| **id != node && !others.contains(id));
-        // Another rack than the other replicas have, then the node that has least.
-        let best = free.min_by_key(|(id, count)| {
-            let rack = racks.get(id).copied().flatten();
-            (rack.is_some_and(|rack| used.contains(rack)), **count, **id)
-        });
-        let mut replicas = partition.replicas.clone();
-        let best = best.map(|(id, _)| *id);
-        let with_others = together.get(&*topic.name).filter(|id| !others.contains(id));
-        match with_others.copied().or(best) {
-            Some(id) => {
-                if tables.contains(&topic.name) {
-                    together.insert(&topic.name, id);
-                }
-                load.entry(id).and_modify(|count| *count += 1);
-                replicas[place] = id;
-            }
-            None => {
-                stay.push(format!("{}-{}", topic.name, partition.index));
-                let last = replicas.remove(place);
-                replicas.push(last);
-            }
-        }
-        if replicas != partition.replicas {
-            moved.push(Reassignment {
-                topic: topic.name.clone(),
-                partition: partition.index,
-                replicas,
-            });
-        }
-    }
-    (moved, stay)
+    let others = nodes.iter().filter(|it| it.id != node);
+    let others = others.map(|it| broker(it.id, it.rack.clone(), BrokerState::Active));
+    // Without sizes, every replica fits everywhere.
+    let partition = |it: &client::admin::Partition| weir_balance::Partition {
+        replicas: it.replicas.clone(),
+        ..Default::default()
+    };
+    let topic = |it: &Topic| weir_balance::Topic {
+        together: tables.contains(&it.name),
+        partitions: it.partitions.iter().map(partition).collect(),
+    };
+    let cluster = weir_balance::Cluster {
+        brokers: others.chain([broker(node, None, BrokerState::Leaving)]).collect(),
+        topics: topics.iter().map(topic).collect(),
+        byte_tolerance: 0,
+    };
+    let plan = weir_balance::plan(&cluster, Goal::Evacuate);
+    let moved = plan.moves.into_iter().map(|it| Reassignment {
+        topic: topics[it.topic].name.clone(),
+        partition: topics[it.topic].partitions[it.partition].index,
+        replicas: it.replicas,
+    });
+    let name = |&(topic, index): &(usize, usize)| {
+        let topic = &topics[topic];
+        format!("{}-{}", topic.name, topic.partitions[index].index)
+    };
+    (moved.collect(), plan.stuck.iter().map(name).collect())
 }
 
 /// The topics with their listed replicas. Metadata shows a tie-breaker in place of one of them while it leads.

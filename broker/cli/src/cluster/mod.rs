@@ -4,6 +4,7 @@ mod drain;
 pub(super) mod health;
 mod peer_links;
 mod ready;
+mod rebalance;
 mod recover;
 mod replace;
 mod replicate;
@@ -54,6 +55,11 @@ enum ClusterCommand {
     Replicate(replicate::ReplicateArgs),
     /// Move a node's leaderships and replicas to other nodes, as far as possible
     Drain(drain::DrainArgs),
+    /// Even out replicas, bytes and leaders over the brokers, and empty cordoned and dead brokers
+    ///
+    /// The controller runs the rebalance, so it continues after Ctrl-C and after a controller failover. If one is running, this command
+    /// follows it. The exit status is 1 if it is cancelled or incomplete. Works with Weir only.
+    Rebalance(rebalance::RebalanceArgs),
     /// Recover partitions that have permanently lost their majority (unclean recovery)
     ///
     /// Each partition continues from its most complete surviving replica. Records that only the lost replicas had are gone, and their
@@ -153,6 +159,7 @@ pub(super) fn run(args: &ClusterCommandArgs) -> Result<(), ToolError> {
         Some(ClusterCommand::Status(args)) => block_on(status::run(args)),
         Some(ClusterCommand::Replace(args)) => block_on(replace::run(args)),
         Some(ClusterCommand::Drain(args)) => block_on(drain::run(args)),
+        Some(ClusterCommand::Rebalance(args)) => block_on(rebalance::run(args)),
         Some(ClusterCommand::Recover(args)) => recover::run(args),
         Some(ClusterCommand::Replicate(args)) => block_on(replicate::run(args)),
         Some(ClusterCommand::Upgrade(args)) => block_on(upgrade::run(args)),

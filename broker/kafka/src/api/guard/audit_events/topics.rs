@@ -117,6 +117,11 @@ pub(in crate::api::guard) fn elect_leaders(_: &Context, request: &Request) -> Op
 
 pub(in crate::api::guard) fn reassign(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: AlterPartitionReassignmentsRequest = request.decode().ok()?;
+    let command = body.unknown_tagged_fields.get(&client::admin::REBALANCE_TAG);
+    let rebalance = command.map(|command| {
+        let command = String::from_utf8_lossy(&command[..command.len().min(super::MAX_BYTES)]);
+        only("Topic:*", Some(format!("rebalance {command}")))
+    });
     let events = body.topics.iter().map(|topic| {
         let moves = topic.partitions.iter().map(|it| match &it.replicas {
             Some(ids) => format!(
@@ -129,7 +134,7 @@ pub(in crate::api::guard) fn reassign(_: &Context, request: &Request) -> Option<
         on_topic(&topic.name, listed("replicas", moves))
     });
     Some(AuditEvents::new(
-        events,
+        events.chain(rebalance),
         |answer: AlterPartitionReassignmentsResponse| {
             let topics = answer.responses.iter();
             let each = topics.flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)));

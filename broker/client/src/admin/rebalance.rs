@@ -1,0 +1,52 @@
+//! Weir's rebalancing, which travels in a tagged field of the reassignment APIs. Kafka ignores that field.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
+use node::metadata::rebalance::{Command, Query, Report, decode, encode};
+
+use crate::cluster::{Cluster, Effect};
+use crate::error::{ClientError, check};
+
+/// The tagged field with a [`Query`] in ListPartitionReassignments, a [`Command`] in AlterPartitionReassignments, and a
+/// [`Report`] in their responses.
+pub const REBALANCE_TAG: i32 = 10_040;
+
+impl Cluster {
+    /// Asks the controller about rebalancing. `None` if it is Kafka, or an earlier release.
+    pub async fn query_rebalance(&self, query: Query) -> Result<Option<Report>, ClientError> {
+        let request = ListPartitionReassignmentsRequest::default()
+            .with_timeout_ms(self.timeout_ms())
+            .with_topics(Some(Vec::new()))
+            .with_unknown_tagged_field(REBALANCE_TAG, encode(&query).into());
+        self.retry(Effect::None, async || {
+            let answer = self.controller().await?.call(&request).await?;
+            check(answer.error_code, &answer.error_message, subject)?;
+            Ok(report(&answer.unknown_tagged_fields))
+        })
+        .await
+    }
+
+    /// Starts or cancels a rebalance. `None` as above.
+    pub async fn command_rebalance(&self, command: Command) -> Result<Option<Report>, ClientError> {
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_timeout_ms(self.timeout_ms())
+            .with_unknown_tagged_field(REBALANCE_TAG, encode(&command).into());
+        // Both commands are idempotent.
+        self.retry(Effect::None, async || {
+            let answer = self.controller().await?.call(&request).await?;
+            check(answer.error_code, &answer.error_message, subject)?;
+            Ok(report(&answer.unknown_tagged_fields))
+        })
+        .await
+    }
+}
+
+fn subject() -> String {
+    "the rebalance".to_owned()
+}
+
+fn report(fields: &BTreeMap<i32, Bytes>) -> Option<Report> {
+    decode(fields.get(&REBALANCE_TAG)?)
+}

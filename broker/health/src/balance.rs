@@ -1,0 +1,47 @@
+//! The health finding about a cluster whose brokers have very different loads.
+
+use client::Cluster;
+use node::metadata::rebalance::{BrokerChange, Preview, Query, Share};
+
+use crate::findings::broker_problem;
+use crate::{Facts, Finding, Severity, human_bytes};
+
+/// Asks the controller what a rebalance would change, because it also sees tie-breakers and knows what racks and disks allow.
+/// There is no finding if it cannot tell, or if a rebalance is running or will start by itself.
+pub async fn balance_finding(cluster: &Cluster, facts: &Facts) -> Option<Finding> {
+    let has_controller = facts
+        .status
+        .as_ref()
+        .map_or(facts.controller, |it| it.controller)
+        .is_some();
+    if !facts.disks.are_of_nodes || !facts.disks.silent.is_empty() || !has_controller {
+        return None;
+    }
+    let report = cluster.query_rebalance(Query::Summary).await.ok()??;
+    let is_handled = report.continuous || report.job.is_some_and(|job| job.is_running());
+    let preview = report.preview.filter(|preview| preview.lopsided && !is_handled)?;
+    let step = "run `weir cluster rebalance --dry-run` to see the plan, then `weir cluster rebalance`";
+    Some(Finding {
+        severity: Severity::Warning,
+        broker: None,
+        ..broker_problem("unbalanced", 0, detail(&preview), step)
+    })
+}
+
+fn detail(preview: &Preview) -> String {
+    let is_active = |broker: &&BrokerChange| broker.state == "active";
+    let range = |of: fn(&Share) -> u64, show: fn(u64) -> String| {
+        let all = || preview.brokers.iter().filter(is_active).map(|it| of(&it.before));
+        format!(
+            "{} to {}",
+            show(all().min().unwrap_or(0)),
+            show(all().max().unwrap_or(0))
+        )
+    };
+    format!(
+        "brokers hold {} replicas and {}, and lead {} partitions",
+        range(|it| it.replicas, |count| count.to_string()),
+        range(|it| it.bytes, human_bytes),
+        range(|it| it.leaders, |count| count.to_string()),
+    )
+}
