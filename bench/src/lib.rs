@@ -7,6 +7,7 @@ mod floor;
 pub mod load;
 mod probe;
 pub mod process;
+mod rebalance_plan;
 mod wire;
 
 use std::error::Error;
@@ -33,6 +34,8 @@ enum Command {
     Ballast,
     /// Measures what the machine can do
     Probe(probe::Options),
+    /// Times the rebalancing planner on large made-up clusters
+    RebalancePlan(rebalance_plan::Options),
 }
 
 /// Prints what was found: a line of JSON.
@@ -47,6 +50,7 @@ pub fn main() -> ExitCode {
         Command::Floor(options) => floor::run(&options),
         Command::Ballast => ballast::run(),
         Command::Probe(options) => probe::run(&options),
+        Command::RebalancePlan(options) => print(&rebalance_plan::run(&options)),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
