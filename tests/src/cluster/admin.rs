@@ -40,7 +40,7 @@ pub(super) struct Deletion {
 
 impl World {
     pub(super) fn start(&mut self, id: i32) -> Result<(), Broken> {
-        if self.member(id).is_up() || self.gone == Some(id) || self.down == Some(id) {
+        if self.member(id).is_up() || self.gone == Some(id) || self.down == Some(id) || self.defers_start(id) {
             return Ok(());
         }
         if !self.member(id).is_settled() && !self.settle(id) {
@@ -144,11 +144,11 @@ impl World {
                     port: 9092,
                     security_protocol: 0,
                 }],
-                rack: self.rack_of(id),
+                rack: self.rebalancing.as_ref().map_or(self.rack_of(id), |it| it.rack_of(id)),
             };
             _ = controller.propose(|image| register_broker(image, &registration));
         }
-        if nodes.clone().all(|id| is_registered(&id))
+        if (1..=self.founders()).all(|id| is_registered(&id))
             && image.topic_count() == 0
             && self.allow_tie_breakers(&controller)
         {
@@ -288,6 +288,10 @@ impl World {
     /// Gives a partition to these nodes.
     pub(super) fn reassign_to(&mut self, topic: &str, index: i32, target: &[i32]) {
         let Some(controller) = self.controller() else { return };
+        // One that has not joined yet cannot be named.
+        if self.options.rebalances && target.iter().any(|id| controller.image().broker(*id).is_none()) {
+            return;
+        }
         let moved = controller.propose(|image| {
             let records = image.topic(topic).and_then(|topic| {
                 let group = GroupId {
@@ -358,8 +362,8 @@ impl World {
             }));
         }
         let placed = (0..partitions).map(|index| {
-            let mut replicas: Vec<i32> = (1..=self.options.nodes).collect();
-            replicas.rotate_left((index % self.options.nodes) as usize);
+            let mut replicas: Vec<i32> = (1..=self.founders()).collect();
+            replicas.rotate_left((index % self.founders()) as usize);
             replicas.truncate(count);
             Assignment::created(&replicas, &replicas)
         });

@@ -66,6 +66,9 @@ impl World {
         self.producers.clear();
         self.close_transactions()?;
         self.close_groups()?;
+        if self.options.rebalances {
+            self.await_balance()?;
+        }
         self.wait_until("not equal", |world| world.are_equal())
     }
 
@@ -136,7 +139,8 @@ impl World {
             let image = controller.image();
             let lost = partitions_of(&image).filter_map(|(topic, index, known)| {
                 let lost = known.target().find(|id| self.gone == Some(*id))?;
-                Some((topic.to_owned(), index, lost, known.is_changing()))
+                let is_left = self.is_repaired_by_controller(&image, topic, index);
+                (!is_left).then(|| (topic.to_owned(), index, lost, known.is_changing()))
             });
             let lost: Vec<_> = lost.collect();
             drop(image);

@@ -29,6 +29,7 @@ mod peer_requests;
 mod plots;
 mod producer;
 mod promises;
+mod rebalancing;
 mod stage;
 mod tie_breakers;
 mod transactions;
@@ -53,6 +54,8 @@ pub struct Options {
     pub has_rings: bool,
     /// Whether topics have replication factor 2 and a tie-breaker, instead of `replicas` replicas.
     pub has_tie_breakers: bool,
+    /// Whether the controller rebalances continuously, while the nodes beyond the first `replicas` may join late.
+    pub rebalances: bool,
     /// Who uses the cluster.
     pub clients: Clients,
     /// What goes wrong, where that is not left to chance.
@@ -84,6 +87,8 @@ pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
 pub const FIRST_WITH_RINGS: u64 = 4_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have replication factor 2 with tie-breakers.
 pub const FIRST_WITH_TIE_BREAKERS: u64 = 5_000_000_000;
+/// The billion seeds from this one on are like those with rings, and have five nodes that are rebalanced continuously.
+pub const FIRST_WITH_REBALANCING: u64 = 8_000_000_000;
 /// So many runs with groups are run where nobody says how many.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
@@ -95,6 +100,18 @@ impl Options {
                 nodes: 4,
                 plot: Some(Plot::ALL[turn as usize % Plot::ALL.len()]),
                 ..Options::default()
+            };
+        }
+        if let Some(turn) = seed
+            .checked_sub(FIRST_WITH_REBALANCING)
+            .filter(|turn| *turn < 1_000_000_000)
+        {
+            return Options {
+                nodes: 5,
+                replicas: 3,
+                rebalances: true,
+                faulty_ms: 12_000,
+                ..Options::of(FIRST_WITH_RINGS + turn)
             };
         }
         let moves = !seed.is_multiple_of(2);
@@ -137,6 +154,7 @@ impl Default for Options {
             moves: false,
             has_rings: false,
             has_tie_breakers: false,
+            rebalances: false,
             clients: Clients::Plain,
             plot: None,
             faulty_ms: 8_000,

@@ -16,6 +16,7 @@ use super::member::Member;
 use super::offsets::Groups;
 use super::producer::Producer;
 use super::promises::Promises;
+use super::rebalancing::Rebalancing;
 use super::transactions::Transactions;
 use super::{Clients, Options};
 use crate::simulation::{Broken, Random, Report, Trace};
@@ -38,6 +39,8 @@ pub(super) enum Event {
     Administer,
     /// Some partition is to be held by other nodes.
     Reassign,
+    /// Each node does a pass of rebalancing.
+    Rebalance,
     /// A topic is deleted, or made anew.
     RenewTopic,
     /// Records are deleted.
@@ -67,6 +70,7 @@ pub(super) struct World {
     pub(super) groups: Groups,
     pub(super) transactions: Option<Transactions>,
     pub(super) assigned: Option<Assigned>,
+    pub(super) rebalancing: Option<Rebalancing>,
     pub(super) history: History,
     pub(super) promises: Promises,
     pub(super) random: Random,
@@ -132,6 +136,9 @@ impl World {
             groups: Groups::default(),
             transactions: (options.clients == Clients::Transactions).then(|| Transactions::new(random.next())),
             assigned: (options.clients == Clients::Groups).then(|| Assigned::new(random.next())),
+            rebalancing: options
+                .rebalances
+                .then(|| Rebalancing::new(seed, options.nodes, options.replicas as i32)),
             history: History::default(),
             promises: Promises::default(),
             random,
@@ -177,6 +184,9 @@ impl World {
         }
         if options.moves {
             world.at(2_000, Event::Reassign);
+        }
+        if options.rebalances {
+            world.at(1, Event::Rebalance);
         }
         if options.plot.is_none() {
             let first_fault = world.random.between(500, 3_000);
@@ -360,6 +370,7 @@ impl World {
                 self.unheard.remove(&(id, group));
                 Ok(())
             }
+            Event::Rebalance => self.rebalance(),
             Event::Transact => self.transact(),
             Event::Consume => self.consume(),
             Event::Awake(id) => self.ask_for_offsets(Some(id)),

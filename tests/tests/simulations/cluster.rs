@@ -3,8 +3,8 @@
 //! write-ahead rings `WEIR_RINGS_…`.
 
 use weir_tests::cluster::{
-    FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_RINGS, FIRST_WITH_TRANSACTIONS, Options, SEEDS_WITH_GROUPS, run,
-    run_from,
+    FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_REBALANCING, FIRST_WITH_RINGS, FIRST_WITH_TRANSACTIONS, Options,
+    SEEDS_WITH_GROUPS, run, run_from,
 };
 use weir_tests::seeds::keep_invariants;
 
@@ -12,6 +12,7 @@ use weir_tests::seeds::keep_invariants;
 const SEEDS: u64 = 200;
 const SEEDS_WITH_TRANSACTIONS: u64 = 30;
 const SEEDS_WITH_PLOT: u64 = 16;
+const SEEDS_WITH_REBALANCING: u64 = 10;
 const SEEDS_WITH_RINGS: u64 = 20;
 
 #[test]
@@ -45,6 +46,15 @@ fn every_seed_with_tie_breakers_keeps_the_invariants() {
         "WEIR_TIE_BREAKERS",
         seeds,
         run_from(weir_tests::cluster::FIRST_WITH_TIE_BREAKERS),
+    );
+}
+
+#[test]
+fn every_seed_with_rebalancing_keeps_the_invariants() {
+    keep_invariants(
+        "WEIR_REBALANCING",
+        SEEDS_WITH_REBALANCING,
+        run_from(FIRST_WITH_REBALANCING),
     );
 }
 

@@ -8,7 +8,8 @@ use std::ops::Range;
 use storage::planted::{Bug, Defect};
 use weir_coordinator::service::planted::ServiceBug;
 use weir_tests::cluster::{
-    FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Plot, SEEDS_WITH_GROUPS, run_from,
+    FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_REBALANCING, FIRST_WITH_TRANSACTIONS, Plot, SEEDS_WITH_GROUPS,
+    run_from,
 };
 use weir_tests::seeds::{Plantable, catch, number};
 use weir_tests::simulation;
@@ -61,6 +62,16 @@ fn with_groups(bug: impl Plantable, seed: u64) {
 fn with_tie_breakers(bug: impl Plantable, seed: u64) {
     let run = run_from(weir_tests::cluster::FIRST_WITH_TIE_BREAKERS);
     catch(bug, candidates(seed), "WEIR_TIE_BREAKERS", run);
+}
+
+/// The same, of the runs with continuous rebalancing.
+fn with_rebalancing(defect: Defect, seed: u64) {
+    catch(
+        defect,
+        candidates(seed),
+        "WEIR_REBALANCING",
+        run_from(FIRST_WITH_REBALANCING),
+    );
 }
 
 /// For those that chance would need hundreds of seeds for.
@@ -188,6 +199,12 @@ caught! {
     share_state_truncated_on_load: ShareStateTruncatedOnLoad in 0,
     share_failed_save_ignored: FailedShareSaveIgnored in 0,
     share_failed_dead_letter_ignored: FailedDeadLetterIgnored in 7,
+}
+
+caught! {
+    with_rebalancing, Defect:
+    rebalance_overrides_reassignment: RebalanceOverridesReassignment in 1,
+    rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 0,
 }
 
 caught! {
