@@ -62,16 +62,23 @@ impl Settings {
             interval_ms: number("weir.rebalance.interval.ms"),
             dead_broker_ms: number("weir.rebalance.dead.broker.ms"),
             reserve_percent: number("weir.rebalance.disk.reserve.percent"),
-            byte_tolerance: 16 << 20,
-            stall_ms: 60_000,
+            ..Settings::default()
         }
     }
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        let defaults = crate::config::Settings::new([]);
-        Settings::new(&defaults.expect("the defaults are valid"))
+        Settings {
+            is_continuous: false,
+            bytes_per_second: 50 << 20,
+            moves_per_broker: 4,
+            interval_ms: 60_000,
+            dead_broker_ms: 900_000,
+            reserve_percent: 15,
+            byte_tolerance: 16 << 20,
+            stall_ms: 60_000,
+        }
     }
 }
 
