@@ -7,6 +7,7 @@ import random
 import subprocess
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -210,6 +211,36 @@ def _hang(directory: Path) -> str:
     return f"{meanwhile} rounds of writes on the others while it hung"
 
 
+def _blocked_writes(directory: Path) -> str:
+    """Writes block on a frozen filesystem, under more producers than the broker has connection threads. Other clients go on."""
+    broker = Weir(directory, SETTINGS | {"node.id": "1", "log.dir.failure.timeout.ms": "600000"})
+    stuck_partitions = 4 * max(4, os.cpu_count() or 1)
+    with _disk(directory / "image", directory / "mount") as at:
+        _with_dirs(broker, at)
+        with broker:
+            weir = Tool(broker.bootstrap)
+            for topic, count, cordoned in (("load", PARTITIONS, at), ("stuck", stuck_partitions, broker.data)):
+                weir.run("config", "set", f"cordoned.log.dirs={cordoned}", "--broker=1")
+                weir.run("topic", "create", topic, f"--partitions={count}")
+            with _counting(weir, "load", directory / "count.txt") as counter, ThreadPoolExecutor(stuck_partitions) as producers:
+                _system("fsfreeze", "--freeze", at)
+                try:
+                    writes = [producers.submit(weir.run, "produce", "stuck", f"--partition={index}", f"--timeout={SECONDS}", lines="late\n")
+                              for index in range(stuck_partitions)]
+                    wait_until("it is noticed", lambda: "a log directory is not responding" in broker.log.read_text())
+                    _goes_on(counter)
+                    # New connections are spread over all threads.
+                    for _ in range(stuck_partitions):
+                        weir.run("topic", "describe", "load")
+                    assert _gauge(broker, "weir_log_dir_offline")[str(at)] == 0 and not any(it.done() for it in writes)
+                finally:
+                    _system("fsfreeze", "--unfreeze", at)
+                for write in writes:
+                    write.result()
+            assert weir.values("stuck") == ["late"] * stuck_partitions
+    return f"{stuck_partitions} producers waited for it"
+
+
 def _run(run: Run, broker: Broker) -> None:
     """Each check has brokers of its own."""
     if run.kind == "weir":
@@ -217,6 +248,7 @@ def _run(run: Run, broker: Broker) -> None:
         run.check("disks", "disks.moves", lambda: _moves(top / "moves"))
         run.check("disks", "disks.failure", lambda: _failure(top / "failure"))
         run.check("disks", "disks.hang", lambda: _hang(top / "hang"))
+        run.check("disks", "disks.blocked_writes", lambda: _blocked_writes(top / "blocked_writes"))
 
 
 def _prepare() -> None:

@@ -2,7 +2,8 @@
 //!
 //! Invariant: one change is under way at a time, and there is always a voter. The voters are replaced in two steps: while
 //! the group goes from the old to the new ones, a majority of each decides, so that it survives the loss of any minority at
-//! every moment. A change acts when it is committed, on every replica at the same entry.
+//! every moment. A change acts when it is committed, on every replica at the same entry. Only the
+//! [demotion](Replica::propose_demotion) of one of two voters takes a single step.
 //!
 //! A change has a form of its own on disk and between nodes; Raft's protobuf is parsed only where this node wrote it a
 //! moment before.
@@ -95,6 +96,31 @@ impl Replica {
         if let State::Up(core) = &mut self.state {
             core.check_membership(change)?;
         }
+        self.propose_change(change)
+    }
+
+    /// As the leader of two voters, proposes to make the other one a learner. Both must store the change for it to commit; after
+    /// that this replica commits alone. It is logged as [`MembershipChange::AddLearner`].
+    pub fn propose_demotion(&mut self, voter: u64) -> Result<(), MembershipError> {
+        if let State::Up(core) = &mut self.state {
+            core.check_changeable()?;
+            let members = &core.node.store().conf_state;
+            let is_pair = members.voters.len() == 2 && members.voters_outgoing.is_empty();
+            if !is_pair || !members.voters.contains(&voter) || voter == core.node.raft.id {
+                return Err(MembershipError::Misfit(
+                    "only the follower of two voters can be demoted",
+                ));
+            }
+        }
+        self.propose_change(&MembershipChange::AddLearner(voter))
+    }
+
+    /// Whether this leader has a membership change in its log that it has not applied yet.
+    pub fn is_changing_members(&self) -> bool {
+        self.core().is_some_and(|core| core.node.raft.has_pending_conf())
+    }
+
+    fn propose_change(&mut self, change: &MembershipChange) -> Result<(), MembershipError> {
         self.run(|core| {
             let in_raft = to_raft(change, &core.node.store().conf_state);
             let proposed = core.node.propose_conf_change(encode(change), in_raft);

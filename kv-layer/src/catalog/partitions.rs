@@ -59,7 +59,14 @@ impl LocalPartitions {
 
     /// The table of a partition.
     pub(crate) fn get(&self, partition: i32) -> Result<&Arc<Table>> {
-        self.tables[partition as usize].as_ref().map_err(Error::clone)
+        let table = self.tables[partition as usize].as_ref().map_err(Error::clone)?;
+        match table.partition.dir().is_blocked() {
+            true => Err(Error::Unavailable(format!(
+                "the disk of {} is not responding",
+                table.partition
+            ))),
+            false => Ok(table),
+        }
     }
 
     /// The tables of all partitions, in their order.

@@ -68,10 +68,11 @@ impl<M: Machine> Shards<M> {
     /// The coordinator of a group, or of a transactional id.
     ///
     /// # Errors
-    /// NOT_COORDINATOR: its partition is not held here, or the topic is not there yet.
+    /// NOT_COORDINATOR: its partition is not held here or is on a disk that hangs, or the topic is not there yet.
     pub fn find(&self, id: &str) -> Result<Arc<Coordinator<M>>, ResponseError> {
         let index = self.partition_of(id).ok_or(ResponseError::NotCoordinator)?;
-        self.of_partition(index).ok_or(ResponseError::NotCoordinator)
+        let found = self.of_partition(index).filter(|it| !it.partition.dir().is_blocked());
+        found.ok_or(ResponseError::NotCoordinator)
     }
 
     /// The coordinator of a partition, if that is held here.

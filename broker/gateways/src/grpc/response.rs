@@ -14,8 +14,8 @@ use bytes::Bytes;
 use grpc::{Code, Messages, PIECE_BYTES, Status, failed};
 use hyper::body::{Body as HttpBody, Frame, Incoming};
 use table_api::ApiError;
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, oneshot};
+use weir_network::server::Workers;
 
 use super::Channel;
 use crate::http::{ClientConnection, error_response};
@@ -80,7 +80,7 @@ struct ResponseBody {
     first: Option<Bytes>,
     pieces: mpsc::Receiver<Bytes>,
     /// Until it has ended: with no status where that would come in the midst of a message.
-    call: Option<JoinHandle<Option<Status>>>,
+    call: Option<oneshot::Receiver<Option<Status>>>,
 }
 
 impl ResponseBody {
@@ -92,9 +92,14 @@ impl ResponseBody {
             is_cut: false,
         };
         let shared = channel.clone();
-        let call = tokio::spawn(async move {
-            let ended = shared.call(request, &mut sender).await;
-            (!sender.is_cut).then(|| ended.err().unwrap_or_else(|| Status::ok("")))
+        let (mut done, call) = oneshot::channel();
+        Workers::spawn_here(async move {
+            let ended = tokio::select! {
+                biased;
+                () = done.closed() => return,
+                ended = shared.call(request, &mut sender) => ended,
+            };
+            _ = done.send((!sender.is_cut).then(|| ended.err().unwrap_or_else(|| Status::ok(""))));
         });
         ResponseBody {
             channel,
@@ -148,8 +153,7 @@ impl HttpBody for ResponseBody {
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
-        if let Some(call) = &self.call {
-            call.abort();
+        if self.call.take().is_some() {
             self.channel.note_reset();
         }
         self.channel.calls.send_modify(|calls| *calls -= 1);

@@ -118,6 +118,9 @@ fn find(context: &Context, topic: &str, index: i32) -> Result<Arc<Partition>, Re
     let locator = context.node.locator();
     let partition = locator.find(TopicKey::Name(topic), index).here();
     let partition = partition.ok_or(ResponseError::NotLeaderOrFollower)?.clone();
+    if partition.dir().is_blocked() {
+        return Err(ResponseError::KafkaStorageError);
+    }
     let settings = partition.settings();
     if settings.rules.compacted && !settings.log.delete {
         return Err(ResponseError::PolicyViolation);

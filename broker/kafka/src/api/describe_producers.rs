@@ -77,7 +77,7 @@ fn producers(context: &Context, topic: &str, index: i32) -> Result<Vec<ProducerS
     let locator = context.node.locator();
     let partition = locator.find(TopicKey::Name(topic), index).here();
     let partition = partition.ok_or_else(|| ApiError::bare(ResponseError::NotLeaderOrFollower))?;
-    if partition.out_of_service().is_some() {
+    if partition.dir().is_blocked() || partition.out_of_service().is_some() {
         return Err(ApiError::bare(ResponseError::KafkaStorageError));
     }
     partition

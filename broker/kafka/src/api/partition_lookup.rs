@@ -15,8 +15,10 @@ pub(super) fn key(name: &str, id: Uuid, is_by_id: bool) -> TopicKey<'_> {
 }
 
 /// The partition, if this broker has it, or why not. A topic is not known by the name, or by the id, that the client gave.
+/// While its disk hangs it is refused, because the request would hang too, and take a thread with it.
 pub(super) fn here<'a>(located: Located<'a>, topic: TopicKey<'_>) -> Result<&'a Arc<Partition>, ResponseError> {
     match (located, topic) {
+        (Located::Here(partition), _) if partition.dir().is_blocked() => Err(ResponseError::KafkaStorageError),
         (Located::Here(partition), _) => Ok(partition),
         (Located::Elsewhere(_), _) => Err(ResponseError::NotLeaderOrFollower),
         (Located::NoTopic, TopicKey::Id(_)) => Err(ResponseError::UnknownTopicId),

@@ -5,6 +5,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use storage::disk::DiskFile;
 use tokio::sync::Semaphore;
@@ -12,6 +13,8 @@ use weir_metrics::{Limit, LimitCounters};
 
 /// Bytes read at a time.
 const BUFFER: usize = 128 * 1024;
+/// A read that takes longer no longer counts against the limit: a disk that hangs must not use up the reads of the others.
+const COUNTED_FOR: Duration = Duration::from_secs(2);
 
 /// A read under way.
 pub(super) type Reading = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
@@ -39,10 +42,15 @@ impl FaultIn {
             self.counters.reached(Limit::MaxColdReads);
         }
         Box::pin(async move {
-            let _permit = permits.acquire_owned().await.map_err(io::Error::other)?;
-            tokio::task::spawn_blocking(move || read_through(&*file, position, len))
-                .await
-                .map_err(io::Error::other)?
+            let permit = permits.acquire_owned().await.map_err(io::Error::other)?;
+            let mut reading = tokio::task::spawn_blocking(move || read_through(&*file, position, len));
+            let in_time = tokio::time::timeout(COUNTED_FOR, &mut reading).await;
+            drop(permit);
+            match in_time {
+                Ok(read) => read,
+                Err(_) => reading.await,
+            }
+            .map_err(io::Error::other)?
         })
     }
 }

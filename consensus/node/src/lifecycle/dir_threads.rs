@@ -13,6 +13,8 @@ use crate::store::dirs::LogDir;
 
 /// Between two looks for what is due.
 const LOOK: Duration = Duration::from_millis(50);
+/// The locks of all partitions are sampled at every so many looks.
+const LOOKS_PER_SAMPLE: u64 = 5;
 /// Between two questions to a directory whether it is there.
 const PROBE: Duration = Duration::from_secs(1);
 /// Threads of a directory that sync, and that write followers' batches: as many as the first has.
@@ -40,9 +42,13 @@ impl DirThreads {
         self.is_watched.store(true, Ordering::Relaxed);
         let (watched, is_watched) = (node.clone(), self.is_watched.clone());
         self.watcher = Some(Builder::new().name("weir-dirs".to_owned()).spawn(move || {
-            while is_watched.load(Ordering::Relaxed) {
+            let (dirs, look_ms) = (&watched.context.dirs, LOOK.as_millis() as u64);
+            for look in (1..).take_while(|_| is_watched.load(Ordering::Relaxed)) {
                 sleep(LOOK);
-                watched.context.dirs.watch(LOOK.as_millis() as u64, &watched.hosted);
+                dirs.watch(look_ms, &watched.hosted);
+                if look % LOOKS_PER_SAMPLE == 0 {
+                    dirs.watch_locks(LOOKS_PER_SAMPLE * look_ms, &watched.hosted);
+                }
             }
         })?);
         for dir in node.context.dirs.online() {

@@ -21,6 +21,7 @@ impl Node {
             self.change_metadata_members();
             self.offer_metadata_files();
             self.hurry_changes();
+            self.hurry_demotions();
         }
         if self.schedule.slow.is_due(now) {
             self.space.first().measure();
@@ -33,6 +34,7 @@ impl Node {
             self.reconciler.open_missing();
             self.reconciler.rebuild_failed();
             self.maintain_cluster();
+            self.maintain_two_voters();
             if let Err(error) = self.context.journal.rewrite_if_mostly_dead()
                 && let Some(repeated) = self.may_say("rewriting the journal", &error)
             {

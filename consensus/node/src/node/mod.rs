@@ -29,6 +29,7 @@ use crate::reconciler::metadata_log::{MetadataError, Proposal};
 use crate::reconciler::{NewlyElected, Reconciler, TopicObserver};
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
+use crate::store::dirs::NOT_RESPONDING;
 use crate::store::fault::PartitionFault;
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::{Commit, HostedPartitions, Partition, TopicMap};
@@ -281,6 +282,10 @@ impl Node {
         urgency: Urgency,
         append: impl FnOnce(&Partition, &ProducedBatch, i64) -> Result<Append, AppendError>,
     ) -> Result<Append, AppendError> {
+        if partition.dir().is_blocked() {
+            let (dir, reason) = (partition.reader().files().dir.clone(), NOT_RESPONDING.to_owned());
+            return Err(LogError::Unavailable { dir, reason }.into());
+        }
         let append = || append(partition, batch, self.context.clock.wall_ms());
         let append = match partition.has_company() {
             // A marker only ends a transaction whose records are in the log already.

@@ -48,7 +48,8 @@ pub enum Frame {
     Settled(GroupId, i32),
     /// Who gets it lacks files of a partition that is led by who sends it.
     Lacking(GroupId),
-    /// Who gets it is to hand the lead of a partition over to this node.
+    /// Who gets it is to hand the lead of a partition over to this node. At level 2 of `weir.version`, node -1 announces
+    /// that the sender is stopping.
     HandOver(GroupId, i32),
     /// These replicas of who sends it cannot go on.
     Stranded(Vec<OfflineReplica>),

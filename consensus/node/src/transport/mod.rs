@@ -9,6 +9,7 @@ pub(crate) mod heartbeats;
 mod leaders;
 mod outbox;
 mod snapshot_manifest;
+mod stopping;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ pub use frame::{Frame, LENGTH, LeaderReport, MAX_FRAME, OfflineReplica};
 pub use leaders::{KnownLeader, Leaders};
 pub use outbox::{Courier, Outbox};
 pub use snapshot_manifest::Manifest;
+pub(crate) use stopping::STOPPING;
 
 /// So long it counts that a node has said so.
 const TOLD_MS: u64 = 3_000;
@@ -37,6 +39,7 @@ pub struct Peers {
     leaders: Leaders,
     pub(crate) backlog: backlog::Backlog,
     pub(crate) full_disks: FullDisks,
+    pub(crate) stopping: stopping::StoppingNodes,
 }
 
 impl Peers {

@@ -174,6 +174,7 @@ fn is_gone(connection: &Weak<impl Sized>) -> bool {
 fn led_partition(broker: &impl Broker, key: &Key) -> Result<(Arc<Partition>, i32), ResponseError> {
     let locator = broker.node().locator();
     let partition = match locator.find(TopicKey::Id(key.topic_id), key.partition) {
+        Located::Here(partition) if partition.dir().is_blocked() => return Err(ResponseError::KafkaStorageError),
         Located::Here(partition) => partition,
         Located::Elsewhere(_) => return Err(ResponseError::NotLeaderOrFollower),
         Located::NoTopic => return Err(ResponseError::UnknownTopicId),

@@ -15,6 +15,8 @@ mod sessions;
 mod snapshot_install;
 mod stale_metadata;
 mod status;
+mod stop_impact;
+pub(crate) mod two_voters;
 mod voters;
 
 pub use leader_transfer::LeaderTransfer;

@@ -12,7 +12,7 @@ use crate::metadata::quorum::Quorum;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::heartbeats::{self, COALESCED, Heartbeats};
-use crate::transport::{Frame, OutboundFrame, Outbox, Peers};
+use crate::transport::{Frame, OutboundFrame, Outbox, Peers, STOPPING};
 
 /// Whether all leaderships of this node must be reported again.
 #[derive(Debug, Default)]
@@ -104,6 +104,7 @@ impl Node {
             Frame::Stranded(stranded) => self.on_offline_report(from, stranded),
             Frame::Full => self.peers.full_disks.told(from, self.context.clock.monotonic_ms()),
             Frame::Lacking(group) => self.lacks(group, from),
+            Frame::HandOver(_, STOPPING) => self.peers.stopping.announce(from, self.context.clock.monotonic_ms()),
             Frame::HandOver(group, to) => self.on_transfer_request(group, to),
             Frame::Settled(group, partition_epoch) => self.settled(group, partition_epoch),
             Frame::Alive(applied) => self.sessions.heard(from, applied, self.context.clock.monotonic_ms()),
@@ -139,6 +140,7 @@ impl Node {
             return;
         }
         self.check_staleness();
+        self.announce_if_stopping();
         let all = self.full_report_due.0.swap(false, Ordering::AcqRel) || self.schedule.leads.is_due(now_ms);
         let mut led = Vec::new();
         let mut tick = |partition: &Arc<Partition>, heartbeats: &mut Heartbeats| {

@@ -6,14 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use storage::disk::is_out_of_descriptors;
 
-use super::{Dirs, LogDir, Space};
+use super::{Dirs, LOG_TARGET, LogDir, Space};
+use crate::base::log;
 use crate::data_dir::META;
 use crate::data_dir::partition_dir::count_strays;
 use crate::data_dir::roster::{text_of, value_of};
 use crate::store::partition::HostedPartitions;
 
 /// A directory that has kept somebody waiting for so long gets no new partitions meanwhile.
-const STALLED_MS: u64 = 2_000;
+pub(crate) const STALLED_MS: u64 = 2_000;
+/// Why a directory that [is blocked](LogDir::is_blocked) refuses requests.
+pub(crate) const NOT_RESPONDING: &str = "its disk is not responding";
 
 /// What waits for a disk, and for how long. The time is counted by who watches: a process that was paused has waited for nothing.
 #[derive(Default)]
@@ -43,7 +46,14 @@ impl LogDir {
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
-        self.waited_ms(0) >= STALLED_MS
+        self.is_blocked() || self.waited_ms(0) >= STALLED_MS
+    }
+
+    /// Whether a thread has held the lock of one of its partitions for seconds, as in a write to a hung disk. A slow sync is not
+    /// enough. Only a node with several directories detects this.
+    #[inline]
+    pub fn is_blocked(&self) -> bool {
+        self.is_blocked.load(Ordering::Relaxed)
     }
 
     /// How its filesystem stands. Only the first directory's disk is asked; of the others it is what was seen a moment ago.
@@ -93,6 +103,20 @@ impl LogDir {
 }
 
 impl Dirs {
+    /// Updates [`LogDir::is_blocked`], `passed_ms` after the last time. It waits for no disk.
+    pub(crate) fn watch_locks(&self, passed_ms: u64, hosted: &HostedPartitions) {
+        let mut blocked = vec![false; self.all().len()];
+        hosted.each(|partition| blocked[partition.dir().place] |= partition.sample_lock(passed_ms));
+        for (dir, is_blocked) in self.all().iter().zip(blocked) {
+            let was_blocked = dir.is_blocked.swap(is_blocked, Ordering::Relaxed);
+            if is_blocked && !was_blocked {
+                log::warn!(dir = %dir.path.display(), "a log directory is not responding; rejecting requests for its partitions");
+            } else if was_blocked && !is_blocked && !dir.is_offline() {
+                log::info!(dir = %dir.path.display(), "the log directory is responding again");
+            }
+        }
+    }
+
     /// So much time has passed: takes directories offline that do not answer, and tells who waits for the partitions of all that are.
     /// It waits for no disk.
     pub(crate) fn watch(&self, passed_ms: u64, hosted: &HostedPartitions) {

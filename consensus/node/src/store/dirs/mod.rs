@@ -7,6 +7,7 @@ pub(crate) mod discovery;
 mod health;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -21,6 +22,7 @@ use crate::store::ring::DirRing;
 use crate::store::subscribers::Errands;
 
 use health::PendingIo;
+pub(crate) use health::{NOT_RESPONDING, STALLED_MS};
 
 const LOG_TARGET: &str = "broker::node::dirs";
 
@@ -50,6 +52,8 @@ pub struct LogDir {
     pub(crate) ring: DirRing,
     offline: OnceLock<String>,
     pending_io: PendingIo,
+    /// See [`LogDir::is_blocked`].
+    is_blocked: AtomicBool,
     /// What was seen of it last: nobody who asks waits for its disk.
     seen: Mutex<Space>,
 }
@@ -77,6 +81,7 @@ impl LogDir {
             ring: DirRing::default(),
             offline: OnceLock::new(),
             pending_io: PendingIo::default(),
+            is_blocked: AtomicBool::new(false),
             seen: Mutex::default(),
         }
     }

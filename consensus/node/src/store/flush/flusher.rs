@@ -10,6 +10,7 @@ use super::parallel::ParallelPool;
 use super::pass::{FlushCounters, FlushPass, PendingFlush, or_abort, sync_log};
 use super::queue::{FlushQueue, Urgency};
 use super::recovery_points::Marks;
+use super::stalled::SetAside;
 use super::syncfs::FilesystemSync;
 use super::write_caching::Cached;
 use crate::store::context::NodeContext;
@@ -35,6 +36,7 @@ pub struct Flusher {
     pub(super) whole_sync: Arc<FilesystemSync>,
     cached: Cached,
     marks: Marks,
+    set_aside: SetAside,
 }
 
 impl Flusher {
@@ -57,6 +59,7 @@ impl Flusher {
             whole_sync: Arc::default(),
             cached: Cached::new(max_cached_bytes),
             marks: Marks::default(),
+            set_aside: SetAside::default(),
         }
     }
 
@@ -131,7 +134,10 @@ impl Flusher {
             self.context.journal.hurry();
             self.queue.push_journal();
         }
-        self.lanes().for_each(|lane| lane.queue.look_after());
+        for lane in self.lanes() {
+            lane.set_aside.requeue_free(&lane.queue);
+            lane.queue.look_after();
+        }
     }
 
     /// Notes in the journal how far the partitions are synced.
@@ -143,7 +149,8 @@ impl Flusher {
     pub fn run(&self) {
         self.syncing.get_or_init(|| ParallelPool::new(sync_log));
         or_abort(|| {
-            while let Some(batch) = self.queue.wait() {
+            while let Some(mut batch) = self.queue.wait() {
+                self.set_aside.take_stalled(&mut batch);
                 let has_synced = self.flush(batch, false);
                 self.queue.done(has_synced);
             }
@@ -160,8 +167,11 @@ impl Flusher {
 
     /// Flushes what is queued on the caller's thread, where that has been fast of late.
     pub(crate) fn pass_if_fast(&self) {
-        let Some(batch) = self.queue.take_if_fast() else { return };
+        let Some(mut batch) = self.queue.take_if_fast() else {
+            return;
+        };
         or_abort(|| {
+            self.set_aside.take_stalled(&mut batch);
             let has_synced = self.flush(batch, false);
             self.queue.done_here(has_synced);
         });
@@ -181,6 +191,7 @@ impl Flusher {
 
     /// One pass on the caller's thread, if anything is queued; whether there was.
     pub fn pass(&self) -> bool {
+        self.lanes().for_each(|lane| lane.set_aside.requeue_all(&lane.queue));
         let passes = self
             .lanes()
             .filter_map(|lane| Some(lane.flush(lane.queue.take()?, false)));

@@ -6,6 +6,7 @@ mod parallel;
 mod pass;
 mod queue;
 mod recovery_points;
+mod stalled;
 mod syncfs;
 mod wakeups;
 mod write_caching;

@@ -22,6 +22,7 @@ use storage::planted::Defect;
 
 use super::flusher::Flusher;
 use super::queue::Urgency;
+use super::stalled::{REPORT_TIMEOUT, stays_locked_for};
 use super::wakeups;
 use crate::base::log;
 use crate::store::partition::Partition;
@@ -161,6 +162,31 @@ impl FlushPass {
     /// Tells every partition, writes the checkpoints that were due, and queues again the partitions that were written to
     /// meanwhile. Returns the partitions that were in the pass.
     pub(crate) fn end(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
+        let stalled = self.split_off_stalled();
+        let mut partitions = self.report(flusher);
+        partitions.extend(stalled.into_iter().flat_map(|it| it.report(flusher)));
+        partitions
+    }
+
+    /// The partitions whose lock is stalled, as a pass of their own. Nobody waits for a drain.
+    fn split_off_stalled(&mut self) -> Option<FlushPass> {
+        if self.drain.is_some() {
+            return None;
+        }
+        let mut is_stalled = stays_locked_for(REPORT_TIMEOUT);
+        let flushes: Vec<_> = self.flushes.extract_if(.., |(it, _, _)| is_stalled(it)).collect();
+        let ring_write = self.ring_write.as_mut().and_then(|it| it.split_off(is_stalled));
+        (!flushes.is_empty() || ring_write.is_some()).then(|| FlushPass {
+            flushes,
+            ring_write,
+            deferred: Vec::new(),
+            drain: None,
+            doubted: self.doubted,
+            is_whole: self.is_whole,
+        })
+    }
+
+    fn report(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
         let mut partitions = Vec::new();
         if let Some(write) = self.ring_write.take() {
             report_together(flusher, || partitions.extend(write.end()));

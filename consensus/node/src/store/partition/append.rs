@@ -35,6 +35,7 @@ impl Partition {
     pub fn admission(&self, producer_id: i64, producer_epoch: i16) -> Result<Admission, AppendError> {
         match self.is_closed() {
             true => Err(AppendError::NotLeader),
+            false if self.dir().is_blocked() => Err(AppendError::NotReady),
             false => self.lock_replica().admission(producer_id, producer_epoch),
         }
     }

@@ -7,7 +7,7 @@ mod tie_breaker;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use consensus::{BatchEnd, Follower, Membership};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::Partition;
@@ -49,6 +49,26 @@ impl Default for InSync {
             moved: Notify::new(),
             tie_breaker: TieBreaker::default(),
         }
+    }
+}
+
+/// Keeps [`InSync`] from being updated.
+pub(super) struct FrozenInSync<'a> {
+    in_sync: &'a InSync,
+    _seen: MutexGuard<'a, FollowerLags>,
+}
+
+impl InSync {
+    pub(super) fn try_freeze(&self) -> Option<FrozenInSync<'_>> {
+        let _seen = self.seen.try_lock()?;
+        Some(FrozenInSync { in_sync: self, _seen })
+    }
+}
+
+impl FrozenInSync<'_> {
+    /// The leader may soon commit alone.
+    pub(super) fn lower_quorum(&self) {
+        self.in_sync.quorum.store(1, Ordering::SeqCst);
     }
 }
 
@@ -165,7 +185,8 @@ impl Partition {
 
     /// While this replica leads: the followers' nodes, and how many committed batches each lacks.
     pub fn lags(&self) -> Vec<(i32, u64)> {
-        let lags = self.lock_replica().lags().into_iter();
+        let lags = self.lock_replica_unless_stuck().map(|it| it.lags());
+        let lags = lags.into_iter().flatten();
         lags.filter_map(|(member, lag)| Some((consensus::node_of(member)?, lag)))
             .collect()
     }
@@ -177,9 +198,12 @@ impl Partition {
         full.filter_map(|seen| consensus::node_of(seen.member)).collect()
     }
 
-    /// The members that had everything a moment ago, and said so: one that has died keeps what it had, and helps nobody.
+    /// The members that had everything a moment ago, and said so: one that has died keeps what it had, and helps nobody. Nor
+    /// does one that is stopping.
     pub(crate) fn who_is_there(&self, now_ms: u64) -> impl Fn(u64) -> bool + use<> {
-        let followers = self.seen_followers();
+        let mut followers = self.seen_followers();
+        let was_stopping = |node, seen_ms| self.peers().stopping.was_stopping(node, seen_ms);
+        followers.retain(|it| !consensus::node_of(it.member).is_some_and(|node| was_stopping(node, it.full_ms)));
         let own = self.member;
         move |member| member == own || is_full(&followers, member, now_ms)
     }
@@ -236,6 +260,8 @@ impl Partition {
         };
         (seen.lost_ms, seen.looked_ms) = (0, now_ms);
         let (followers, committed, members) = (replica.followers(), replica.committed_index(), replica.membership());
+        // The pending change may be a demotion.
+        let may_commit_alone = members.voters.len() == 2 && replica.is_changing_members();
         drop(replica);
         if seen.committed.is_none() {
             seen.since_ms = now_ms;
@@ -266,7 +292,8 @@ impl Partition {
             _ => ALL,
         };
         in_sync.count.store(count, Ordering::Relaxed);
-        in_sync.quorum.store(members.quorum(), Ordering::Relaxed);
+        let quorum = if may_commit_alone { 1 } else { members.quorum() };
+        in_sync.quorum.store(quorum, Ordering::Relaxed);
         let followers = &seen.followers;
         let is_there = |member| member == self.member || is_full(followers, member, now_ms);
         let led = LeaderReport {

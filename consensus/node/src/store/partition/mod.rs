@@ -2,6 +2,7 @@
 
 mod append;
 mod commit;
+mod demotion;
 mod fetch;
 pub(crate) mod finish_install;
 pub(crate) mod finish_move;
@@ -16,6 +17,7 @@ pub(crate) mod open;
 mod read_index;
 mod replication;
 mod serving_state;
+mod stall;
 mod table_transactions;
 mod topics;
 mod waiters;
@@ -292,7 +294,7 @@ impl Partition {
 
     /// Whether it takes batches.
     pub fn is_writable(&self) -> bool {
-        self.lock_replica().is_writable()
+        self.lock_replica_unless_stuck().is_some_and(|mut it| it.is_writable())
     }
 
     /// `None` where the replica fails, or the topic is gone: its directory may be another's.

@@ -20,7 +20,7 @@ impl Partition {
     pub fn committed(&self, end: BatchEnd) -> oneshot::Receiver<Committed> {
         let told = self.wait(|waiters| waiters.wait_for(end));
         // The watermark may have moved between the append and now, or the partition failed.
-        if self.is_failed() {
+        if self.is_known_failed() {
             self.tell(Waiters::fail);
         } else if self.fate(end) != Fate::Open {
             self.tell(|waiters| waiters.advance(end.offset, |end| self.fate(end)));
@@ -31,7 +31,7 @@ impl Partition {
     /// Resolves once the partition takes batches; an error if it never will.
     pub fn writable(&self) -> oneshot::Receiver<()> {
         let told = self.wait(Waiters::wait_writable);
-        if self.is_failed() {
+        if self.is_known_failed() {
             self.tell(Waiters::fail);
         } else {
             self.announce_writable();

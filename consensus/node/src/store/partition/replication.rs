@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use consensus::{Confirmation, Heartbeat, Membership, PeerMessage, Replica, Role};
 use parking_lot::{Mutex, MutexGuard};
@@ -14,6 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::fetch::RecentWrites;
 use super::in_sync::InSync;
 use super::read_index::Reads;
+use super::stall::LockAge;
 use super::{Partition, SETTLED, Waiters};
 use crate::base::{METADATA_TOPIC_ID, log};
 use crate::store::flush::{Flusher, Urgency};
@@ -49,6 +51,7 @@ pub(crate) struct Replication {
     confirmation: Mutex<Option<(Confirmation, i32)>>,
     pub(super) reads: Reads,
     pub(super) fresh: RecentWrites,
+    pub(super) lock_age: LockAge,
     /// Where the log is to begin, as the group has committed it.
     wanted_start: AtomicI64,
 }
@@ -69,6 +72,7 @@ impl Replication {
             confirmation: Mutex::default(),
             reads: Reads::default(),
             fresh: RecentWrites::new(end),
+            lock_age: LockAge::default(),
             wanted_start: AtomicI64::new(0),
         }
     }
@@ -131,17 +135,23 @@ impl Drop for HeldReplica<'_> {
 impl Partition {
     /// The replica, kept still.
     pub(crate) fn lock_replica(&self) -> HeldReplica<'_> {
-        HeldReplica {
-            partition: self,
-            replica: Some(self.await_replica()),
-        }
+        self.hold(self.await_replica())
     }
 
     pub(super) fn try_lock_replica(&self) -> Option<HeldReplica<'_>> {
-        self.replica_in_force().try_lock().map(|replica| HeldReplica {
+        self.replica_in_force().try_lock().map(|it| self.hold(it))
+    }
+
+    pub(super) fn try_lock_replica_until(&self, deadline: Instant) -> Option<HeldReplica<'_>> {
+        self.replica_in_force().try_lock_until(deadline).map(|it| self.hold(it))
+    }
+
+    fn hold<'p>(&'p self, replica: MutexGuard<'p, Replica>) -> HeldReplica<'p> {
+        self.replication.lock_age.count_holder();
+        HeldReplica {
             partition: self,
             replica: Some(replica),
-        })
+        }
     }
 
     /// Other nodes have replicas, from now on: what they send is stepped by the errands' threads where it writes to the disk.

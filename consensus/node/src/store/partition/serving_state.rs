@@ -6,19 +6,23 @@ use consensus::{Membership, Replica, ReplicaError, Role};
 use storage::log::{Corruption, LogPosition};
 
 use super::Partition;
+use crate::store::dirs::NOT_RESPONDING;
 use crate::store::fault::{FaultKind, PartitionFault};
 
 impl Partition {
-    /// Why it is out of service, in a sentence; `None` while it serves.
+    /// Why it is out of service, in a sentence; `None` while it serves, or only waits for its disk.
     pub fn out_of_service(&self) -> Option<String> {
-        let replica = self.lock_replica();
+        let replica = self.lock_replica_unless_stuck()?;
         let damage = replica.damage().map(ToString::to_string);
         damage.or_else(|| replica.failure().map(ToString::to_string))
     }
 
     /// The same, with its kind; or what the disk refuses it for now, though it is in service.
     pub fn trouble(&self) -> Option<PartitionFault> {
-        let replica = self.lock_replica();
+        let Some(replica) = self.lock_replica_unless_stuck() else {
+            let (kind, reason) = (FaultKind::Unavailable, NOT_RESPONDING.to_owned());
+            return Some(PartitionFault { kind, reason });
+        };
         // It is about to be verified. Who was just refused there asks why.
         let suspected = self.reader.suspected();
         let suspected = suspected.as_deref().map(|suspected| &suspected.damage);
@@ -49,6 +53,14 @@ impl Partition {
 
     pub(crate) fn is_failed(&self) -> bool {
         self.closed.load(Ordering::Relaxed) || self.lock_replica().role() == Role::Down
+    }
+
+    /// The same, but `false` while its lock is stuck. Waiters are told if it fails after that.
+    pub(super) fn is_known_failed(&self) -> bool {
+        self.is_closed()
+            || self
+                .lock_replica_unless_stuck()
+                .is_some_and(|it| it.role() == Role::Down)
     }
 
     /// Damage was found below the watermark: what lies before it stays readable, up to `end`.

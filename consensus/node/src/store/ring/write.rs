@@ -78,6 +78,23 @@ impl RingWrite {
         }
     }
 
+    /// After the write: takes out the chosen partitions, so that they can be told separately. `None` if there are none.
+    pub(crate) fn split_off(&mut self, mut is_chosen: impl FnMut(&Partition) -> bool) -> Option<Self> {
+        let (mut entries, mut are_durable) = (Vec::new(), Vec::new());
+        for place in (0..self.entries.len()).rev() {
+            if is_chosen(&self.entries[place].0) {
+                entries.push(self.entries.remove(place));
+                are_durable.push(self.are_durable.remove(place));
+            }
+        }
+        (!entries.is_empty()).then(|| RingWrite {
+            ring: self.ring.clone(),
+            reservation: None,
+            entries,
+            are_durable,
+        })
+    }
+
     /// Lets the durable batches count. The others get a sync of their segments. Returns the partitions.
     pub(crate) fn end(self) -> impl Iterator<Item = Arc<Partition>> {
         let entries = self.entries.into_iter().zip(self.are_durable);

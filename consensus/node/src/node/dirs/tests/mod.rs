@@ -2,6 +2,7 @@
 
 mod crashes;
 mod finding;
+mod hung;
 mod meanwhile;
 mod ring;
 

@@ -1,0 +1,198 @@
+//! What an orderly stop of a node would cost clients, beyond the majorities that [`ClusterStatus`] counts for its loss.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use storage::journal::GroupId;
+
+use super::{ClusterStatus, PartitionName};
+use crate::metadata::features::has_level_2;
+use crate::metadata::image::{Placement, ResourceType};
+use crate::node::Node;
+use crate::transport::KnownLeader;
+
+/// The partitions that suffer if one node stops now.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct StopImpact {
+    /// Partitions of three or more replicas that would reject `acks=all` because of `min.insync.replicas`.
+    pub below_min_isr: Vec<PartitionName>,
+    /// Partitions of two replicas whose other replica cannot take over yet.
+    pub last_in_sync: Vec<PartitionName>,
+    /// Partitions with too few replicas ever to accept writes without the node.
+    pub interrupted: Vec<PartitionName>,
+}
+
+/// The impact on one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Impact {
+    BelowMinIsr,
+    LastInSync,
+    /// It has two replicas, and the other one continues alone.
+    Tolerated,
+    /// Its majority remains, but `min.insync.replicas` needs both of its listed replicas.
+    Interrupted,
+    /// Only its majority decides.
+    ByMajority,
+}
+
+/// What decides the impact on a partition.
+struct PartitionView<'a> {
+    placement: &'a Placement,
+    min_isr: usize,
+    leader: Option<&'a KnownLeader>,
+    /// Whether the cluster demotes stopping voters: see [`two_voters`](super::two_voters).
+    demotes: bool,
+}
+
+impl PartitionView<'_> {
+    fn impact_of(&self, node: i32) -> Impact {
+        let Placement { listed, tie_breaker } = self.placement;
+        let min_isr = self.min_isr.min(listed.len());
+        match (listed.len(), self.leader) {
+            (2, _) if tie_breaker.is_some() && min_isr == 2 && listed.contains(&node) => Impact::Interrupted,
+            _ if tie_breaker.is_some() => Impact::ByMajority,
+            (2, None) if self.demotes => Impact::LastInSync,
+            (2, Some(leader)) if self.demotes => {
+                // The indispensable nodes of such a group are its voters.
+                let takes_over = |other: &i32| *other != node && leader.in_sync.contains(other);
+                if leader.indispensable.contains(&node) && !leader.indispensable.iter().any(takes_over) {
+                    Impact::LastInSync
+                } else if min_isr == 1 {
+                    Impact::Tolerated
+                } else {
+                    Impact::ByMajority
+                }
+            }
+            (3.., Some(leader)) if min_isr > 1 && leader.in_sync.contains(&node) && leader.in_sync.len() <= min_isr => {
+                Impact::BelowMinIsr
+            }
+            _ => Impact::ByMajority,
+        }
+    }
+}
+
+impl Node {
+    /// The impact of stopping each node of `status`, by node id.
+    pub fn stop_impacts(&self, status: &ClusterStatus) -> BTreeMap<i32, StopImpact> {
+        let image = self.image();
+        let mut impacts: BTreeMap<i32, StopImpact> = BTreeMap::new();
+        let of_broker = self.broker_overrides(&image);
+        let mut continuing = BTreeSet::new();
+        for topic in image.topics() {
+            let overrides = image.overrides(ResourceType::Topic, &topic.name);
+            let settings = self
+                .reconciler
+                .settings
+                .partition_settings(&topic.name, overrides, &of_broker);
+            let min_isr = settings.in_sync.min_replicas;
+            for (partition, index) in topic.partitions.iter().zip(0..) {
+                let group = GroupId::new(topic.id, index);
+                let Some(placement) = image.placement(group) else {
+                    continue;
+                };
+                let leader = self.living_leader(group);
+                let view = PartitionView {
+                    placement: &placement,
+                    min_isr,
+                    leader: leader.as_ref(),
+                    demotes: has_level_2(&image),
+                };
+                for &node in &partition.replicas {
+                    let (name, of_node) = ((topic.name.clone(), index), impacts.entry(node).or_default());
+                    match view.impact_of(node) {
+                        Impact::BelowMinIsr => of_node.below_min_isr.push(name),
+                        Impact::LastInSync => of_node.last_in_sync.push(name),
+                        Impact::Interrupted => of_node.interrupted.push(name),
+                        Impact::Tolerated => _ = continuing.insert((node, name)),
+                        Impact::ByMajority => {}
+                    }
+                }
+            }
+        }
+        for node in &status.nodes {
+            let is_interrupted = |name: &&PartitionName| !continuing.contains(&(node.id, (*name).clone()));
+            let interrupted = node.not_spread.iter().filter(is_interrupted).cloned();
+            impacts.entry(node.id).or_default().interrupted.extend(interrupted);
+        }
+        impacts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Impact::*;
+    use super::*;
+
+    /// The impact of stopping node 1.
+    fn impact(
+        (replication_factor, min_isr): (i32, usize),
+        in_sync: &[i32],
+        indispensable: &[i32],
+        demotes: bool,
+    ) -> Impact {
+        let leader = KnownLeader {
+            node_id: in_sync[0],
+            epoch: 1,
+            in_sync: in_sync.into(),
+            indispensable: indispensable.into(),
+        };
+        let view = PartitionView {
+            placement: &Placement {
+                listed: (1..=replication_factor).collect(),
+                tie_breaker: None,
+            },
+            min_isr,
+            leader: Some(&leader),
+            demotes,
+        };
+        view.impact_of(1)
+    }
+
+    #[test]
+    fn a_node_is_held_back_by_min_insync_replicas() {
+        assert_eq!(impact((3, 2), &[1, 2, 3], &[], false), ByMajority);
+        assert_eq!(impact((3, 3), &[1, 2, 3], &[], false), BelowMinIsr);
+        assert_eq!(impact((3, 9), &[1, 2, 3], &[], false), BelowMinIsr);
+        assert_eq!(impact((5, 4), &[1, 2, 3, 4, 5], &[], false), ByMajority);
+        assert_eq!(impact((5, 4), &[1, 2, 3, 4], &[], false), BelowMinIsr);
+        assert_eq!(
+            impact((5, 4), &[2, 3, 4, 5], &[], false),
+            ByMajority,
+            "it is not in sync"
+        );
+        assert_eq!(impact((1, 2), &[1], &[1], true), ByMajority);
+    }
+
+    #[test]
+    fn a_tie_breaker_does_not_count_for_min_insync_replicas() {
+        let placement = Placement {
+            listed: vec![1, 2],
+            tie_breaker: Some(3),
+        };
+        let impacts = |min_isr| {
+            let view = PartitionView {
+                placement: &placement,
+                min_isr,
+                leader: None,
+                demotes: true,
+            };
+            [1, 2, 3].map(|node| view.impact_of(node))
+        };
+        assert_eq!(impacts(1), [ByMajority; 3]);
+        assert_eq!(impacts(2), [Interrupted, Interrupted, ByMajority]);
+    }
+
+    #[test]
+    fn one_of_two_replicas_may_stop_if_the_other_votes_and_is_in_sync() {
+        assert_eq!(impact((2, 1), &[1, 2], &[1, 2], true), Tolerated);
+        assert_eq!(impact((2, 1), &[2], &[2], true), Tolerated, "it is a learner");
+        assert_eq!(impact((2, 1), &[1], &[1, 2], true), LastInSync);
+        assert_eq!(
+            impact((2, 1), &[1, 2], &[1], true),
+            LastInSync,
+            "the other is not promoted yet"
+        );
+        assert_eq!(impact((2, 2), &[1, 2], &[1, 2], true), ByMajority);
+        assert_eq!(impact((2, 1), &[1, 2], &[1, 2], false), ByMajority);
+    }
+}

@@ -1,0 +1,58 @@
+//! Keeps a partition whose lock is stalled from delaying the other partitions of a flush pass.
+//!
+//! Invariant: a partition that is set aside stays marked as queued, so it is in no other pass until it is returned to the queue.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::queue::{FlushQueue, Urgency};
+use crate::store::partition::Partition;
+
+/// How long a pass waits for locks, in all, before it begins without their partitions.
+const BEGIN_TIMEOUT: Duration = Duration::from_millis(50);
+/// How long it waits before it reports to the other partitions first.
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_millis(2);
+
+/// A test for partitions whose lock is not released within `timeout`, which all of them share.
+pub(super) fn stays_locked_for(timeout: Duration) -> impl FnMut(&Partition) -> bool {
+    let mut deadline = None;
+    move |partition| partition.stays_locked(|| *deadline.get_or_insert_with(|| Instant::now() + timeout))
+}
+
+/// The partitions that passes have left out.
+#[derive(Default)]
+pub(super) struct SetAside(Mutex<Vec<Arc<Partition>>>);
+
+impl SetAside {
+    /// Takes the stalled ones out of the partitions of a pass.
+    pub(super) fn take_stalled(&self, partitions: &mut Vec<Arc<Partition>>) {
+        let mut is_stalled = stays_locked_for(BEGIN_TIMEOUT);
+        for stalled in partitions.extract_if(.., |it| is_stalled(it)) {
+            self.0.lock().push(stalled);
+        }
+    }
+
+    /// Queues those again whose lock is free.
+    pub(super) fn requeue_free(&self, queue: &FlushQueue) {
+        self.requeue(queue, |it| !it.stays_locked(|| Instant::now() + REPORT_TIMEOUT));
+    }
+
+    pub(super) fn requeue_all(&self, queue: &FlushQueue) {
+        self.requeue(queue, |_| true);
+    }
+
+    fn requeue(&self, queue: &FlushQueue, is_due: impl Fn(&Partition) -> bool) {
+        let partitions = std::mem::take(&mut *self.0.lock());
+        for partition in partitions {
+            if is_due(&partition) {
+                partition.queued.store(false, Ordering::SeqCst);
+                queue.push(&partition, Urgency::Now);
+            } else {
+                self.0.lock().push(partition);
+            }
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Detects that a thread hangs with a replica's lock, which is held during writes, so that others need not hang behind it.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use super::{HeldReplica, Partition};
+use crate::store::dirs::STALLED_MS;
+
+/// How often a waiter checks whether the lock is stuck.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long the current holder has had the lock. Holders only count themselves: the watcher of the directories keeps the time.
+#[derive(Debug, Default)]
+pub(super) struct LockAge {
+    holders: AtomicU64,
+    /// `holders` at the last sample.
+    sampled: AtomicU64,
+    held_ms: AtomicU64,
+}
+
+impl LockAge {
+    /// Call this with the lock held.
+    #[inline]
+    pub(super) fn count_holder(&self) {
+        self.holders.store(self.holders.load(Relaxed).wrapping_add(1), Relaxed);
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.held_ms.load(Relaxed) >= STALLED_MS && self.sampled.load(Relaxed) == self.holders.load(Relaxed)
+    }
+}
+
+impl Partition {
+    /// Samples the lock, `passed_ms` after the last time. Returns whether it is stuck.
+    pub(crate) fn sample_lock(&self, passed_ms: u64) -> bool {
+        let age = &self.replication.lock_age;
+        let holders = age.holders.load(Relaxed);
+        let is_same_holder = age.sampled.swap(holders, Relaxed) == holders && self.replica_in_force().is_locked();
+        let held_ms = if is_same_holder {
+            age.held_ms.load(Relaxed) + passed_ms
+        } else {
+            0
+        };
+        age.held_ms.store(held_ms, Relaxed);
+        age.is_stuck()
+    }
+
+    /// The replica, unless its lock is stuck. For status queries, which must not hang with the disk.
+    pub(super) fn lock_replica_unless_stuck(&self) -> Option<HeldReplica<'_>> {
+        loop {
+            if let Some(replica) = self.try_lock_replica() {
+                return Some(replica);
+            }
+            if self.replication.lock_age.is_stuck() {
+                return None;
+            }
+            if let Some(replica) = self.try_lock_replica_until(Instant::now() + CHECK_INTERVAL) {
+                return Some(replica);
+            }
+        }
+    }
+
+    /// Whether the lock stays taken until the `deadline`, which is computed only if it is taken now.
+    pub(crate) fn stays_locked(&self, deadline: impl FnOnce() -> Instant) -> bool {
+        self.replica_in_force().is_locked() && self.try_lock_replica_until(deadline()).is_none()
+    }
+}

@@ -1,0 +1,52 @@
+//! Which nodes have announced an orderly stop: see [`two_voters`](crate::node::cluster::two_voters).
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+/// In place of a node id in [`Frame::HandOver`](super::Frame::HandOver): the sender is stopping. Sent at every tick.
+pub(crate) const STOPPING: i32 = -1;
+/// A node counts as stopping for this long after its last announcement.
+const ANNOUNCED_MS: u64 = 1_000;
+/// A leader may take a follower for responsive for an election timeout after its last response.
+const LAST_RESPONSE_MS: u64 = 1_500;
+
+/// Times are on the monotonic clock.
+#[derive(Debug, Default)]
+pub(crate) struct StoppingNodes {
+    this_node: AtomicBool,
+    announced_ms: Mutex<BTreeMap<i32, u64>>,
+}
+
+impl StoppingNodes {
+    pub(crate) fn add_this_node(&self) {
+        self.this_node.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_this_node(&self) -> bool {
+        self.this_node.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn announce(&self, node_id: i32, now_ms: u64) {
+        self.announced_ms.lock().insert(node_id, now_ms);
+    }
+
+    pub(crate) fn has(&self, node_id: i32, now_ms: u64) -> bool {
+        let announced = self.announced_ms.lock();
+        announced.get(&node_id).is_some_and(|at| now_ms < at + ANNOUNCED_MS)
+    }
+
+    /// Whether this node or another one is stopping.
+    pub(crate) fn has_any(&self, now_ms: u64) -> bool {
+        self.has_this_node() || self.announced_ms.lock().values().any(|at| now_ms < at + ANNOUNCED_MS)
+    }
+
+    /// Whether what a leader saw of a node at `seen_ms` may be from a process that was stopping.
+    pub(crate) fn was_stopping(&self, node_id: i32, seen_ms: u64) -> bool {
+        let announced = self.announced_ms.lock();
+        announced
+            .get(&node_id)
+            .is_some_and(|at| seen_ms < at + LAST_RESPONSE_MS)
+    }
+}
