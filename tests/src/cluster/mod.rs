@@ -29,6 +29,7 @@ mod peer_requests;
 mod plots;
 mod producer;
 mod promises;
+mod rebalancing;
 mod snapshots;
 mod stage;
 mod tie_breakers;
@@ -54,6 +55,8 @@ pub struct Options {
     pub has_rings: bool,
     /// Whether topics have replication factor 2 and a tie-breaker, instead of `replicas` replicas.
     pub has_tie_breakers: bool,
+    /// Whether the controller rebalances continuously, while the nodes beyond the first `replicas` may join late.
+    pub rebalances: bool,
     /// Whether the metadata is snapshotted and trimmed all the time.
     pub has_snapshots: bool,
     /// Who uses the cluster.
@@ -87,6 +90,8 @@ pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
 pub const FIRST_WITH_RINGS: u64 = 4_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have replication factor 2 with tie-breakers.
 pub const FIRST_WITH_TIE_BREAKERS: u64 = 5_000_000_000;
+/// The billion seeds from this one on are like those with rings, and have five nodes that are rebalanced continuously.
+pub const FIRST_WITH_REBALANCING: u64 = 8_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have frequent metadata snapshots.
 pub const FIRST_WITH_SNAPSHOTS: u64 = 7_000_000_000;
 /// So many runs with groups are run where nobody says how many.
@@ -100,6 +105,18 @@ impl Options {
                 nodes: 4,
                 plot: Some(Plot::ALL[turn as usize % Plot::ALL.len()]),
                 ..Options::default()
+            };
+        }
+        if let Some(turn) = seed
+            .checked_sub(FIRST_WITH_REBALANCING)
+            .filter(|turn| *turn < 1_000_000_000)
+        {
+            return Options {
+                nodes: 5,
+                replicas: 3,
+                rebalances: true,
+                faulty_ms: 12_000,
+                ..Options::of(FIRST_WITH_RINGS + turn)
             };
         }
         let moves = !seed.is_multiple_of(2);
@@ -143,6 +160,7 @@ impl Default for Options {
             moves: false,
             has_rings: false,
             has_tie_breakers: false,
+            rebalances: false,
             has_snapshots: false,
             clients: Clients::Plain,
             plot: None,

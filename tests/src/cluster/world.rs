@@ -16,6 +16,7 @@ use super::member::Member;
 use super::offsets::Groups;
 use super::producer::Producer;
 use super::promises::Promises;
+use super::rebalancing::Rebalancing;
 use super::snapshots::Snapshots;
 use super::transactions::Transactions;
 use super::{Clients, Options};
@@ -39,6 +40,8 @@ pub(super) enum Event {
     Administer,
     /// Some partition is to be held by other nodes.
     Reassign,
+    /// Each node does a pass of rebalancing.
+    Rebalance,
     /// A topic is deleted, or made anew.
     RenewTopic,
     /// Records are deleted.
@@ -70,6 +73,7 @@ pub(super) struct World {
     pub(super) groups: Groups,
     pub(super) transactions: Option<Transactions>,
     pub(super) assigned: Option<Assigned>,
+    pub(super) rebalancing: Option<Rebalancing>,
     pub(super) snapshots: Option<Snapshots>,
     pub(super) history: History,
     pub(super) promises: Promises,
@@ -136,6 +140,9 @@ impl World {
             groups: Groups::default(),
             transactions: (options.clients == Clients::Transactions).then(|| Transactions::new(random.next())),
             assigned: (options.clients == Clients::Groups).then(|| Assigned::new(random.next())),
+            rebalancing: options
+                .rebalances
+                .then(|| Rebalancing::new(seed, options.nodes, options.replicas as i32)),
             snapshots: options.has_snapshots.then(|| Snapshots::new(seed, options.nodes)),
             history: History::default(),
             promises: Promises::default(),
@@ -182,6 +189,9 @@ impl World {
         }
         if options.moves {
             world.at(2_000, Event::Reassign);
+        }
+        if options.rebalances {
+            world.at(1, Event::Rebalance);
         }
         if options.has_snapshots {
             world.at(1, Event::Snapshots);
@@ -369,6 +379,7 @@ impl World {
                 self.unheard.remove(&(id, group));
                 Ok(())
             }
+            Event::Rebalance => self.rebalance(),
             Event::Snapshots => self.tend_snapshots(),
             Event::Transact => self.transact(),
             Event::Consume => self.consume(),

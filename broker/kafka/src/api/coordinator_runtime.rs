@@ -53,6 +53,10 @@ impl Broker for Context {
         self.config.load().shares.rules.with(overrides)
     }
 
+    async fn prepare_dead_letter_topic(self: &Arc<Self>, topic: &str) -> Result<(), weir_coordinator::share::Refused> {
+        super::dead_letter_topic::prepare(self, topic).await
+    }
+
     fn verifies_partitions(&self) -> bool {
         self.config.load().transactions.verifies_partitions
     }
@@ -102,7 +106,7 @@ impl Broker for Context {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(task);
+        weir_network::server::Workers::spawn_here(task);
     }
 
     async fn run_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {

@@ -106,6 +106,10 @@ pub(super) fn is_passed_on(request: &Request) -> bool {
 
 /// Whether this request is for the controller, which is elsewhere.
 fn is_for_other(context: &Context, request: &Request) -> bool {
+    if request.header.api.key == weir_wire::versions::UNREGISTER_CONTROLLER {
+        // A controller of an earlier release would close the connection.
+        return context.controlled_by_other().is_some() && super::unregister_controller::is_enabled(context);
+    }
     let of_controller = |_| OF_CONTROLLER.iter().find(|key| request.header.api.is(**key));
     let Some(key) = context.controlled_by_other().and_then(of_controller) else {
         return false;

@@ -6,10 +6,12 @@
 //! Invariant: a snapshot counts only if its footer is committed and matches its data.
 
 use bytes::Bytes;
+use storage::planted::Defect;
 use storage::record_batch::Records;
 
 use super::metadata_batches::{Batches, corrupt};
 use super::metadata_log::{MAX_BATCH_BYTES, MetadataError, Replayed};
+use crate::metadata::image::History;
 use crate::metadata::record::SnapshotPart;
 use crate::metadata::snapshot;
 
@@ -48,7 +50,10 @@ pub(super) fn load_newest(log: &impl Batches, cluster_id: &str) -> Result<Option
         };
         // The replay continues with the header, which sets the epoch.
         let decoded = snapshot::decode(&payload, cluster_id, offset - 1, 0);
-        let (image, history) = decoded.map_err(|error| corrupt(offset, error))?;
+        let (image, mut history) = decoded.map_err(|error| corrupt(offset, error))?;
+        if Defect::SnapshotLosesDeletions.is_planted() {
+            history = History::default();
+        }
         return Ok(Some(Replayed {
             image,
             history,

@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use storage::disk::simulated::{CrashOptions, Keep};
 use storage::disk::{Disk, SimulatedDisk, read_file};
 use storage::log::LOG;
+use storage::planted::Defect;
 use uuid::Uuid;
 
 use crate::config::SnapshotSettings;
-use crate::fixture::{NODE_ID, TestNode};
+use crate::fixture::{NODE_ID, TestNode, catches};
 use crate::metadata::Decision;
 use crate::metadata::features::has_level_2;
 use crate::metadata::image::{Image, Partition, ResourceType};
@@ -156,12 +157,12 @@ fn survives_power_cuts() -> bool {
 
 #[test]
 fn a_power_cut_at_any_point_of_a_snapshot_or_trim_loses_nothing() {
-    assert!(survives_power_cuts());
+    catches(Defect::TrimmedBeforeSnapshotIsSynced, survives_power_cuts);
 }
 
 #[test]
 fn a_directory_that_outlived_its_topic_is_removed_after_a_trim() {
-    assert!({
+    catches(Defect::SnapshotLosesDeletions, || {
         let scene = Scene::new(1);
         scene.create("t", 7, &[NODE_ID], 1);
         let id_file = read_file(&scene.disk, Path::new("/data/t-0/partition.metadata")).unwrap();

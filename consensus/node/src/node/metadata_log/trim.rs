@@ -9,6 +9,7 @@
 //! 5. [Retention](crate::maintenance::Retention) removes the segments below the log start offset.
 
 use storage::log::{HeaderWalk, Segment, Step};
+use storage::planted::Defect;
 
 use crate::base::log;
 use crate::config::SnapshotSettings;
@@ -37,7 +38,11 @@ impl Node {
     fn advance_metadata_start(&self) -> Result<(), MetadataError> {
         let (committed, metadata) = (self.metadata.replayed(), self.hosted.metadata());
         let (reader, is_level_2) = (metadata.reader(), has_level_2(&committed.image));
-        let newest = committed.snapshots.newest;
+        let is_hasty = Defect::TrimmedBeforeSnapshotIsSynced.is_planted();
+        let newest = match is_hasty {
+            true => committed.snapshots.last_header.map(|(offset, _)| offset),
+            false => committed.snapshots.newest,
+        };
         let Some(newest) = newest.filter(|_| is_level_2 || self.meta.place.is_none()) else {
             return Ok(());
         };
@@ -62,7 +67,7 @@ impl Node {
         let Some(cutoff) = cutoff else { return Ok(()) };
         let log = CommittedLog::of(reader);
         for base in log.segments().into_iter().filter(|it| (cutoff..=newest).contains(it)) {
-            if read_payload(&log, base)?.is_some() {
+            if read_payload(&log, base)?.is_some() || (is_hasty && base == newest) {
                 self.metadata.keep_out_before(WITH_LEVEL_2, &self.context)?;
                 self.retention.follow_starts(&[(metadata.clone(), base)]);
                 break;
