@@ -13,7 +13,7 @@ part_lint() {
     check "$tools/bin/ruff" check --quiet
     # Packages are also built with an older Python than the tests need.
     check mypy --python-version 3.10 broker/package/*.py
-    check mypy bench/two_builds.py bench/rebalance.py
+    check mypy bench/two_builds.py bench/metadata_age.py bench/rebalance.py
     MYPYPATH=tests/released check mypy tests/docs/reference.py tests/docs/run.py
     check lint_shell
     check format_go

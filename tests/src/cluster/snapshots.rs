@@ -106,7 +106,11 @@ impl World {
             snapshots.check_image(node)?;
             let metadata = node.metadata_partition();
             let reader = metadata.reader();
-            let installed = reader.segments().iter().rev().find_map(|it| Some(it.cleaned()?.end_offset));
+            let installed = reader
+                .segments()
+                .iter()
+                .rev()
+                .find_map(|it| Some(it.cleaned()?.end_offset));
             let install = match member.lost_disks {
                 0 => "metadata logs installed",
                 _ => "metadata logs installed after a disk was replaced",
@@ -126,7 +130,8 @@ impl World {
         if self.snapshots.is_none() {
             return Ok(());
         }
-        let is_applied = |node: &Arc<Node>| node.image().offset() + 1 == node.metadata_partition().reader().end_offset();
+        let is_applied =
+            |node: &Arc<Node>| node.image().offset() + 1 == node.metadata_partition().reader().end_offset();
         let are_applied = |world: &World| world.members.iter().flat_map(|it| &it.node).all(is_applied);
         self.wait_until("the metadata is not applied", are_applied)?;
         for member in &self.members {
