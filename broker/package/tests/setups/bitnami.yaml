@@ -66,8 +66,12 @@ cluster:
       host: kafka-{id}
       volumes: [/bitnami/kafka]
       env:
-        <<: *single
         KAFKA_CFG_NODE_ID: "{id}"
+        KAFKA_CFG_PROCESS_ROLES: controller,broker
+        KAFKA_CFG_CONTROLLER_LISTENER_NAMES: CONTROLLER
+        KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+        # No advertised listeners: clients are told this host.
+        KAFKA_CFG_LISTENERS: PLAINTEXT://kafka-{id}:9092,CONTROLLER://:9093
         KAFKA_KRAFT_CLUSTER_ID: abcdefghijklmnopqrstuv
         KAFKA_CFG_CONTROLLER_QUORUM_VOTERS: 0@kafka-0:9093,1@kafka-1:9093,2@kafka-2:9093
         KAFKA_CFG_OFFSETS_TOPIC_REPLICATION_FACTOR: 3
