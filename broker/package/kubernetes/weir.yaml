@@ -98,7 +98,8 @@ spec:
             - {name: KAFKA_WEIR_PEER_LISTEN, value: "0.0.0.0:9093"}
             - {name: KAFKA_WEIR_CLUSTER_SECRET_FILE, value: /run/secrets/weir/cluster.secret}
             - {name: KAFKA_LISTENERS, value: "CLIENTS://:9092"}
-            - {name: KAFKA_ADVERTISED_LISTENERS, value: "CLIENTS://$(POD_ADDRESS):9092"}
+            # A node that is not among the voters tells the others its CONTROLLER address.
+            - {name: KAFKA_ADVERTISED_LISTENERS, value: "CLIENTS://$(POD_ADDRESS):9092,CONTROLLER://$(POD_ADDRESS):9093"}
             # For tools run inside the pod.
             - {name: WEIR_BOOTSTRAP, value: "$(POD_ADDRESS):9092"}
           ports:

@@ -59,7 +59,8 @@ class Containers(unittest.TestCase):
             data.chmod(0o2775)
         # What the image's defaults say.
         environment = {"KAFKA_WEIR_ADMIN_LISTEN": "0.0.0.0:9644"} | environment
-        own = {name: re.sub(r"(?<=://):|^0\.0\.0\.0:", f"{address(node)}:", value) for name, value in environment.items()}
+        own = {name: re.sub(r"(?<=://):|^0\.0\.0\.0:(?=9093|9644)", f"{address(node)}:", value)
+               for name, value in environment.items()}
         hosts = "\n".join(f"{address(other)} {name}" for name, other in names.items())
         _, root, config = built()
         container = Container(root, config, data, own, mounts=mounts, volumes=volumes, network=self.network.pid, names=hosts)
@@ -118,6 +119,10 @@ class Pods(Containers):
                 variables[each["name"]] = (self.secret_folders[secret["name"]] / secret["key"]).read_text()
             else:
                 variables[each["name"]] = fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
+        if f",{node}@" not in "," + variables.get("KAFKA_CONTROLLER_QUORUM_VOTERS", ""):
+            # It has to find out its own peer address, so it keeps listening on every address, on a port of its own.
+            for name in {"KAFKA_WEIR_PEER_LISTEN", "KAFKA_ADVERTISED_LISTENERS"} & set(variables):
+                variables[name] = variables[name].replace(":9093", f":{9100 + node}")
         paths = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
         self.assertEqual({paths["data"]}, set(built()[2]["Volumes"]))
         mounts, volumes = {}, {}

@@ -30,7 +30,7 @@
 {{- $providers := list }}
 {{- /* Without this default, a topic created while a broker is down would get one replica. */}}
 {{- $settings := dict "default.replication.factor" (min 3 .Values.replicas) }}
-{{- if .Values.controllers.enabled }}
+{{- if gt (int .Values.voters) 1 }}
 {{- $protocols = append $protocols (print "CONTROLLER:" $protocol) }}
 {{- $_ := set $settings "controller.listener.names" "CONTROLLER" }}
 {{- end }}

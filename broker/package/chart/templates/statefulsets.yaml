@@ -108,17 +108,14 @@ spec:
             {{- if $values.controllers.enabled }}
             - {name: KAFKA_PROCESS_ROLES, value: {{ ternary "controller" "broker" .isController }}}
             {{- end }}
-            {{- if .isController }}
-            - {name: KAFKA_LISTENERS, value: "CONTROLLER://:9093"}
-            - {name: KAFKA_ADVERTISED_LISTENERS, value: "CONTROLLER://$(POD_ADDRESS):9093"}
-            {{- else if $isExternal }}
-            - {name: KAFKA_LISTENERS, value: "CLIENTS://:9092,EXTERNAL://:9094"}
-            - name: KAFKA_ADVERTISED_LISTENERS
-              value: "CLIENTS://$(POD_ADDRESS):9092,EXTERNAL://${podenv:EXTERNAL_ADDRESS_$(KAFKA_NODE_ID)}"
-            {{- else }}
-            - {name: KAFKA_LISTENERS, value: "CLIENTS://:9092"}
-            - {name: KAFKA_ADVERTISED_LISTENERS, value: "CLIENTS://$(POD_ADDRESS):9092"}
-            {{- end }}
+            {{- $listeners := ternary "CONTROLLER://:9093" "CLIENTS://:9092" .isController }}
+            {{- $advertised := list
+              (ternary "" "CLIENTS://$(POD_ADDRESS):9092" .isController)
+              (ternary "EXTERNAL://${podenv:EXTERNAL_ADDRESS_$(KAFKA_NODE_ID)}" "" $isExternal)
+              (ternary "CONTROLLER://$(POD_ADDRESS):9093" "" (gt (int $values.voters) 1)) }}
+            - {name: KAFKA_LISTENERS, value: "{{ $listeners }}{{ if $isExternal }},EXTERNAL://:9094{{ end }}"}
+            # A node that is not among the voters tells the others its CONTROLLER address.
+            - {name: KAFKA_ADVERTISED_LISTENERS, value: "{{ compact $advertised | join "," }}"}
             # For tools run inside the pod.
             - {name: WEIR_BOOTSTRAP, value: "{{ ternary (print $.Release.Name ".$(NAMESPACE).svc") "$(POD_ADDRESS)" .isController }}:9092"}
             {{- with $values.extraEnv }}
