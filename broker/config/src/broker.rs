@@ -15,7 +15,9 @@ use super::secured::{self, HandshakeConfig};
 use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
 use super::users::UsersConfig;
-use super::{ConfigError, HostPort, InvalidValue, NodeConfig, node_id, overridden, standalone};
+use super::{
+    ConfigError, HostPort, InvalidValue, NodeConfig, controller_listener, node_id, overridden, roles, standalone,
+};
 use node::metadata::image::Overrides;
 use weir_coordinator::group::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
 use weir_coordinator::transaction::TransactionConfig;
@@ -67,6 +69,8 @@ pub struct BrokerConfig {
     /// How share groups get their records.
     pub shares: weir_coordinator::share::ShareConfig,
     host_name: String,
+    /// See [`BrokerConfig::as_standalone`].
+    is_standalone: bool,
     reloadable: Reloadable,
     /// Warnings about the environment, which the settings do not hold.
     environment_warnings: Vec<String>,
@@ -251,13 +255,27 @@ impl BrokerConfig {
     /// Builds the configuration. `host_name` is this host's name, for clients to connect to where the broker listens on
     /// every address and no other name is set.
     pub fn new(settings: Settings, host_name: &str) -> Result<Self, ConfigError> {
+        Self::build(settings, host_name, false)
+    }
+
+    fn build(settings: Settings, host_name: &str, is_standalone: bool) -> Result<Self, ConfigError> {
         let node = NodeConfig::new(settings.clone())?;
         check_values(&settings)?;
         let node_id = node_id::of(&settings)?;
-        let cluster = ClusterConfig::new(&settings, node_id)?;
         let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
         let (data_dir, further_dirs) = super::log_dirs::of(&settings)?;
-        let (listeners, admin_listen) = (Listeners::new(&settings, host_name)?, admin_listen(&settings)?);
+        let (mut listeners, admin_listen) = (Listeners::new(&settings, host_name)?, admin_listen(&settings)?);
+        let cluster = match is_standalone {
+            true => None,
+            false => ClusterConfig::new(&settings, node_id, &listeners.clients, host_name)?,
+        };
+        if let Some(cluster) = &cluster {
+            listeners.controller = controller_listener::new(&settings, cluster, &listeners.clients)?;
+        }
+        let lenders = match listeners.clients.is_empty() {
+            true => listeners.controller.as_slice(),
+            false => &listeners.clients,
+        };
         let config = BrokerConfig {
             node_id,
             cluster,
@@ -265,7 +283,7 @@ impl BrokerConfig {
             data_dir,
             further_dirs,
             encryption: KeySource::of(&settings)?,
-            admin_security: secured::of_admin(&settings, &listeners.clients, &admin_listen)?,
+            admin_security: secured::of_admin(&settings, lenders, &admin_listen)?,
             listeners,
             admin_listen,
             handshakes: HandshakeConfig::new(&settings),
@@ -322,6 +340,7 @@ impl BrokerConfig {
             transactions: TransactionsConfig::new(&settings),
             shares: super::share_delivery::read(&settings)?,
             host_name: host_name.to_owned(),
+            is_standalone,
             reloadable: Reloadable::default(),
             environment_warnings: Vec::new(),
             node,
@@ -340,13 +359,31 @@ impl BrokerConfig {
                 problem: "max.connections must be at least 1, or no client could connect to change it".to_owned(),
             });
         }
-        Ok(BrokerConfig::new(settings, &self.host_name)?.with_reloadable(self.reloadable.clone()))
+        let config = BrokerConfig::build(settings, &self.host_name, self.is_standalone)?;
+        Ok(config.with_reloadable(self.reloadable.clone()))
+    }
+
+    /// The same broker without a cluster, if its list has a single entry. Earlier releases ran such a broker standalone whatever its roles,
+    /// and a data directory that they made belongs to no other cluster.
+    pub fn as_standalone(&self) -> Option<Self> {
+        let has_one_entry = self.cluster.as_ref()?.declaration.list.len() == 1;
+        if !has_one_entry || self.is_controller_only() {
+            return None;
+        }
+        let mut config = self.clone();
+        (config.cluster, config.listeners.controller, config.is_standalone) = (None, None, true);
+        Some(config)
+    }
+
+    /// The name of the controller listener, whether or not this node has one.
+    pub fn controller_listener_name(&self) -> String {
+        controller_listener::name(self.settings())
     }
 
     /// Lets the listeners, and TLS between nodes, reload these settings.
     pub fn with_reloadable(mut self, reloadable: Reloadable) -> Self {
         let settings = self.settings().clone();
-        for listener in &mut self.listeners.clients {
+        for listener in self.listeners.clients.iter_mut().chain(&mut self.listeners.controller) {
             reloadable.attach(&settings, &listener.name, &mut listener.security);
         }
         if let Some(tls) = self.cluster.as_mut().and_then(|cluster| cluster.tls.as_mut()) {
@@ -385,8 +422,9 @@ impl BrokerConfig {
         let mut warnings = super::warnings::without_effect(self.settings());
         warnings.extend(self.settings().remarks().iter().cloned());
         warnings.extend(self.listeners.warnings.iter().cloned());
-        if self.cluster.is_none() {
-            warnings.extend(standalone::warnings(self.settings(), self.node_id));
+        match &self.cluster {
+            None => warnings.extend(standalone::warnings(self.settings(), self.node_id)),
+            Some(cluster) => warnings.extend(roles::warning(self.settings(), cluster)),
         }
         warnings.extend(node_id::warning(self.settings()));
         warnings.extend(authorization::warnings(self.settings()));
@@ -469,12 +507,6 @@ fn check_values(settings: &Settings) -> Result<(), ConfigError> {
     if !settings.list("weir.doors").iter().any(|door| door == "kafka") {
         let problem = "the Kafka protocol cannot be disabled, because the tools need it: add kafka to weir.doors";
         return Err(conflict(settings, "weir.doors", problem));
-    }
-    let roles = settings.list("process.roles");
-    if !roles.is_empty() && !roles.iter().any(|role| role == "broker") {
-        let problem = "Weir does not need or support controller-only nodes: do not start this one. Brokers use \
-            process.roles=broker,controller";
-        return Err(conflict(settings, "process.roles", problem));
     }
     Ok(())
 }

@@ -1,16 +1,20 @@
 //! Whether this node is one of several, and which: `controller.quorum.voters`, or `controller.quorum.bootstrap.servers`.
 //!
-//! One entry alone is this node itself, as in the file that comes with Kafka: then it is a cluster by itself.
+//! A single entry is usually this node itself, as in the file that comes with Kafka: then the broker is standalone, and has no peer port.
+//! It is part of a cluster if the node is controller-only, is the broker of another node, or sets `weir.peer.listen`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use node::metadata::image::Roles;
+use node::metadata::quorum::Declaration;
 use security::{Properties, Protocol};
 
-use super::listeners::protocol_map;
+use super::error::conflict;
+use super::listeners::{Listener, protocol_map};
 use super::settings::Settings;
-use super::{ConfigError, HostPort, InvalidValue, secured};
+use super::{ConfigError, HostPort, InvalidValue, roles, secured};
 
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
@@ -23,6 +27,14 @@ pub struct ClusterConfig {
     pub founders: Vec<Founder>,
     /// Where this node listens for the others.
     pub peer_listen: HostPort,
+    /// Whether the port of `peer_listen` is only a preference: a broker-only node has no controller listener that would name one.
+    pub is_peer_port_default: bool,
+    /// Where the others reach this node if the list does not say, and `peer_listen` cannot.
+    pub peer_advertised: Option<HostPort>,
+    /// `process.roles`. A broker whose id is in the list has both.
+    pub roles: Roles,
+    /// What the node tells the controller about its settings.
+    pub declaration: Declaration,
     /// `weir.cluster.secret.file`: what all nodes of the cluster know, and nobody else.
     pub secret_file: Option<PathBuf>,
     /// `None`: what the nodes send each other is not encrypted.
@@ -70,13 +82,22 @@ pub struct Founder {
 
 impl ClusterConfig {
     /// `None`: the node is alone.
-    pub(super) fn new(settings: &Settings, node_id: i32) -> Result<Option<Self>, ConfigError> {
+    pub(super) fn new(
+        settings: &Settings,
+        node_id: i32,
+        clients: &[Listener],
+        host_name: &str,
+    ) -> Result<Option<Self>, ConfigError> {
         let (name, entries) = match settings.list(VOTERS) {
             voters if voters.is_empty() => (BOOTSTRAP, settings.list(BOOTSTRAP)),
             voters => (VOTERS, voters),
         };
-        let distinct: BTreeSet<&String> = entries.iter().collect();
-        if distinct.len() < 2 {
+        let roles = roles::of(settings);
+        if entries.is_empty() && roles == Roles::Controller {
+            let problem = format!("a controller-only node needs the list of controllers: set {VOTERS} or {BOOTSTRAP}");
+            return Err(conflict(settings, roles::ROLES, problem));
+        }
+        if !is_cluster(settings, node_id, &entries) {
             return Ok(None);
         }
         let invalid = |value: &str| ConfigError::Invalid {
@@ -103,6 +124,11 @@ impl ClusterConfig {
             return Err(ConfigError::Conflict { origin, problem });
         }
         let own = founders.iter().find(|founder| founder.id == Some(node_id));
+        let roles = match roles {
+            Roles::Broker if own.is_some() => Roles::Combined,
+            roles => roles,
+        };
+        let mut beside = None;
         let peer_listen = match settings.text(PEER_LISTEN).filter(|text| !text.is_empty()) {
             Some(text) => text.parse().map_err(|problem| ConfigError::Invalid {
                 origin: settings.origin(PEER_LISTEN),
@@ -112,6 +138,13 @@ impl ClusterConfig {
             })?,
             None => match peer_address(settings, own) {
                 Some(address) => address,
+                None if roles == Roles::Broker => {
+                    let listener = beside.insert(inter_broker(settings, clients));
+                    HostPort {
+                        host: listener.listen.host.clone(),
+                        port: founders[0].address.port,
+                    }
+                }
                 None => {
                     let problem = format!(
                         "node {node_id} is not in {name} and has no peer address: set {PEER_LISTEN}=HOST:PORT (--peer-listen)"
@@ -121,7 +154,25 @@ impl ClusterConfig {
                 }
             },
         };
+        let on_host = |host: &str| HostPort {
+            host: host.to_owned(),
+            port: peer_listen.port,
+        };
+        let advertised = settings.list("advertised.listeners");
+        let advertised = of_controllers(settings, advertised.iter().map(String::as_str));
+        let peer_advertised = match (beside, roles) {
+            (Some(listener), _) => Some(on_host(&listener.advertised.host)),
+            _ if !peer_listen.is_wildcard() => None,
+            _ if advertised.as_ref().is_some_and(|it| !it.is_wildcard()) => advertised,
+            (None, Roles::Broker) => Some(on_host(&inter_broker(settings, clients).advertised.host)),
+            (None, Roles::Controller) => Some(on_host(host_name)),
+            (None, Roles::Combined) => None,
+        };
         Ok(Some(ClusterConfig {
+            is_peer_port_default: beside.is_some(),
+            peer_advertised,
+            roles,
+            declaration: roles::declaration(settings, roles, &founders),
             founders,
             peer_listen,
             secret_file: settings.text("weir.cluster.secret.file").map(PathBuf::from),
@@ -156,6 +207,32 @@ impl PeerTls {
             allows_plaintext: settings.bool("weir.peer.plaintext.allowed"),
         }))
     }
+}
+
+/// Whether a node with this list is part of a cluster.
+fn is_cluster(settings: &Settings, node_id: i32, entries: &[String]) -> bool {
+    let Some(first) = entries.first() else { return false };
+    if entries.iter().any(|other| other != first) || settings.text(PEER_LISTEN).is_some_and(|it| !it.is_empty()) {
+        return true;
+    }
+    let is_this_node = match first.split_once('@') {
+        Some((id, _)) => id.trim().parse() == Ok(node_id),
+        // In Kafka, only controllers have a controller listener.
+        None => peer_address(settings, None).is_some(),
+    };
+    match roles::of(settings) {
+        Roles::Controller => true,
+        Roles::Broker => !is_this_node,
+        Roles::Combined => false,
+    }
+}
+
+/// The listener by which Kafka's brokers would reach this one.
+fn inter_broker<'a>(settings: &Settings, clients: &'a [Listener]) -> &'a Listener {
+    let by_protocol = || settings.text("security.inter.broker.protocol");
+    let name = settings.text("inter.broker.listener.name").or_else(by_protocol);
+    let named = name.and_then(|name| clients.iter().find(|it| it.name.eq_ignore_ascii_case(&name)));
+    named.unwrap_or(&clients[0])
 }
 
 /// Where this node listens for the others if that is not set.

@@ -1,17 +1,18 @@
 //! Addresses: which ones to listen on, and what to tell the clients of each.
 //!
-//! Invariants: there is at least one listener for clients, and each has a protocol; names are in upper case and differ.
-//! Those of the metadata quorum are recognised and left alone, for the quorum is part of the node.
+//! Invariants: a broker has at least one listener for clients, a controller-only node has none; each listener has a protocol; names are in
+//! upper case and differ.
 
 use std::collections::BTreeMap;
 
+use node::metadata::image::Roles;
 use security::{Properties, Protocol};
 
 use super::advertised::Advertised;
 use super::error::{conflict, invalid};
 use super::settings::{Origin, Settings};
 use super::stale_advertised::KAFKA_PORT;
-use super::{ConfigError, HostPort, InvalidValue, hint, secured};
+use super::{ConfigError, HostPort, InvalidValue, hint, roles, secured};
 
 /// What every file that comes with a Kafka sets, of one release or another.
 const OF_KAFKAS_FILES: [&str; 3] = ["broker.id", "process.roles", "zookeeper.connect"];
@@ -34,8 +35,10 @@ pub struct Listener {
 /// The addresses of a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listeners {
-    /// The listeners for clients, as they were set; never empty.
+    /// The listeners for clients, as they were set. Empty only on a controller-only node.
     pub clients: Vec<Listener>,
+    /// The peer port, if it also serves Kafka's admin clients.
+    pub controller: Option<Listener>,
     /// Sentences for the log about what was set and has no effect.
     pub warnings: Vec<String>,
 }
@@ -45,6 +48,9 @@ impl Listeners {
     /// broker listens on every address and nothing else is said.
     pub fn new(settings: &Settings, host_name: &str) -> Result<Self, ConfigError> {
         let clients = of_clients(settings, "listeners")?;
+        if roles::of(settings) == Roles::Controller {
+            return Self::of_controller(settings, &clients);
+        }
         if clients.is_empty() {
             let problem = "listeners has no client listener: add PLAINTEXT://HOST:PORT";
             return Err(conflict(settings, "listeners", problem));
@@ -65,12 +71,39 @@ impl Listeners {
         let clients: Vec<Listener> = clients.into_iter().zip(protocols).map(listener).collect();
         secured::check_principals(settings, &clients)?;
         secured::check_secrets(settings, &clients)?;
-        Ok(Listeners { clients, warnings })
+        Ok(Listeners {
+            clients,
+            controller: None,
+            warnings,
+        })
+    }
+
+    /// A controller-only node ignores the default client listener, and refuses any other, as in Kafka.
+    fn of_controller(settings: &Settings, clients: &[(String, HostPort)]) -> Result<Self, ConfigError> {
+        let is_set = !matches!(settings.origin("listeners"), Origin::Default | Origin::Preset(_));
+        if let Some((name, _)) = clients.first().filter(|_| is_set) {
+            let problem = format!(
+                "a controller-only node serves no clients: remove {name} from listeners, or add it to controller.listener.names"
+            );
+            return Err(conflict(settings, "listeners", problem));
+        }
+        Ok(Listeners {
+            clients: Vec::new(),
+            controller: None,
+            warnings: Vec::new(),
+        })
+    }
+
+    /// The client listeners, then the controller listener.
+    pub fn all(&self) -> impl Iterator<Item = &Listener> {
+        self.clients.iter().chain(&self.controller)
     }
 
     /// The first of them: what tools are told that want one address.
     pub fn first(&self) -> &Listener {
-        &self.clients[0]
+        self.all()
+            .next()
+            .expect("a node without client listeners has a controller listener")
     }
 }
 

@@ -511,6 +511,7 @@ mod tests {
         };
         let status = |third_lives| Status {
             controller: Some(1),
+            quorum: Default::default(),
             nodes: vec![node(1, true), node(2, true), node(3, third_lives)],
             lacking: Vec::new(),
             relayed: Vec::new(),

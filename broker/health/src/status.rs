@@ -1,5 +1,7 @@
 //! The response of `GET /cluster`: nodes, degraded partitions and broken links.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The cluster's status, as one node sees it.
@@ -7,6 +9,9 @@ use serde::{Deserialize, Serialize};
 pub struct Status {
     /// The controller's node id.
     pub controller: Option<i32>,
+    /// The metadata quorum.
+    #[serde(flatten)]
+    pub quorum: QuorumStatus,
     /// All nodes, reachable or not.
     pub nodes: Vec<NodeStatus>,
     /// Partitions that are not fully healthy.
@@ -17,6 +22,20 @@ pub struct Status {
     /// Pairs of running nodes of which the second does not hear the first. Known only if several nodes were asked.
     #[serde(skip)]
     pub unheard: Vec<(i32, i32)>,
+}
+
+/// The metadata quorum. Nodes of earlier releases report none of it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct QuorumStatus {
+    /// The nodes that vote now.
+    pub voters: Vec<i32>,
+    /// The nodes that vote while they are alive. `None` below level 2 of `weir.version`.
+    pub listed_voters: Option<Vec<i32>>,
+    /// The nodes that `weir cluster replace` keeps in the cluster even if they have no replicas.
+    pub reserved_voters: Vec<i32>,
+    /// `process.roles` by node id.
+    pub roles: BTreeMap<String, String>,
 }
 
 /// A broken link between two nodes.

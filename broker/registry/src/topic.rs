@@ -204,7 +204,7 @@ impl Topic {
     }
 
     async fn make(&self) -> Result<(), TopicError> {
-        let brokers = i16::try_from(self.node.image().brokers().count()).unwrap_or(i16::MAX);
+        let brokers = i16::try_from(self.node.image().replica_hosts().count()).unwrap_or(i16::MAX);
         let setting = |(name, value)| {
             let config = CreatableTopicConfig::default().with_name(StrBytes::from_static_str(name));
             config.with_value(Some(StrBytes::from_static_str(value)))

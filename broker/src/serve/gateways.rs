@@ -81,6 +81,10 @@ impl Doors<'_> {
     }
 
     fn admin_paths(&self, registry: &Arc<Registry>, inside: &Arc<InternalClient>) -> Router {
+        // They show data to whoever may use a client listener, and this node does not know who that is.
+        if self.config.is_controller_only() {
+            return Router::new();
+        }
         let is_wished = self.config.doors.is_registry_open;
         let is_open = !self.context.access.is_on() && listen::is_registry_open(self.listeners, self.admin, is_wished);
         let console = Console::new(

@@ -14,6 +14,7 @@ use weir_config::{BrokerConfig, HostPort, Origin};
 use weir_gateways::http::Guard;
 use weir_network::authentication::reload::Authenticators;
 use weir_network::connection::{Limits, Service};
+use weir_network::peers::Cluster;
 use weir_network::server::Server;
 
 use super::ServeError;
@@ -103,6 +104,22 @@ pub(super) fn is_registry_open(listeners: &[Bound], admin: SocketAddr, is_wished
 }
 
 impl Bound {
+    /// The controller listener of a controller-only node. Its socket is the peer port's.
+    pub(super) fn of_controller(config: &BrokerConfig, cluster: &Cluster) -> Option<Self> {
+        let listener = config
+            .listeners
+            .controller
+            .as_ref()
+            .filter(|_| config.is_controller_only())?;
+        Some(Bound {
+            name: listener.name.as_str().into(),
+            protocol: listener.protocol,
+            address: cluster.local_address().ok()?,
+            advertised: listener.advertised.clone(),
+            sockets: Vec::new(),
+        })
+    }
+
     /// Accepts connections from now on.
     pub(super) fn serve(self, server: &Arc<Server<impl Service>>, entrances: &Authenticators) {
         let entrance = entrances.of(&self.name).expect("every listener has one");

@@ -17,6 +17,20 @@ const LOG_TARGET: &str = "broker::serve::secure";
 /// The certificates and keys of each listener. They are read before the data directory is opened, which may take long.
 pub(super) struct Keys(Vec<Option<tls::Server>>);
 
+/// Earlier releases ignored the controller listener's settings, so a broker starts without that listener if they are unusable.
+fn unless_broker<T>(
+    config: &BrokerConfig,
+    result: Result<T, AuthenticatorError>,
+) -> Result<Option<T>, AuthenticatorError> {
+    match result {
+        Err(error) if !config.is_controller_only() => {
+            tracing::warn!(target: LOG_TARGET, "the peer port serves no admin clients (--bootstrap-controller): {error}");
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}
+
 impl Keys {
     pub(super) fn read(config: &BrokerConfig) -> Result<Self, AuthenticatorError> {
         let each = config.listeners.clients.iter().map(Authenticator::tls_of);
@@ -34,7 +48,12 @@ impl Keys {
         let credentials = weir_kafka::users::credentials(&context.node, config);
         let each = config.listeners.clients.iter().zip(self.0);
         let each = each.map(|(listener, tls)| Authenticator::new(listener, tls, &credentials, &hall));
-        let all: Vec<_> = each.collect::<Result<_, _>>()?;
+        let mut all: Vec<_> = each.collect::<Result<_, _>>()?;
+        if let Some(listener) = &config.listeners.controller {
+            let entrance = Authenticator::tls_of(listener);
+            let entrance = entrance.and_then(|tls| Authenticator::new(listener, tls, &credentials, &hall));
+            all.extend(unless_broker(config, entrance)?);
+        }
         for closed in all.iter().filter(|entrance| entrance.admits_nobody()) {
             let name = closed.name();
             tracing::warn!(
@@ -56,7 +75,7 @@ impl Keys {
 pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: SocketAddr) {
     let is_reached = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
     let (mut open, mut is_admin_open) = (Vec::new(), config.admin_security.is_none());
-    for (bound, listener) in listeners.iter().zip(&config.listeners.clients) {
+    for (bound, listener) in listeners.iter().zip(config.listeners.all()) {
         let asks_for_certificate = listener.security.get("ssl.client.auth") == Some("required");
         let lacks = match bound.protocol {
             Protocol::Plaintext => "has no encryption or authentication",

@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use weir_config::BrokerConfig;
 use weir_coordinator::coordinator::Coordinators;
 use weir_kafka::api::Context;
+use weir_kafka::settings::controller_settings;
 use weir_kafka::users;
 
 const LOG_TARGET: &str = "broker::serve::chores";
@@ -69,11 +70,13 @@ impl Maintenance {
             tokio::spawn(now_and_then(node.clone(), each, ending.subscribe(), Node::return_leads));
         }
         if context.cluster.is_some() {
-            let replicas = config.offsets.topic_replication_factor;
-            let of_transactions = config.transactions.topic_replication_factor;
-            let of_shares = config.shares.topic_replication_factor;
             let wants_tie_breakers = config.settings().bool("weir.tie.breakers.enable");
+            let config = context.config.clone();
             let grow = move |node: &Node| {
+                let settings = controller_settings(&config.load(), &node.image());
+                let [replicas, of_transactions, of_shares] =
+                    [settings.offsets_topic, settings.transaction_topic, settings.share_topic]
+                        .map(|it| it.replication_factor);
                 node.grow_internal_topics(&[CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC], replicas);
                 node.grow_internal_topics(&[TRANSACTION_STATE_TOPIC], of_transactions);
                 node.grow_internal_topics(&[SHARE_GROUP_STATE_TOPIC], of_shares);
@@ -144,14 +147,14 @@ async fn now_and_then(
     node: Arc<Node>,
     each: Duration,
     mut ending: watch::Receiver<bool>,
-    act: impl Fn(&Node) + Copy + Send + 'static,
+    act: impl Fn(&Node) + Clone + Send + 'static,
 ) {
     loop {
         tokio::select! {
             () = tokio::time::sleep(each) => {}
             _ = ending.wait_for(|ending| *ending) => return,
         }
-        let node = node.clone();
+        let (node, act) = (node.clone(), act.clone());
         if let Err(error) = tokio::task::spawn_blocking(move || act(&node)).await {
             tracing::error!(target: LOG_TARGET, %error, "a periodic maintenance task failed");
         }

@@ -9,6 +9,7 @@ mod advertised_check;
 mod cleaner;
 mod cluster_metrics;
 mod connection_quotas;
+mod controller;
 mod data_dir;
 mod ephemeral;
 mod error;
@@ -81,10 +82,12 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     })?;
     let wanted = args.ephemeral.as_ref();
     let mut folder = wanted.map(|dir| Folder::make(dir.as_deref())).transpose()?;
-    let config = Arc::new(match &folder {
+    let config = match &folder {
         Some(folder) => args.in_dir(folder.data_dir()).load(&host_name())?,
         None => args.load(&host_name())?,
-    });
+    };
+    let stays_alone = folder.is_some() || controller::has_standalone_data(&config);
+    let config = Arc::new(config.as_standalone().filter(|_| stays_alone).unwrap_or(config));
     if folder.is_none() {
         data_dir::check_not_alone_by_mistake(&config)?;
     }
@@ -122,13 +125,10 @@ async fn serve(
     let keys = listener_security::Keys::read(&config)?;
     let listeners = listen::bind_all(&config).await?;
     let admin = bind(&config.admin_listen, "--admin-listen", &SocketOptions::default()).await?;
-    listener_security::warn_of_open(&config, &listeners, admin.address);
-    let ready = ReadyLine::new(&listeners, admin.address, &config.data_dir);
     let told = listeners
         .iter()
         .map(|listener| (listener.advertised.clone(), listener.address, listener.protocol));
     let told = told.collect();
-    let address = listeners[0].address.to_string();
     // It is given back by the system when the last thread has ended: until then one may touch a file.
     std::mem::forget(data_dir::lock(&config)?);
     if let Some(AuditTarget::File(path)) = &config.access.audit_to {
@@ -141,6 +141,13 @@ async fn serve(
         Some(cluster) => Some(Cluster::new(cluster, config.node_id, &config.data_dir)?),
         None => None,
     };
+    let of_controller = cluster
+        .as_ref()
+        .and_then(|it| listen::Bound::of_controller(&config, it));
+    let shown = of_controller.as_ref().map_or(&listeners[..], std::slice::from_ref);
+    listener_security::warn_of_open(&config, shown, admin.address);
+    let ready = ReadyLine::new(shown, admin.address, &config.data_dir);
+    let address = shown[0].address.to_string();
     let joining = cluster.clone();
     let open = move || data_dir::open_node(&opening, syncs, joining.as_deref());
     let node = notify
@@ -152,6 +159,7 @@ async fn serve(
         None => listen::register(&node, &config, &listeners).await?,
         Some(cluster) => {
             cluster.recall_tls(&LiveConfig::of(&config, &node.image()));
+            controller::write_kafka_meta(&config, &node);
             cluster.connect(&node)?;
             tokio::spawn(maintenance::housekeep_node(node.clone()));
             let (cluster, registration) = (cluster.clone(), listen::registration(&config, &listeners));
@@ -234,6 +242,9 @@ async fn serve(
     let links = links::Running::start(&context, doors.inside(), &metrics);
     for listener in listeners {
         listener.serve(&server, &entrances);
+    }
+    if let Some(cluster) = &cluster {
+        controller::serve(&config, cluster, &server, &entrances);
     }
     let of_admin = config.admin_security.as_ref().and_then(|name| entrances.of(name));
     for socket in admin.listeners {

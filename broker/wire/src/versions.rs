@@ -50,7 +50,7 @@ const fn numbered(key: i16, name: &'static str, min: i16, max: i16, flexible_fro
 
 /// How many APIs there are in [`APIS`]. A number of its own: where the length of [`APIS`] stands in a type, rustc 1.95
 /// finds a cycle when it optimises.
-pub const API_COUNT: usize = 77;
+pub const API_COUNT: usize = 79;
 
 /// Every API of this release, ordered by key.
 pub const APIS: [ApiSpec; API_COUNT] = [
@@ -141,6 +141,9 @@ pub const APIS: [ApiSpec; API_COUNT] = [
     api(ApiKey::ShareGroupDescribe, "ShareGroupDescribe", 1, 1, 0),
     api(ApiKey::ShareFetch, "ShareFetch", 1, 2, 0),
     api(ApiKey::ShareAcknowledge, "ShareAcknowledge", 1, 2, 0),
+    // Version 1 is for controllers that add themselves (`controller.quorum.auto.join.enable`).
+    api(ApiKey::AddRaftVoter, "AddRaftVoter", 0, 0, 0),
+    api(ApiKey::RemoveRaftVoter, "RemoveRaftVoter", 0, 0, 0),
     api(ApiKey::InitializeShareGroupState, "InitializeShareGroupState", 0, 0, 0),
     api(ApiKey::ReadShareGroupState, "ReadShareGroupState", 0, 0, 0),
     api(ApiKey::WriteShareGroupState, "WriteShareGroupState", 0, 1, 0),

@@ -27,7 +27,7 @@ pub(super) struct ReplaceArgs {
 #[derive(Debug, Serialize)]
 struct ReplaceReport {
     node: i32,
-    /// Whether it had replicas, which the next empty directory takes over.
+    /// Whether it had replicas or a reserved vote, which the next empty directory takes over.
     to_be_replaced: bool,
 }
 
@@ -37,7 +37,7 @@ impl Report for ReplaceReport {
         page.line(Cell::plain(match self.to_be_replaced {
             true => format!(
                 "the data of node {id} is discarded: start node {id} with an empty --data-dir and the same --cluster to take over its \
-                 replicas"
+                 replicas and its vote"
             ),
             false => format!("node {id} had no replicas and was removed from the cluster"),
         }));
@@ -56,10 +56,10 @@ pub(super) async fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
         );
         confirm(args.yes, &question)?;
     }
-    let has_replicas = node.replicas > 0;
+    let stays = node.replicas > 0 || before.quorum.reserved_voters.contains(&args.node);
     args.cluster.connect().await?.unregister(args.node).await?;
     args.output.show(&ReplaceReport {
         node: args.node,
-        to_be_replaced: has_replicas,
+        to_be_replaced: stays,
     })
 }

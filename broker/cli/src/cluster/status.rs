@@ -1,7 +1,7 @@
 //! `weir cluster status`: how each node stands, and whether it may be stopped or replaced now.
 
 use clap::Args;
-use weir_health::status::{DegradedPartition, NodeStatus, Status};
+use weir_health::status::{DegradedPartition, NodeStatus, QuorumStatus, Status};
 
 use super::safe_to_stop::SpareArgs;
 use crate::cluster_args::ClusterArgs;
@@ -55,12 +55,30 @@ fn safe_to_stop(node: &NodeStatus) -> Cell {
     }
 }
 
+fn voters(quorum: &QuorumStatus) -> Cell {
+    let voters = id_list(&quorum.voters);
+    match quorum
+        .listed_voters
+        .as_ref()
+        .filter(|listed| !listed.is_empty() && **listed != quorum.voters)
+    {
+        Some(listed) => Cell::plain(format!("{voters} (listed: {})", id_list(listed))),
+        None => Cell::plain(voters),
+    }
+}
+
 impl Report for Status {
     fn draw(&self, page: &mut Page) {
-        page.facts([("controller", Cell::some(self.controller))]);
+        let voters = (!self.quorum.voters.is_empty()).then(|| ("voters", voters(&self.quorum)));
+        page.facts([("controller", Cell::some(self.controller))].into_iter().chain(voters));
+        let roles = |node: &NodeStatus| self.quorum.roles.get(&node.id.to_string());
+        let has_split_roles = self.quorum.roles.values().any(|roles| !roles.contains(','));
         page.heading("nodes");
-        Table::of(&self.nodes)
-            .column(">id", |it| Cell::strong(it.id))
+        let mut table = Table::of(&self.nodes).column(">id", |it| Cell::strong(it.id));
+        if has_split_roles {
+            table = table.column("roles", |it| Cell::some(roles(it)));
+        }
+        table
             .column("state", state)
             .column(">leads", |it| Cell::plain(it.leads))
             .column(">replicas", |it| Cell::plain(it.replicas))

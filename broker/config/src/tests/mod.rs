@@ -6,6 +6,7 @@ mod hint;
 mod java_properties;
 mod listeners;
 mod properties;
+mod roles;
 mod standalone;
 mod topic;
 
@@ -35,7 +36,7 @@ pub(super) fn start(assignments: Vec<Assignment>) -> Result<BrokerConfig, Proble
 }
 
 /// A broker with these lines in its file.
-fn broker(pairs: &[(&str, &str)]) -> BrokerConfig {
+pub(crate) fn broker(pairs: &[(&str, &str)]) -> BrokerConfig {
     broker_of(in_file(pairs)).unwrap()
 }
 

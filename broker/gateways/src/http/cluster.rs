@@ -1,6 +1,9 @@
 //! How the cluster stands, `/cluster`, as the node that is asked knows it.
 
+use std::collections::BTreeMap;
+
 use node::Node;
+use node::metadata::quorum::Quorum;
 use node::peers::{NodeStatus, OfflineReplica, PartitionName, PartitionStatus};
 use serde_json::{Value, json};
 
@@ -11,8 +14,17 @@ pub(crate) fn status_json(asked: &Node) -> Value {
         let through = asked.peers().relay_to(to.id)?;
         Some(json!({"from": asked.meta().node_id, "to": to.id, "through": through}))
     });
+    let image = asked.image();
+    let ids = || standing.nodes.iter().map(|node| node.id);
+    let roles: BTreeMap<i32, &str> = ids().map(|id| (id, image.roles(id).name())).collect();
+    let quorum = Quorum::of(&image);
+    let reserved = ids().filter(|id| quorum.as_ref().is_some_and(|quorum| quorum.reserves(*id)));
     json!({
         "controller": standing.controller,
+        "voters": asked.metadata_voters(),
+        "listed_voters": quorum.as_ref().map(Quorum::listed),
+        "reserved_voters": reserved.collect::<Vec<_>>(),
+        "roles": roles,
         "relayed": relayed.collect::<Vec<_>>(),
         "nodes": standing.nodes.iter().map(node).collect::<Vec<_>>(),
         "lacking": standing.lacking.iter().map(partition).collect::<Vec<_>>(),

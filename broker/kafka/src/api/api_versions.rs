@@ -6,8 +6,8 @@
 //! [`SUPPORTED`]; Weir's own is told in a cluster, to Weir's tools.
 //!
 //! The APIs for clients' metrics are told as long as there is a subscription. They are served always: a client asks for the
-//! versions when it connects, and what it learned then counts as long as it stays connected. UnregisterBroker is told where there
-//! are other brokers.
+//! versions when it connects, and what it learned then counts as long as it stays connected. The APIs that change a cluster's
+//! nodes are advertised only in a cluster. The [controller listener](controller_listener) advertises its own subset.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use weir_network::connection::{ClientSoftware, Outcome, Request};
 use weir_wire::codec_gaps::api_versions::{self, IntendedBroker};
 use weir_wire::{ApiSpec, Response};
 
-use super::{Context, served};
+use super::{Context, controller_listener, served};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = &request.header;
@@ -53,9 +53,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let asks_for_metrics = context.telemetry.has_subscriptions();
     let has_company = context.cluster.is_some();
+    let is_controller = controller_listener::is_origin(context, &request);
     let told = served()
+        .filter(|spec| !is_controller || controller_listener::serves(spec))
         .filter(|spec| asks_for_metrics || !is_for_metrics(spec))
-        .filter(|spec| has_company || !spec.is(ApiKey::UnregisterBroker));
+        .filter(|spec| has_company || !FOR_CLUSTERS.iter().any(|key| spec.is(*key)));
     response.api_keys = told.map(entry).collect();
     if header.api_version >= FEATURES_VERSION {
         let own = (has_company && *body.client_software_name == *"weir").then_some(&WEIR);
@@ -75,6 +77,9 @@ fn check_intended(context: &Context, intended: &IntendedBroker) -> Result<(), Re
         _ => Err(ResponseError::InvalidRequest),
     }
 }
+
+/// The APIs that a standalone broker does not advertise.
+const FOR_CLUSTERS: [ApiKey; 3] = [ApiKey::UnregisterBroker, ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
 
 /// What clients use only to push their metrics. Kafka, too, names it only where somebody takes them.
 fn is_for_metrics(spec: &ApiSpec) -> bool {

@@ -46,6 +46,12 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
         Some(_) => Some(config.node_id),
         None => metadata.known_leader().map(|(leader, _)| leader),
     };
+    // Clients do not know controller-only nodes. As in Kafka they are given a broker, which forwards their requests.
+    let as_broker = |id: i32| match image.hosts_replicas(id) {
+        true => Some(id),
+        false if image.hosts_replicas(config.node_id) => Some(config.node_id),
+        false => image.replica_hosts().find(|it| !it.fenced).map(|it| it.id),
+    };
     // Any broker passes admin requests on, and waits for an election. librdkafka asks no more once it is told of nobody.
     let controller = match request.header.api.is(ApiKey::Metadata) {
         true => controller
@@ -57,7 +63,7 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
         image: &image,
         leaders: &leaders,
         listener: &request.connection.listener,
-        controller_id: controller.unwrap_or(-1),
+        controller_id: controller.and_then(as_broker).unwrap_or(-1),
     })
 }
 

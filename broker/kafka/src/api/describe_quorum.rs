@@ -1,7 +1,7 @@
 //! DescribeQuorum, versions 0 to 2 (KIP-595): the Raft group of the metadata, as this node sees it.
 //!
 //! A request that asks for anything but the metadata's one partition is told that nothing it names is here, as in Kafka.
-//! There is no listener of controllers: of a voter the address is told at which the client reaches its broker.
+//! A voter's address is that of the client's listener or, if the voter has no such listener, that of its controller listener.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use node::METADATA_TOPIC;
 use node::peers::QuorumMember;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
+use weir_network::peers::PEER_LISTENER;
 
 use super::response_budget::check_names;
 use super::{Context, answer};
@@ -75,10 +76,15 @@ fn describe(context: &Context, listener: &str) -> DescribeQuorumResponse {
         .with_current_voters(voters.iter().map(state).collect())
         .with_observers(observers.iter().map(state).collect());
     let nodes = voters.iter().map(|voter| {
-        let endpoint = image.broker(voter.node_id).and_then(|broker| broker.endpoint(listener));
+        let endpoint = |name| image.broker(voter.node_id)?.endpoint(name);
+        let endpoint = endpoint(listener).or_else(|| endpoint(PEER_LISTENER));
         let listeners = endpoint.into_iter().map(|endpoint| {
+            let name = match endpoint.name == PEER_LISTENER {
+                true => config.controller_listener_name(),
+                false => endpoint.name.clone(),
+            };
             Listener::default()
-                .with_name(StrBytes::from_string(endpoint.name.clone()))
+                .with_name(StrBytes::from_string(name))
                 .with_host(StrBytes::from_string(endpoint.host.clone()))
                 .with_port(endpoint.port)
         });

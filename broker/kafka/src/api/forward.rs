@@ -17,7 +17,7 @@ use weir_wire::{Part, RequestHeader, Response};
 use super::{Api, Context, Handler};
 
 /// The APIs that change the metadata, or are answered of what only the controller knows.
-const OF_CONTROLLER: [ApiKey; 18] = [
+const OF_CONTROLLER: [ApiKey; 20] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::CreatePartitions,
@@ -32,6 +32,8 @@ const OF_CONTROLLER: [ApiKey; 18] = [
     ApiKey::DescribeQuorum,
     ApiKey::InitProducerId,
     ApiKey::UnregisterBroker,
+    ApiKey::AddRaftVoter,
+    ApiKey::RemoveRaftVoter,
     ApiKey::AlterUserScramCredentials,
     ApiKey::CreateDelegationToken,
     ApiKey::RenewDelegationToken,

@@ -26,6 +26,7 @@ mod api_versions;
 mod audit_writer;
 mod cluster_view;
 mod consumer_groups;
+mod controller_listener;
 mod coordinator_runtime;
 mod create_partitions;
 mod create_topics;
@@ -73,6 +74,7 @@ mod offset_for_leader_epoch;
 mod partition_lookup;
 mod produce;
 mod push_telemetry;
+mod raft_voters;
 mod rejected_records;
 mod response_budget;
 mod sasl_disabled;
@@ -205,6 +207,8 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::ShareGroupDescribe, share_groups::describe::handle),
     (ApiKey::ShareFetch, share::share_fetch::handle),
     (ApiKey::ShareAcknowledge, share::share_fetch::handle),
+    (ApiKey::AddRaftVoter, raft_voters::add),
+    (ApiKey::RemoveRaftVoter, raft_voters::remove),
     (ApiKey::InitializeShareGroupState, share::share_group_state::handle),
     (ApiKey::ReadShareGroupState, share::share_group_state::handle),
     (ApiKey::WriteShareGroupState, share::share_group_state::handle),
@@ -266,6 +270,8 @@ pub struct Context {
     pub links: OnceLock<Arc<link::Links>>,
     /// The tables, once the doors are open.
     pub tables: OnceLock<std::sync::Weak<tables::Tables>>,
+    /// The name of the controller listener, if the node can have one.
+    controller_listener: Option<String>,
     /// Ends the waiting of fetches.
     patience: FetchInterrupter,
     producer_ids: ProducerIds,
@@ -294,6 +300,7 @@ impl Context {
             access: Arc::new(Access::new(node.clone(), config.access.policy.clone(), audit.clone())),
             audit,
             audit_turn: Semaphore::new(1),
+            controller_listener: controller_listener::name(&config),
             quotas: Arc::new(Quotas::new(node.clone(), &config.network.quotas)),
             node,
             fetch_sessions: FetchSessions::new(
@@ -398,6 +405,9 @@ impl Api {
         if self.context.access.is_stale_for(&request.connection) {
             // Clients treat an authorization error as fatal, but try another broker after a disconnect.
             return Outcome::Close(STALE_ACLS.into());
+        }
+        if controller_listener::is_origin(&self.context, &request) && !controller_listener::serves(api) {
+            return Outcome::Close(format!("API {} is not served on the controller listener", api.name).into());
         }
         match self.handlers.get(api.key as usize).copied().flatten() {
             Some(handler) => match listener_settings::changed_by(&self.context, &request) {

@@ -47,7 +47,7 @@ pub(super) fn authenticate(context: &Arc<Context>, request: Request) -> Outcome 
 /// What the listener of a request speaks.
 fn protocol(context: &Context, request: &Request) -> security::Protocol {
     let config = context.config.load();
-    let mut listeners = config.listeners.clients.iter();
+    let mut listeners = config.listeners.all();
     let listener = listeners.find(|listener| listener.name == *request.connection.listener);
     listener.map(|listener| listener.protocol).unwrap_or_default()
 }

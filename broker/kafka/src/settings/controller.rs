@@ -2,6 +2,7 @@
 
 use node::metadata::decide::{InternalTopicSettings, Settings};
 use node::metadata::image::Image;
+use node::metadata::quorum::topic_default;
 use weir_config::{BrokerConfig, Origin, Value};
 
 /// From so many brokers on new topics get as many replicas, where nobody has said how many: any one broker may be lost then.
@@ -9,37 +10,43 @@ const REPLICAS: usize = 3;
 
 /// What decisions on this image depend on.
 pub fn controller_settings(config: &BrokerConfig, image: &Image) -> Settings {
+    // A controller-only node takes the brokers' value for each of these settings that it does not set itself.
+    let of_brokers = |name: &str| {
+        let inherits = config.is_controller_only() && config.settings().origin(name) == Origin::Default;
+        i32::try_from(inherits.then(|| topic_default(image, name))??).ok()
+    };
+    let int = |name: &str| of_brokers(name).unwrap_or_else(|| int(config, name));
     let name = "default.replication.factor";
-    let brokers = image.brokers().filter(|broker| broker.has_registered());
+    let brokers = image.replica_hosts().filter(|broker| broker.has_registered());
     let default_replication_factor = match config.settings().origin(name) {
-        Origin::Default if brokers.count() >= REPLICAS => REPLICAS as i16,
-        _ => short(config.topics.default_replication_factor),
+        Origin::Default if of_brokers(name).is_none() && brokers.count() >= REPLICAS => REPLICAS as i16,
+        _ => short(int(name)),
     };
     Settings {
         node_id: config.node_id,
-        num_partitions: config.topics.num_partitions,
+        num_partitions: int("num.partitions"),
         default_replication_factor,
         delete_topic_enable: config.topics.delete_topic_enable,
         max_partitions: config.topics.max_partitions,
         max_config_bytes: config.topics.max_config_bytes,
         max_client_metrics_subscriptions: config.topics.max_client_metrics_subscriptions,
         offsets_topic: InternalTopicSettings {
-            num_partitions: config.offsets.topic_num_partitions,
-            replication_factor: config.offsets.topic_replication_factor,
-            segment_bytes: config.offsets.topic_segment_bytes,
+            num_partitions: int("offsets.topic.num.partitions"),
+            replication_factor: short(int("offsets.topic.replication.factor")),
+            segment_bytes: int("offsets.topic.segment.bytes"),
         },
         transaction_topic: InternalTopicSettings {
-            num_partitions: int(config, "transaction.state.log.num.partitions"),
-            replication_factor: short(int(config, "transaction.state.log.replication.factor")),
-            segment_bytes: int(config, "transaction.state.log.segment.bytes"),
+            num_partitions: int("transaction.state.log.num.partitions"),
+            replication_factor: short(int("transaction.state.log.replication.factor")),
+            segment_bytes: int("transaction.state.log.segment.bytes"),
         },
-        transaction_topic_min_isr: int(config, "transaction.state.log.min.isr"),
+        transaction_topic_min_isr: int("transaction.state.log.min.isr"),
         share_topic: InternalTopicSettings {
-            num_partitions: int(config, "share.coordinator.state.topic.num.partitions"),
-            replication_factor: short(int(config, "share.coordinator.state.topic.replication.factor")),
-            segment_bytes: int(config, "share.coordinator.state.topic.segment.bytes"),
+            num_partitions: int("share.coordinator.state.topic.num.partitions"),
+            replication_factor: short(int("share.coordinator.state.topic.replication.factor")),
+            segment_bytes: int("share.coordinator.state.topic.segment.bytes"),
         },
-        share_topic_min_isr: int(config, "share.coordinator.state.topic.min.isr"),
+        share_topic_min_isr: int("share.coordinator.state.topic.min.isr"),
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) async fn topics(
     let cluster = LocalCluster {
         reports: &reports,
         settings: &settings,
-        brokers: link.node.image().brokers().count(),
+        brokers: link.node.image().replica_hosts().count(),
     };
     let follow = async |name: &str, topic: &MetadataResponseTopic| {
         let theirs = described(source, name, topic, cluster_id)

@@ -66,8 +66,8 @@ impl Authenticators {
 
     /// Whether the listeners could be what `wanted` says in the place of `now`. It reads files.
     pub fn check(&self, now: &BrokerConfig, wanted: &BrokerConfig) -> Result<(), AuthenticatorError> {
-        let changed = wanted.listeners.clients.iter();
-        for listener in changed.filter(|listener| !now.listeners.clients.contains(listener)) {
+        let changed = wanted.listeners.all();
+        for listener in changed.filter(|listener| now.listeners.all().all(|it| it != *listener)) {
             let Some(entrance) = self.of(&listener.name) else {
                 continue;
             };
@@ -88,7 +88,7 @@ impl Authenticators {
 
     /// Puts in force what `config` says beyond `first`, of which the entrances were made, and goes on doing so in a task.
     pub async fn follow(self: &Arc<Self>, first: &BrokerConfig, config: Arc<ArcSwap<BrokerConfig>>) {
-        let pairs = self.all.iter().zip(&first.listeners.clients);
+        let pairs = self.all.iter().zip(first.listeners.all());
         for (entrance, listener) in pairs.filter(|(entrance, _)| entrance.checks.is_some()) {
             let mut kept = ReloadState {
                 entrance: entrance.clone(),
@@ -117,7 +117,7 @@ impl Authenticators {
 impl ReloadState {
     fn look(mut self, config: &BrokerConfig, credentials: &Arc<dyn Credentials>) -> Self {
         let name = self.entrance.name.clone();
-        let mut listeners = config.listeners.clients.iter();
+        let mut listeners = config.listeners.all();
         let changed = listeners.find(|listener| listener.name == *name && listener.security != self.properties);
         let problem = changed.and_then(|listener| self.change(listener, credentials).err());
         self.is_first &= problem.is_some();

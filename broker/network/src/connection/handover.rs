@@ -53,12 +53,15 @@ pub struct ProtocolHandlers {
     pub redis: OnceLock<Arc<dyn ProtocolHandler>>,
     /// PostgreSQL's.
     pub postgres: OnceLock<Arc<dyn ProtocolHandler>>,
+    /// The name of the controller listener, which serves none of these.
+    pub controller_listener: OnceLock<Arc<str>>,
 }
 
 impl ProtocolHandlers {
     /// Who serves what a connection begins with.
     pub(super) fn of(&self, foreign: Foreign, guest: &IncomingConnection) -> Option<Arc<dyn ProtocolHandler>> {
         match foreign {
+            _ if self.controller_listener.get() == Some(&guest.info().listener) => None,
             Foreign::Http if guest.info().identity().is_node() => self.http.get().or(self.http_of_nodes.get()).cloned(),
             Foreign::Http => self.http.get().cloned(),
             Foreign::Http2 => self.grpc.get().cloned(),

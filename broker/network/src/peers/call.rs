@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::cluster::DeclaredSettings;
 use super::handshake::Identity;
 use super::socket::Wire;
 use crate::connection::ConnectionInfo;
@@ -36,7 +37,12 @@ pub(super) enum PeerRequest {
         /// Releases before do not say, and have none.
         #[serde(default)]
         further_dirs: u32,
+        /// Earlier releases neither send nor read it.
+        #[serde(default)]
+        settings: Option<DeclaredSettings>,
     },
+    /// Another request, which an earlier release must not carry out. It hangs up on this one.
+    OfLevel2(Box<PeerRequest>),
     /// To allocate a block of producer ids for a broker, as the controller. Level 2 of `weir.version`.
     AllocateProducerIds { node_id: i32 },
     /// To give up a part of its reserve of producer ids. Level 2 of `weir.version`.
@@ -142,7 +148,12 @@ pub(super) enum PeerResponse {
     /// That node is heard here, and leads these.
     Leads(Vec<Lead>),
     /// Another node decides, this one if it is known.
-    NotController { controller: Option<i32> },
+    NotController {
+        controller: Option<i32>,
+        /// Its peer address. Earlier releases do not send it.
+        #[serde(default)]
+        address: Option<String>,
+    },
     /// It cannot be, and will not be.
     Refused(String),
     /// Not now.

@@ -5,9 +5,11 @@ mod handlers;
 mod join;
 mod leave;
 mod mixed_versions;
+mod peer_port;
 mod producer_ids;
 mod reload_tls;
 mod requests;
+mod roles;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
@@ -28,8 +30,9 @@ use security::tls::TlsError;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
-use weir_config::{ClusterConfig, HostPort, TransferRates};
+use weir_config::{BrokerConfig, ClusterConfig, HostPort, TransferRates};
 
+use super::admin_clients::AdminHandler;
 use super::bootstrap::NodeState;
 use super::credentials::Keys;
 use super::handshake::Identity;
@@ -38,6 +41,8 @@ use super::relay::Relayed;
 use super::secret::{self, SecretError};
 use super::{ForwardedRequests, brokers, client_forwarding, dial, file_transfer, listen};
 
+pub(super) use roles::DeclaredSettings;
+
 const LOG_TARGET: &str = "broker::peers::cluster";
 
 /// Between two rounds of questions.
@@ -45,7 +50,7 @@ const ROUND: Duration = Duration::from_millis(300);
 /// So many requests are passed on at once.
 const MAX_PASSED_ON: usize = 24;
 /// Under this name the metadata has where a node listens for the others.
-pub const PEER_LISTENER: &str = "WEIR-PEER";
+pub const PEER_LISTENER: &str = node::metadata::quorum::PEER_LISTENER;
 
 /// Why a node does not come into its cluster.
 #[derive(Debug, thiserror::Error)]
@@ -119,6 +124,11 @@ pub struct Cluster {
     listener: TcpListener,
     /// Where this node listens for the others.
     own_address: Mutex<HostPort>,
+    /// Whether this node has answered at an address of its list.
+    is_listed: AtomicBool,
+    /// Where controllers listen, as other nodes have said. A node that joins knows only those in its list.
+    hints: Mutex<BTreeMap<i32, HostPort>>,
+    pub(super) admin_clients: OnceLock<AdminHandler>,
     /// For each request that is passed on.
     passed_on: Semaphore,
     /// Held while a table is changed for a client of this node.
@@ -157,32 +167,17 @@ impl Cluster {
                 listener: config.tls.iter().map(|tls| tls.listener.as_str()).collect(),
                 source,
             })?;
-        let listen_on = &config.peer_listen;
-        let host = match listen_on.host.as_str() {
-            "" => "::",
-            host => host,
-        };
-        let failed = |source| ClusterError::Listen {
-            address: listen_on.to_string(),
-            source,
-        };
-        let listener = TcpListener::bind((host, listen_on.port)).map_err(failed)?;
-        let port = listener.local_addr().map_err(failed)?.port();
-        let own = config.founders.iter().find(|founder| founder.id == Some(node_id));
-        let own_address = own.map_or_else(
-            || HostPort {
-                port,
-                ..listen_on.clone()
-            },
-            |own| own.address.clone(),
-        );
+        let (listener, own_address) = peer_port::open(config, node_id)?;
         let founders = config.founders.iter();
         let known = founders.filter_map(|it| Some((it.id?, it.address.clone())));
         let cluster = Arc::new(Cluster {
             keys,
             node_id,
             life: Uuid::new_v4(),
-            listener: listener.try_clone().map_err(failed)?,
+            listener: listener.try_clone().map_err(ClusterError::Threads)?,
+            is_listed: AtomicBool::new(false),
+            hints: Mutex::default(),
+            admin_clients: OnceLock::new(),
             own_address: Mutex::new(own_address),
             passed_on: Semaphore::new(MAX_PASSED_ON),
             changing_tables: tokio::sync::Mutex::default(),
@@ -259,8 +254,9 @@ impl Cluster {
 
     /// Whether it is known who answers at each address of the list, which may have none of their ids.
     fn knows_all(&self) -> bool {
+        let own = usize::from(self.is_listed.load(Ordering::Relaxed));
         self.config.founders.iter().all(|founder| founder.id.is_some())
-            || self.addresses.lock().len() + 1 >= self.config.founders.len()
+            || self.addresses.lock().len() + own >= self.config.founders.len()
     }
 
     /// The other nodes that the metadata or the list names.
@@ -289,9 +285,19 @@ impl Cluster {
         counts.and_then(|counts| counts.get(&topic_id)).copied().unwrap_or(0)
     }
 
+    /// The settings in force, once the node takes requests.
+    pub(super) fn live_config(&self) -> Option<Arc<BrokerConfig>> {
+        self.api.get().map(|api| api.config())
+    }
+
+    /// The address of the peer port's socket.
+    pub fn local_address(&self) -> std::io::Result<std::net::SocketAddr> {
+        self.listener.local_addr()
+    }
+
     /// As requests have set them, once the node takes requests.
     pub(super) fn transfer_rates(&self) -> TransferRates {
-        let config = self.api.get().map(|api| api.config());
+        let config = self.live_config();
         let config = config.as_ref().and_then(|config| config.cluster.as_ref());
         config.unwrap_or(&self.config).transfer_rates
     }
@@ -365,7 +371,8 @@ impl Cluster {
             })
         });
         let listed = || self.addresses.lock().get(&node_id).cloned();
-        listed().or(registered)
+        let hinted = || self.hints.lock().get(&node_id).cloned();
+        listed().or(registered).or_else(hinted)
     }
 
     pub(super) fn is_ending(&self) -> bool {

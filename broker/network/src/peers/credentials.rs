@@ -20,6 +20,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use weir_config::{HostPort, PeerTls};
 
+use super::admin_clients::ALPN;
 use super::handshake::{self, Identity, Purpose};
 use super::secret::Secrets;
 use super::socket::Wire;
@@ -137,7 +138,8 @@ impl Keys {
         let Some(config) = self.tls.as_ref().and_then(|tls| tls.dialling()) else {
             return Ok(wire);
         };
-        let session = ClientConnection::new(config, tls::server_name(&address.host)?).map_err(io::Error::other)?;
+        let (name, protocols) = (tls::server_name(&address.host)?, vec![ALPN.to_vec()]);
+        let session = ClientConnection::new_with_alpn(config, name, protocols).map_err(io::Error::other)?;
         match wire.encrypt(session.into()) {
             Ok(()) => Ok(wire),
             Err(error)

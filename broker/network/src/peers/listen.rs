@@ -99,22 +99,26 @@ pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
 fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let from = socket.peer_addr()?.ip().to_string();
+    let log_refusal = |error: &io::Error| {
+        if error.kind() == io::ErrorKind::PermissionDenied {
+            cluster.say_refused(&from, error);
+        }
+    };
+    if let Some(handler) = cluster.admin_handler(&socket).inspect_err(log_refusal)? {
+        handler(socket);
+        return Ok(());
+    }
     let mut stream = Wire::new(socket);
     let greeted = cluster
         .keys
         .answer(&mut stream, &cluster.identity(), cluster.node().is_some());
     drop(place);
-    let (peer, purpose) = match greeted {
-        Ok(greeted) => greeted,
-        Err(error) => {
-            if error.kind() == io::ErrorKind::PermissionDenied {
-                cluster.say_refused(&from, &error);
-            }
-            return Err(error);
-        }
-    };
+    let (peer, purpose) = greeted.inspect_err(log_refusal)?;
     if purpose == Purpose::Call {
-        let (question, body) = call::read(&mut stream)?;
+        let (question, body) = match call::read(&mut stream)? {
+            (PeerRequest::OfLevel2(question), body) => (*question, body),
+            other => other,
+        };
         let is_of_any = matches!(question, PeerRequest::State | PeerRequest::Join { .. });
         // It cannot know yet who belongs to its cluster, and who is refused would ask no other node.
         if !is_of_any && cluster.cluster_id().is_empty() {

@@ -4,8 +4,9 @@
 //! a question and its answer ([`call`]), or it has what clients ask ([`client_forwarding`]), or brokers for their transactions
 //! ([`brokers`]). Who is spoken to is proven by a common secret ([`handshake`], [`secret`]). All of them are encrypted where
 //! Kafka's settings ask for TLS between nodes ([`credentials`], [`socket`]). Where a link is cut they go through a third node
-//! ([`relay`]).
+//! ([`relay`]). The same port is Kafka's controller listener ([`admin_clients`]).
 
+mod admin_clients;
 mod bootstrap;
 mod brokers;
 mod call;

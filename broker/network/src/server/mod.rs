@@ -136,6 +136,29 @@ impl<S: Service> Server<S> {
         });
     }
 
+    /// Returns what takes the connections of the controller listener, which the peer port accepts. They get only Kafka's protocol.
+    pub fn controller_listener(
+        self: &Arc<Self>,
+        entrance: Arc<Authenticator>,
+    ) -> impl Fn(std::net::TcpStream) + Send + Sync + use<S> {
+        let _ = self.shared.doors.controller_listener.set(entrance.name().clone());
+        let server = self.clone();
+        move |stream| {
+            let (accepting, entrance) = (server.clone(), entrance.clone());
+            server.workers.spawn(async move {
+                let taken = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
+                let Ok((peer, stream)) = taken.and_then(|stream| Ok((stream.peer_addr()?, stream))) else {
+                    return;
+                };
+                // The peer port never stops accepting, so a connection above the limit cannot wait in its backlog.
+                let stream = accepting.arrivals.unless_too_many(stream, peer.ip());
+                if let Some(stream) = stream.filter(|_| accepting.has_room(entrance.name())) {
+                    accepting.admit(stream, peer, &entrance, None).await;
+                }
+            });
+        }
+    }
+
     /// Where the admin listener is, for clients that look for it at this one.
     pub fn set_admin(&self, address: SocketAddr) {
         let _ = self.shared.admin.set(address);
@@ -246,14 +269,17 @@ impl<S: Service> Server<S> {
         }
     }
 
+    fn has_room(&self, listener: &str) -> bool {
+        let quotas = self.quotas.load();
+        self.connections() < quotas.max_connections.max(1) && self.arrivals.has_room(listener, &quotas.arrivals)
+    }
+
     /// Waits until there may be one connection more; one there always may.
     async fn room(&self, listener: &str) {
         let mut counted = false;
         loop {
             let changed = self.changed.notified();
-            if self.connections() < self.quotas.load().max_connections.max(1)
-                && self.arrivals.has_room(listener, &self.quotas.load().arrivals)
-            {
+            if self.has_room(listener) {
                 return;
             }
             if !counted {

@@ -113,7 +113,7 @@ fn check_addition(
     if voters.contains(&node) {
         return Err(VoterChangeError::Duplicate(node));
     }
-    if image.roles(node) == Roles::Broker || image.is_cordoned(node) {
+    if image.roles(node) == Roles::Broker || quorum.is_drained(node) {
         return Err(VoterChangeError::Ineligible(node));
     }
     let directory = image.broker(node).and_then(|broker| broker.directory);

@@ -151,7 +151,7 @@ impl<'a> Quorum<'a> {
         let is_unknown = !votes && (broker.fenced || !self.is_declared(broker.id));
         let preference = if self.is_barred(broker.id) || is_unknown {
             Preference::Barred
-        } else if self.image.is_cordoned(broker.id) {
+        } else if self.is_drained(broker.id) {
             Preference::Cordoned
         } else if self.listed.contains(&broker.id) || keeps_vote {
             Preference::Listed
@@ -170,6 +170,11 @@ impl<'a> Quorum<'a> {
 
     fn may_vote(&self, node_id: i32) -> bool {
         self.is_declared(node_id) && !self.is_barred(node_id)
+    }
+
+    /// A controller-only node may still have the cordon that moved its replicas away.
+    fn is_drained(&self, node_id: i32) -> bool {
+        self.image.is_cordoned(node_id) && self.image.hosts_replicas(node_id)
     }
 
     fn is_declared(&self, node_id: i32) -> bool {

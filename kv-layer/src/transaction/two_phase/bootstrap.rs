@@ -54,7 +54,7 @@ impl Cluster {
     async fn ask_all(self: &Arc<Self>, request: &Request) -> Result<()> {
         let image = self.node.image().clone();
         let nodes: Vec<i32> = image
-            .brokers()
+            .replica_hosts()
             .filter(|broker| broker.has_registered() && !broker.directory.is_some_and(|it| it.is_given_up()))
             .map(|broker| broker.id)
             .collect();

@@ -201,6 +201,14 @@ pub(super) fn unregister_broker(_: &Context, request: &Request) -> Refusal {
     with(request, refused!(UnregisterBrokerResponse))
 }
 
+pub(super) fn add_raft_voter(_: &Context, request: &Request) -> Refusal {
+    with(request, refused!(AddRaftVoterResponse))
+}
+
+pub(super) fn remove_raft_voter(_: &Context, request: &Request) -> Refusal {
+    with(request, refused!(RemoveRaftVoterResponse))
+}
+
 pub(super) fn list_config_resources(_: &Context, request: &Request) -> Refusal {
     with(request, ListConfigResourcesResponse::default().with_error_code(CODE))
 }

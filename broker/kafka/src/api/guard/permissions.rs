@@ -116,6 +116,8 @@ pub(super) const ROWS: &[Row] = &[
     api(Api::ShareGroupDescribe, ONLOOKER),
     api(Api::ShareFetch, CONSUMER),
     api(Api::ShareAcknowledge, CONSUMER),
+    api(Api::AddRaftVoter, ALTERS_CLUSTER).whole(denied::add_raft_voter).noted(audit_events::add_raft_voter),
+    api(Api::RemoveRaftVoter, ALTERS_CLUSTER).whole(denied::remove_raft_voter).noted(audit_events::remove_raft_voter),
     api(Api::InitializeShareGroupState, BROKER),
     api(Api::ReadShareGroupState, BROKER),
     api(Api::WriteShareGroupState, BROKER),

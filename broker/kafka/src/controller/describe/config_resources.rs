@@ -50,7 +50,7 @@ pub fn list_config_resources(
         match ResourceType::from_code(kind) {
             Some(ResourceType::Topic) => resources.extend(image.topics().map(|topic| named(&topic.name))),
             Some(ResourceType::Broker) | None => {
-                resources.extend(image.brokers().map(|broker| named(&broker.id.to_string())));
+                resources.extend(image.replica_hosts().map(|broker| named(&broker.id.to_string())));
             }
             Some(kind) => resources.extend(image.resources(kind).map(|(name, _)| named(name))),
         }

@@ -1,6 +1,6 @@
 //! DescribeCluster (api key 60), versions 0 to 2.
 //!
-//! Clients reach brokers here, never controllers: who asks for the endpoints of controllers is refused (KIP-919).
+//! This is the client listeners' answer. Only the controller listener lists the controllers' endpoints (KIP-919).
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -20,7 +20,7 @@ pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> De
         BROKERS => {}
         CONTROLLERS => {
             let message =
-                "This is an endpoint of type BROKER. Weir has no controller endpoints for clients.".to_owned();
+                "This is an endpoint of type BROKER. Use a controller listener to list the controllers.".to_owned();
             return refused(ResponseError::MismatchedEndpointType, message);
         }
         other => {

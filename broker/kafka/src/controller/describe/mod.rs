@@ -151,7 +151,10 @@ impl<'a> View<'a> {
     /// The brokers with an address on the listener; fenced ones only if asked for.
     fn brokers(&self, fenced_too: bool) -> impl Iterator<Item = (&'a Broker, &'a BrokerEndpoint)> {
         let listener = self.listener;
-        let brokers = self.image.brokers().filter(move |broker| fenced_too || !broker.fenced);
+        let brokers = self
+            .image
+            .replica_hosts()
+            .filter(move |broker| fenced_too || !broker.fenced);
         brokers.filter_map(move |broker| Some((broker, broker.endpoint(listener)?)))
     }
 

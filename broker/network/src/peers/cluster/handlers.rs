@@ -6,15 +6,16 @@ use bytes::Bytes;
 use consensus::member_of;
 use model::Error;
 use node::metadata::Decision;
-use node::metadata::decide::{Registration, admit, is_out, register_with_dirs};
-use node::metadata::features::WEIR;
+use node::metadata::decide::{Registration, admit, is_out};
+use node::metadata::features::{SUPPORTED, WEIR};
 use node::metadata::image::Image;
+use node::metadata::quorum::Declaration;
 use node::metadata::record::{BrokerEndpoint, Directory};
 use node::{Committed, Node};
 use uuid::Uuid;
 
-use super::Cluster;
 use super::requests::APPLIED_WITHIN;
+use super::{Cluster, roles};
 use crate::peers::call::{Endpoint, PeerRequest, PeerResponse, RequestOrigin, TableChange};
 
 impl Cluster {
@@ -38,6 +39,7 @@ impl Cluster {
                 endpoints,
                 rack,
                 further_dirs,
+                settings,
             } => {
                 // The committed metadata is the controller's: who is not in it was taken out.
                 let image = self.controlled_here();
@@ -56,7 +58,9 @@ impl Cluster {
                     endpoints: endpoints.into_iter().map(endpoint).collect(),
                     rack,
                 };
-                self.runtime.block_on(self.register_here(&registration, further_dirs))
+                let declaration = settings.map(Declaration::from);
+                let registering = self.register_here(&registration, further_dirs, declaration.as_ref());
+                self.runtime.block_on(registering)
             }
             PeerRequest::Request(asker) => return self.answer_request(&asker, body),
             PeerRequest::Table { topic, change } => return self.runtime.block_on(self.change_here(&topic, change)),
@@ -70,7 +74,7 @@ impl Cluster {
             PeerRequest::LedBy { node_id } => self.led_by(node_id),
             PeerRequest::Stopping { node_id, life } => self.note_stopping(node_id, life),
             // Answered where the connection is.
-            PeerRequest::Files { .. } | PeerRequest::Relay { .. } => {
+            PeerRequest::OfLevel2(_) | PeerRequest::Files { .. } | PeerRequest::Relay { .. } => {
                 PeerResponse::Refused("this request needs its own connection".to_owned())
             }
         };
@@ -89,7 +93,8 @@ impl Cluster {
         let (node, service) = self.node().zip(service).ok_or_else(starting)?;
         if !node.is_controller() {
             let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
-            return Err(PeerResponse::NotController { controller });
+            let address = controller.and_then(|id| self.address_of(id)).map(|it| it.to_string());
+            return Err(PeerResponse::NotController { controller, address });
         }
         Ok((node, service))
     }
@@ -99,10 +104,6 @@ impl Cluster {
             Ok(ready) => ready,
             Err(response) => return (response, Bytes::new()),
         };
-        if !node.is_controller() {
-            let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
-            return (PeerResponse::NotController { controller }, Bytes::new());
-        }
         let changed = match change.read() {
             Ok(change) => tables.change_here(topic, &change).await,
             Err(error) => Err(error),
@@ -118,6 +119,13 @@ impl Cluster {
     }
 
     async fn admit(&self, node_id: i32, directory: Uuid) -> PeerResponse {
+        // Until the founder has registered, the voters would be chosen without it, and without regard to roles.
+        if self
+            .controlled_here()
+            .is_some_and(|image| image.broker(self.node_id).is_none())
+        {
+            return PeerResponse::Later("the cluster is still being bootstrapped".to_owned());
+        }
         let (admitted, answer) = self.decide_here(|image| admit(image, node_id, directory)).await;
         let first = self.node().and_then(|node| node.meta().place).map(|place| place.first);
         match (admitted, first) {
@@ -136,10 +144,6 @@ impl Cluster {
             Ok(ready) => ready,
             Err(response) => return (response, Bytes::new()),
         };
-        if !node.is_controller() {
-            let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
-            return (PeerResponse::NotController { controller }, Bytes::new());
-        }
         match self.runtime.block_on(api.handle(asker, frame)) {
             Ok(response) => {
                 let applied = *node.applied().borrow();
@@ -149,15 +153,28 @@ impl Cluster {
         }
     }
 
-    pub(super) async fn register_here(&self, registration: &Registration, further_dirs: u32) -> PeerResponse {
-        let register = |image: &Image| {
-            let mut decision = register_with_dirs(image, registration, further_dirs);
-            // A new cluster has no earlier release to go back to.
+    pub(super) async fn register_here(
+        &self,
+        registration: &Registration,
+        further_dirs: u32,
+        declaration: Option<&Declaration>,
+    ) -> PeerResponse {
+        // A new cluster has no earlier release to go back to. It gets its features first, because declarations require level 2.
+        let first_features = |image: &Image| {
             let is_new = image.features().next().is_none();
-            decision.records.extend(is_new.then(|| WEIR.at_max()));
-            decision
+            let features = SUPPORTED.iter().chain([&WEIR]).filter(|_| is_new);
+            features.map(|feature| feature.at_max()).collect::<Decision<()>>()
         };
-        self.decide_here(register).await.1
+        if self.node().is_some_and(|node| node.image().features().next().is_none())
+            && let (None, refusal) = self.decide_here(first_features).await
+        {
+            return refusal;
+        }
+        let register = |image: &Image| roles::register(image, registration, further_dirs, declaration);
+        match self.decide_here(register).await {
+            (Some(Err(reason)), _) => PeerResponse::Refused(reason),
+            (_, response) => response,
+        }
     }
 
     /// Decides on the metadata, which this node has to lead, and waits until that is committed and applied.

@@ -8,14 +8,16 @@ use std::time::{Duration, Instant};
 
 use consensus::{FOUNDER, member_of};
 use node::metadata::decide::Registration;
-use node::metadata::image::{Broker, Image};
+use node::metadata::features::has_level_2;
+use node::metadata::image::{Broker, Image, Roles};
+use node::metadata::quorum::Declaration;
 use node::metadata::record::{BrokerEndpoint, Directory};
 use node::{ClusterIdentity, DataDirError, Meta, Node, read_meta, topic_id, write_meta};
 use storage::disk::{Disk, read_file, replace_file};
 use uuid::Uuid;
 use weir_config::HostPort;
 
-use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND, spawn};
+use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND, roles, spawn};
 use crate::peers::bootstrap::{Decision, decide};
 use crate::peers::call::{Endpoint, PeerRequest, PeerResponse};
 use crate::peers::dial::UNREACHABLE_GRACE;
@@ -28,6 +30,8 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 const LEADERS_HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// Between two looks at that.
 const LEADERS_LOOK: Duration = Duration::from_millis(10);
+/// How long a controller-only node waits to learn that its replicas have moved away.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// So many different reasons are said why other nodes are not met.
 const MAX_REFUSALS: usize = 32;
 
@@ -154,7 +158,10 @@ impl Cluster {
         let (tell, registered) = mpsc::channel();
         let (cluster, own, wanted) = (self.clone(), node.clone(), registration.clone());
 
-        let register = move || _ = tell.send(cluster.register_with_controller(&own, &wanted));
+        let register = move || {
+            _ = tell.send(cluster.register_with_controller(&own, &wanted));
+            cluster.declare_after_upgrade(&own, &wanted);
+        };
         spawn("weir-register", register).map_err(ClusterError::Threads)?;
         let begun = Instant::now();
         let registered_until = loop {
@@ -165,6 +172,12 @@ impl Cluster {
                     RecvTimeoutError::Timeout,
                     "registration ends only with an answer"
                 ),
+            }
+            if self.config.roles == Roles::Controller
+                && begun.elapsed() >= CATCH_UP_TIMEOUT
+                && let Some(reason) = roles::refuse_controller(&node.image(), self.node_id)
+            {
+                return Err(ClusterError::Refused(reason));
             }
             if begun.elapsed() < CONTROLLER_TIMEOUT || !node.lacks_controller() {
                 continue;
@@ -186,7 +199,8 @@ impl Cluster {
         let mut said = false;
         loop {
             let image = node.image().clone();
-            let known = image.brokers().filter(is_known).count();
+            let may_be_listed = image.brokers().filter(|it| image.roles(it.id) != Roles::Broker);
+            let known = may_be_listed.filter(is_known).count();
             if image.topic_count() > 0 || (known >= wanted && node.has_metadata_voters()) {
                 self.await_leaders(&node);
                 return Ok(());
@@ -205,10 +219,16 @@ impl Cluster {
 
     /// Asks until a controller has registered this broker. Returns the metadata offset below which that is recorded.
     fn register_with_controller(&self, node: &Node, registration: &Registration) -> i64 {
-        let question = question_of(registration, self.identity().directory, node.further_dirs());
+        let declaration = self.declaration();
+        let question = question_of(
+            registration,
+            self.identity().directory,
+            node.further_dirs(),
+            &declaration,
+        );
         let mut said = false;
         loop {
-            let here = || self.register_here(registration, node.further_dirs());
+            let here = || self.register_here(registration, node.further_dirs(), Some(&declaration));
             let answer = match node.is_controller() {
                 _ if self.is_ending() => return 0,
                 true => Some(self.runtime.block_on(here())),
@@ -225,6 +245,16 @@ impl Cluster {
                 tracing::info!(target: LOG_TARGET, "waiting for the controller");
             }
             self.pause(ROUND);
+        }
+    }
+
+    /// A registration below level 2 of `weir.version` stores no declaration, so it is repeated after the cluster's upgrade.
+    fn declare_after_upgrade(&self, node: &Node, registration: &Registration) {
+        while !self.is_ending() && !has_level_2(&node.image()) {
+            self.pause(ROUND);
+        }
+        if !self.is_ending() && !self.declaration().records(&node.image(), self.node_id).is_empty() {
+            self.register_with_controller(node, registration);
         }
     }
 
@@ -281,19 +311,30 @@ fn directory_id(disk: &dyn Disk, data_dir: &Path) -> Result<Uuid, DataDirError> 
     Ok(new)
 }
 
-fn question_of(registration: &Registration, directory: Directory, further_dirs: u32) -> PeerRequest {
+fn question_of(
+    registration: &Registration,
+    directory: Directory,
+    further_dirs: u32,
+    declaration: &Declaration,
+) -> PeerRequest {
     let endpoint = |endpoint: &BrokerEndpoint| Endpoint {
         name: endpoint.name.clone(),
         host: endpoint.host.clone(),
         port: endpoint.port,
         security_protocol: endpoint.security_protocol,
     };
-    PeerRequest::Register {
+    let register = PeerRequest::Register {
         node_id: registration.node_id,
         directory: (directory.id, directory.epoch),
         life: registration.incarnation_id,
         endpoints: registration.endpoints.iter().map(endpoint).collect(),
         rack: registration.rack.clone(),
         further_dirs,
+        settings: Some(declaration.into()),
+    };
+    match declaration.roles {
+        // A controller of an earlier release would place replicas on it.
+        Roles::Controller => PeerRequest::OfLevel2(Box::new(register)),
+        _ => register,
     }
 }

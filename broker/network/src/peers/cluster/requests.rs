@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -57,6 +58,7 @@ impl Cluster {
                 }) => {
                     if life == self.life {
                         is_listed = true;
+                        self.is_listed.store(true, Ordering::Relaxed);
                         *self.own_address.lock() = address.clone();
                         continue;
                     }
@@ -84,7 +86,9 @@ impl Cluster {
 
     fn call_controller(&self, (question, body): (&PeerRequest, &[u8])) -> ControllerReply {
         let known = self.node().and_then(|node| node.metadata_partition().known_leader());
-        let mut next: Vec<i32> = self.addresses.lock().keys().copied().collect();
+        // Asked from the end: the leader, the list, and the voters, which the list may no longer name.
+        let mut next = self.node().map_or(Vec::new(), |node| node.metadata_voters());
+        next.extend(self.addresses.lock().keys());
         next.extend(known.map(|(leader, _)| leader));
         next.retain(|id| *id != self.node_id);
         let mut asked = BTreeSet::new();
@@ -93,7 +97,9 @@ impl Cluster {
                 continue;
             }
             match ask(self.dial(id, Purpose::Call), (question, body), SLOW) {
-                Ok((PeerResponse::NotController { controller }, _)) => {
+                Ok((PeerResponse::NotController { controller, address }, _)) => {
+                    let address = address.and_then(|address| address.parse::<HostPort>().ok());
+                    self.hints.lock().extend(controller.zip(address));
                     next.extend(controller.filter(|id| *id != self.node_id))
                 }
                 Ok((PeerResponse::Later(reason), _)) => {

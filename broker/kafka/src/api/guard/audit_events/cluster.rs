@@ -216,6 +216,22 @@ pub(in crate::api::guard) fn unregister_controller(_: &Context, request: &Reques
     ))
 }
 
+pub(in crate::api::guard) fn add_raft_voter(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let id = request.decode::<AddRaftVoterRequest>().ok()?.voter_id;
+    Some(AuditEvents::new(
+        [only(format!("Broker:{id}"), None)],
+        |answer: AddRaftVoterResponse| vec![whole(answer.error_code)],
+    ))
+}
+
+pub(in crate::api::guard) fn remove_raft_voter(_: &Context, request: &Request) -> Option<AuditEvents> {
+    let id = request.decode::<RemoveRaftVoterRequest>().ok()?.voter_id;
+    Some(AuditEvents::new(
+        [only(format!("Broker:{id}"), None)],
+        |answer: RemoveRaftVoterResponse| vec![whole(answer.error_code)],
+    ))
+}
+
 pub(in crate::api::guard) fn unregister_broker(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<UnregisterBrokerRequest>().ok()?.broker_id.0;
     Some(AuditEvents::new(

@@ -613,6 +613,8 @@ async fn cluster(m: &mut Matrix<'_>) {
         .await;
     m.check(&[ONLOOKER], |_| DescribeQuorumRequest::default()).await;
     m.check(&[ADMIN], |_| UpdateFeaturesRequest::default()).await;
+    m.check(&[ADMIN], |_| AddRaftVoterRequest::default()).await;
+    m.check(&[ADMIN], |_| RemoveRaftVoterRequest::default()).await;
     m.check(&[ADMIN], |_| message!(UnregisterBrokerRequest { broker_id: 9.into() }))
         .await;
     // The codec lacks UnregisterController, whose messages have the same layout.

@@ -1,0 +1,98 @@
+//! The controller listener: the peer port, as Kafka's admin clients see it (`--bootstrap-controller`).
+//!
+//! Nodes prove the cluster secret on that port; admin clients use the listener's security protocol. In Kafka's configurations that is
+//! often PLAINTEXT, even if the client listeners require a login.
+//!
+//! Invariant: on a node that is also a broker, the port admits no anonymous client that its client listeners would not admit, unless
+//! [`ANONYMOUS`] is set.
+
+use node::metadata::image::Roles;
+use security::Protocol;
+
+use super::listeners::{Listener, protocol_map};
+use super::settings::Settings;
+use super::{ClusterConfig, ConfigError, secured};
+
+/// The listener's name if `controller.listener.names` is not set.
+const DEFAULT_NAME: &str = "CONTROLLER";
+
+/// The name of the node's controller listener, in upper case.
+pub(super) fn name(settings: &Settings) -> String {
+    let (names, listeners) = (settings.list("controller.listener.names"), settings.list("listeners"));
+    let mut bound = listeners.iter().filter_map(|it| Some(it.split_once("://")?.0));
+    let bound = bound.find(|bound| names.iter().any(|name| name.eq_ignore_ascii_case(bound)));
+    let name = bound.or(names.first().map(String::as_str));
+    name.unwrap_or(DEFAULT_NAME).to_ascii_uppercase()
+}
+
+/// The listener, unless the peer port is for nodes only.
+pub(super) fn new(
+    settings: &Settings,
+    cluster: &ClusterConfig,
+    clients: &[Listener],
+) -> Result<Option<Listener>, ConfigError> {
+    let name = name(settings);
+    if cluster.roles == Roles::Broker || clients.iter().any(|client| client.name == name) {
+        return Ok(None);
+    }
+    let protocol = Protocol::named(protocol_map(settings)?.get(&name).unwrap_or(&name)).unwrap_or(Protocol::Plaintext);
+    let listener = Listener {
+        listen: cluster.peer_listen.clone(),
+        advertised: cluster.peer_advertised.as_ref().unwrap_or(&cluster.peer_listen).clone(),
+        security: secured::of_listener(settings, &name, protocol),
+        protocol,
+        name,
+    };
+    let only = std::slice::from_ref(&listener);
+    let checked = secured::check_principals(settings, only).and_then(|()| secured::check_secrets(settings, only));
+    if cluster.roles == Roles::Controller {
+        return checked.map(|()| Some(listener));
+    }
+    // Earlier releases did not read these settings, so they must not prevent a start.
+    let is_allowed = authenticates(&listener) || is_as_open(clients, &listener);
+    Ok((checked.is_ok() && is_allowed).then_some(listener))
+}
+
+fn authenticates(listener: &Listener) -> bool {
+    let requires_certificate = listener.security.get("ssl.client.auth") == Some("required");
+    listener.protocol.has_sasl() || (listener.protocol.has_tls() && requires_certificate)
+}
+
+/// Whether no client listener authenticates, and one of them is reachable wherever the controller listener is.
+fn is_as_open(clients: &[Listener], controller: &Listener) -> bool {
+    let peer = &controller.listen;
+    let covers =
+        |client: &Listener| client.listen.is_wildcard() || client.listen.host == peer.host || peer.is_loopback();
+    !clients.iter().any(authenticates) && clients.iter().any(covers)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tests::broker;
+
+    /// Whether a combined node with these listeners serves admin clients on the controller listener.
+    fn is_served(listeners: &str, protocols: &str, more: &[(&str, &str)]) -> bool {
+        let common = [
+            ("controller.quorum.voters", "1@a:9093,2@b:9093,3@c:9093"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", listeners),
+            ("listener.security.protocol.map", protocols),
+        ];
+        broker(&[&common, more].concat()).listeners.controller.is_some()
+    }
+
+    #[test]
+    fn the_peer_port_is_no_way_around_the_client_listeners() {
+        let both = "A://:9092,CONTROLLER://:9093";
+        assert!(is_served(both, "A:PLAINTEXT,CONTROLLER:PLAINTEXT", &[]));
+        assert!(is_served(both, "A:SASL_SSL,CONTROLLER:SASL_PLAINTEXT", &[]));
+        assert!(!is_served(both, "A:SASL_SSL,CONTROLLER:PLAINTEXT", &[]));
+        assert!(!is_served(both, "A:SASL_SSL,CONTROLLER:SSL", &[]));
+        let certificates = [("ssl.client.auth", "required")];
+        assert!(is_served(both, "A:SASL_SSL,CONTROLLER:SSL", &certificates));
+        assert!(!is_served(both, "A:SSL,CONTROLLER:PLAINTEXT", &certificates));
+        let three = "A://:9092,B://:9094,CONTROLLER://:9093";
+        assert!(!is_served(three, "A:SASL_SSL,B:PLAINTEXT,CONTROLLER:PLAINTEXT", &[]));
+        assert!(!is_served("A://127.0.0.1:9092,CONTROLLER://:9093", "A:PLAINTEXT", &[]));
+    }
+}

@@ -1,0 +1,119 @@
+//! What the controller listener serves (KIP-919): admin requests about the metadata, and DescribeCluster for the controllers' endpoints.
+//!
+//! Deviation: a controller that is not the active one forwards a request, as a broker does, instead of answering NOT_CONTROLLER.
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use kafka_protocol::messages::{ApiKey, BrokerId, DescribeClusterRequest, DescribeClusterResponse};
+use kafka_protocol::protocol::StrBytes;
+use node::metadata::image::Roles;
+use weir_config::BrokerConfig;
+use weir_network::authorization::{CLUSTER, Operation, ResourceType};
+use weir_network::connection::Request;
+use weir_network::peers::PEER_LISTENER;
+use weir_wire::ApiSpec;
+
+use super::{Context, forward};
+
+/// The APIs of Kafka's controller listener, without those that its nodes use among themselves.
+const SERVED: [ApiKey; 28] = [
+    ApiKey::SaslHandshake,
+    ApiKey::ApiVersions,
+    ApiKey::CreateTopics,
+    ApiKey::DeleteTopics,
+    ApiKey::DescribeAcls,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::DescribeConfigs,
+    ApiKey::AlterConfigs,
+    ApiKey::SaslAuthenticate,
+    ApiKey::CreatePartitions,
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::DescribeDelegationToken,
+    ApiKey::ElectLeaders,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::AlterPartitionReassignments,
+    ApiKey::ListPartitionReassignments,
+    ApiKey::AlterClientQuotas,
+    ApiKey::DescribeUserScramCredentials,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::DescribeQuorum,
+    ApiKey::UpdateFeatures,
+    ApiKey::DescribeCluster,
+    ApiKey::UnregisterBroker,
+    ApiKey::AddRaftVoter,
+    ApiKey::RemoveRaftVoter,
+];
+
+/// DescribeCluster's endpoint types.
+const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
+
+/// The name by which requests from the controller listener are recognized. `None` if the node cannot have one.
+pub(super) fn name(config: &BrokerConfig) -> Option<String> {
+    let name = config.controller_listener_name();
+    let is_of_clients = config.listeners.clients.iter().any(|it| it.name == name);
+    (config.cluster.is_some() && !is_of_clients).then_some(name)
+}
+
+/// Whether a request has arrived on this node's controller listener.
+pub(super) fn is_origin(context: &Context, request: &Request) -> bool {
+    context.controller_listener.as_deref() == Some(&*request.connection.listener) && !forward::is_passed_on(request)
+}
+
+pub(super) fn serves(api: &ApiSpec) -> bool {
+    SERVED.iter().any(|key| api.is(*key))
+}
+
+/// Lists the running nodes that have the controller role. As in Kafka, that requires Alter on the cluster.
+pub(super) fn describe_cluster(
+    context: &Context,
+    request: &Request,
+    body: &DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    let access = &context.access;
+    if !access.allows(&request.connection, Operation::Alter, ResourceType::Cluster, CLUSTER) {
+        return refused(
+            ResponseError::ClusterAuthorizationFailed,
+            "Cluster authorization failed.",
+        );
+    }
+    match body.endpoint_type {
+        CONTROLLERS => {}
+        BROKERS => {
+            let message = "This is an endpoint of type CONTROLLER. Use a broker's client listener to list the brokers.";
+            return refused(ResponseError::MismatchedEndpointType, message);
+        }
+        _ => return refused(ResponseError::UnsupportedEndpointType, "Unsupported endpoint type."),
+    }
+    let (node, own) = (&context.node, context.node.meta().node_id);
+    let image = node.image();
+    let running = image.brokers().filter(|it| it.id == own || node.is_known_to_run(it.id));
+    let controllers = running.filter(|it| image.roles(it.id) != Roles::Broker);
+    let controllers = controllers.filter_map(|controller| {
+        let endpoint = controller.endpoint(PEER_LISTENER)?;
+        let described = DescribeClusterBroker::default()
+            .with_broker_id(BrokerId(controller.id))
+            .with_host(StrBytes::from_string(endpoint.host.clone()))
+            .with_port(i32::from(endpoint.port))
+            .with_rack(controller.rack.clone().map(StrBytes::from_string));
+        Some(described)
+    });
+    let controllers: Vec<_> = controllers.collect();
+    // This node can forward requests to any controller, and waits for an election.
+    let leader = node.metadata_partition().known_leader().map(|(leader, _)| leader);
+    let leader = leader.filter(|leader| controllers.iter().any(|it| it.broker_id.0 == *leader));
+    DescribeClusterResponse::default()
+        .with_endpoint_type(CONTROLLERS)
+        .with_cluster_id(StrBytes::from_string(image.cluster_id().to_owned()))
+        .with_controller_id(BrokerId(leader.unwrap_or(own)))
+        .with_brokers(controllers)
+}
+
+fn refused(error: ResponseError, message: &'static str) -> DescribeClusterResponse {
+    DescribeClusterResponse::default()
+        .with_error_code(error.code())
+        .with_error_message(Some(StrBytes::from_static_str(message)))
+}

@@ -1,0 +1,54 @@
+//! Opens the peer port, and finds the address at which the other nodes reach it.
+
+use std::io::ErrorKind;
+use std::net::{TcpListener, ToSocketAddrs, UdpSocket};
+
+use weir_config::{ClusterConfig, HostPort};
+
+use super::ClusterError;
+
+/// The socket, and this node's address. That may have a wildcard for its host, until the node finds itself in the list.
+pub(super) fn open(config: &ClusterConfig, node_id: i32) -> Result<(TcpListener, HostPort), ClusterError> {
+    let listen = &config.peer_listen;
+    let host = match listen.host.as_str() {
+        "" => "::",
+        host => host,
+    };
+    let failed = |source| ClusterError::Listen {
+        address: listen.to_string(),
+        source,
+    };
+    // A controller on this machine needs that port, and may start later.
+    let is_reserved = || {
+        let mut listed = config.founders.iter().map(|founder| &founder.address);
+        listed.any(|address| address.port == listen.port && is_local(&address.host))
+    };
+    let port = match config.is_peer_port_default && is_reserved() {
+        true => 0,
+        false => listen.port,
+    };
+    let bound = match TcpListener::bind((host, port)) {
+        Err(error) if config.is_peer_port_default && error.kind() == ErrorKind::AddrInUse => {
+            TcpListener::bind((host, 0))
+        }
+        bound => bound,
+    };
+    let listener = bound.map_err(failed)?;
+    let port = listener.local_addr().map_err(failed)?.port();
+    let listed = config.founders.iter().find(|founder| founder.id == Some(node_id));
+    let address = match (listed, &config.peer_advertised) {
+        (Some(listed), _) => listed.address.clone(),
+        (None, Some(advertised)) if advertised.port != listen.port => advertised.clone(),
+        (None, advertised) => HostPort {
+            host: advertised.as_ref().unwrap_or(listen).host.clone(),
+            port,
+        },
+    };
+    Ok((listener, address))
+}
+
+/// Only this machine's addresses can be bound.
+fn is_local(host: &str) -> bool {
+    let mut addresses = (host, 0).to_socket_addrs().into_iter().flatten();
+    addresses.any(|address| UdpSocket::bind(address).is_ok())
+}

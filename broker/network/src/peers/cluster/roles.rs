@@ -1,0 +1,87 @@
+//! A node's roles and node list on their way into the metadata: see [`Declaration`].
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use node::metadata::Decision;
+use node::metadata::decide::{Registration, register_with_dirs};
+use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
+use node::metadata::image::{Image, Roles};
+use node::metadata::quorum::Declaration;
+use serde::{Deserialize, Serialize};
+
+use super::Cluster;
+
+/// A [`Declaration`] in a registration request.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(in crate::peers) struct DeclaredSettings {
+    roles: String,
+    list: BTreeSet<String>,
+    topic_defaults: Vec<(String, i64)>,
+}
+
+impl From<&Declaration> for DeclaredSettings {
+    fn from(declaration: &Declaration) -> Self {
+        DeclaredSettings {
+            roles: declaration.roles.name().to_owned(),
+            list: declaration.list.clone(),
+            topic_defaults: declaration.topic_defaults.clone(),
+        }
+    }
+}
+
+impl From<DeclaredSettings> for Declaration {
+    fn from(settings: DeclaredSettings) -> Self {
+        let mut declaration = Declaration::new(Roles::named(&settings.roles));
+        (declaration.list, declaration.topic_defaults) = (settings.list, settings.topic_defaults);
+        declaration
+    }
+}
+
+impl Cluster {
+    /// This node's declaration. A broker that answers at an address of the list is a controller too, like one whose id is in it.
+    pub(super) fn declaration(&self) -> Declaration {
+        let mut declaration = self.config.declaration.clone();
+        if declaration.roles == Roles::Broker && self.is_listed.load(Ordering::Relaxed) {
+            declaration.roles = Roles::Combined;
+        }
+        declaration
+    }
+}
+
+/// Registers a node and, from level 2 of `weir.version` on, stores its declaration in the same batch. The error is the reason for a
+/// refusal.
+pub(super) fn register(
+    image: &Image,
+    registration: &Registration,
+    further_dirs: u32,
+    declaration: Option<&Declaration>,
+) -> Decision<Result<(), String>> {
+    let node_id = registration.node_id;
+    if declaration.is_some_and(|it| it.roles == Roles::Controller) {
+        let too_early = || (!has_level_2(image)).then(|| format!("process.roles=controller: {NEEDS_LEVEL_2}"));
+        if let Some(reason) = refuse_controller(image, node_id).or_else(too_early) {
+            return Decision::without_records(Err(reason));
+        }
+    }
+    let mut records = register_with_dirs(image, registration, further_dirs).records;
+    if let Some(declaration) = declaration.filter(|_| has_level_2(image)) {
+        records.extend(declaration.records(image, node_id));
+    }
+    Decision {
+        records,
+        response: Ok(()),
+    }
+}
+
+/// Why a node cannot give up the broker role.
+pub(super) fn refuse_controller(image: &Image, node_id: i32) -> Option<String> {
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    let held = partitions.filter(|it| it.replicas.contains(&node_id)).count();
+    (held > 0).then(|| {
+        format!(
+            "node {node_id} has replicas of {held} partitions, so it cannot be controller-only: start it with \
+             process.roles=broker,controller, and run `weir cluster drain {node_id}` first"
+        )
+    })
+}
