@@ -15,7 +15,7 @@ pub(crate) fn even_totals(layout: &mut Layout, role: Role) {
         let gap = layout.gap(role, from, to);
         // Items of this size would close the gap in bytes together with the gap in replicas.
         let ideal = (layout.brokers[from].bytes - layout.brokers[to].bytes) / gap;
-        let item = best(layout, &layout.tally(role).items[from], |item| {
+        let item = best(&layout.tally(role).items[from], |item| {
             let weight = layout
                 .can_shift(role, item, from, to)
                 .then(|| layout.weight(role, item, from));
@@ -32,8 +32,8 @@ pub(crate) fn even_totals(layout: &mut Layout, role: Role) {
     });
 }
 
-/// Evens out each large topic, to within one or a tenth of its mean. If a step would make the totals less even, an item of
-/// another topic goes the other way.
+/// Evens out each large topic, to within a tenth of its mean or one partition's items: placing a new topic leaves that much. If a
+/// step would make the totals less even, an item of another topic goes the other way.
 pub(crate) fn even_topics(layout: &mut Layout, role: Role) {
     // The pairs of brokers for which no such item was found.
     let mut one_way = BTreeSet::new();
@@ -43,7 +43,11 @@ pub(crate) fn even_topics(layout: &mut Layout, role: Role) {
         }
         let count = |layout: &Layout, broker: usize| i64::from(layout.tally(role).by_topic[topic][broker]);
         let sum: i64 = layout.active.iter().map(|broker| count(layout, *broker)).sum();
-        let tolerance = (sum / (10 * layout.active.len().max(1) as i64)).max(1);
+        let per_partition = layout.parts[layout.topics[topic].parts.start]
+            .holders(role)
+            .len()
+            .max(1);
+        let tolerance = (sum / (10 * layout.active.len().max(1) as i64)).max(per_partition as i64);
         let mut items = Vec::new();
         narrow(layout, tolerance, count, |layout, from, to| {
             let needs_swap = layout.gap(role, from, to) < 1;
@@ -57,7 +61,7 @@ pub(crate) fn even_topics(layout: &mut Layout, role: Role) {
                 let is_possible = layout.can_shift(role, item, from, to);
                 is_possible.then(|| layout.cost(role, item, from, to))
             };
-            let Some(item) = best(layout, &items[from], rank) else {
+            let Some(item) = best(&items[from], rank) else {
                 return false;
             };
             if needs_swap {
@@ -88,7 +92,7 @@ fn items_by_broker(layout: &Layout, role: Role, topic: usize) -> Vec<Vec<usize>>
 
 /// An item that can go from `from` to `to` in exchange for `item`, if possible of a similar size.
 fn counterpart(layout: &Layout, role: Role, item: usize, from: usize, to: usize) -> Option<usize> {
-    best(layout, &layout.tally(role).items[from], |other| {
+    best(&layout.tally(role).items[from], |other| {
         let is_possible = layout.keeps_spread(role, other, from, to)
             && layout.can_shift(role, other, from, to)
             && layout.weight(role, other, from) == 1;

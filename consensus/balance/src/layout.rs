@@ -264,7 +264,9 @@ impl Layout {
                 counts[to] += 1;
             }
         }
-        let position = tally.items[from].iter().rposition(|it| *it == item);
+        let (head, tail) = tally.items[from].split_at(sample_start(&tally.items[from]));
+        let find = |items: &[usize]| items.iter().position(|it| *it == item);
+        let position = find(tail).map(|index| head.len() + index).or_else(|| find(head));
         tally.items[from].swap_remove(position.expect("the item is on the broker that it leaves"));
         // The target may already hold other partitions of a topic that stays together.
         if !self.topics[self.parts[item].topic].together || !tally.items[to].contains(&item) {
@@ -325,8 +327,14 @@ fn hosts(cluster: &Cluster) -> Vec<Host> {
     hosts.into_values().collect()
 }
 
+/// Where a sample of these items begins. It stays there for a few steps, so that the sample is in the CPU's cache.
+pub(crate) fn sample_start(items: &[usize]) -> usize {
+    let rounded = items.len() / 4 * 4;
+    (mix(rounded as u64) % rounded.max(1) as u64) as usize
+}
+
 /// Spreads neighbouring numbers (SplitMix64's finalizer).
-pub(crate) fn mix(number: u64) -> u64 {
+fn mix(number: u64) -> u64 {
     let mut mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -1,9 +1,9 @@
 //! Chooses the two brokers of each step, and the item that goes from one to the other.
 
-use crate::layout::{Layout, mix};
+use crate::layout::{Layout, sample_start};
 
 /// A step takes the best of this many possible items, which keeps its cost independent of the broker's size.
-const SAMPLE: usize = 48;
+const SAMPLE: usize = 24;
 
 /// Calls `shift` for the most and the least loaded brokers, again and again, while their loads differ by more than `tolerance`.
 /// A pair for which it returns `false` is not tried again.
@@ -49,8 +49,8 @@ pub(crate) fn narrow(
 }
 
 /// The item with the lowest rank in a sample of those that have one. `None` only if no item has a rank.
-pub(crate) fn best<R: Ord>(layout: &Layout, items: &[usize], rank: impl Fn(usize) -> Option<R>) -> Option<usize> {
-    let (head, tail) = items.split_at((mix(layout.steps) % items.len().max(1) as u64) as usize);
+pub(crate) fn best<R: Ord>(items: &[usize], rank: impl Fn(usize) -> Option<R>) -> Option<usize> {
+    let (head, tail) = items.split_at(sample_start(items));
     let ranked = tail.iter().chain(head).filter_map(|item| Some((rank(*item)?, *item)));
     ranked.take(SAMPLE).min().map(|(_, item)| item)
 }

@@ -245,7 +245,7 @@ proptest! {
         let few = plan.after.iter().any(|it| it.replicas < 12);
         prop_assert!(spread(plan.after.iter().map(|it| it.leaders)) <= 1 + u64::from(few), "{:?}", plan.after);
         for topic in after.topics.iter().filter(|it| it.partitions.len() >= after.brokers.len()) {
-            let tolerance = (3 * topic.partitions.len() / after.brokers.len() / 10).max(1) as u64;
+            let tolerance = (3 * topic.partitions.len() / after.brokers.len() / 10).max(3) as u64;
             prop_assert!(spread(counts_of(&after, topic).into_iter()) <= tolerance);
         }
     }
