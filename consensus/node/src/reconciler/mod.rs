@@ -155,6 +155,9 @@ impl Reconciler {
         self.make_way(&after);
         self.open_topics(&after, false, Some(&before));
         self.configure(&before, &after);
+        if before.has_any_tie_breakers() || after.has_any_tie_breakers() {
+            self.hosted.each(|partition| partition.note_tie_breaker(&after));
+        }
         self.metadata.publish(after);
         Ok(())
     }
@@ -478,6 +481,7 @@ impl Reconciler {
             }
             replaced.extend(known.cloned());
             let partition = Arc::new(partition);
+            partition.note_tie_breaker(image);
             if in_image.is_shared() {
                 partition.start_replication(&self.errands, &self.flusher);
             }

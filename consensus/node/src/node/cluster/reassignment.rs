@@ -90,7 +90,6 @@ impl Node {
         let (image, topics) = (self.image(), self.hosted.topics.load_full());
         let mut before = std::mem::take(&mut *self.changes.briefings.lock());
         let mut briefings = BTreeMap::new();
-        topics.partitions().for_each(|it| it.note_tie_breaker(&image));
         // A leader may need members that lack files before it is established.
         for partition in topics
             .partitions()

@@ -38,6 +38,8 @@ enum Impact {
 /// What decides the impact on a partition.
 struct PartitionView<'a> {
     placement: &'a Placement,
+    /// Whether its tie-breaker shares a rack with a listed replica, and so does not count for `min.insync.replicas`.
+    shares_rack: bool,
     min_isr: usize,
     leader: Option<&'a KnownLeader>,
     /// Whether the cluster demotes stopping voters: see [`two_voters`](super::two_voters).
@@ -49,7 +51,7 @@ impl PartitionView<'_> {
         let Placement { listed, tie_breaker } = self.placement;
         let min_isr = self.min_isr.min(listed.len());
         match (listed.len(), self.leader) {
-            (2, _) if tie_breaker.is_some() && min_isr == 2 && listed.contains(&node) => Impact::Interrupted,
+            (2, _) if self.shares_rack && min_isr == 2 && listed.contains(&node) => Impact::Interrupted,
             _ if tie_breaker.is_some() => Impact::ByMajority,
             (2, None) if self.demotes => Impact::LastInSync,
             (2, Some(leader)) if self.demotes => {
@@ -93,6 +95,7 @@ impl Node {
                 let leader = self.living_leader(group);
                 let view = PartitionView {
                     placement: &placement,
+                    shares_rack: image.tie_breaker_shares_rack(group),
                     min_isr,
                     leader: leader.as_ref(),
                     demotes: has_level_2(&image),
@@ -141,6 +144,7 @@ mod tests {
                 listed: (1..=replication_factor).collect(),
                 tie_breaker: None,
             },
+            shares_rack: false,
             min_isr,
             leader: Some(&leader),
             demotes,
@@ -164,22 +168,24 @@ mod tests {
     }
 
     #[test]
-    fn a_tie_breaker_does_not_count_for_min_insync_replicas() {
+    fn a_tie_breaker_counts_for_min_insync_replicas_unless_it_shares_a_rack() {
         let placement = Placement {
             listed: vec![1, 2],
             tie_breaker: Some(3),
         };
-        let impacts = |min_isr| {
+        let impacts = |min_isr, shares_rack| {
             let view = PartitionView {
                 placement: &placement,
+                shares_rack,
                 min_isr,
                 leader: None,
                 demotes: true,
             };
             [1, 2, 3].map(|node| view.impact_of(node))
         };
-        assert_eq!(impacts(1), [ByMajority; 3]);
-        assert_eq!(impacts(2), [Interrupted, Interrupted, ByMajority]);
+        assert_eq!(impacts(1, true), [ByMajority; 3]);
+        assert_eq!(impacts(2, false), [ByMajority; 3]);
+        assert_eq!(impacts(2, true), [Interrupted, Interrupted, ByMajority]);
     }
 
     #[test]
