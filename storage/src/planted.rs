@@ -272,6 +272,10 @@ pub enum Defect {
     TrimmedBeforeSnapshotIsSynced,
     /// A node that loads a metadata snapshot does not learn which topics were deleted before it.
     SnapshotLosesDeletions,
+    /// The only voter of a group acts as if it had no learners.
+    SoleVoterTakenForAlone,
+    /// A demoted replica is promoted again while its node is still stopping.
+    StoppingReplicaPromoted,
     /// The write-ahead ring is freed before the segments are synced.
     RingFreedBeforeSync,
     /// The write-ahead ring is freed although the sync of a segment has failed.

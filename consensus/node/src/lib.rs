@@ -83,8 +83,8 @@ pub mod dirs {
 /// The other nodes of the cluster: the frames exchanged with them, and their status.
 pub mod peers {
     pub use crate::node::cluster::{
-        ClusterStatus, InstallError, LeaderTransfer, NodeStatus, PartitionName, PartitionStatus, QuorumMember, Session,
-        Sessions, Source,
+        ClusterStatus, Demotions, InstallError, LeaderTransfer, NodeStatus, PartitionName, PartitionStatus,
+        QuorumMember, Session, Sessions, Source, StopImpact,
     };
     pub use crate::transport::{
         Courier, Frame, KnownLeader, LENGTH, LeaderReport, Leaders, MAX_FRAME, Manifest, OfflineReplica, Outbox, Peers,

@@ -42,6 +42,9 @@ impl World {
         }
         self.producers.retain(|producer| producer.topic != PASSING);
         self.go_on("not all are acknowledged")?;
+        if self.options.restarts {
+            self.restart_in_turn()?;
+        }
         if self.options.has_tie_breakers && self.gone.is_none() {
             self.survive_one_node()?;
         }

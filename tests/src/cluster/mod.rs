@@ -30,6 +30,7 @@ mod plots;
 mod producer;
 mod promises;
 mod rebalancing;
+mod restarts;
 mod snapshots;
 mod stage;
 mod tie_breakers;
@@ -59,6 +60,8 @@ pub struct Options {
     pub rebalances: bool,
     /// Whether the metadata is snapshotted and trimmed all the time.
     pub has_snapshots: bool,
+    /// Whether the cluster is at level 2, nodes stop as a broker does, and a rolling restart follows the faults.
+    pub restarts: bool,
     /// Who uses the cluster.
     pub clients: Clients,
     /// What goes wrong, where that is not left to chance.
@@ -94,12 +97,17 @@ pub const FIRST_WITH_TIE_BREAKERS: u64 = 5_000_000_000;
 pub const FIRST_WITH_REBALANCING: u64 = 8_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have frequent metadata snapshots.
 pub const FIRST_WITH_SNAPSHOTS: u64 = 7_000_000_000;
+/// Those from this one on have two replicas of each partition, and orderly restarts.
+pub const FIRST_WITH_RESTARTS: u64 = 9_000_000_000;
 /// So many runs with groups are run where nobody says how many.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
 impl Options {
     /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.
     pub fn of(seed: u64) -> Self {
+        if (FIRST_WITH_RESTARTS..FIRST_WITH_RESTARTS + 1_000_000_000).contains(&seed) {
+            return restarts::options(seed);
+        }
         if let Some(turn) = seed.checked_sub(FIRST_WITH_PLOT).filter(|_| seed < FIRST_WITH_GROUPS) {
             return Options {
                 nodes: 4,
@@ -159,6 +167,7 @@ impl Default for Options {
             replicas: 3,
             moves: false,
             has_rings: false,
+            restarts: false,
             has_tie_breakers: false,
             rebalances: false,
             has_snapshots: false,

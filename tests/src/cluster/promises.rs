@@ -119,6 +119,13 @@ impl World {
             .node
             .as_ref()
             .and_then(|node| node.topics().partition(topic, index));
-        replica.is_some_and(|it| known.member(id) == Some(it.member()) && !it.members().outgoing.is_empty())
+        let Some(replica) = replica.filter(|it| known.member(id) == Some(it.member())) else {
+            return false;
+        };
+        let members = replica.members();
+        let stays = |member: &u64| consensus::node_of(*member).and_then(|node| known.member(node)) == Some(*member);
+        // A promotion after a restart removes nobody.
+        let is_promotion = self.options.restarts && members.outgoing.iter().all(stays);
+        !members.outgoing.is_empty() && !is_promotion
     }
 }

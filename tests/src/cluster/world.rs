@@ -17,6 +17,7 @@ use super::offsets::Groups;
 use super::producer::Producer;
 use super::promises::Promises;
 use super::rebalancing::Rebalancing;
+use super::restarts::Restarts;
 use super::snapshots::Snapshots;
 use super::transactions::Transactions;
 use super::{Clients, Options};
@@ -34,6 +35,8 @@ pub(super) enum Event {
     Produce(usize),
     Fault,
     Start(i32),
+    /// Orderly stops begin, and take their next step.
+    Restart,
     /// Nodes connect to each other.
     Connect,
     /// Who administers the cluster looks after it.
@@ -77,6 +80,7 @@ pub(super) struct World {
     pub(super) snapshots: Option<Snapshots>,
     pub(super) history: History,
     pub(super) promises: Promises,
+    pub(super) restarts: Restarts,
     pub(super) random: Random,
     events: BTreeMap<(u64, u64), Event>,
     scheduled: u64,
@@ -122,6 +126,8 @@ impl World {
         let weak = random
             .percent(40)
             .then(|| random.between(1, options.nodes as u64) as i32);
+        // Two voters do not survive a disk that loses data.
+        let weak = weak.filter(|_| !options.restarts || options.replicas > 2);
         let fragile = if random.percent(65) {
             Fragile::Cached
         } else {
@@ -146,6 +152,7 @@ impl World {
             snapshots: options.has_snapshots.then(|| Snapshots::new(seed, options.nodes)),
             history: History::default(),
             promises: Promises::default(),
+            restarts: Restarts::default(),
             random,
             events: BTreeMap::new(),
             scheduled: 0,
@@ -186,6 +193,9 @@ impl World {
         // What is deleted cannot be missed.
         if options.clients == Clients::Plain || world.random.percent(25) {
             world.at(1_500, Event::DeleteRecords);
+        }
+        if options.restarts {
+            world.at(1, Event::Restart);
         }
         if options.moves {
             world.at(2_000, Event::Reassign);
@@ -324,6 +334,10 @@ impl World {
                 Ok(())
             }
             Event::Start(id) => self.start(id),
+            Event::Restart => {
+                self.restart_nodes();
+                Ok(())
+            }
             Event::Connect => {
                 let next = self.random.between(20, 200);
                 self.at(self.now + next, Event::Connect);

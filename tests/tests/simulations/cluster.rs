@@ -64,6 +64,12 @@ fn every_seed_with_snapshots_keeps_the_invariants() {
     keep_invariants("WEIR_SNAPSHOTS", 10, run);
 }
 
+/// `WEIR_RESTARTS_SEEDS`, `WEIR_RESTARTS_SEED`.
+#[test]
+fn every_seed_with_two_replicas_and_restarts_keeps_the_invariants() {
+    keep_invariants("WEIR_RESTARTS", 8, run_from(weir_tests::cluster::FIRST_WITH_RESTARTS));
+}
+
 #[test]
 fn every_plot_keeps_the_invariants() {
     keep_invariants("WEIR_PLOTS", SEEDS_WITH_PLOT, run_from(FIRST_WITH_PLOT));

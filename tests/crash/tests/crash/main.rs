@@ -12,6 +12,7 @@ mod no_controller;
 mod power_cuts;
 mod recover;
 mod ring;
+mod rolling_restarts;
 mod tables;
 mod tables_in_cluster;
 mod tie_breakers;

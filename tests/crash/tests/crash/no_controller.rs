@@ -27,7 +27,9 @@ fn new_producer_id(cluster: &Cluster, node: i32) -> i64 {
     cluster.await_that("a producer gets an id", || {
         let response = cluster.connect(node).call(&request).unwrap();
         let is_given = response.error_code == 0;
-        is_given.then_some(response.producer_id.0).ok_or_else(|| format!("{response:?}"))
+        is_given
+            .then_some(response.producer_id.0)
+            .ok_or_else(|| format!("{response:?}"))
     })
 }
 

@@ -29,3 +29,5 @@ pub use sessions::{Session, Sessions};
 pub(crate) use snapshot_install::Installs;
 pub use snapshot_install::{InstallError, Source};
 pub use status::{ClusterStatus, NodeStatus, PartitionName, PartitionStatus};
+pub use stop_impact::StopImpact;
+pub use two_voters::Demotions;
