@@ -1,5 +1,7 @@
 //! Three nodes of `weir demo`: one is drained, the disk of another is lost, and a new one takes its place.
 
+pub(crate) mod quorum;
+
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 use std::sync::{Arc, Mutex};

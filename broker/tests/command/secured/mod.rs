@@ -1,6 +1,7 @@
 //! A broker with TLS, logins and rules, as clients of all its doors meet it.
 
 mod certificates;
+mod controllers;
 mod doors;
 mod logins;
 mod strangers;

@@ -1,0 +1,175 @@
+//! Which nodes vote on the metadata, and nodes with a single role.
+
+mod nodes;
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::starter::{said, weir};
+pub(crate) use nodes::Nodes;
+
+const BOTH: &str = "broker,controller";
+
+/// The tests that take long run only in `./test all`.
+fn is_full_size() -> bool {
+    std::env::var("WEIR_TEST_SIZE").is_ok_and(|size| size == "full")
+}
+
+/// The nodes that the metadata cannot do without, by `cluster status`.
+fn needed(status: &Value) -> Vec<i64> {
+    let nodes = status["nodes"].as_array().into_iter().flatten();
+    let is_needed = |node: &&Value| {
+        node["needed_by"]
+            .as_array()
+            .unwrap()
+            .contains(&json!("__cluster_metadata-0"))
+    };
+    nodes.filter(is_needed).filter_map(|node| node["id"].as_i64()).collect()
+}
+
+#[test]
+fn a_replaced_node_gets_its_vote_back_and_the_loss_of_a_rack_leaves_a_controller() {
+    let mut nodes = Nodes::new(210);
+    let list = nodes.voters(&[1, 2, 3]);
+    for (id, rack) in [(1, "a"), (2, "b"), (3, "c"), (4, "a")] {
+        nodes.add(id, BOTH, &[&list, &format!("broker.rack={rack}")]);
+    }
+    nodes.await_ready();
+    nodes.await_voters(2, &[1, 2, 3]);
+
+    nodes.kill(3);
+    fs::remove_dir_all(nodes.data_dir(3)).unwrap();
+    nodes.insist(2, &["cluster", "replace", "3", "--yes"]);
+    nodes.await_voters(2, &[1, 2, 4]);
+    let shown = nodes.insist(2, &["cluster", "status"]);
+    assert!(shown.contains("1,2,4 (listed: 1,2,3)"), "{shown}");
+    nodes.start(3);
+    nodes.await_ready();
+    nodes.await_voters(2, &[1, 2, 3]);
+    nodes.await_voters(3, &[1, 2, 3]);
+
+    nodes.kill(1);
+    nodes.kill(4);
+    nodes.insist(2, &["config", "set", "--all-brokers", "log.retention.ms=1000000"]);
+}
+
+#[test]
+fn controllers_hold_no_partitions_and_brokers_do_not_vote() {
+    let mut nodes = Nodes::new(211);
+    let list = nodes.bootstrap_servers(&[1, 2, 3]);
+    for id in [4, 5] {
+        nodes.add(
+            id,
+            "broker",
+            &[&list, "num.partitions=4", "offsets.topic.num.partitions=2"],
+        );
+    }
+    (1..=3).for_each(|id| nodes.add(id, "controller", &[&list]));
+    nodes.await_ready();
+    let status = nodes.await_voters(4, &[1, 2, 3]);
+    assert_eq!(
+        (&status["roles"]["1"], &status["roles"]["5"]),
+        (&json!("controller"), &json!("broker"))
+    );
+
+    // Two brokers are too few for the default of three replicas. The brokers' settings apply.
+    nodes.insist(4, &["topic", "create", "t"]);
+    nodes.insist(5, &["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"]);
+    let status = nodes.json(5, &["cluster", "status"]);
+    let replicas = status["nodes"].as_array().unwrap().iter().map(|node| &node["replicas"]);
+    assert_eq!(Vec::from_iter(replicas), [0, 0, 0, 3, 3], "{status}");
+    let refused = nodes.say(4, &["topic", "create", "u", "--replication-factor", "3"]);
+    assert!(refused.err.contains("only 2 broker"), "{}", refused.err);
+    let health = nodes.insist(4, &["cluster", "health"]);
+    assert!(health.contains("2 brokers"), "{health}");
+
+    // A controller with a lost disk is replaced by its successor, not by a broker.
+    nodes.kill(3);
+    fs::remove_dir_all(nodes.data_dir(3)).unwrap();
+    let replaced = nodes.insist(4, &["cluster", "replace", "3", "--yes"]);
+    assert!(replaced.contains("empty --data-dir"), "{replaced}");
+    nodes.start(3);
+    nodes.await_ready();
+    nodes.wait_for("three voters in sync", || {
+        needed(&nodes.await_voters(4, &[1, 2, 3])).is_empty().then_some(())
+    });
+
+    // A broker comes back at another peer port, while the first controller is down.
+    nodes.kill(1);
+    nodes.kill(5);
+    nodes.start(5);
+    nodes.await_ready();
+    nodes.insist(5, &["config", "set", "--topic", "t", "retention.ms=1000000"]);
+}
+
+#[test]
+fn one_controller_serves_three_brokers() {
+    let mut nodes = Nodes::new(212);
+    let list = nodes.voters(&[1]);
+    nodes.add(1, "controller", &[&list]);
+    nodes.await_ready();
+    (2..=4).for_each(|id| nodes.add(id, "broker", &[&list]));
+    nodes.await_ready();
+    nodes.insist(2, &["topic", "create", "t"]);
+    let status = nodes.await_voters(2, &[1]);
+    let replicas = status["nodes"].as_array().unwrap().iter().map(|node| &node["replicas"]);
+    assert_eq!(Vec::from_iter(replicas), [0, 1, 1, 1], "{status}");
+    assert_eq!(status["nodes"][0]["not_spread"], json!(["__cluster_metadata-0"]));
+
+    // A broker with replicas cannot become controller-only.
+    nodes.kill(4);
+    nodes.add(4, "controller", &[&list]);
+    nodes.wait_for("the refusal", || {
+        nodes.log(4).contains("weir cluster drain 4").then_some(())
+    });
+}
+
+#[test]
+fn five_voters_tolerate_two_failures_and_are_recovered_after_three() {
+    if !is_full_size() {
+        return;
+    }
+    let mut nodes = Nodes::new(213);
+    let (all, list) = ([1, 2, 3, 4, 5], nodes.voters(&[1, 2, 3, 4, 5]));
+    all.into_iter().for_each(|id| nodes.add(id, BOTH, &[&list]));
+    nodes.await_ready();
+    nodes.await_voters(5, &all);
+    nodes.insist(5, &["topic", "create", "t", "--replication-factor", "5"]);
+    let await_needed = |nodes: &Nodes, dead: usize, expected: &[i64]| {
+        nodes.wait_for(&format!("{expected:?} to be needed"), || {
+            let status = nodes.await_voters(5, &all);
+            let listed = status["nodes"].as_array()?.iter();
+            (listed.filter(|node| node["lives"] == false).count() == dead && needed(&status) == expected).then_some(())
+        });
+    };
+    nodes.kill(1);
+    await_needed(&nodes, 1, &[]);
+    nodes.kill(2);
+    await_needed(&nodes, 2, &[3, 4, 5]);
+    nodes.insist(5, &["config", "set", "--topic", "t", "retention.ms=1000000"]);
+
+    (3..=5).for_each(|id| nodes.kill(id));
+    let recover = |id, more: &[&str]| {
+        let mut command = weir();
+        command.args(["cluster", "recover", "--output", "json", "--data-dir"]);
+        let said = said(command.arg(nodes.data_dir(id)).args(more).output().unwrap());
+        let report: Value = serde_json::from_str(&said.out).expect(&said.err);
+        (report["epoch"].as_u64(), report["entries"].as_u64())
+    };
+    let best = [4, 5].into_iter().max_by_key(|id| recover(*id, &[])).unwrap();
+    recover(best, &["--accept-loss"]);
+    (4..=5).for_each(|id| nodes.start(id));
+    nodes.await_ready();
+    nodes.await_voters(5, &[best]);
+    nodes.insist(5, &["cluster", "recover", "--accept-loss"]);
+    for id in 1..=3 {
+        fs::remove_dir_all(nodes.data_dir(id)).unwrap();
+        nodes.insist(5, &["cluster", "replace", &id.to_string(), "--yes"]);
+        nodes.start(id);
+    }
+    nodes.await_ready();
+    await_needed(&nodes, 0, &[]);
+    let settings = nodes.insist(1, &["config", "get", "--topic", "t", "retention.ms"]);
+    assert!(settings.contains("1000000"), "{settings}");
+}
