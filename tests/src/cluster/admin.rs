@@ -89,6 +89,9 @@ impl World {
                 let Some(controller) = self.controller() else {
                     return false;
                 };
+                if !self.admits_nodes(&controller.image()) {
+                    return false;
+                }
                 if lost > 0 && controller.refuses_to_give_up(id).is_none() {
                     let is_of_before = |broker: &Broker| broker.directory.is_some_and(|known| known.id != directory);
                     _ = controller.propose(|image| match image.broker(id).is_some_and(is_of_before) {
@@ -127,6 +130,7 @@ impl World {
 
     /// Registers the brokers that are up, and makes the topics once all are there.
     pub(super) fn administer(&mut self) {
+        self.prepare_registrations();
         let Some(controller) = self.controller() else { return };
         let image = controller.image();
         let nodes = 1..=self.options.nodes;
@@ -144,9 +148,19 @@ impl World {
                     port: 9092,
                     security_protocol: 0,
                 }],
-                rack: self.rebalancing.as_ref().map_or(self.rack_of(id), |it| it.rack_of(id)),
+                rack: self
+                    .voters
+                    .as_ref()
+                    .map(|it| it.rack(id))
+                    .or_else(|| self.rebalancing.as_ref().map_or(self.rack_of(id), |it| it.rack_of(id))),
             };
-            _ = controller.propose(|image| register_broker(image, &registration));
+            _ = controller.propose(|image| {
+                let mut decision = register_broker(image, &registration);
+                decision
+                    .records
+                    .extend(self.voters.iter().flat_map(|it| it.declare(image, id)));
+                decision
+            });
         }
         if (1..=self.founders()).all(|id| is_registered(&id))
             && image.topic_count() == 0

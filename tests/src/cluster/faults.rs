@@ -117,7 +117,7 @@ impl World {
 
     /// A disk is gone, and an empty one takes its place; not before all has been replaced that the last one had, nor where the weak
     /// node may lose what only it and this one have.
-    fn lose_disk(&mut self, id: i32) {
+    pub(super) fn lose_disk(&mut self, id: i32) {
         let Some(controller) = self.controller() else { return };
         let image = controller.image();
         // With tie-breakers every target has three voters, so the first disk may be lost in the middle of a reassignment.

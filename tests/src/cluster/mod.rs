@@ -29,6 +29,7 @@ mod peer_requests;
 mod plots;
 mod producer;
 mod promises;
+mod quorum;
 mod rebalancing;
 mod restarts;
 mod snapshots;
@@ -58,6 +59,8 @@ pub struct Options {
     pub has_tie_breakers: bool,
     /// Whether the controller rebalances continuously, while the nodes beyond the first `replicas` may join late.
     pub rebalances: bool,
+    /// Whether the nodes have racks, roles and a list of voters, and an operator changes the voters.
+    pub has_quorum: bool,
     /// Whether the metadata is snapshotted and trimmed all the time.
     pub has_snapshots: bool,
     /// Whether the cluster is at level 2, nodes stop as a broker does, and a rolling restart follows the faults.
@@ -95,6 +98,8 @@ pub const FIRST_WITH_RINGS: u64 = 4_000_000_000;
 pub const FIRST_WITH_TIE_BREAKERS: u64 = 5_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have five nodes that are rebalanced continuously.
 pub const FIRST_WITH_REBALANCING: u64 = 8_000_000_000;
+/// The billion seeds from this one on are like those with rings, and have a configured quorum: five voters of six nodes, or three of five.
+pub const FIRST_WITH_QUORUM: u64 = 6_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have frequent metadata snapshots.
 pub const FIRST_WITH_SNAPSHOTS: u64 = 7_000_000_000;
 /// Those from this one on have two replicas of each partition, and orderly restarts.
@@ -124,6 +129,13 @@ impl Options {
                 replicas: 3,
                 rebalances: true,
                 faulty_ms: 12_000,
+                ..Options::of(FIRST_WITH_RINGS + turn)
+            };
+        }
+        if let Some(turn) = seed.checked_sub(FIRST_WITH_QUORUM).filter(|turn| *turn < 1_000_000_000) {
+            return Options {
+                nodes: if turn % 3 == 2 { 5 } else { 6 },
+                has_quorum: true,
                 ..Options::of(FIRST_WITH_RINGS + turn)
             };
         }
@@ -170,6 +182,7 @@ impl Default for Options {
             restarts: false,
             has_tie_breakers: false,
             rebalances: false,
+            has_quorum: false,
             has_snapshots: false,
             clients: Clients::Plain,
             plot: None,

@@ -16,6 +16,7 @@ use super::member::Member;
 use super::offsets::Groups;
 use super::producer::Producer;
 use super::promises::Promises;
+use super::quorum::Voters;
 use super::rebalancing::Rebalancing;
 use super::restarts::Restarts;
 use super::snapshots::Snapshots;
@@ -77,6 +78,7 @@ pub(super) struct World {
     pub(super) transactions: Option<Transactions>,
     pub(super) assigned: Option<Assigned>,
     pub(super) rebalancing: Option<Rebalancing>,
+    pub(super) voters: Option<Voters>,
     pub(super) snapshots: Option<Snapshots>,
     pub(super) history: History,
     pub(super) promises: Promises,
@@ -149,6 +151,7 @@ impl World {
             rebalancing: options
                 .rebalances
                 .then(|| Rebalancing::new(seed, options.nodes, options.replicas as i32)),
+            voters: options.has_quorum.then(|| Voters::new(options.nodes, seed)),
             snapshots: options.has_snapshots.then(|| Snapshots::new(seed, options.nodes)),
             history: History::default(),
             promises: Promises::default(),
@@ -273,7 +276,7 @@ impl World {
             .outcomes
             .entry("batches that power cuts took from all caches")
             .or_default() += self.history.lost;
-        Ok(())
+        self.exercise_quorum()
     }
 
     pub(super) fn run_until(&mut self, until: u64) -> Result<(), Broken> {
@@ -348,6 +351,7 @@ impl World {
                 self.at(self.now + 50, Event::Administer);
                 self.note_founding();
                 self.administer();
+                self.watch_quorum()?;
                 if self.is_faulty && self.random.percent(10) {
                     self.recover();
                 }

@@ -74,6 +74,12 @@ fn with_rebalancing(defect: Defect, seed: u64) {
     );
 }
 
+/// The same, of the runs with a configured quorum.
+fn with_quorum(bug: impl Plantable, seed: u64) {
+    let run = run_from(weir_tests::cluster::FIRST_WITH_QUORUM);
+    catch(bug, candidates(seed), "WEIR_QUORUM", run);
+}
+
 /// The same, of the runs with metadata snapshots.
 fn with_snapshots(bug: impl Plantable, seed: u64) {
     let run = run_from(weir_tests::cluster::FIRST_WITH_SNAPSHOTS);
@@ -156,6 +162,12 @@ caught! {
 caught! {
     with_tie_breakers:
     ack_before_sync_with_tie_breakers: AckBeforeSync in 0,
+}
+
+caught! {
+    with_quorum, Defect:
+    substitute_keeps_vote: SubstituteKeepsVote in 0,
+    quorum_follows_own_list: QuorumFollowsOwnList in 0,
 }
 
 caught! {
