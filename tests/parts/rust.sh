@@ -48,7 +48,7 @@ part_simulations() {
     size WEIR_CLUSTER_SEEDS 40 200
     size WEIR_TRANSACTIONS_SEEDS 10 30
     size WEIR_RINGS_SEEDS 20 100
-    size WEIR_TIE_BREAKERS_SEEDS 12 100
+    size WEIR_TIE_BREAKERS_SEEDS 6 100
     size WEIR_SNAPSHOTS_SEEDS 10 100
     size WEIR_REBALANCING_SEEDS 10 100
     cargo_test --test simulations

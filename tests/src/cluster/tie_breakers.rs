@@ -12,13 +12,14 @@ use node::{Commit, Node};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
+use super::Clients;
 use super::admin::partitions_of;
 use super::answers::Waiting;
 use super::fragile::FRAGILE;
 use super::world::{Event, World};
 use crate::simulation::Broken;
 
-/// Where replicas do not move, this topic has a `min.insync.replicas` above its replication factor.
+/// In runs with plain producers and no moves, this topic has a `min.insync.replicas` above its replication factor.
 const STRICT: &str = "a";
 
 fn group_of(image: &Image, topic: &str, index: i32) -> Option<GroupId> {
@@ -26,6 +27,10 @@ fn group_of(image: &Image, topic: &str, index: i32) -> Option<GroupId> {
 }
 
 impl World {
+    fn is_strict(&self, topic: &str) -> bool {
+        topic == STRICT && !self.options.moves && self.options.clients == Clients::Plain
+    }
+
     /// Raises `weir.version` if the run needs it. Returns whether topics can be created.
     pub(super) fn allow_tie_breakers(&self, controller: &Node) -> bool {
         if !self.options.has_tie_breakers || has_level_2(&controller.image()) {
@@ -55,7 +60,7 @@ impl World {
         if records.len() < 2 * all.len() {
             return TieBreakerPlacer::new(image, false).create(id, false, 0, all);
         }
-        if topic == STRICT && !self.options.moves {
+        if self.is_strict(topic) {
             records.push(Record::config(
                 ResourceType::Topic,
                 topic,
@@ -102,7 +107,7 @@ impl World {
     /// If a broker would acknowledge this committed batch of [`STRICT`] in two racks, both listed replicas must have it.
     pub(super) fn check_both_racks(&self, waiting: &Waiting) -> Result<(), Broken> {
         let (partition, end) = (&waiting.partition, waiting.end);
-        if self.rack_of(waiting.node).is_none() || &*partition.topic != STRICT {
+        if self.rack_of(waiting.node).is_none() || !self.is_strict(&partition.topic) {
             return Ok(());
         }
         let image = self.member(waiting.node).node.as_ref().expect("it answers").image();
@@ -166,9 +171,9 @@ impl World {
             let Some(tie_breaker) = image.tie_breaker(group).filter(|_| topic != FRAGILE) else {
                 return true;
             };
-            let needs_both = topic == STRICT && image.tie_breaker_shares_rack(group) && tie_breaker != down;
+            let needs_both = self.is_strict(topic) && image.tie_breaker_shares_rack(group) && tie_breaker != down;
             let reported = controller.peers().leaders().of(group);
-            let has_noticed = topic != STRICT || reported.is_some_and(|it| !it.in_sync.contains(&down));
+            let has_noticed = !self.is_strict(topic) || reported.is_some_and(|it| !it.in_sync.contains(&down));
             let leaders = self.leaders_of(topic, index);
             has_noticed
                 && matches!(&leaders[..], [(id, led)] if *id != tie_breaker && (needs_both || !led.lacks_replicas()))

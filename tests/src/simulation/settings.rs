@@ -70,6 +70,10 @@ impl TopicSettings for SimulatedSettings {
             flush_ms: 100,
             flush_messages: u64::MAX,
             followers_serve: is_internal,
+            in_sync: node::InSyncRules {
+                min_replicas: number("min.insync.replicas", 1) as usize,
+                ..metadata_partition().in_sync
+            },
             catch_up: CatchUpRules {
                 files_from_bytes: 5_000,
                 spared_ms: 500,

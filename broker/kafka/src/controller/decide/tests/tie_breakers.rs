@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, CreateTopicsRequest,
     DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
 };
+use node::metadata::decide::settle;
 use node::metadata::features::WEIR;
 use node::metadata::image::Topic;
 use node::metadata::topic_name::INTERNAL_TOPICS;
@@ -158,6 +159,9 @@ fn a_reassignment_is_listed_and_cancelled_without_the_tie_breaker() {
         [brokers(&[1, new, 2]), brokers(&[new]), brokers(&[2])]
     );
     assert_eq!(reassign(&mut cluster, &[&[]], None).0, 0);
+    let group = GroupId::new(cluster.image.topic("t").unwrap().id, 0);
+    let epoch = cluster.image.partition(group).unwrap().partition_epoch;
+    cluster.apply(settle(&cluster.image, group, epoch));
     assert_eq!(
         (listed(&cluster).len(), tie_breaker(&cluster, "t", 0)),
         (0, Some(before))
