@@ -342,7 +342,9 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
         let step = step.unwrap_or_else(|| "check the leader's log".to_owned());
         return finding(Severity::Problem, "unavailable", detail, &step);
     }
-    if in_sync < least {
+    let tie_breaker = facts.tie_breakers.get(&name);
+    // One that leads is in the ISR in place of a listed replica that is in sync.
+    if in_sync + usize::from(tie_breaker.is_some_and(|it| it.is_in_sync && it.counts)) < least {
         let detail = format!("{in_sync} of {replicas} replicas are in sync, but acks=all requires {least}");
         let step = "start the missing brokers, or check their logs";
         return finding(Severity::Problem, "below_min_isr", detail, step);
@@ -352,7 +354,23 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
         let step = "the others may be catching up; check the brokers if this persists";
         return finding(Severity::Warning, "not_in_sync", detail, step);
     }
-    None
+    match tie_breaker.and_then(|it| Some((it.broker?, it.is_in_sync))) {
+        Some((broker, false)) => {
+            let detail = format!("the tie-breaker on broker {broker} is not in sync");
+            let step = "it may be catching up; check that broker if this persists";
+            finding(Severity::Warning, "not_in_sync", detail, step)
+        }
+        None if replicas == 2 && facts.wants_tie_breakers => {
+            let detail = "two replicas and no tie-breaker, so it is unavailable if either broker is down";
+            let step = "run `weir cluster replicate --tie-breakers`; with --dry-run it shows how much data it copies";
+            let found = finding(Severity::Warning, "no_tie_breaker", detail.to_owned(), step);
+            found.map(|found| Finding {
+                cause: detail.to_owned(),
+                ..found
+            })
+        }
+        _ => None,
+    }
 }
 
 /// A broker that does not answer is one finding, whatever it leads; one whose partition has just moved is none.
@@ -406,6 +424,33 @@ mod tests {
             min_isr: [("t".to_owned(), 2)].into(),
             ..Facts::default()
         }
+    }
+
+    #[test]
+    fn a_tie_breaker_is_missed_and_counts_as_a_copy() {
+        let pair = |isr: &[i32]| Partition {
+            index: 0,
+            leader: Some(1),
+            leader_epoch: Some(1),
+            replicas: vec![1, 2],
+            isr: isr.to_vec(),
+            offline: Vec::new(),
+        };
+        let found = |isr: &[i32], state: Option<(bool, bool)>| {
+            let mut facts = sound(vec![pair(isr)]);
+            facts.wants_tie_breakers = true;
+            if let Some((is_in_sync, counts)) = state {
+                let mut state = client::admin::TieBreakerState::new(Some(3), vec![1, 2]);
+                (state.is_in_sync, state.counts) = (is_in_sync, counts);
+                facts.tie_breakers.insert(("t".to_owned(), 0), state);
+            }
+            Vec::from_iter(cluster_findings(&facts).into_iter().map(|it| it.kind))
+        };
+        assert_eq!(found(&[1, 2], None), ["no_tie_breaker"]);
+        assert_eq!(found(&[1, 2], Some((true, true))), [""; 0]);
+        assert_eq!(found(&[1, 2], Some((false, true))), ["not_in_sync"]);
+        assert_eq!(found(&[1], Some((true, true))), ["not_in_sync"]);
+        assert_eq!(found(&[1], Some((true, false))), ["below_min_isr"]);
     }
 
     fn kinds(facts: &Facts) -> Vec<(Severity, String, String)> {

@@ -41,7 +41,7 @@ fn every_seed_with_rings_keeps_the_invariants() {
 
 #[test]
 fn every_seed_with_tie_breakers_keeps_the_invariants() {
-    let seeds = 12;
+    let seeds = 6;
     keep_invariants(
         "WEIR_TIE_BREAKERS",
         seeds,

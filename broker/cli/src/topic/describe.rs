@@ -93,7 +93,8 @@ impl Report for Vec<TopicDetails> {
                 table = table.column("tie-breaker", |it| match &it.tie_breaker {
                     Some(it) if it.in_sync => Cell::plain(it.broker),
                     Some(it) => Cell::bad(format!("{} (not in sync)", it.broker)),
-                    None => Cell::bad("none"),
+                    None if it.replicas.len() == 2 => Cell::bad("none"),
+                    None => Cell::plain("-"),
                 });
             }
             table

@@ -5,7 +5,8 @@ use crash_tests::cluster::{Cluster, Setting, create_topic, without_rebalancing};
 use crash_tests::payload;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    DescribeLogDirsRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest,
+    DescribeLogDirsRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
+    ProduceRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use storage::compression::Codec;
@@ -68,7 +69,9 @@ fn transact(brokers: &mut Brokers, id: &'static str, partition: i32) -> Result<(
         .with_acks(-1)
         .with_timeout_ms(30_000)
         .with_topic_data(vec![topic]);
-    call(brokers, &produce, |it| it.responses[0].partition_responses[0].error_code)?;
+    call(brokers, &produce, |it| {
+        it.responses[0].partition_responses[0].error_code
+    })?;
     let end = EndTxnRequest::default()
         .with_transactional_id(id.into())
         .with_producer_id(producer.producer_id)
@@ -89,7 +92,9 @@ fn use_everything(cluster: &Cluster, round: u64) -> [i64; 3] {
         brokers.ask(|it| it.find_coordinator(name)).unwrap();
         let before = brokers.ask(|it| it.committed(name, TOPIC, &[partition])).unwrap();
         assert_eq!(before[0].offset, committed.offset - 1);
-        brokers.ask(|it| it.commit(name, TOPIC, &[partition], &committed)).unwrap();
+        brokers
+            .ask(|it| it.commit(name, TOPIC, &[partition], &committed))
+            .unwrap();
         cluster.await_that("a transaction commits", || transact(&mut brokers, name, partition));
         brokers.ask(|it| produce(it, TOPIC, partition, round)).unwrap()
     })
@@ -117,7 +122,9 @@ fn producers_groups_and_transactions_survive_the_loss_of_each_broker() {
     let mut cluster = Cluster::start(3, pairs);
     create_topic(cluster.any(), TOPIC, (3, 2), &[("min.insync.replicas", "3")]);
     let mut written = vec![use_everything(&cluster, 0)];
-    let all = [true, false].into_iter().flat_map(|is_killed| [1, 2, 3].map(|id| (id, is_killed)));
+    let all = [true, false]
+        .into_iter()
+        .flat_map(|is_killed| [1, 2, 3].map(|id| (id, is_killed)));
     let is_full = std::env::var("WEIR_TEST_SIZE").is_ok_and(|size| size == "full");
     for (id, is_killed) in all.step_by(if is_full { 1 } else { 4 }) {
         cluster.await_whole();
@@ -134,8 +141,14 @@ fn producers_groups_and_transactions_survive_the_loss_of_each_broker() {
     let mut brokers = cluster.connect_all();
     for (offsets, round) in written.iter().zip(0..) {
         for (partition, offset) in PARTITIONS.into_iter().zip(*offsets) {
-            let fetched = brokers.ask_until(|it| it.fetch(TOPIC, partition, offset, 100), |it| !it.batches.is_empty());
-            assert_eq!(payload::identify(&fetched.unwrap().batches[0].records[0]), Ok((0, round)));
+            let fetched = brokers.ask_until(
+                |it| it.fetch(TOPIC, partition, offset, 100),
+                |it| !it.batches.is_empty(),
+            );
+            assert_eq!(
+                payload::identify(&fetched.unwrap().batches[0].records[0]),
+                Ok((0, round))
+            );
         }
     }
     cluster.await_that("every transaction is visible", || {
@@ -143,12 +156,15 @@ fn producers_groups_and_transactions_survive_the_loss_of_each_broker() {
         let count = records.lines().filter(|line| *line == "committed").count();
         (count == 3 * written.len()).then_some(()).ok_or(records)
     });
-    cluster.await_that("only listed replicas are in log directories, so no tie-breaker leads", || {
-        let request = DescribeLogDirsRequest::default().with_topics(None);
-        let dirs = (1..=3).flat_map(|id| cluster.connect(id).call(&request).unwrap().results);
-        let count: usize = dirs.flat_map(|dir| dir.topics).map(|it| it.partitions.len()).sum();
-        (count == 3 * 3 * 2).then_some(()).ok_or(count.to_string())
-    });
+    cluster.await_that(
+        "only listed replicas are in log directories, so no tie-breaker leads",
+        || {
+            let request = DescribeLogDirsRequest::default().with_topics(None);
+            let dirs = (1..=3).flat_map(|id| cluster.connect(id).call(&request).unwrap().results);
+            let count: usize = dirs.flat_map(|dir| dir.topics).map(|it| it.partitions.len()).sum();
+            (count == 3 * 3 * 2).then_some(()).ok_or(count.to_string())
+        },
+    );
     cluster.stop();
 }
 
@@ -157,26 +173,44 @@ fn commands_remove_and_add_tie_breakers() {
     let cluster = Cluster::start(3, pairs);
     create_topic(cluster.any(), TOPIC, (3, 2), &[]);
     use_everything(&cluster, 0);
-    let tie_breakers = |topic: &str| json(&cluster, &format!("topic describe {topic}")).matches(r#""tie_breaker":{"#).count();
+    let tie_breakers = |topic: &str| {
+        json(&cluster, &format!("topic describe {topic}"))
+            .matches(r#""tie_breaker":{"#)
+            .count()
+    };
     assert_eq!(tie_breakers(TOPIC), 3);
 
     json(&cluster, "cluster drain 3");
     cluster.await_that("the drained node holds nothing", || {
         let status = json(&cluster, "cluster status");
-        (status.contains(r#""replicas":0"#) && tie_breakers(TOPIC) == 0).then_some(()).ok_or(status)
+        (status.contains(r#""replicas":0"#) && tie_breakers(TOPIC) == 0)
+            .then_some(())
+            .ok_or(status)
     });
-    let refusal = cluster.tool(1, &["cluster", "replicate", "--tie-breakers"]).unwrap_err();
+    let refusal = cluster
+        .tool(1, &["cluster", "replicate", "--tie-breakers"])
+        .unwrap_err();
     assert!(refusal.contains("no third broker"), "{refusal}");
     json(&cluster, "cluster drain 3 --undo");
     cluster.await_that("internal topics get theirs", || {
         let count = tie_breakers("__consumer_offsets");
         (count == 3).then_some(()).ok_or(count.to_string())
     });
-    let health = || cluster.tool(1, &["cluster", "health"]).unwrap_or_else(|problems| problems);
-    assert!(health().contains("--tie-breakers"), "{}", health());
+    let health = || {
+        cluster
+            .tool(1, &["cluster", "health"])
+            .unwrap_or_else(|problems| problems)
+    };
+    cluster.await_that("health names the command", || {
+        let report = health();
+        report.contains("--tie-breakers").then_some(()).ok_or(report)
+    });
 
     let plan = json(&cluster, "cluster replicate --tie-breakers --dry-run");
-    assert!(plan.contains(r#""partitions":3"#) && !plan.contains(r#""bytes":0"#), "{plan}");
+    assert!(
+        plan.contains(r#""partitions":3"#) && !plan.contains(r#""bytes":0"#),
+        "{plan}"
+    );
     assert_eq!(tie_breakers(TOPIC), 0);
     json(&cluster, "cluster replicate --tie-breakers");
     assert_eq!(tie_breakers(TOPIC), 3);
@@ -199,8 +233,20 @@ fn in_two_racks_min_insync_replicas_requires_both() {
     cluster.await_that("a write to one rack is refused", || {
         let results = [1, 3].map(|id| produce(&mut cluster.connect(id), "strict", 0, 1));
         assert!(results.iter().all(Result::is_err), "{results:?}");
-        let is_refused = |it: &_| matches!(it, Err(ClientError::Refused { code: NOT_ENOUGH_REPLICAS, .. }));
-        results.iter().any(is_refused).then_some(()).ok_or(format!("{results:?}"))
+        let is_refused = |it: &_| {
+            matches!(
+                it,
+                Err(ClientError::Refused {
+                    code: NOT_ENOUGH_REPLICAS,
+                    ..
+                })
+            )
+        };
+        results
+            .iter()
+            .any(is_refused)
+            .then_some(())
+            .ok_or(format!("{results:?}"))
     });
     cluster.stop();
 }
