@@ -67,7 +67,7 @@ pub(super) fn enter(
     let before = group.member(replaced.unwrap_or(member_id));
     // Counting the votes takes time in the number of members.
     let votes_anew = before.and_then(|before| before.profile.assignor.as_deref()) != profile.assignor.as_deref();
-    let preferred = (votes_anew && before.is_some()).then(|| assignors::preferred(group, &runtime.config.consumer));
+    let preferred = votes_anew.then(|| assignors::preferred(group, &runtime.config.consumer));
     let mut news = replace(group, member_id, profile, replaced, runtime);
     news.needs_epoch |= preferred.is_some_and(|before| before != assignors::preferred(group, &runtime.config.consumer));
     news

@@ -223,13 +223,7 @@ fn decide_fenced(
 }
 
 fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> {
-    let negative_epoch = || {
-        Err(Refused::new(
-            ResponseError::InvalidRequest,
-            "An epoch cannot be negative.",
-        ))
-    };
-    let check = |claimed: i32, known: i32, error: ResponseError| match claimed < known {
+    let check = |claimed: i32, known: i32, error: ResponseError| match claimed != UNSET && claimed < known {
         true => Err(Refused::new(
             error,
             format!("Epoch {claimed} is older than the current epoch {known}."),
@@ -237,12 +231,6 @@ fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> 
         false => Ok(()),
     };
     match (ask, stored) {
-        (StateRequest::Initialize { state_epoch: ..0, .. } | StateRequest::Read { leader_epoch: ..0 }, _) => {
-            negative_epoch()
-        }
-        (StateRequest::Write(Stored { summary, .. }), _) if summary.state_epoch.min(summary.leader_epoch) < 0 => {
-            negative_epoch()
-        }
         (StateRequest::Strict(ask) | StateRequest::Fenced(_, ask), stored) => {
             match (&**ask, stored.map(|stored| stored.summary)) {
                 // The epochs of a group that was deleted begin anew.

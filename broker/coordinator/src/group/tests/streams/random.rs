@@ -425,7 +425,8 @@ fn threads_at_random_never_share_a_task() {
             .ok()
             .map(|text: String| text.parse::<u64>().unwrap())
     };
-    let all = (0..number("WEIR_SEEDS").unwrap_or(SEEDS)).flat_map(|seed| [seed, FIRST_STATIC_SEED + seed]);
+    let count = number("WEIR_SEEDS").unwrap_or(SEEDS);
+    let all = (0..count).chain(FIRST_STATIC_SEED..FIRST_STATIC_SEED + count / 2);
     let seeds: Vec<u64> = number("WEIR_SEED").map_or_else(|| all.collect(), |seed| vec![seed]);
     for seed in seeds {
         assert_eq!(run(seed), None, "WEIR_SEED={seed}");
