@@ -268,6 +268,14 @@ pub enum Defect {
     SubstituteKeepsVote,
     /// Each controller chooses the metadata's voters by its own node list.
     QuorumFollowsOwnList,
+    /// The metadata log is trimmed up to a snapshot whose footer is not synced yet.
+    TrimmedBeforeSnapshotIsSynced,
+    /// A node that loads a metadata snapshot does not learn which topics were deleted before it.
+    SnapshotLosesDeletions,
+    /// The only voter of a group acts as if it had no learners.
+    SoleVoterTakenForAlone,
+    /// A demoted replica is promoted again while its node is still stopping.
+    StoppingReplicaPromoted,
     /// The write-ahead ring is freed before the segments are synced.
     RingFreedBeforeSync,
     /// The write-ahead ring is freed although the sync of a segment has failed.
@@ -316,6 +324,10 @@ pub enum Defect {
     RingNeverRemoved,
     /// The file of a write-ahead ring is removed while `weir.meta` still lists it.
     RingRemovedBeforeUnlisted,
+    /// A rebalance moves a partition that an operator is reassigning.
+    RebalanceOverridesReassignment,
+    /// A rebalance empties a broker as soon as it is fenced.
+    RebalanceSkipsGracePeriod,
     /// A tie-breaker that has won an election stays the leader.
     TieBreakerKeepsLeadership,
     /// `min.insync.replicas` above 2 also requires the tie-breaker.

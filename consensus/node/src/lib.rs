@@ -54,6 +54,7 @@ pub use node::Node;
 pub use reconciler::TopicObserver;
 pub use reconciler::locator::{Leader, Located, Locator, TopicKey};
 pub use reconciler::metadata_log::{MetadataError, Proposal, replay_files};
+pub use reconciler::metadata_repair::drop_corrupt_metadata;
 pub use store::dirs::discovery::check_first;
 pub use store::fault;
 pub use store::fault::{FaultKind, PartitionFault};
@@ -82,8 +83,8 @@ pub mod dirs {
 /// The other nodes of the cluster: the frames exchanged with them, and their status.
 pub mod peers {
     pub use crate::node::cluster::{
-        ClusterStatus, InstallError, LeaderTransfer, NodeStatus, PartitionName, PartitionStatus, QuorumMember, Session,
-        Sessions, Source,
+        ClusterStatus, Demotions, InstallError, LeaderTransfer, NodeStatus, PartitionName, PartitionStatus,
+        QuorumMember, Session, Sessions, Source, StopImpact,
     };
     pub use crate::transport::{
         Courier, Frame, KnownLeader, LENGTH, LeaderReport, Leaders, MAX_FRAME, Manifest, OfflineReplica, Outbox, Peers,

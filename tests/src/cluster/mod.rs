@@ -29,6 +29,9 @@ mod peer_requests;
 mod plots;
 mod producer;
 mod promises;
+mod rebalancing;
+mod restarts;
+mod snapshots;
 mod stage;
 mod tie_breakers;
 mod transactions;
@@ -53,6 +56,12 @@ pub struct Options {
     pub has_rings: bool,
     /// Whether topics have replication factor 2 and a tie-breaker, instead of `replicas` replicas.
     pub has_tie_breakers: bool,
+    /// Whether the controller rebalances continuously, while the nodes beyond the first `replicas` may join late.
+    pub rebalances: bool,
+    /// Whether the metadata is snapshotted and trimmed all the time.
+    pub has_snapshots: bool,
+    /// Whether the cluster is at level 2, nodes stop as a broker does, and a rolling restart follows the faults.
+    pub restarts: bool,
     /// Who uses the cluster.
     pub clients: Clients,
     /// What goes wrong, where that is not left to chance.
@@ -84,17 +93,38 @@ pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
 pub const FIRST_WITH_RINGS: u64 = 4_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have replication factor 2 with tie-breakers.
 pub const FIRST_WITH_TIE_BREAKERS: u64 = 5_000_000_000;
+/// The billion seeds from this one on are like those with rings, and have five nodes that are rebalanced continuously.
+pub const FIRST_WITH_REBALANCING: u64 = 8_000_000_000;
+/// The billion seeds from this one on are like those with rings, and have frequent metadata snapshots.
+pub const FIRST_WITH_SNAPSHOTS: u64 = 7_000_000_000;
+/// Those from this one on have two replicas of each partition, and orderly restarts.
+pub const FIRST_WITH_RESTARTS: u64 = 9_000_000_000;
 /// So many runs with groups are run where nobody says how many.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
 impl Options {
     /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.
     pub fn of(seed: u64) -> Self {
+        if (FIRST_WITH_RESTARTS..FIRST_WITH_RESTARTS + 1_000_000_000).contains(&seed) {
+            return restarts::options(seed);
+        }
         if let Some(turn) = seed.checked_sub(FIRST_WITH_PLOT).filter(|_| seed < FIRST_WITH_GROUPS) {
             return Options {
                 nodes: 4,
                 plot: Some(Plot::ALL[turn as usize % Plot::ALL.len()]),
                 ..Options::default()
+            };
+        }
+        if let Some(turn) = seed
+            .checked_sub(FIRST_WITH_REBALANCING)
+            .filter(|turn| *turn < 1_000_000_000)
+        {
+            return Options {
+                nodes: 5,
+                replicas: 3,
+                rebalances: true,
+                faulty_ms: 12_000,
+                ..Options::of(FIRST_WITH_RINGS + turn)
             };
         }
         let moves = !seed.is_multiple_of(2);
@@ -105,6 +135,7 @@ impl Options {
             moves,
             has_rings: seed >= FIRST_WITH_RINGS,
             has_tie_breakers: (FIRST_WITH_TIE_BREAKERS..FIRST_WITH_TIE_BREAKERS + 1_000_000_000).contains(&seed),
+            has_snapshots: (FIRST_WITH_SNAPSHOTS..FIRST_WITH_SNAPSHOTS + 1_000_000_000).contains(&seed),
             clients: match seed {
                 FIRST_WITH_RINGS.. => match seed % 7 {
                     0 => Clients::Transactions,
@@ -136,7 +167,10 @@ impl Default for Options {
             replicas: 3,
             moves: false,
             has_rings: false,
+            restarts: false,
             has_tie_breakers: false,
+            rebalances: false,
+            has_snapshots: false,
             clients: Clients::Plain,
             plot: None,
             faulty_ms: 8_000,

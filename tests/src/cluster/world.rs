@@ -16,6 +16,9 @@ use super::member::Member;
 use super::offsets::Groups;
 use super::producer::Producer;
 use super::promises::Promises;
+use super::rebalancing::Rebalancing;
+use super::restarts::Restarts;
+use super::snapshots::Snapshots;
 use super::transactions::Transactions;
 use super::{Clients, Options};
 use crate::simulation::{Broken, Random, Report, Trace};
@@ -32,12 +35,16 @@ pub(super) enum Event {
     Produce(usize),
     Fault,
     Start(i32),
+    /// Orderly stops begin, and take their next step.
+    Restart,
     /// Nodes connect to each other.
     Connect,
     /// Who administers the cluster looks after it.
     Administer,
     /// Some partition is to be held by other nodes.
     Reassign,
+    /// Each node does a pass of rebalancing.
+    Rebalance,
     /// A topic is deleted, or made anew.
     RenewTopic,
     /// Records are deleted.
@@ -52,6 +59,8 @@ pub(super) enum Event {
     Transact,
     /// The same for the members of groups.
     Consume,
+    /// Metadata snapshots are configured and checked.
+    Snapshots,
 }
 
 /// Everything.
@@ -67,8 +76,11 @@ pub(super) struct World {
     pub(super) groups: Groups,
     pub(super) transactions: Option<Transactions>,
     pub(super) assigned: Option<Assigned>,
+    pub(super) rebalancing: Option<Rebalancing>,
+    pub(super) snapshots: Option<Snapshots>,
     pub(super) history: History,
     pub(super) promises: Promises,
+    pub(super) restarts: Restarts,
     pub(super) random: Random,
     events: BTreeMap<(u64, u64), Event>,
     scheduled: u64,
@@ -114,6 +126,8 @@ impl World {
         let weak = random
             .percent(40)
             .then(|| random.between(1, options.nodes as u64) as i32);
+        // Two voters do not survive a disk that loses data.
+        let weak = weak.filter(|_| !options.restarts || options.replicas > 2);
         let fragile = if random.percent(65) {
             Fragile::Cached
         } else {
@@ -132,8 +146,13 @@ impl World {
             groups: Groups::default(),
             transactions: (options.clients == Clients::Transactions).then(|| Transactions::new(random.next())),
             assigned: (options.clients == Clients::Groups).then(|| Assigned::new(random.next())),
+            rebalancing: options
+                .rebalances
+                .then(|| Rebalancing::new(seed, options.nodes, options.replicas as i32)),
+            snapshots: options.has_snapshots.then(|| Snapshots::new(seed, options.nodes)),
             history: History::default(),
             promises: Promises::default(),
+            restarts: Restarts::default(),
             random,
             events: BTreeMap::new(),
             scheduled: 0,
@@ -175,8 +194,17 @@ impl World {
         if options.clients == Clients::Plain || world.random.percent(25) {
             world.at(1_500, Event::DeleteRecords);
         }
+        if options.restarts {
+            world.at(1, Event::Restart);
+        }
         if options.moves {
             world.at(2_000, Event::Reassign);
+        }
+        if options.rebalances {
+            world.at(1, Event::Rebalance);
+        }
+        if options.has_snapshots {
+            world.at(1, Event::Snapshots);
         }
         if options.plot.is_none() {
             let first_fault = world.random.between(500, 3_000);
@@ -234,6 +262,7 @@ impl World {
         }
         self.calm()?;
         self.audit_transactions()?;
+        self.audit_snapshots()?;
         for (id, partition) in self.sound_replicas() {
             self.history.check_whole(id, &partition)?;
         }
@@ -305,6 +334,10 @@ impl World {
                 Ok(())
             }
             Event::Start(id) => self.start(id),
+            Event::Restart => {
+                self.restart_nodes();
+                Ok(())
+            }
             Event::Connect => {
                 let next = self.random.between(20, 200);
                 self.at(self.now + next, Event::Connect);
@@ -360,6 +393,8 @@ impl World {
                 self.unheard.remove(&(id, group));
                 Ok(())
             }
+            Event::Rebalance => self.rebalance(),
+            Event::Snapshots => self.tend_snapshots(),
             Event::Transact => self.transact(),
             Event::Consume => self.consume(),
             Event::Awake(id) => self.ask_for_offsets(Some(id)),

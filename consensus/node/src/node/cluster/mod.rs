@@ -15,6 +15,8 @@ mod sessions;
 mod snapshot_install;
 mod stale_metadata;
 mod status;
+mod stop_impact;
+pub(crate) mod two_voters;
 mod voters;
 
 pub use leader_transfer::LeaderTransfer;
@@ -27,3 +29,5 @@ pub use sessions::{Session, Sessions};
 pub(crate) use snapshot_install::Installs;
 pub use snapshot_install::{InstallError, Source};
 pub use status::{ClusterStatus, NodeStatus, PartitionName, PartitionStatus};
+pub use stop_impact::StopImpact;
+pub use two_voters::Demotions;
