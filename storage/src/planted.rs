@@ -276,6 +276,8 @@ pub enum Defect {
     SoleVoterTakenForAlone,
     /// A demoted replica is promoted again while its node is still stopping.
     StoppingReplicaPromoted,
+    /// A static member of a streams group stays in it after its successor has taken its tasks.
+    StaticPredecessorKept,
     /// The write-ahead ring is freed before the segments are synced.
     RingFreedBeforeSync,
     /// The write-ahead ring is freed although the sync of a segment has failed.

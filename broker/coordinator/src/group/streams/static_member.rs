@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use storage::planted::Defect;
 
 use super::group::StreamsGroup;
 use super::member::{Current, Held, Member, Profile};
@@ -86,7 +87,7 @@ pub(super) fn take_over(group: &mut StreamsGroup, member_id: &Arc<str>, predeces
         previous_epoch: JOINING_EPOCH,
         ..before.current.clone()
     };
-    if *predecessor != **member_id {
+    if *predecessor != **member_id && !Defect::StaticPredecessorKept.is_planted() {
         group.remove(predecessor, runtime);
     }
     group.set_target(member_id, target);

@@ -18,7 +18,7 @@ use node::metadata::image::ResourceType;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use storage::planted::{Bug, plant};
+use storage::planted::{Bug, Defect, plant};
 
 use super::rig::*;
 use crate::group::group_entry::Kind;
@@ -449,4 +449,13 @@ fn planted_bugs_are_caught() {
         eprintln!("{bug:?}: seed {caught:?}");
         assert!(caught.is_some(), "{bug:?} is not caught");
     }
+}
+
+#[test]
+fn a_predecessor_that_stays_is_caught() {
+    Defect::plant(Some(Defect::StaticPredecessorKept));
+    let is_caught = |seed| run(seed).is_some_and(|found| found.contains("have the instance id"));
+    let caught = (FIRST_STATIC_SEED..FIRST_STATIC_SEED + 100).any(is_caught);
+    Defect::plant(None);
+    assert!(caught);
 }
