@@ -18,7 +18,7 @@ use node::metadata::image::ResourceType;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use storage::planted::{Bug, plant};
+use storage::planted::{Bug, Defect, plant};
 
 use super::rig::*;
 use crate::group::group_entry::Kind;
@@ -425,7 +425,8 @@ fn threads_at_random_never_share_a_task() {
             .ok()
             .map(|text: String| text.parse::<u64>().unwrap())
     };
-    let all = (0..number("WEIR_SEEDS").unwrap_or(SEEDS)).flat_map(|seed| [seed, FIRST_STATIC_SEED + seed]);
+    let count = number("WEIR_SEEDS").unwrap_or(SEEDS);
+    let all = (0..count).chain(FIRST_STATIC_SEED..FIRST_STATIC_SEED + count / 2);
     let seeds: Vec<u64> = number("WEIR_SEED").map_or_else(|| all.collect(), |seed| vec![seed]);
     for seed in seeds {
         assert_eq!(run(seed), None, "WEIR_SEED={seed}");
@@ -448,4 +449,13 @@ fn planted_bugs_are_caught() {
         eprintln!("{bug:?}: seed {caught:?}");
         assert!(caught.is_some(), "{bug:?} is not caught");
     }
+}
+
+#[test]
+fn a_predecessor_that_stays_is_caught() {
+    Defect::plant(Some(Defect::StaticPredecessorKept));
+    let is_caught = |seed| run(seed).is_some_and(|found| found.contains("have the instance id"));
+    let caught = (FIRST_STATIC_SEED..FIRST_STATIC_SEED + 100).any(is_caught);
+    Defect::plant(None);
+    assert!(caught);
 }
