@@ -46,13 +46,18 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
             let by_key: BTreeMap<_, _> = tags.iter().map(|tag| (&tag.key, tag)).collect();
             by_key.into_values().cloned().collect()
         });
-        let offsets = [&request.task_offsets, &request.task_end_offsets].map(|offsets| {
+        let offsets: [Option<Vec<TaskOffset>>; 2] = [&request.task_offsets, &request.task_end_offsets].map(|offsets| {
             let by_task = offsets
                 .as_ref()?
                 .iter()
                 .map(|it| ((&it.subtopology_id, it.partition), it));
             Some(by_task.collect::<BTreeMap<_, _>>().into_values().cloned().collect())
         });
+        let reported = [&request.task_offsets, &request.task_end_offsets].map(|it| it.as_ref().map(Vec::len));
+        if offsets.each_ref().map(|it| it.as_ref().map(Vec::len)) != reported {
+            let message = "The task offsets name a task twice.";
+            return Err(GroupError::new(ResponseError::InvalidRequest, message));
+        }
         Ok(Self {
             offsets,
             request,
