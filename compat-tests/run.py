@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs real clients and Kafka's own tools against Weir and against Apache Kafka 4.3.0. See README.md."""
+"""Runs real clients and Kafka's own tools against Weir and against Apache Kafka 4.4.0. See README.md."""
 
 import argparse
 import shutil

@@ -18,10 +18,10 @@ _REASONS = {
     "Kafka no longer answers it": (4, 18, 28, 43, 46, 59),
     "needs a broker with logins, but without a secret for tokens": (61,),
     "passes by itself while a transaction's markers are written": (51,),
-    "for changes of a topology, which Kafka 4.3 does not take": (131, 132),
+    "for changes of a topology, which Kafka 4.4 does not take": (131, 132),
     "needs several listeners, log directories or tiered storage": (57, 72, 109),
     "needs a disk that fails": (56,),
-    "needs another configuration of the broker": (129,),
+    "needs a plug-in for topology descriptions that fails": (134, 135),
 }
 # What comes and goes with how busy the machine is.
 PASSING = {5, 6, 14, 15, 16, 41}

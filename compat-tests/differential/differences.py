@@ -104,12 +104,20 @@ ACCEPTED: list[Accepted] = [
              "Weir refuses a negative `log.flush.interval.ms`"),
     Accepted("Configs", "broker_config.change[max.connections.per.ip.overrides]", "IncrementalAlterConfigs", "Responses[].*",
              "Weir refuses a limit in `max.connections.per.ip.overrides` without an address"),
+    Accepted("Configs", "broker_config.change[log.cleanup.policy]", "IncrementalAlterConfigs", "Responses[].*",
+             "Weir accepts a policy that is named twice in `log.cleanup.policy`, as Kafka did before 4.4"),
+    *[Accepted("Configs", "*", "*", f"*[=errors.deadletterqueue.{name}].{field}",
+               "by default Weir writes dead letters to any topic that the group names, as its earlier release did", kafka, weir)
+      for name, kafka, weir, fields in (("group.enable", "false", "true", ("Value",)),
+                                        ("topic.name.prefix", "dlq.", "", ("Value", "Synonyms[].Value")))
+      for field in fields],
     Accepted("Configs", "alter_configs.twice", "AlterConfigs", "(outcome)",
              "Kafka never answers a request that names a resource twice", kafka="silent", weir="answer"),
     Accepted("Topics", "create_partitions.*", "CreatePartitions", "Results[].ErrorMessage", SAYS_WHY, kafka=None,
              weir="(text)"),
-    Accepted("Topics", "create_partitions.far[*]", "CreatePartitions", "Results[].ErrorCode",
-             "Kafka fails on more partitions than one request may create", kafka=-1, weir=44),
+    Accepted("Topics", "limits.auto_created", "Metadata", "Topics[].*",
+             "Weir describes a topic that it creates automatically in the same response; Kafka answers UNKNOWN_TOPIC_OR_PARTITION, and "
+             "the client asks again", sometimes=True, name="an auto-created topic"),
     *[Accepted("Topics", sequences, "Metadata", field, "Kafka fails on an entry with neither name nor id", kafka=-1)
       for sequences in ("metadata.by_id", "metadata.null_name") for field in ("ErrorCode", "Topics[].ErrorCode")],
     Accepted("Topics", "topic_partitions.name[empty]", "DescribeTopicPartitions", "Topics[].*", "Kafka fails on an empty name"),
@@ -161,8 +169,12 @@ ACCEPTED: list[Accepted] = [
              "the partition is there, but its leader has locked nothing in it for the group", kafka=3, weir=121),
     Accepted("Share groups", "share_state.late_write", "ReadShareGroupState", "Results[].Partitions[].StartOffset",
              "in Weir no write moves the start offset back", kafka=9, weir=10, name="start offset"),
+    Accepted("Share groups", "share_state.*", "ReadShareGroupStateSummary", "Results[].Partitions[].DeliveryCompleteCount",
+             "Weir stores the count of the last write; Kafka the highest one at the same start offset", name="completed deliveries"),
     Accepted("Share groups", "*", "ReadShareGroupStateSummary", "Results[].Partitions[].LeaderEpoch",
              "no leader has read the state yet", kafka=0, weir=-1),
+    Accepted("Share groups", "share_state.*epochs", "*", "Results[].Partitions[].*",
+             "in requests for share state Weir accepts an epoch of -1, as Kafka did before 4.4"),
     Accepted("Share groups", "share_state.late_read", "ReadShareGroupState", "Results[].Partitions[].*",
              "an initialization forgets the last leader's epoch; Kafka stores none either, but goes on fencing by it until its coordinator moves"),
     Accepted("Transactions", "transaction.stale_init", "DescribeTransactions", "TransactionStates[].*",
@@ -188,6 +200,8 @@ ACCEPTED: list[Accepted] = [
         ("login.order[versions_twice]", "*", "(outcome)", "before a login Weir answers ApiVersions more than once", "closed", "answer"),
         *(("credentials.set[no_password]", "AlterUserScramCredentials", f"Results[].{field}", "Kafka fails on an empty password", kafka, weir)
           for field, kafka, weir in (("ErrorCode", -1, 93), ("ErrorMessage", None, "(text)")))]),
+    *_secured("ACLs", [("rules.create[no_host]", "*", "*", "Weir stores an ACL with an empty host, which matches no client, as Kafka "
+                        "did before 4.4")]),
     *_secured("Quotas", [
         ("client_quotas.value[endless]", "*ClientQuotas", "Entries[]*", "Weir takes only finite quotas"),
         ("client_quotas.entity_twice", "DescribeClientQuotas", "Entries[]", "of an entity that a request names twice Weir changes nothing; Kafka "
@@ -254,7 +268,7 @@ ACCEPTED: list[Accepted] = [
 def page() -> str:
     """DIFFERENCES.md."""
     lines = ["# Where Weir differs from Kafka", "",
-             "Generated from `differential/differences.py`: every difference from Apache Kafka 4.3.0 that the request",
+             "Generated from `differential/differences.py`: every difference from Apache Kafka 4.4.0 that the request",
              "sequences find and that is meant to be. Any other one fails the tests.", ""]
     if not ACCEPTED:
         lines.append("There is none.")

@@ -1,4 +1,4 @@
-"""The error codes of Apache Kafka 4.3.0 and their names (org.apache.kafka.common.protocol.Errors)."""
+"""The error codes of Apache Kafka 4.4.0 and their names (org.apache.kafka.common.protocol.Errors)."""
 
 ERRORS = {
     -1: "UNKNOWN_SERVER_ERROR",
@@ -136,6 +136,9 @@ ERRORS = {
     131: "STREAMS_INVALID_TOPOLOGY_EPOCH",
     132: "STREAMS_TOPOLOGY_FENCED",
     133: "SHARE_SESSION_LIMIT_REACHED",
+    134: "GROUP_DELETION_FAILED",
+    135: "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED",
+    136: "CONTROLLER_ID_NOT_REGISTERED",
 }
 
 

@@ -268,6 +268,8 @@ GROUPS = [
     Row("StreamsGroupHeartbeat,creating", [(READ, GROUP), (DESCRIBE, TOPIC), (CREATE, TOPIC)],
         lambda s: _streams_join(s, s.name, s.topic_names[:1], [f"{s.name}-changelog"]), _streams_groups),
     Row("StreamsGroupDescribe", [(DESCRIBE, GROUP), (DESCRIBE, TOPIC)], lambda s: {"GroupIds": s.names} | _DESCRIBED, _streams),
+    Row("StreamsGroupTopologyDescriptionUpdate", [(READ, GROUP)],
+        lambda s: {"GroupId": s.name, "MemberId": "a", "TopologyDescription": {"Subtopologies": [], "GlobalStores": []}}),
 ]
 
 SHARES = [
@@ -301,7 +303,8 @@ TRANSACTIONS = [
     Row("AddPartitionsToTxn,broker", [(CLUSTER_ACTION, CLUSTER)], _add_partitions, _producers, range(4, 99)),
     Row("AddOffsetsToTxn", [(WRITE, TRANSACTIONAL_ID), (READ, GROUP)], lambda s: s.producer.who() | {"GroupId": s.name}, _producers),
     Row("TxnOffsetCommit", [(WRITE, TRANSACTIONAL_ID), (READ, GROUP), (READ, TOPIC)],
-        lambda s: s.producer.who() | {"GroupId": s.name, "Topics": s.listed("Name", Partitions=[{"CommittedOffset": 1}])}, _open_transactions),
+        lambda s: s.producer.who() | {"GroupId": s.name, "Topics": [
+            {"Name": topic.name, "TopicId": topic.id, "Partitions": [{"CommittedOffset": 1}]} for topic in s.topics]}, _open_transactions),
     Row("EndTxn", [(WRITE, TRANSACTIONAL_ID)], lambda s: s.producer.who() | {"Committed": True}, _open_transactions),
     *(Row(name, [(operation, CLUSTER)], lambda s: {"Markers": [
         {"ProducerId": 7_000_000, "CoordinatorEpoch": 100, "Topics": s.listed("Name", PartitionIndexes=[0])[:1]}]})
@@ -324,6 +327,7 @@ CLUSTER_WIDE = [
     Row("AlterPartitionReassignments", [(ALTER, CLUSTER)], lambda s: {"Topics": s.listed("Name", Partitions=[{"Replicas": [1]}])}),
     Row("ListPartitionReassignments", [(DESCRIBE, CLUSTER)], lambda s: {"Topics": s.listed("Name", PartitionIndexes=[0])}),
     Row("UpdateFeatures", [(ALTER, CLUSTER)], lambda s: {"FeatureUpdates": [{"Feature": "group.version", "MaxVersionLevel": 1}], "ValidateOnly": True}),
+    Row("UnregisterController", [(ALTER, CLUSTER)], lambda s: {"ControllerId": 77}),
     Row("DescribeAcls", [(DESCRIBE, CLUSTER)], lambda s: logins.acls_of(s.t.name("right"))),
     Row("CreateAcls", [(ALTER, CLUSTER)], lambda s: {"Creations": [logins.acl(s.name, READ, TOPIC, s.name)]}),
     Row("DeleteAcls", [(ALTER, CLUSTER)], lambda s: {"Filters": [logins.acls_of(s.t.name("other"), ResourceTypeFilter=TOPIC)]}),

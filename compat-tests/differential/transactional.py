@@ -82,8 +82,8 @@ class Transactional:
                        **fields: Any) -> Answer:
         partitions = [{"PartitionIndex": index, "CommittedOffset": offset, "CommittedLeaderEpoch": -1, "CommittedMetadata": metadata}
                       for index, offset in offsets.items()]
-        body = {"GroupId": group, "GenerationId": -1, "MemberId": "", "GroupInstanceId": None,
-                "Topics": [{"Name": topic.name, "Partitions": partitions}]}
+        body = {"GroupId": group, "GenerationIdOrMemberEpoch": -1, "MemberId": "", "GroupInstanceId": None,
+                "Topics": [{"Name": topic.name, "TopicId": topic.id, "Partitions": partitions}]}
         return self.send("TxnOffsetCommit", self.who() | body | fields, version)
 
     def send_offsets(self, group: str, topic: Topic, offsets: dict[int, int], **fields: Any) -> Answer:

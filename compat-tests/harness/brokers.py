@@ -111,6 +111,7 @@ PROFILES = {
         "group.share.max.share.sessions": "2",
         "share.coordinator.state.topic.num.partitions": "4",
         "group.streams.max.size": "2",
+        "group.streams.topology.description.plugin.class": "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin",
         "log.retention.ms": "-1",
         "offsets.retention.check.interval.ms": "300",
         "max.incremental.fetch.session.cache.slots": "0",

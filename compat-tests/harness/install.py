@@ -37,7 +37,15 @@ def classes() -> None:
     """The Java side of the suites, with the newest kafka-clients."""
     libs()
     pom = paths.SOURCES / "kafka" / "pom.xml"
-    compile_java("classes", ["src", "4.3"], pom, paths.LIBS, paths.CLASSES)
+    compile_java("classes", ["src", "4.4"], pom, paths.LIBS, paths.CLASSES)
+
+
+def connect() -> None:
+    """The same, and the jars of Kafka Connect with its file connectors and MirrorMaker."""
+    classes()
+    pom = paths.SOURCES / "kafka" / "pom.xml"
+    options = "-Pconnectors", f"-Dkafka.version={paths.CONNECT_VERSION}"
+    when_changed(f"connect-{paths.CONNECT_VERSION}-libs", [pom], lambda: copy_jars(pom, paths.CONNECT_LIBS, *options))
 
 
 def old_classes(version: str) -> None:

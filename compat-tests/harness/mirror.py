@@ -9,7 +9,7 @@ import json
 import subprocess
 import time
 
-from . import java
+from . import java, paths
 from .brokers import PROFILES, Broker, Kafka, Weir
 from .process import start, stop, tail
 
@@ -37,7 +37,7 @@ def check(broker: Broker) -> str:
     with other(broker.directory / "mirror-target", PROFILES["matrix"]) as target:
         properties = broker.directory / "mirror-maker.properties"
         properties.write_text("".join(f"{key}={value}\n" for key, value in _properties(broker, target).items()))
-        process = start(java.kafka("org.apache.kafka.connect.mirror.MirrorMaker", str(properties)), log)
+        process = start(java.kafka("org.apache.kafka.connect.mirror.MirrorMaker", str(properties), libs=paths.CONNECT_LIBS), log)
         try:
             _await("settings", lambda: _settings(target), lambda found: SETTINGS.items() <= found.items(), log)
             _await("records", lambda: _ends(target), lambda ends: sum(ends) == RECORDS, log)

@@ -15,6 +15,10 @@ WEIR = PROJECT / "target" / "release" / "weir"
 ANSWERS = TARGET / "tool-answers"
 TOOL_DIFFERENCES = SOURCES / "java" / "tool-differences.txt"
 
+# Kafka Connect and MirrorMaker run from jars of their own: connect-file and connect-mirror 4.4.0 are not available from Maven.
+CONNECT_VERSION = "4.3.0"
+CONNECT_LIBS = TARGET / "connect" / "libs"
+
 # Older versions of kafka-clients that the Java suite runs with, and the folder of sources for each.
 OLD_CLIENTS = {"3.9.1": "3.9", "2.8.2": "2.8"}
 

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Puts Apache Kafka 4.3.0 (broker, clients, tools, Streams, Connect, MirrorMaker) into one folder of jars. Builds nothing.
+<!-- Puts Apache Kafka 4.4.0 (broker, clients, tools, Streams, Connect) into one folder of jars. Builds nothing.
      mvn -q -f compat-tests/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=DIR -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
@@ -11,7 +11,7 @@
   <packaging>pom</packaging>
 
   <properties>
-    <kafka.version>4.3.0</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
     <log4j.version>2.25.3</log4j.version>
   </properties>
 
@@ -36,16 +36,6 @@
       <artifactId>connect-runtime</artifactId>
       <version>${kafka.version}</version>
     </dependency>
-    <dependency>
-      <groupId>org.apache.kafka</groupId>
-      <artifactId>connect-file</artifactId>
-      <version>${kafka.version}</version>
-    </dependency>
-    <dependency>
-      <groupId>org.apache.kafka</groupId>
-      <artifactId>connect-mirror</artifactId>
-      <version>${kafka.version}</version>
-    </dependency>
     <!-- Without a binding Kafka logs nothing, not even why it did not start. -->
     <dependency>
       <groupId>org.apache.logging.log4j</groupId>
@@ -53,6 +43,25 @@
       <version>${log4j.version}</version>
     </dependency>
   </dependencies>
+
+  <profiles>
+    <!-- The file connectors and MirrorMaker. They need the runtime of their own version: see CONNECT_VERSION in harness/paths.py. -->
+    <profile>
+      <id>connectors</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>connect-file</artifactId>
+          <version>${kafka.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>connect-mirror</artifactId>
+          <version>${kafka.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 
   <build>
     <plugins>

@@ -32,7 +32,7 @@ def unknown_feature(t: Talk, feature: str) -> None:
 
 
 @sequence("features.metadata_version", api="UpdateFeatures", cases={
-    "0": 0, "-1": -1, "same": 30, "more": 31, "max": 32767, "min": -32768, "7": 7, "6": 6})
+    "0": 0, "-1": -1, "same": 33, "earlier": 32, "4.3": 30, "more": 34, "max": 32767, "min": -32768, "7": 7, "6": 6})
 def metadata_version(t: Talk, level: int) -> None:
     """Validated only: nothing changes."""
     for kind in (1, 2, 3):
@@ -41,7 +41,7 @@ def metadata_version(t: Talk, level: int) -> None:
 
 @sequence("features.upgrade_type", api="UpdateFeatures", versions=(1, 2), cases={"0": 0, "4": 4, "-1": -1, "127": 127})
 def upgrade_type(t: Talk, kind: int) -> None:
-    t.send("UpdateFeatures", _update("metadata.version", 30, kind, validate=True))
+    t.send("UpdateFeatures", _update("metadata.version", 33, kind, validate=True))
 
 
 @sequence("features.group_version", api="UpdateFeatures", cases={"same": 1, "more": 2, "0": 0})
@@ -51,7 +51,7 @@ def group_version(t: Talk, level: int) -> None:
 
 @sequence("features.share_version", api="UpdateFeatures", versions=(1, 2))
 def share_version(t: Talk) -> None:
-    for level in (0, 1, 2):
+    for level in (0, 1, 2, 3):
         for kind in (1, 2):
             t.send("UpdateFeatures", _update("share.version", level, kind, validate=True))
 
@@ -63,13 +63,18 @@ def streams_version(t: Talk, level: int) -> None:
 
 @sequence("features.twice", api="UpdateFeatures")
 def feature_twice(t: Talk) -> None:
-    one = _update("metadata.version", 30, validate=True)
+    one = _update("metadata.version", 33, validate=True)
     t.send("UpdateFeatures", one | {"FeatureUpdates": one["FeatureUpdates"] * 2})
 
 
 @sequence("features.none", api="UpdateFeatures")
 def no_features(t: Talk) -> None:
     t.send("UpdateFeatures", {"timeoutMs": 30_000, "FeatureUpdates": []})
+
+
+@sequence("quorum.unregister_controller", api="UnregisterController", cases={"active": 1, "unknown": 77, "negative": -1})
+def unregister_controller(t: Talk, node: int) -> None:
+    t.send("UnregisterController", {"ControllerId": node})
 
 
 @sequence("elect_leaders.own", api="ElectLeaders", cases={"preferred": 0, "unclean": 1})

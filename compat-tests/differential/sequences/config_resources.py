@@ -42,6 +42,14 @@ def twice(t: Talk) -> None:
 # Groups
 
 GROUP_CONFIGS = {
+    "consumer.assignor.offload.enable": ["false", "abc"],
+    "errors.deadletterqueue.copy.record.enable": ["true", "abc"],
+    "errors.deadletterqueue.topic.name": ["dlq.a", "other", "__internal", ""],
+    "streams.acceptable.recovery.lag": ["0", "9223372036854775807", "-1"],
+    "streams.assignor.name": ["sticky", "other", ""],
+    "streams.num.warmup.replicas": ["0", "20", "21", "-1"],
+    "streams.rack.aware.assignment.tags": ["zone", "zone, rack", "zone,zone", "zone,", ""],
+    "streams.task.offset.interval.ms": ["15000", "14999", "0"],
     "consumer.session.timeout.ms": ["45000", "50000", "60000", "44999", "60001", "0", "-1", "abc", None],
     "consumer.heartbeat.interval.ms": ["5000", "10000", "15000", "4999", "15001", "0", "abc", None],
     "share.session.timeout.ms": ["45000", "60000", "60001", "abc"],

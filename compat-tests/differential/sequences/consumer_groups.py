@@ -220,6 +220,26 @@ def describe_several(t: Talk) -> None:
     t.send(DESCRIBE, {"GroupIds": [group, "", simple, t.group("none"), group], "IncludeAuthorizedOperations": True})
 
 
+@sequence("consumer.other_assignor")
+def other_assignor(t: Talk) -> None:
+    """A new epoch begins if the group's preferred assignor changes."""
+    group, topic = consumers.group(t), t.topic()
+    member = Consumer(t, group, "a").join(topic)
+    for name in ("range", "uniform", "uniform", "range"):
+        member.beat(ServerAssignor=name)
+    consumers.describe(t, group)
+
+
+@sequence("limits.consumer_group_static")
+def static_in_full_group(t: Talk) -> None:
+    """A static member takes its place again although the group is full."""
+    group, topic = consumers.group(t), t.topic()
+    Consumer(t, group, "a").join(topic)
+    Consumer(t, group, "b", "i").join(topic).leave(consumers.AWAY)
+    Consumer(t, group, "c", "other").join(topic)
+    Consumer(t, group, "d", "i").join(topic)
+
+
 @sequence("limits.consumer_group_size", api=HEARTBEAT)
 def group_size(t: Talk) -> None:
     """The broker allows two members. Those that are in go on."""

@@ -148,3 +148,9 @@ def auto_create(t: Talk) -> None:
     t.send("Metadata", body | {"Topics": [{"Name": "a/b"}]})
     if t.version >= 4:
         t.send("Metadata", {"AllowAutoTopicCreation": False, "Topics": [{"Name": t.name("other")}]})
+
+
+@sequence("limits.auto_created", api="Metadata", versions="newest")
+def auto_created(t: Talk) -> None:
+    """The first answer about a topic that the request itself creates."""
+    t.send("Metadata", {"Topics": [{"Name": t.name("new")}], "AllowAutoTopicCreation": True})

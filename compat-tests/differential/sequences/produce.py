@@ -134,3 +134,13 @@ def pipelined(t: Talk) -> None:
     for one in waiting:
         one.answer()
     t.send("Fetch", bodies.fetch(topic, {0: 0}))
+
+
+@sequence("produce.decompressed_size", api="Produce", versions=(7, 13), cases={
+    "none": batch.NONE, "gzip": batch.GZIP, "snappy": batch.SNAPPY, "lz4": batch.LZ4, "zstd": batch.ZSTD})
+def decompressed_size(t: Talk, codec: int) -> None:
+    """`max.decompressed.message.bytes` limits each record of a compressed batch. A value of 993 bytes makes a record of 1,000."""
+    topic = t.topic(configs={"max.decompressed.message.bytes": "1000"})
+    for sizes in ([993], [994], [993, 993, 993], [1, 994, 1]):
+        t.send("Produce", bodies.produce(topic, 0, batch.build(batch.records(*(b"x" * size for size in sizes)), codec=codec)))
+    t.send("ListOffsets", bodies.list_offsets(topic, [0], bodies.LATEST))

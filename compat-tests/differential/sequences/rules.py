@@ -22,7 +22,9 @@ def _all_of(t: Talk, user: str) -> None:
     "any_operation": {"Operation": ANY}, "unknown_operation": {"Operation": 99}, "foreign_operation": {"Operation": logins.CLUSTER_ACTION},
     "any_permission": {"PermissionType": ANY}, "unknown_permission": {"PermissionType": 0}, "no_type": {"Principal": "name"},
     "no_principal": {"Principal": ""}, "other_type": {"Principal": "Group:name"}, "address": {"Host": "192.0.2.1"},
-    "host_name": {"Host": "some.invalid"}, "no_host": {"Host": ""}})
+    "host_name": {"Host": "some.invalid"}, "no_host": {"Host": ""}, "network": {"Host": "192.0.2.0/24"}, "network_v6": {"Host": "2001:db8::/32"},
+    "network_of_host": {"Host": "192.0.2.7/24"}, "long_prefix": {"Host": "192.0.2.0/33"}, "long_prefix_v6": {"Host": "2001:db8::/129"},
+    "no_prefix": {"Host": "192.0.2.0/"}, "no_network": {"Host": "some.invalid/8"}})
 def create(t: Talk, changes: Message) -> None:
     """Beside one that is good."""
     user = t.name("user")
@@ -85,6 +87,9 @@ def delete(t: Talk, fields: Message) -> None:
     "wider_deny": [(READ, "ab", LITERAL, ALLOW), (WRITE, "ab", LITERAL, ALLOW), (READ, "*", LITERAL, DENY)],
     "narrower_deny": [(ALL, "*", LITERAL, ALLOW), (WRITE, "a", PREFIXED, DENY)],
     "hosts": [(READ, "ab", LITERAL, ALLOW, "127.0.0.1"), (WRITE, "ab", LITERAL, ALLOW, "192.0.2.1"), (READ, "ab", LITERAL, DENY, "192.0.2.1")],
+    "networks": [(READ, "ab", LITERAL, ALLOW, "127.0.0.0/8"), (WRITE, "ab", LITERAL, ALLOW, "127.0.0.2/31"), (ALTER, "ab", LITERAL, ALLOW, "127.0.0.1/32"),
+                 (DELETE, "ab", LITERAL, ALLOW, "::/0"), (ALTER_CONFIGS, "ab", LITERAL, ALLOW, "0.0.0.0/0")],
+    "denied_network": [(ALL, "ab", LITERAL, ALLOW), (READ, "ab", LITERAL, DENY, "127.0.0.9/24"), (WRITE, "ab", LITERAL, DENY, "192.0.2.0/24")],
     "denied_host": [(ALL, "ab", LITERAL, ALLOW), (READ, "ab", LITERAL, DENY, "127.0.0.1")]})
 def decide(t: Talk, rules: list[tuple]) -> None:
     """Metadata tells all that a user may do with a topic."""

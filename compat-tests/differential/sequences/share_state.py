@@ -39,6 +39,15 @@ def _addresses(t: Talk, api: str) -> None:
     t.send(SUMMARY, state(name, topic, (0, 1, 2), LeaderEpoch=-1))
 
 
+@sequence("share_state.negative_epochs")
+def negative_epochs(t: Talk) -> None:
+    name, topic = t.name("g"), _topic(t)
+    t.send(INITIALIZE, state(name, topic, **USUAL[INITIALIZE] | {"StateEpoch": -1}))
+    t.ask(INITIALIZE, state(name, topic, **USUAL[INITIALIZE]))
+    for api, epoch in ((READ, "LeaderEpoch"), (WRITE, "LeaderEpoch"), (WRITE, "StateEpoch")):
+        t.send(api, state(name, topic, **USUAL[api] | {epoch: -1}))
+
+
 for _api in USUAL:
     sequence(f"share_state.addresses[{_api}]", api=_api)(lambda t, api=_api: _addresses(t, api))
 

@@ -87,7 +87,7 @@ class Thread:
         return self.send(self.body(**self.owned | fields))
 
     def leave(self, **fields: Any) -> Answer:
-        return self.send(self.body(MemberEpoch=-1, **fields))
+        return self.send(self.body(**{"MemberEpoch": -1} | fields))
 
 
 def stateful(t: Talk, partitions: int) -> Message:
@@ -136,8 +136,8 @@ def invalid(t: Talk) -> None:
     task = [{"SubtopologyId": "0", "Partitions": [0]}]
     loop = t.name("loop")
     faults: list[dict[str, Any]] = [
-        {"GroupId": ""}, {"GroupId": " "}, {"MemberId": ""}, {"InstanceId": "i"}, {"RackId": " "}, {"RebalanceTimeoutMs": -1},
-        *({name: value} for name in LISTS for value in (None, task)), {"Topology": None}, {"TaskOffsets": []}, {"TaskEndOffsets": []},
+        {"GroupId": ""}, {"GroupId": " "}, {"MemberId": ""}, {"InstanceId": ""}, {"RackId": " "}, {"RebalanceTimeoutMs": -1},
+        *({name: value} for name in LISTS for value in (None, task)), {"Topology": None},
         *({"MemberEpoch": epoch, "Topology": shape} for epoch in (1, -1, -2, -3) for shape in (None, member.topology)),
         {"MemberEpoch": 1, "Topology": None, "StandbyTasks": None},
         *({"Topology": topology(shape)} for shape in (
@@ -294,7 +294,10 @@ def group_size(t: Talk) -> None:
     name = group(t)
     members = [Thread(t, name, member, shape).join() for member in "abc"]
     members[1].leave()
-    members[2].join()
+    members[2].join(InstanceId="i")
+    members[0].join()
+    members[2].leave(MemberEpoch=-2, InstanceId="i")
+    members[1].join(InstanceId="i")
 
 
 def enter(t: Talk, state: str) -> tuple[Thread, Topic]:
@@ -332,7 +335,7 @@ def offsets(t: Talk, state: str) -> None:
             t.send("OffsetFetch", body)
     producer.compared = True
     for name, epoch in (("", -1), ("nobody", 2), ("a", 1), ("a", 2), ("a", 3), ("a", 9), ("b", 2)):
-        producer.commit_offsets(member.group, topic, {0: 40 + epoch}, MemberId=name, GenerationId=epoch)
+        producer.commit_offsets(member.group, topic, {0: 40 + epoch}, MemberId=name, GenerationIdOrMemberEpoch=epoch)
     producer.end(True)
     t.send_until(lambda answer: answer["Groups"][0]["Topics"][0]["Partitions"][0]["ErrorCode"] == 0, "OffsetFetch",
                  bodies.committed(member.group, topic, stable=True))

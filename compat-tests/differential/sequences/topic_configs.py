@@ -23,6 +23,7 @@ VALUES = {
                          "gzip,lz4", "bzip2", "", " "],
     "compression.zstd.level": [*INT, "22", "23", "-131072", "-131073", "abc"],
     "delete.retention.ms": [*WRITTEN, *LONG],
+    "errors.deadletterqueue.group.enable": ["true", "false", "abc"],
     "file.delete.delay.ms": LONG,
     "flush.messages": LONG,
     "flush.ms": LONG,
@@ -33,6 +34,7 @@ VALUES = {
     "local.retention.bytes": [*LONG, "-3"],
     "local.retention.ms": [*LONG, "-3", "604800000", "604800001"],
     "max.compaction.lag.ms": LONG,
+    "max.decompressed.message.bytes": [*INT, "2147483639", "2147483640"],
     "max.message.bytes": [*WRITTEN, *INT],
     "message.timestamp.after.max.ms": LONG,
     "message.timestamp.before.max.ms": LONG,
@@ -44,6 +46,8 @@ VALUES = {
     "min.compaction.lag.ms": LONG,
     "min.insync.replicas": INT,
     "preallocate": BOOLEAN,
+    "remote.copy.lag.bytes": LONG,
+    "remote.copy.lag.ms": LONG,
     "remote.log.copy.disable": ["true", "false", "abc"],
     "remote.log.delete.on.disable": ["true", "false", "abc"],
     "remote.storage.enable": BOOLEAN,
@@ -67,7 +71,6 @@ VALUES = {
     "a=b": ["1"],
     "x" * 300: ["1"],
     "internal.segment.bytes": ["1", "1048576", "abc"],
-    "errors.deadletterqueue.group.enable": ["true"],
 }
 LISTS = ["cleanup.policy", "follower.replication.throttled.replicas", "leader.replication.throttled.replicas"]
 # A value that holds, other than the default.
@@ -81,6 +84,7 @@ GOOD = {
     "min.compaction.lag.ms": "5", "min.insync.replicas": "2", "preallocate": "true", "remote.log.copy.disable": "true",
     "remote.storage.enable": "false", "retention.bytes": "1000000", "retention.ms": "1000000", "segment.bytes": "2000000",
     "segment.index.bytes": "1000", "segment.jitter.ms": "5", "segment.ms": "5", "unclean.leader.election.enable": "true",
+    "errors.deadletterqueue.group.enable": "true", "max.decompressed.message.bytes": "5",
 }
 KNOWN = {"max.message.bytes": "1000", "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.25", "preallocate": "true",
          "compression.type": "gzip"}

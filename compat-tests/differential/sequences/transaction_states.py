@@ -80,7 +80,7 @@ def produce(t: Talk, state: str) -> None:
             producer.produce(topic, partition, version=t.version, producer_id=who["ProducerId"], producer_epoch=who["ProducerEpoch"])
 
 
-@_states("commit_offsets", "TxnOffsetCommit", (4, 5))
+@_states("commit_offsets", "TxnOffsetCommit", (4, 5, 6))
 def commit_offsets(t: Talk, state: str) -> None:
     topic = t.topic()
     for _, producer, who in _each_asker(t, topic, state):

@@ -1,6 +1,8 @@
 """Transactions: their lives at every version, what readers see of them, and their offsets."""
 
-from .. import batch, bodies
+from uuid import UUID
+
+from .. import batch, bodies, consumers
 from ..bodies import Topic
 from ..sequence import sequence
 from ..talk import Talk
@@ -211,11 +213,12 @@ def add_offsets(t: Talk) -> None:
 
 @sequence("transaction.offsets", api="TxnOffsetCommit", cases=ENDS)
 def offsets(t: Talk, commits: bool) -> None:
-    topic, group, producer = t.topic(partitions=2), t.group(), _producer(t, t.version == 5)
+    topic, group, producer = t.topic(partitions=2), t.group(), _producer(t, t.version >= 5)
     t.ask("OffsetCommit", bodies.commit(group, topic, {0: 1}))
     producer.send_offsets(group, topic, {0: 5, 1: 6, 9: 7}, version=t.version, metadata="m")
     producer.commit_offsets(group, topic, {0: 9}, t.version, metadata="x" * 5000)
-    producer.commit_offsets(group, Topic(t.name("none"), topic.id), {0: 9}, t.version)
+    producer.commit_offsets(group, Topic(t.name("none"), UUID(int=7)), {0: 9}, t.version)
+    producer.commit_offsets(group, Topic("", UUID(int=0)), {0: 9}, t.version)
     producer.commit_offsets("", topic, {0: 9}, t.version)
     _committed(t, group, topic)
     producer.end(commits)
@@ -249,15 +252,28 @@ def offsets_meanwhile(t: Talk, what: str) -> None:
     _committed(t, group, topic)
 
 
-@sequence("transaction.offsets_of_member", api="TxnOffsetCommit", versions=(3, 5))
+@sequence("transaction.offsets_of_member", api="TxnOffsetCommit", versions=(3, 5, 6))
 def offsets_of_member(t: Talk) -> None:
-    topic, group, producer = t.topic(), t.group(), _producer(t, t.version == 5)
-    producer.send_offsets(group, topic, {0: 1}, GenerationId=1, MemberId="nobody")
+    topic, group, producer = t.topic(), t.group(), _producer(t, t.version >= 5)
+    producer.send_offsets(group, topic, {0: 1}, version=t.version, GenerationIdOrMemberEpoch=1, MemberId="nobody")
     joined = t.ask("JoinGroup", bodies.join(group, instance="static"))
-    own = {"GenerationId": joined["GenerationId"], "MemberId": joined["MemberId"], "GroupInstanceId": "static"}
-    for fields in ({}, own, own | {"GenerationId": 9}, own | {"MemberId": "nobody"},
+    own = {"GenerationIdOrMemberEpoch": joined["GenerationId"], "MemberId": joined["MemberId"], "GroupInstanceId": "static"}
+    for fields in ({}, own, own | {"GenerationIdOrMemberEpoch": 9}, own | {"MemberId": "nobody"},
                    own | {"MemberId": "nobody", "GroupInstanceId": None}):
         producer.commit_offsets(group, topic, {0: 2}, t.version, **fields)
+
+
+@sequence("transaction.offsets_of_consumer", api="TxnOffsetCommit", versions=(5, 6))
+def offsets_of_consumer(t: Talk) -> None:
+    """Version 6 reports a stale member epoch as such; earlier versions report an illegal generation."""
+    topic, other, producer = t.topic(), t.topic("other"), _producer(t, True)
+    member = consumers.Consumer(t, consumers.group(t), "a", compared=False).join(topic)
+    member.beat(SubscribedTopicNames=[topic.name, other.name])
+    for epoch in (member.epoch + 1, member.epoch, member.epoch - 1, 1):
+        for each in (topic, other):
+            producer.commit_offsets(member.group, each, {0: epoch}, t.version, MemberId="a", GenerationIdOrMemberEpoch=epoch)
+    producer.end(True)
+    _committed(t, member.group, topic)
 
 
 @sequence("transaction.list", api="ListTransactions")

@@ -168,7 +168,7 @@ final class AdminChecks {
         return names.size() + " settings";
     }
 
-    /** The names of a topic's settings in Kafka 4.3, which MirrorMaker copies from cluster to cluster. */
+    /** The names of a topic's settings in Kafka 4.4, which MirrorMaker copies from cluster to cluster. */
     private static final Set<String> TOPIC_CONFIGS = Set.of("cleanup.policy", "compression.gzip.level",
             "compression.lz4.level", "compression.type", "compression.zstd.level", "delete.retention.ms",
             "file.delete.delay.ms", "flush.messages", "flush.ms", "follower.replication.throttled.replicas",
@@ -178,7 +178,8 @@ final class AdminChecks {
             "min.compaction.lag.ms", "min.insync.replicas", "preallocate", "remote.log.copy.disable",
             "remote.log.delete.on.disable", "remote.storage.enable", "retention.bytes", "retention.ms",
             "segment.bytes", "segment.index.bytes", "segment.jitter.ms", "segment.ms",
-            "unclean.leader.election.enable");
+            "unclean.leader.election.enable", "errors.deadletterqueue.group.enable", "max.decompressed.message.bytes",
+            "remote.copy.lag.bytes", "remote.copy.lag.ms");
 
     private String describeBroker() throws Exception {
         int node = cluster.admin.describeCluster().nodes().get().iterator().next().id();

@@ -156,6 +156,6 @@ final class ToolTopicScenes {
     private void usage(ToolScene scene) throws Exception {
         scene.run(TOPICS, "--topic", "x").only("exactly one|exit").says("exactly one");
         scene.run(TOPICS, "--create").only("issing|exit").says("issing");
-        scene.run(TOPICS, "--version").says("4.3.0");
+        scene.run(TOPICS, "--version").says("4.4.0");
     }
 }

@@ -55,7 +55,7 @@ final class ToolClusterScenes {
     }
 
     private void features(ToolScene scene) throws Exception {
-        scene.run(FEATURES, "describe").mask("Epoch: \\d+", "Epoch: <n>").says("metadata.version .* 4.3-IV0");
+        scene.run(FEATURES, "describe").mask("Epoch: \\d+", "Epoch: <n>").says("metadata.version .* 4.4-IV2");
         scene.run(FEATURES, "version-mapping").says("metadata.version=");
         scene.run(FEATURES, "version-mapping", "--release-version", "4.0-IV3").says("metadata.version=25");
         scene.run(FEATURES, "version-mapping", "--release-version", "9.9").says("Unknown|nvalid|rror");
@@ -68,8 +68,8 @@ final class ToolClusterScenes {
         scene.run(FEATURES, "upgrade", "--feature", "transaction.version=9", "--dry-run").says("Could|an not");
         scene.run(FEATURES, "upgrade", "--feature", "no.such.version=1", "--dry-run").says("Could|an not|Unknown");
         scene.run(FEATURES, "upgrade", "--feature", "no.such.version=1").says("Could|an not|Unknown");
-        scene.run(FEATURES, "upgrade", "--release-version", "4.3", "--dry-run").unordered().says("an|Could");
-        scene.run(FEATURES, "upgrade", "--metadata", "4.3-IV0", "--dry-run").says("an|Could");
+        scene.run(FEATURES, "upgrade", "--release-version", "4.4", "--dry-run").unordered().says("an|Could");
+        scene.run(FEATURES, "upgrade", "--metadata", "4.4-IV2", "--dry-run").says("an|Could");
         scene.run(FEATURES, "downgrade", "--feature", "metadata.version=7", "--dry-run").says("an|Could");
         scene.run(FEATURES, "downgrade", "--feature", "metadata.version=7", "--unsafe", "--dry-run").says("an|Could");
         scene.run(FEATURES, "downgrade", "--metadata", "4.0-IV3", "--dry-run").says("an|Could");

@@ -20,7 +20,7 @@ import org.apache.kafka.common.TopicCollection;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.errors.GroupIdNotFoundException;
 
-/** What is particular to this version of kafka-clients: 4.3. */
+/** What is particular to this version of kafka-clients: 4.4. */
 final class Client {
     /** Begins the names of topics and groups. */
     static final String PREFIX = "java";

@@ -10,8 +10,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import org.apache.kafka.connect.cli.ConnectStandalone;
-import org.apache.kafka.connect.file.FileStreamSinkConnector;
-import org.apache.kafka.connect.file.FileStreamSourceConnector;
 import org.apache.kafka.connect.storage.StringConverter;
 
 /**
@@ -67,10 +65,10 @@ final class ConnectCheck {
         worker.put("consumer.session.timeout.ms", "6000");
         worker.put("consumer.heartbeat.interval.ms", "500");
         Map<String, String> from = Map.of("name", "source", "tasks.max", "1", "topic", topic,
-                "connector.class", FileStreamSourceConnector.class.getName(), "file", source.toString());
+                "connector.class", "org.apache.kafka.connect.file.FileStreamSourceConnector", "file", source.toString());
         // The name of a sink is also its group's.
         Map<String, String> to = Map.of("name", cluster.name("sink"), "tasks.max", "1", "topics", topic,
-                "connector.class", FileStreamSinkConnector.class.getName(), "file", sink.toString());
+                "connector.class", "org.apache.kafka.connect.file.FileStreamSinkConnector", "file", sink.toString());
         return Child.start(ConnectStandalone.class, Child.properties(folder.resolve("worker.properties"), worker),
                 Child.properties(folder.resolve("source.properties"), from),
                 Child.properties(folder.resolve("sink.properties"), to));

@@ -19,7 +19,6 @@ import java.util.TreeMap;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.connect.cli.ConnectDistributed;
-import org.apache.kafka.connect.file.FileStreamSourceConnector;
 import org.apache.kafka.connect.storage.StringConverter;
 
 /**
@@ -114,7 +113,7 @@ final class ConnectOnceCheck {
         String config = """
                 {"connector.class": "%s", "tasks.max": "1", "topic": "%s", "file": "%s", "exactly.once.support": "required",
                  "transaction.boundary": "%s", "transaction.boundary.interval.ms": "%d"}
-                """.formatted(FileStreamSourceConnector.class.getName(), topic, source, boundary, Control.ANSWER_MS);
+                """.formatted("org.apache.kafka.connect.file.FileStreamSourceConnector", topic, source, boundary, Control.ANSWER_MS);
         HttpRequest request = HttpRequest.newBuilder(URI.create(address + "/connectors/source/config"))
                 .header("Content-Type", "application/json").PUT(HttpRequest.BodyPublishers.ofString(config)).build();
         Expect.eventually("the worker takes the connector", () -> {
