@@ -1,5 +1,7 @@
 //! AlterPartitionReassignments, versions 0 and 1 (KIP-455).
 
+pub(super) mod rebalance;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +15,9 @@ use crate::controller::decide::reassign_partitions;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AlterPartitionReassignmentsRequest = or_close!(request.decode());
+    if body.unknown_tagged_fields.contains_key(&client::admin::REBALANCE_TAG) {
+        return rebalance::command(context, request, body);
+    }
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     or_close!(check_names(&context.limits, count));
     let timeout = Duration::from_millis(body.timeout_ms.max(0) as u64);

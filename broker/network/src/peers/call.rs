@@ -55,6 +55,8 @@ pub(super) enum PeerRequest {
     Table { topic: String, change: TableChange },
     /// To answer once it has applied the metadata below this offset.
     Applied { until: i64 },
+    /// Its [disk usage](node::metadata::rebalance::DiskUsage), which follows the response as JSON. Needs level 2 of `weir.version`.
+    DiskUsage,
     /// What a third node leads, which who asks does not hear.
     LedBy { node_id: i32 },
     /// To [relay](super::relay) this connection to a third node. Earlier releases hang up.

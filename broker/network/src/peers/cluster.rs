@@ -7,6 +7,7 @@ mod leave;
 mod mixed_versions;
 mod peer_port;
 mod producer_ids;
+mod rebalancing;
 mod reload_tls;
 mod requests;
 mod roles;
@@ -225,6 +226,8 @@ impl Cluster {
             let take_over = move || file_transfer::take_over_all(&cluster, &node, lane);
             spawn(format!("weir-install-{number}"), take_over).map_err(ClusterError::Threads)?;
         }
+        let (cluster, balanced) = (self.clone(), node.clone());
+        spawn("weir-balance", move || cluster.keep_balanced(&balanced)).map_err(ClusterError::Threads)?;
         let (cluster, node) = (self.clone(), node.clone());
         let look_for_others = move || {
             let mut dialled = BTreeSet::new();

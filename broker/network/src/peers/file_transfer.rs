@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use consensus::Offer;
+use node::metadata::rebalance::is_moving;
 use node::peers::{InstallError, Manifest, Source};
 use node::{METADATA_TOPIC_ID, Node};
 use serde::{Deserialize, Serialize};
@@ -94,8 +95,9 @@ pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>, lane: Lane
     while !cluster.is_ending() {
         left_alone.retain(|_, since| since.elapsed() < PAUSE);
         let takes = |group: GroupId, leader| {
-            let is_throttled =
-                Side::Leader.throttles(node, group, leader) || Side::Follower.throttles(node, group, cluster.node_id);
+            let is_throttled = Side::Leader.throttles(node, group, leader)
+                || Side::Follower.throttles(node, group, cluster.node_id)
+                || is_moving(&node.image(), group);
             !left_alone.contains_key(&leader) && Lane::of(group, is_throttled) == lane
         };
         let Some((group, leader)) = node.next_install(takes) else {
@@ -216,7 +218,7 @@ impl Source for Leader<'_> {
 
 /// Sends a replica what it lacks, until it hangs up.
 pub(super) fn send(cluster: &Cluster, stream: &mut Wire, group: GroupId) -> io::Result<()> {
-    let places = match Lane::of(group, cluster.transfers.sent.is_throttled(cluster, group)) {
+    let places = match Lane::of(group, cluster.transfers.sent.has_throttle(cluster, group)) {
         Lane::Free => &cluster.transfers.sending,
         Lane::Throttled => &cluster.transfers.sending_throttled,
         Lane::Metadata => &cluster.transfers.sending_metadata,

@@ -147,6 +147,12 @@ impl Executor {
         if running.as_ref().is_some_and(|job| job.automatic) && !facts.settings.is_continuous {
             return Decision::new(cancel(image), Vec::new());
         }
+        // A move to a dead broker cannot end. One that cannot be reverted gets a new target from the next plan.
+        let reverts = moves::revert(image, |change| change.added().any(|id| self.brokers.is_dead(id)));
+        if !reverts.is_empty() {
+            self.run = None;
+            return Decision::new(reverts, Vec::new());
+        }
         let mut job = match Job::of(image) {
             _ if wants_job && running.is_none() => Job::new(image, true),
             Some(job) => job,

@@ -126,9 +126,9 @@ pub(super) fn tables_with(
     topics
 }
 
-/// Reverts the moves in progress. A move goes on instead if it would return to a broker that is down, where it could never end,
-/// or if a table's partitions would be separated.
-pub(super) fn revert(image: &Image) -> Vec<Record> {
+/// Reverts the moves in progress for which `is_meant` holds, with all others of their tables. A move goes on instead if it would
+/// return to a broker that is down, where it could never end, or if a table's partitions would be separated.
+pub(super) fn revert(image: &Image, is_meant: impl Fn(&Move) -> bool) -> Vec<Record> {
     let is_up = |id: &i32| image.broker(*id).is_some_and(|broker| !broker.fenced);
     let can_revert = |entry: &Move, progress| {
         let mut removed = entry.from.nodes.iter().filter(|id| !entry.to.nodes.contains(id));
@@ -136,9 +136,11 @@ pub(super) fn revert(image: &Image) -> Vec<Record> {
     };
     let all = all(image);
     let continuing = tables_with(image, &all, |entry, progress| !can_revert(entry, progress));
+    let meant = tables_with(image, &all, |entry, _| is_meant(entry));
     let mut records = Vec::new();
     for (group, entry, progress) in &all {
-        if can_revert(entry, *progress) && !continuing.contains(&group.topic_id) {
+        let is_meant = is_meant(entry) || meant.contains(&group.topic_id);
+        if is_meant && can_revert(entry, *progress) && !continuing.contains(&group.topic_id) {
             records.extend(entry.from.assign(image, *group));
             records.push(removal(*group));
         }

@@ -138,7 +138,7 @@ pub(super) fn cancel(image: &Image) -> Vec<Record> {
     };
     job.state = JobState::Cancelled;
     job.waiting_for.clear();
-    let mut records = moves::revert(image);
+    let mut records = moves::revert(image, |_| true);
     records.extend(job.record(image));
     records
 }

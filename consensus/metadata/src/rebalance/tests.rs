@@ -354,6 +354,22 @@ fn a_dead_broker_is_replaced_after_the_grace_period_even_if_its_successor_dies()
 }
 
 #[test]
+fn a_move_to_a_dead_broker_is_reverted_if_no_other_can_take_it() {
+    let mut rig = Rig::new(4);
+    let group = rig.create("orders", 1, &[1, 2, 3]);
+    rig.cordon(3);
+    rig.start();
+    rig.pass();
+    rig.fence(4, true);
+    rig.run(15_000);
+    assert_eq!(rig.targets(), [[1, 2, 3]]);
+    // The revert is an ordinary reassignment.
+    rig.complete(group);
+    assert!(rig.changing().is_empty() && !moves::any(&rig.image));
+    assert_eq!(rig.job().state, JobState::Incomplete);
+}
+
+#[test]
 fn nothing_moves_during_an_outage() {
     let mut rig = Rig::new(6);
     rig.settings.is_continuous = true;

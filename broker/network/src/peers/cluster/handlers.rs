@@ -71,6 +71,7 @@ impl Cluster {
             }
             PeerRequest::AllocateProducerIds { node_id } => self.allocate_producer_ids(node_id),
             PeerRequest::ShareProducerIds => self.share_producer_ids(),
+            PeerRequest::DiskUsage => return self.report_disk_usage(),
             PeerRequest::LedBy { node_id } => self.led_by(node_id),
             PeerRequest::Stopping { node_id, life } => self.note_stopping(node_id, life),
             // Answered where the connection is.

@@ -1,10 +1,12 @@
-//! How fast files go between nodes: all of them by `weir.install.bytes.per.second`, and those of the replicas that a topic names by
-//! Kafka's `*.replication.throttled.rate`, as `kafka-reassign-partitions --throttle` sets them. The metadata log is exempt.
+//! How fast files go between nodes: all of them by `weir.install.bytes.per.second`, those that a rebalance moves by its throttle,
+//! and those of the replicas that a topic names by Kafka's `*.replication.throttled.rate`, as `kafka-reassign-partitions --throttle`
+//! sets them. The metadata log is exempt.
 
 use std::io;
 use std::time::Instant;
 
 use node::metadata::image::ResourceType;
+use node::metadata::rebalance::{is_moving, throttle};
 use node::{METADATA_TOPIC_ID, Node};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
@@ -40,6 +42,7 @@ pub(super) struct Rate {
     side: Side,
     all: Mutex<RateLimiter>,
     throttled: Mutex<RateLimiter>,
+    rebalancing: Mutex<RateLimiter>,
 }
 
 impl Rate {
@@ -49,6 +52,7 @@ impl Rate {
             side,
             all: pace(),
             throttled: pace(),
+            rebalancing: pace(),
         }
     }
 
@@ -81,8 +85,13 @@ impl Rate {
         }
     }
 
+    /// Whether Kafka's rate, or that of a rebalance, holds for a partition.
+    pub(super) fn has_throttle(&self, cluster: &Cluster, group: GroupId) -> bool {
+        self.is_throttled(cluster, group) || cluster.node().is_some_and(|node| is_moving(&node.image(), group))
+    }
+
     /// Whether Kafka's rate holds for a partition.
-    pub(super) fn is_throttled(&self, cluster: &Cluster, group: GroupId) -> bool {
+    fn is_throttled(&self, cluster: &Cluster, group: GroupId) -> bool {
         cluster
             .node()
             .is_some_and(|node| self.side.throttles(&node, group, cluster.node_id))
@@ -101,7 +110,11 @@ impl Rate {
         let throttled = self
             .is_throttled(cluster, group)
             .then_some((&self.throttled, rate as f64));
-        [(&self.all, rates.all as f64)].into_iter().chain(throttled).collect()
+        let default = || cluster.rebalance_settings().bytes_per_second;
+        let rebalancing = cluster.node().and_then(|node| throttle(&node.image(), group, default));
+        let rebalancing = rebalancing.map(|rate| (&self.rebalancing, rate as f64));
+        let all = (&self.all, rates.all as f64);
+        [Some(all), throttled, rebalancing].into_iter().flatten().collect()
     }
 }
 

@@ -1,0 +1,103 @@
+//! The reassignment APIs with [`REBALANCE_TAG`], as `weir cluster rebalance` sends them. ListPartitionReassignments carries a
+//! [`Query`], AlterPartitionReassignments a [`Command`], and both responses a [`Report`]. They are authorized and forwarded to the
+//! controller like any other request of these APIs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use client::admin::REBALANCE_TAG;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
+};
+use kafka_protocol::protocol::StrBytes;
+use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
+use node::metadata::rebalance::{Command, Query, Report, carry_out, decode, encode};
+use weir_network::connection::{Outcome, Request};
+use weir_network::peers::Cluster;
+
+use crate::api::metadata_change::{DEFAULT_TIMEOUT, propose, timeout_of};
+use crate::api::{Context, answer};
+use crate::controller::decide::ApiError;
+
+pub(in crate::api) fn query(context: &Arc<Context>, request: Request, tagged: &[u8]) -> Outcome {
+    let (context, query) = (context.clone(), decode::<Query>(tagged));
+    Outcome::later(async move {
+        let (error_code, message, fields) = parts(report(context, query).await);
+        let response = ListPartitionReassignmentsResponse::default()
+            .with_error_code(error_code)
+            .with_error_message(message)
+            .with_unknown_tagged_fields(fields);
+        answer(&request, &response, error_code != 0)
+    })
+}
+
+pub(super) fn command(context: &Arc<Context>, request: Request, body: AlterPartitionReassignmentsRequest) -> Outcome {
+    let context = context.clone();
+    Outcome::later(async move {
+        let (error_code, message, fields) = parts(run(&context, &request, &body).await);
+        let response = AlterPartitionReassignmentsResponse::default()
+            .with_error_code(error_code)
+            .with_error_message(message)
+            .with_unknown_tagged_fields(fields);
+        answer(&request, &response, error_code != 0)
+    })
+}
+
+async fn report(context: Arc<Context>, query: Option<Query>) -> Result<Report, ApiError> {
+    let query = query.ok_or_else(|| invalid("The rebalance query is malformed."))?;
+    let cluster = as_controller(&context)?.clone();
+    let build = move || {
+        let node = &context.node;
+        let preview = (query != Query::Status).then(|| cluster.preview_rebalance(node, query == Query::Plan));
+        Report::new(&node.image(), &cluster.rebalance_settings(), preview)
+    };
+    let built = tokio::task::spawn_blocking(build).await;
+    built.map_err(|error| ApiError::new(ResponseError::UnknownServerError, error.to_string()))
+}
+
+async fn run(
+    context: &Context,
+    request: &Request,
+    body: &AlterPartitionReassignmentsRequest,
+) -> Result<Report, ApiError> {
+    let tagged = body.unknown_tagged_fields.get(&REBALANCE_TAG);
+    let command = tagged.and_then(|bytes| decode::<Command>(bytes));
+    let command = command
+        .filter(|_| body.topics.is_empty())
+        .ok_or_else(|| invalid("The rebalance command is malformed, or names topics."))?;
+    let cluster = as_controller(context)?;
+    let change = propose(context, request, |decide| carry_out(decide.image, &command));
+    let timeout = timeout_of(body.timeout_ms).min(DEFAULT_TIMEOUT);
+    let (decided, committed) = change.settled(&context.node, timeout).await;
+    committed?;
+    decided?;
+    Ok(Report::new(&context.node.image(), &cluster.rebalance_settings(), None))
+}
+
+fn as_controller(context: &Context) -> Result<&Arc<Cluster>, ApiError> {
+    match &context.cluster {
+        None => Err(invalid(
+            "This broker is not part of a cluster, so there is nothing to rebalance.",
+        )),
+        Some(_) if !has_level_2(&context.node.image()) => Err(invalid(NEEDS_LEVEL_2)),
+        Some(_) if !context.node.is_controller() => {
+            let message = "The cluster has no controller at the moment.";
+            Err(ApiError::new(ResponseError::NotController, message))
+        }
+        Some(cluster) => Ok(cluster),
+    }
+}
+
+fn invalid(message: &'static str) -> ApiError {
+    ApiError::new(ResponseError::InvalidRequest, message)
+}
+
+/// A response's error code, message and tagged fields.
+fn parts(result: Result<Report, ApiError>) -> (i16, Option<StrBytes>, BTreeMap<i32, Bytes>) {
+    match result {
+        Ok(report) => (0, None, BTreeMap::from([(REBALANCE_TAG, encode(&report).into())])),
+        Err(error) => (error.code(), error.text(), BTreeMap::new()),
+    }
+}

@@ -1,0 +1,96 @@
+//! The thread that drives rebalancing, and the calls by which the controller collects the brokers' disk usage.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::{Builder, scope};
+use std::time::Duration;
+
+use bytes::Bytes;
+use node::Node;
+use node::metadata::rebalance::{DiskUsage, Preview, Settings, decode, encode};
+use parking_lot::Mutex;
+
+use super::Cluster;
+use crate::peers::call::{PeerRequest, PeerResponse, ask};
+use crate::peers::handshake::Purpose;
+
+/// Between two passes while a rebalance runs, and otherwise.
+const BUSY_PAUSE: Duration = Duration::from_millis(200);
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
+/// How long a broker may take to report its disk usage.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Brokers that are asked at the same time.
+const MAX_CALLS: usize = 8;
+
+impl Cluster {
+    /// Runs until this node stops.
+    pub(super) fn keep_balanced(&self, node: &Node) {
+        while !self.is_ending() {
+            if self.config.leads_return_each.is_some() {
+                node.return_first_leads();
+            }
+            // Dynamic settings are in force only once the node serves requests.
+            let is_busy = self.api.get().is_some()
+                && node.rebalance(&self.rebalance_settings(), &|ids| self.disk_usage_of(node, ids));
+            self.pause(if is_busy { BUSY_PAUSE } else { IDLE_PAUSE });
+        }
+    }
+
+    /// The settings `weir.rebalance.*` that are in force.
+    pub fn rebalance_settings(&self) -> Settings {
+        let config = self.live_config();
+        config.map_or_else(Settings::default, |config| Settings::new(config.settings()))
+    }
+
+    /// Plans a rebalance without starting it. This blocks, and needs level 2 of `weir.version`.
+    pub fn preview_rebalance(&self, node: &Node, lists_moves: bool) -> Preview {
+        let source = |ids: &[i32]| self.disk_usage_of(node, ids);
+        node.preview_rebalance(&self.rebalance_settings(), &source, lists_moves)
+    }
+
+    fn disk_usage_of(&self, node: &Node, ids: &[i32]) -> BTreeMap<i32, DiskUsage> {
+        let (next, reports) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
+        let collect = || {
+            while let Some(&id) = ids.get(next.fetch_add(1, Ordering::Relaxed)) {
+                let usage = match id == self.node_id {
+                    true => Some(node.disk_usage()),
+                    false => self.ask_disk_usage(id),
+                };
+                reports.lock().extend(usage.map(|usage| (id, usage)));
+            }
+        };
+        scope(|scope| {
+            for _ in 1..ids.len().min(MAX_CALLS) {
+                // The other threads do the work of one that cannot be started.
+                _ = Builder::new()
+                    .name("weir-usage".to_owned())
+                    .spawn_scoped(scope, collect);
+            }
+            collect();
+        });
+        reports.into_inner()
+    }
+
+    fn ask_disk_usage(&self, id: i32) -> Option<DiskUsage> {
+        match ask(
+            self.dial(id, Purpose::Call),
+            (&PeerRequest::DiskUsage, &[]),
+            USAGE_TIMEOUT,
+        ) {
+            Ok((PeerResponse::Done { .. }, body)) => decode(&body),
+            _ => None,
+        }
+    }
+
+    /// The response to [`PeerRequest::DiskUsage`].
+    pub(super) fn report_disk_usage(&self) -> (PeerResponse, Bytes) {
+        let Some(node) = self.node() else {
+            return (
+                PeerResponse::Later("the node is still starting".to_owned()),
+                Bytes::new(),
+            );
+        };
+        let applied = *node.applied().borrow();
+        (PeerResponse::Done { applied }, encode(&node.disk_usage()).into())
+    }
+}
