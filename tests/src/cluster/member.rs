@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use node::dirs::FurtherDirs;
 use node::{CleanRound, CleanerSettings, FlushPass, Node, OpenNode, Place, read_meta, write_meta};
 use storage::disk::simulated::{CrashOptions, Fault, Keep};
 use storage::disk::{Disk, SimulatedDisk};
@@ -17,6 +18,8 @@ use crate::simulation::{
 };
 
 pub(super) const DATA: &str = "/data";
+/// A second log directory on the same disk.
+const SECOND: &str = "/second";
 /// Passes of the flusher that are under way at once: as many as it has threads.
 const PASSES_AT_ONCE: usize = 2;
 /// A drain of the ring takes this much longer than a pass.
@@ -53,6 +56,7 @@ pub(super) struct Member {
     /// Passes of the flusher that wait for the disk: when each began, and whether the disk has done its part.
     passes: VecDeque<(FlushPass, u64, bool)>,
     has_ring: bool,
+    pub(super) has_second_dir: bool,
     /// The same of the ring's drain, which has a thread of its own.
     drain: Option<(FlushPass, u64, bool)>,
     /// Counts its processes.
@@ -89,6 +93,7 @@ impl Member {
             coordinators: None,
             passes: VecDeque::new(),
             has_ring,
+            has_second_dir: false,
             drain: None,
             life: 0,
             paused_until: 0,
@@ -158,7 +163,11 @@ impl Member {
             retention_interval_ms: 2_000,
             max_cached_bytes: 10_000,
         };
-        let node = open.run().map_err(|error| error.to_string())?;
+        let mut further = FurtherDirs::default();
+        if self.has_second_dir {
+            further.dirs.push((PathBuf::from(SECOND), open.disk.clone()));
+        }
+        let node = open.run_with(further).map_err(|error| error.to_string())?;
         if self.has_ring {
             node.use_rings(ring_settings((self.life << 32) + self.life * 7 + self.id as u64));
         }
@@ -212,8 +221,11 @@ impl Member {
             }
             self.drain = Some((drain, now, is_synced));
         }
+        if sync_ms != u64::MAX {
+            node.go_on_in_further_dirs();
+        }
         if sync_ms == 0 {
-            return node.go_on() || had_passes;
+            return node.go_on() || had_passes || self.has_second_dir;
         }
         if self.passes.len() < PASSES_AT_ONCE
             && let Some(mut pass) = flusher.begin()
@@ -240,6 +252,9 @@ impl Member {
             coordinators.tick();
             coordinators.housekeep();
             node.retry_refused();
+            if self.has_second_dir {
+                node.maintain_further_dirs();
+            }
             node.scrubber().run(random.between(1, 2_000), 0);
             let round = self.cleaning.take().or_else(|| node.cleaner().begin(&CLEANER));
             self.cleaning = round.and_then(|round| node.cleaner().step(round, random.between(500, 20_000)).0);

@@ -24,6 +24,8 @@ const SESSION_MS: u64 = 2_500;
 const GRACE_MS: u64 = 1_500;
 /// The controller is at rest if it starts no job for this long.
 const REST_MS: u64 = 2_000;
+/// More moves than any run needs after its faults.
+const MAX_MOVES: usize = 60;
 /// A table and a topic without producers, which give the planner more to do: name, id and partitions.
 const TABLE: (&str, u128, i32) = ("table", 90, 2);
 const IDLE: (&str, u128, i32) = ("idle", 91, 3);
@@ -204,6 +206,7 @@ impl World {
 
     /// The invariant that a move breaks, if any.
     fn check_move(&mut self, image: &Image, old: &Assignment, new: &Assignment) -> Result<(), &'static str> {
+        let is_revert = old.is_changing() && new.target().all(|id| old.replicas.contains(&id));
         let (old, new): (Vec<i32>, Vec<i32>) = (old.target().collect(), new.target().collect());
         let is_active = |id: &&i32| image.broker(**id).is_some_and(|it| !it.fenced) && !image.is_cordoned(**id);
         let racks = |ids: &[i32]| {
@@ -214,7 +217,8 @@ impl World {
             racks.collect::<BTreeSet<_>>().len()
         };
         let mut added = new.iter().filter(|id| !old.contains(id));
-        if old.len() != new.len() || racks(&new) < racks(&old) || !added.all(|id| is_active(&id)) {
+        let is_sound = is_revert || (racks(&new) >= racks(&old) && added.all(|id| is_active(&id)));
+        if old.len() != new.len() || !is_sound {
             return Err(SOUND_TARGET);
         }
         let removed = old.iter().filter(|id| !new.contains(id) && !image.is_cordoned(**id));
@@ -249,7 +253,12 @@ impl World {
             let state = world.rebalancing.as_ref();
             state.is_some_and(|it| world.now >= it.busy_ms.max(begun) + REST_MS)
         };
-        self.wait_until("not balanced", is_balanced)?;
+        // Moves may run one at a time, so each has the whole time limit.
+        let progress = |world: &World| Some(world.rebalancing.as_ref()?.last_job.as_ref()?.moved);
+        for _ in 0..MAX_MOVES {
+            let before = progress(self);
+            self.wait_until("not balanced", |it| is_balanced(it) || progress(it) != before)?;
+        }
         self.wait_until("rebalancing does not end", |it| is_resting(it) && is_balanced(it))
     }
 

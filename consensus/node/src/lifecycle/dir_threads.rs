@@ -144,6 +144,28 @@ fn join(threads: &mut Threads) {
 }
 
 impl Node {
+    /// [`Node::go_on`] for the directories beyond the first, for a node without threads of its own.
+    pub fn go_on_in_further_dirs(&self) {
+        for dir in self.context.dirs.online() {
+            let Some(errands) = &dir.errands else { continue };
+            let flusher = self.flusher.of(dir);
+            errands.run_waiting();
+            flusher.begin().into_iter().for_each(|pass| flusher.finish(pass));
+            flusher.begin_drain().into_iter().for_each(|pass| flusher.finish(pass));
+        }
+    }
+
+    /// All periodic work in those directories, due or not, for such a node.
+    pub fn maintain_further_dirs(&self) {
+        for dir in self.context.dirs.online().filter(|dir| !dir.is_first()) {
+            dir.probe();
+            if !dir.is_offline() {
+                self.maintain_dir(dir, &self.schedule.like());
+            }
+        }
+        self.context.dirs.watch(0, &self.hosted);
+    }
+
     /// For a directory beyond the first, what [`Node::housekeep`] does for that.
     fn maintain_dir(&self, dir: &LogDir, schedule: &Schedule) {
         let now = self.context.clock.monotonic_ms();
