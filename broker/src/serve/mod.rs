@@ -60,6 +60,8 @@ use sockets::{SocketOptions, bind};
 const STOP_LIMIT: Duration = Duration::from_millis(9_500);
 /// So long a stop waits until others lead.
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(2);
+/// The same limit, if groups of two voters must also demote this node's replicas.
+const DEMOTED_WITHIN: Duration = Duration::from_secs(4);
 /// How much of a stop's time requests in flight may take. The rest is for the logs.
 const REQUESTS_LIMIT: Duration = Duration::from_secs(6);
 
@@ -96,7 +98,7 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     }
     process::raise_descriptor_limit();
     process::refuse_huge_pages();
-    let workers = process::start_workers()?;
+    let workers = process::start_workers(!config.further_dirs.is_empty())?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(process::background_threads())
         .enable_all()
@@ -315,8 +317,18 @@ async fn serve(
 /// Has other nodes lead what this one leads, while clients are still served: they find the new leaders without missing one.
 async fn hand_over(node: &Arc<Node>) {
     let begun = Instant::now();
+    let mut demotions = node.begin_demotions();
     let mut left = node.begin_hand_over();
     while node.hand_over(&mut left) && begun.elapsed() < HANDED_OVER_WITHIN {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    while node.awaits_demotions(&mut demotions) {
+        if begun.elapsed() >= DEMOTED_WITHIN {
+            tracing::warn!(
+                "some partitions with two replicas still need this node, and may be unavailable until it returns"
+            );
+            break;
+        }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

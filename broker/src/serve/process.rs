@@ -9,9 +9,14 @@ use super::ServeError;
 /// At least this many threads for connections, so that one append that the kernel throttles stalls few.
 const MIN_WORKERS: usize = 4;
 
-pub(super) fn start_workers() -> Result<Workers, ServeError> {
+pub(super) fn start_workers(has_several_dirs: bool) -> Result<Workers, ServeError> {
     let count = std::thread::available_parallelism().map_or(MIN_WORKERS, usize::from);
-    Workers::start(count.max(MIN_WORKERS)).map_err(ServeError::Threads)
+    let start = if has_several_dirs {
+        Workers::start_replaceable
+    } else {
+        Workers::start
+    };
+    start(count.max(MIN_WORKERS)).map_err(ServeError::Threads)
 }
 
 /// The number of threads for all that is not a connection: accepting, timers, housekeeping, the admin listener, and the markers of
