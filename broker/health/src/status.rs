@@ -66,6 +66,31 @@ pub struct NodeStatus {
     pub needed_by: Vec<String>,
     /// Partitions with too few replicas ever to tolerate its loss.
     pub not_spread: Vec<String>,
+    /// Partitions that would fall below `min.insync.replicas` if it stopped now.
+    #[serde(default)]
+    pub below_min_isr: Vec<String>,
+    /// Partitions with two replicas whose other replica cannot take over yet.
+    #[serde(default)]
+    pub last_in_sync: Vec<String>,
+    /// Partitions that even an orderly stop interrupts. Earlier releases do not report it: there it is `not_spread`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interrupted: Option<Vec<String>>,
+}
+
+impl NodeStatus {
+    /// The partitions because of which it is not safe to stop now.
+    pub fn stop_blockers(&self) -> Vec<String> {
+        let mut seen = std::collections::BTreeSet::new();
+        let all = [&self.needed_by, &self.below_min_isr, &self.last_in_sync]
+            .into_iter()
+            .flatten();
+        all.filter(|name| seen.insert(*name)).cloned().collect()
+    }
+
+    /// The partitions that its stop interrupts, however long one waits.
+    pub fn stop_exceptions(&self) -> &[String] {
+        self.interrupted.as_ref().unwrap_or(&self.not_spread)
+    }
 }
 
 /// A partition that has no leader, has replicas out of sync, or is being reassigned.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use weir_health::status::{RelayedLink, Status};
+use weir_health::status::{NodeStatus, RelayedLink, Status};
 
 use super::peer_links;
 use super::status::{self, named};
@@ -46,10 +46,10 @@ impl SpareArgs {
                 status => status?,
             };
             let Some(id) = id else { return Ok((status, Ok(()))) };
-            // Partitions with one or two replicas can never spare one, and are only shown.
+            // Partitions with one or two replicas that can never spare one are only shown.
             let refusal = match status.nodes.iter().find(|node| node.id == id) {
                 None => format!("the cluster has no node {id}"),
-                Some(node) if node.needed_by.is_empty() => {
+                Some(node) if node.stop_blockers().is_empty() => {
                     if status.nodes.len() == 1 {
                         return Ok((status, Ok(())));
                     }
@@ -76,12 +76,27 @@ impl SpareArgs {
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
-                Some(node) => format!(
-                    "node {id} is needed by {}\n  restart the other nodes, or wait until they have caught up (--wait SECONDS)",
-                    named(&node.needed_by)
-                ),
+                Some(node) => why_needed(node),
             };
             return Ok((status, Err(ToolError::Failed(refusal))));
         }
     }
+}
+
+/// Names the partitions that hold a node back, by reason, and the remedy.
+fn why_needed(node: &NodeStatus) -> String {
+    let reasons = [
+        ("is needed by", &node.needed_by),
+        ("is needed for min.insync.replicas of", &node.below_min_isr),
+        ("has the only replica that can lead", &node.last_in_sync),
+    ];
+    let reasons = reasons.iter().filter(|(_, partitions)| !partitions.is_empty());
+    let mut lines: Vec<String> = reasons
+        .map(|(reason, partitions)| format!("node {} {reason} {}", node.id, named(partitions)))
+        .collect();
+    lines.push("restart the other nodes, or wait until they have caught up (--wait SECONDS)".to_owned());
+    if !node.below_min_isr.is_empty() {
+        lines.push("if min.insync.replicas equals a topic's replication factor, lower it or add replicas".to_owned());
+    }
+    lines.join("\n  ")
 }

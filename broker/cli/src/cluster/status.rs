@@ -48,7 +48,7 @@ fn state(node: &NodeStatus) -> Cell {
 
 /// Whether the cluster goes on without it.
 fn safe_to_stop(node: &NodeStatus) -> Cell {
-    match (&node.needed_by[..], &node.not_spread[..]) {
+    match (&node.stop_blockers()[..], node.stop_exceptions()) {
         ([], []) => Cell::good("yes"),
         ([], alone) => Cell::plain(format!("yes, except for {}", named(alone))),
         (needed, _) => Cell::bad(format!("no: {}", named(needed))),

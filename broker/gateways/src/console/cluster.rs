@@ -78,7 +78,7 @@ fn node(request: &ConsoleRequest, snapshot: &Snapshot, node: &NodeStatus) -> Val
         "leads": node.leads,
         "replicas": node.replicas,
         "disk": space.map(|(total, free)| json!({ "total": total, "free": free })),
-        "needed_by": named(&node.needed_by),
-        "not_spread": named(&node.not_spread),
+        "needed_by": named(&node.stop_blockers()),
+        "not_spread": named(node.stop_exceptions()),
     })
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use node::Node;
 use node::metadata::quorum::Quorum;
-use node::peers::{NodeStatus, OfflineReplica, PartitionName, PartitionStatus};
+use node::peers::{NodeStatus, OfflineReplica, PartitionName, PartitionStatus, StopImpact};
 use serde_json::{Value, json};
 
 /// As tools read it.
 pub(crate) fn status_json(asked: &Node) -> Value {
     let standing = asked.standing();
+    let impacts = asked.stop_impacts(&standing);
     let relayed = standing.nodes.iter().filter_map(|to| {
         let through = asked.peers().relay_to(to.id)?;
         Some(json!({"from": asked.meta().node_id, "to": to.id, "through": through}))
@@ -26,12 +27,12 @@ pub(crate) fn status_json(asked: &Node) -> Value {
         "reserved_voters": reserved.collect::<Vec<_>>(),
         "roles": roles,
         "relayed": relayed.collect::<Vec<_>>(),
-        "nodes": standing.nodes.iter().map(node).collect::<Vec<_>>(),
+        "nodes": standing.nodes.iter().map(|it| node(it, &impacts[&it.id])).collect::<Vec<_>>(),
         "lacking": standing.lacking.iter().map(partition).collect::<Vec<_>>(),
     })
 }
 
-fn node(node: &NodeStatus) -> Value {
+fn node(node: &NodeStatus, impact: &StopImpact) -> Value {
     let names = |names: &[PartitionName]| {
         names
             .iter()
@@ -46,6 +47,9 @@ fn node(node: &NodeStatus) -> Value {
         "replicas": node.replicas,
         "needed_by": names(&node.needed_by),
         "not_spread": names(&node.not_spread),
+        "below_min_isr": names(&impact.below_min_isr),
+        "last_in_sync": names(&impact.last_in_sync),
+        "interrupted": names(&impact.interrupted),
     })
 }
 
