@@ -130,7 +130,7 @@ def adoptions(kafka: Path, folder: Path, floor: list[str], runs: int) -> tuple[d
     """What was adopted, and the seconds of that and of the floor."""
     new, found, seconds, least = folder / "new", {}, [], []
     for _ in range(runs):
-        seconds.append(seconds_of(lambda: found.update(json.loads(run(weir("adopt", kafka, "--data-dir", new, "--output=json"))))))
+        seconds.append(seconds_of(lambda: found.update(json.loads(run(weir("adopt", kafka, "--verify", "--data-dir", new, "--output=json"))))))
         shutil.rmtree(new)
         least.append(seconds_of(lambda: subprocess.run(floor, stdout=subprocess.DEVNULL, check=True)))
         shutil.rmtree(new, ignore_errors=True)

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from . import earlier_kafka, install, java
+from . import earlier_kafka, install, java, migrated_kafka
 from .backup import AUTHORIZER, Tool, wait_until
 from .brokers import CLUSTER_ID, Broker, Kafka, Weir
 from .cluster import Cluster
@@ -103,6 +103,7 @@ def _node(directory: Path) -> str:
         adopted = weir.json(*adopt, "--data-dir", new.data)
         seconds = time.monotonic() - begun
         assert adopted["cluster_id"] == CLUSTER_ID and adopted["written"]["shared_bytes"] > 0, adopted
+        assert adopted["written"]["unverified_bytes"] > 0, adopted
         weir.run("log", "verify", new.data)
         new.listens = kafka.listens
         with new:
@@ -159,18 +160,54 @@ def _cluster(directory: Path) -> str:
     return f"{len(acknowledged)} transactions"
 
 
+def _brokers(directory: Path) -> str:
+    """Each of three nodes is adopted by itself, and the partitions get the replicas that they had."""
+    settings = SETTINGS | {"offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3"}
+
+    def partitions(weir: Tool) -> list[dict[str, list[int]]]:
+        return [it for topic in weir.json("topic", "describe", "ledger", "input") for it in topic["partitions"]]
+
+    # The last node of a quorum cannot hand anything over.
+    with Cluster("kafka", directory / "kafka", settings | {"controlled.shutdown.enable": "false"}) as kafka:
+        weir = Tool(kafka.bootstrap())
+        weir.run("topic", "create", "ledger", "--partitions=3", "--replication-factor=3", "--config=min.insync.replicas=2", SMALL)
+        weir.run("topic", "create", "input", "--partitions=3", "--replication-factor=2")
+        weir.ask("transfer", 40)
+        expected, replicas = weir.ask("read", "bank", "ledger", "input"), [it["replicas"] for it in partitions(weir)]
+        for broker in kafka.brokers.values():
+            broker.stop()
+
+    def age(broker: Broker) -> tuple[int, int]:
+        found = weir.json("adopt", broker.data, "--brokers=1,2,3", "--check")
+        return found["metadata_epoch"], found["metadata_offset"]
+
+    newest, new = max(kafka.brokers.values(), key=age), Cluster("weir", directory / "weir", settings)
+    shares = [weir.json("adopt", broker.data, "--brokers=1,2,3", "--from", newest.data, "--data-dir", new.brokers[node].data)
+              for node, broker in kafka.brokers.items()]
+    assert len({it["fingerprint"] for it in shares}) == 1 and sum(it["partitions"] for it in shares) == len(replicas), shares
+    with new:
+        weir = Tool(new.bootstrap())
+        wait_until("all have their replicas", lambda: [it["replicas"] for it in partitions(weir)
+                                                       if len(it["isr"]) == len(it["replicas"])] == replicas)
+        assert weir.ask("read", "bank", "ledger", "input") == expected
+    return f"{[it['partitions'] for it in shares]} partitions on the brokers"
+
+
 def _run(run: Run, broker: Broker) -> None:
     """Each check has brokers of its own."""
     if run.kind == "weir":
         run.check("adopt", "adopt.node", lambda: _node(run.directory / "adopt" / "node"))
         run.check("adopt", "adopt.cluster", lambda: _cluster(run.directory / "adopt" / "cluster"))
         run.check("adopt", "adopt.earlier", lambda: earlier_kafka.moves_in(run.directory / "adopt" / "earlier"))
+        run.check("adopt", "adopt.migrated", lambda: migrated_kafka.moves_in(run.directory / "adopt" / "migrated"))
+        run.check("adopt", "adopt.brokers", lambda: _brokers(run.directory / "adopt" / "brokers"))
 
 
 def _prepare() -> None:
     install.venv()
     install.classes()
     earlier_kafka.prepare()
+    migrated_kafka.prepare()
 
 
 SUITES = [Suite("adopt", "Apache Kafka's directories, adopted", install.kafka_version, _prepare, body=_run, restarts=False)]

@@ -12,6 +12,7 @@ use serde::Serialize;
 use storage::disk::Disk;
 
 use crate::error::unfit;
+use crate::kafka::unread::Unread;
 use crate::link_or_clone::Sharing;
 use crate::plan::Partition;
 use crate::{Error, Plan, Result, workers};
@@ -22,6 +23,8 @@ pub struct Target<'a> {
     pub data_dir: &'a Path,
     /// No file is shared with Kafka.
     pub copies: bool,
+    /// Every batch is verified now. Otherwise the broker verifies the closed segments that are shared.
+    pub verifies: bool,
     /// The disk for a new data directory at a path.
     pub disk: &'a dyn Fn(&Path) -> io::Result<Arc<dyn Disk>>,
     /// Is told of so many more records and bytes.
@@ -35,6 +38,8 @@ pub struct Written {
     pub shared_bytes: u64,
     /// The others.
     pub copied_bytes: u64,
+    /// Bytes that were not read. The broker verifies them in the background, and before it serves them.
+    pub unverified_bytes: u64,
 }
 
 impl Plan {
@@ -66,34 +71,83 @@ impl Plan {
         let shares = !target.copies && !disk.is_encrypted();
         let sharing = shares.then(|| Sharing::into_dir(target.data_dir, syncs_whole));
         let sharing = sharing.transpose().map_err(writing(&inner))?;
-        let progress = target.progress;
-        let shared = workers::each(&self.partitions, |it| it.write(&seed, sharing.as_ref(), progress))?;
+        let (sharing, progress) = (sharing.as_ref(), target.progress);
+        let defers = sharing.filter(|_| !target.verifies);
+        let unread = workers::each(&self.partitions, |it| match defers {
+            Some(sharing) => it.unread(sharing, &inner),
+            None => Ok(None),
+        })?;
+        if unread.iter().any(Option::is_some) {
+            seed.upgrade()?;
+        }
+        let partitions: Vec<_> = self.partitions.iter().zip(unread).collect();
+        let written = workers::each(&partitions, |(it, unread)| {
+            it.write(&seed, sharing, unread.as_ref(), progress)
+        })?;
         if syncs_whole {
             disk.sync_filesystem(&inner).map_err(writing(&inner))?;
         }
-        seed.finish(&self.topics, self.others)?;
+        match &self.layout {
+            Some(layout) => seed.finish_share(&self.topics, self.others, layout)?,
+            None => seed.finish(&self.topics, self.others)?,
+        }
         self.dirs.iter().try_for_each(|dir| dir.check_unchanged())?;
         directory.finish()?;
-        let shared_bytes = shared.into_iter().sum();
+        let shared_bytes = written.iter().map(|it| it.shared_bytes).sum();
         Ok(Written {
             shared_bytes,
             copied_bytes: self.found.bytes - shared_bytes,
+            unverified_bytes: written.iter().map(|it| it.unverified_bytes).sum(),
         })
     }
 }
 
 impl Partition {
-    /// Writes its log, and says how many bytes of it are shared.
-    fn write(&self, seed: &Seed, sharing: Option<&Sharing>, progress: &(dyn Fn(u64, u64) + Sync)) -> Result<u64> {
+    /// The segments that need not be read. There are none unless they can be shared into `dir`: a copy reads them anyway.
+    fn unread(&self, sharing: &Sharing, dir: &Path) -> Result<Option<Unread>> {
+        let Some(replica) = &self.replica else { return Ok(None) };
+        let Some(unread) = Unread::of(replica)? else {
+            return Ok(None);
+        };
+        let probe = dir.join(format!("{}-{}.probe", self.group.topic_id, self.group.partition));
+        let can_share = sharing
+            .can_share(&replica.segments[0], &probe)
+            .map_err(writing(&probe))?;
+        Ok(can_share.then_some(unread))
+    }
+
+    /// Writes its log. The result does not count the copied bytes.
+    fn write(
+        &self,
+        seed: &Seed,
+        sharing: Option<&Sharing>,
+        unread: Option<&Unread>,
+        progress: &(dyn Fn(u64, u64) + Sync),
+    ) -> Result<Written> {
+        let mut written = Written::default();
         let Some(replica) = &self.replica else {
             seed.log(&self.topic, self.group, 0).finish(self.leader_epoch)?;
-            return Ok(0);
+            return Ok(written);
         };
         let mut log = seed.log(&self.topic, self.group, replica.start());
-        let (snapshot, offset) = replica.producers()?;
+        let (snapshot, offset) = unread.map_or_else(|| replica.producers(), |it| Ok((it.producers.clone(), it.end)))?;
         log.remember(snapshot, offset, SystemClock::default().wall_ms());
-        let (mut shared_bytes, mut epoch) = (0, 0);
-        for segment in &replica.segments {
+        let (mut rest, mut epoch) = (&replica.segments[..], 0);
+        if let Some((unread, sharing)) = unread.zip(sharing) {
+            for (segment, aborted_from) in rest.iter().zip(&unread.aborted_from) {
+                let extent = (segment.base..segment.end, segment.size);
+                log.add_unread(extent, &unread.epochs, *aborted_from, |to| {
+                    let is_shared = sharing.share_or_copy(segment, to)?;
+                    written.shared_bytes += if is_shared { segment.size } else { 0 };
+                    Ok(())
+                })?;
+                written.unverified_bytes += segment.size;
+                progress(0, segment.size);
+            }
+            rest = &rest[unread.aborted_from.len()..];
+            epoch = unread.epochs.epoch_for_offset(unread.end - 1).unwrap_or(0);
+        }
+        for segment in rest {
             let mut shared = Ok(false);
             log.roll(segment.base, |to| {
                 shared = sharing.map_or(Ok(false), |it| it.share(segment, to).map_err(writing(to)));
@@ -111,12 +165,12 @@ impl Partition {
                 records += u64::from(header.record_count.unsigned_abs());
                 log.append(&header, batch)?;
             }
-            shared_bytes += if is_shared { segment.size } else { 0 };
+            written.shared_bytes += if is_shared { segment.size } else { 0 };
             progress(records, segment.size);
         }
         log.skip_to(replica.end);
         log.finish(self.leader_epoch)?;
-        Ok(shared_bytes)
+        Ok(written)
     }
 }
 

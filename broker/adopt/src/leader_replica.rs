@@ -4,6 +4,7 @@
 //! end, so the one that is furthest is taken.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use node::metadata::record::{PartitionChangeRecord, PartitionRecord};
 
@@ -13,6 +14,8 @@ pub(crate) struct PartitionState {
     pub(crate) replicas: Vec<i32>,
     pub(crate) in_sync: Vec<i32>,
     pub(crate) eligible: Vec<i32>,
+    pub(crate) removing: Vec<i32>,
+    /// The leader, or the last one if there is none now; −1 if that is not known.
     pub(crate) leader: i32,
     pub(crate) leader_epoch: i32,
 }
@@ -41,6 +44,7 @@ impl PartitionState {
             replicas: record.replicas.clone(),
             in_sync: record.isr.clone(),
             eligible: eligible.unwrap_or_default(),
+            removing: record.removing_replicas.clone(),
             leader: record.leader,
             leader_epoch: record.leader_epoch,
         }
@@ -51,13 +55,33 @@ impl PartitionState {
             (&mut self.replicas, record.replicas.clone()),
             (&mut self.in_sync, record.isr.clone()),
             (&mut self.eligible, eligible),
+            (&mut self.removing, record.removing_replicas.clone()),
         ];
         for (list, new) in lists {
             *list = new.unwrap_or(std::mem::take(list));
         }
         if let Some(leader) = record.leader {
-            (self.leader, self.leader_epoch) = (leader, self.leader_epoch.saturating_add(1));
+            self.leader = if leader < 0 { self.leader } else { leader };
+            self.leader_epoch = self.leader_epoch.saturating_add(1);
         }
+    }
+
+    /// The broker whose replica is taken if the replicas cannot be compared. Among those with all committed records the last
+    /// leader comes first, because it also has those that were acknowledged with `acks=1`.
+    pub(crate) fn source(&self, brokers: &BTreeSet<i32>) -> Option<i32> {
+        let is_clean = |node: &i32| self.in_sync.contains(node) || self.eligible.contains(node);
+        let rank = |node: &&i32| (!is_clean(node), **node != self.leader, !self.in_sync.contains(node));
+        self.replicas
+            .iter()
+            .filter(|it| brokers.contains(*it))
+            .min_by_key(rank)
+            .copied()
+    }
+
+    /// The replicas that it has after a reassignment in progress, as far as they are on these brokers.
+    pub(crate) fn target(&self, brokers: &BTreeSet<i32>) -> Vec<i32> {
+        let stays = |node: &i32| brokers.contains(node) && !self.removing.contains(node);
+        self.replicas.iter().copied().filter(stays).collect()
     }
 
     /// Among the replicas that are at hand. Of those that are equally far it is the leader, else the one that Kafka prefers.

@@ -39,6 +39,24 @@ impl Sharing {
         Ok(is_there)
     }
 
+    /// Whether the segment could be shared, as a try at the path `probe` shows.
+    pub(crate) fn can_share(&self, segment: &Segment, probe: &Path) -> io::Result<bool> {
+        match self.clone_file(&segment.path, probe)? || self.link(segment, probe) {
+            true => fs::remove_file(probe).map(|()| true),
+            false => Ok(false),
+        }
+    }
+
+    /// Puts a whole segment at this path, as a copy if it cannot be shared. Returns whether it is shared.
+    pub(crate) fn share_or_copy(&self, segment: &Segment, to: &Path) -> io::Result<bool> {
+        if self.share(segment, to)? {
+            return Ok(true);
+        }
+        let mut copy = File::create_new(to)?;
+        io::copy(&mut File::open(&segment.path)?, &mut copy)?;
+        copy.sync_all().map(|()| false)
+    }
+
     /// A clone shares its blocks only until one side writes.
     fn clone_file(&self, from: &Path, to: &Path) -> io::Result<bool> {
         if !self.may_clone.load(Ordering::Relaxed) {

@@ -1,5 +1,6 @@
 //! Which of Kafka's stored settings come along. Pure.
 
+use node::metadata::decide::seeding::SeedNodes;
 use node::metadata::image::{ConfigResource, Overrides, ResourceType};
 
 /// Says why a resource cannot have these settings in Weir.
@@ -8,16 +9,16 @@ pub type Judge<'a> = &'a dyn Fn(&ConfigResource, &Overrides) -> Result<(), Strin
 /// A broker's settings with one of these in their names are of its machine.
 const OF_MACHINE: [&str; 4] = ["listener", "ssl.", "sasl.", "log.dirs"];
 
-/// The settings that a resource keeps on this node, and for each other one its name and why not.
+/// The settings that a resource keeps on this node, or in the cluster of `nodes`, and for each other one its name and why not.
 pub(crate) fn sift(
     resource: &ConfigResource,
     all: &Overrides,
-    node_id: i32,
+    (node_id, nodes): (i32, Option<&SeedNodes>),
     judge: Judge<'_>,
 ) -> (Overrides, Vec<(String, String)>) {
     let (mut kept, mut left) = (Overrides::new(), Vec::new());
     for (name, value) in all {
-        match unwanted(resource, name, value, node_id) {
+        match unwanted(resource, name, value, node_id, nodes) {
             Some(reason) => left.push((name.clone(), reason.to_owned())),
             None => _ = kept.insert(name.clone(), value.clone()),
         }
@@ -41,15 +42,22 @@ pub(crate) fn sift(
     (kept, left)
 }
 
-fn unwanted(resource: &ConfigResource, name: &str, value: &str, node_id: i32) -> Option<&'static str> {
+fn unwanted(
+    resource: &ConfigResource,
+    name: &str,
+    value: &str,
+    node_id: i32,
+    nodes: Option<&SeedNodes>,
+) -> Option<&'static str> {
+    let is_adopted = |id| nodes.map_or(id == node_id, |nodes| nodes.contains(id));
     let of_broker = resource.kind == ResourceType::Broker;
-    if of_broker && !resource.name.is_empty() && resource.name != node_id.to_string() {
+    if of_broker && !resource.name.is_empty() && !resource.name.parse().is_ok_and(is_adopted) {
         Some("it belongs to another node")
     } else if of_broker && OF_MACHINE.iter().any(|part| name.contains(part)) {
         Some("it is specific to Kafka's host; set it in the configuration file")
     } else if name.contains("replication.throttled") {
         Some("it belongs to a finished reassignment")
-    } else if name == "min.insync.replicas" && value.trim() != "1" {
+    } else if name == "min.insync.replicas" && value.trim() != "1" && nodes.is_none() {
         Some("there is only one replica; set it again after adding more")
     } else {
         None

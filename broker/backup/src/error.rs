@@ -105,6 +105,12 @@ pub enum Error {
         /// The system's answer.
         source: io::Error,
     },
+    /// The encrypted users.
+    #[error("{0}")]
+    Users(String),
+    /// The node has no share of the cluster.
+    #[error("node {0} is neither in --brokers nor the --controller: set --node-id")]
+    NotListed(i32),
     /// What makes a data directory.
     #[error(transparent)]
     Seed(#[from] SeedError),

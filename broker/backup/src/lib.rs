@@ -28,7 +28,7 @@ mod tests;
 pub use error::Error;
 pub use manifest::{Manifest, Summary};
 pub use prune::{Pruned, prune};
-pub use restore::{Restore, Restored, Wanted, restore};
+pub use restore::{Restore, Restored, UnsealUsers, Wanted, restore};
 pub use source::{ClusterSource, Offsets, Source};
 pub use store::Store;
 pub use take::{Taken, take};

@@ -19,6 +19,9 @@ const STAMP: &str = "%Y%m%dT%H%M%S%.3fZ";
 const STAMP_LEN: usize = 20;
 const ID_LEN: usize = STAMP_LEN + 7;
 
+/// How the note about encrypted users begins.
+pub(crate) const SEALED_USERS: &str = "users are encrypted in this backup";
+
 /// Settings by their names.
 pub(crate) type Settings = BTreeMap<String, String>;
 
@@ -77,6 +80,9 @@ pub(crate) struct Chain {
     /// The records from this offset on were committed while the backup ran, so a restore may leave them out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) optional_from: Option<i64>,
+    /// The brokers that had it, the preferred leader first. Earlier releases recorded none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) replicas: Vec<i32>,
 }
 
 /// A file of batches.
@@ -114,6 +120,9 @@ pub struct ClusterState {
     /// Earlier releases recorded none.
     #[serde(default)]
     pub(crate) shares: Shares,
+    /// The users' credentials as a broker has encrypted them, in hex. Earlier releases ignore this, and show its note in `left_out`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) users: Option<String>,
     /// What no client can read, in sentences.
     pub(crate) left_out: Vec<String>,
 }

@@ -14,6 +14,7 @@ use super::error::ToolError;
 use super::log::{KeyArgs, give_to_owner};
 use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 use super::progress::Progress;
+use super::seed_nodes::SeedNodesArgs;
 use super::{ServeArgs, host_name};
 use weir_config::BrokerSchema;
 
@@ -26,7 +27,7 @@ pub struct AdoptArgs {
     /// All log.dirs of a stopped Kafka broker, and its metadata.log.dir if set
     #[arg(value_name = "DIR", value_delimiter = ',', value_hint = ValueHint::DirPath, required_unless_present = "from")]
     dirs: Vec<PathBuf>,
-    /// The same directories of other nodes in the cluster, copied or mounted on this host
+    /// The same directories of other nodes in the cluster, copied or mounted on this host; with --brokers, only their metadata is read
     #[arg(long, value_name = "DIR", value_delimiter = ',', num_args = 1.., value_hint = ValueHint::DirPath)]
     from: Vec<PathBuf>,
     /// Data directory to create; must be new or empty
@@ -41,12 +42,17 @@ pub struct AdoptArgs {
     /// Copy all segments instead of sharing them with Kafka's directory
     #[arg(long)]
     copy: bool,
+    /// Verify every batch now, instead of leaving closed segments to the running broker
+    #[arg(long)]
+    verify: bool,
     /// Continue even if records may be missing
     #[arg(long)]
     accept_loss: bool,
     /// Id of the node that will use the directory [default: from --config, or Kafka's lowest]
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     node_id: Option<i32>,
+    #[command(flatten)]
+    nodes: SeedNodesArgs,
     #[command(flatten)]
     key: KeyArgs,
     #[command(flatten)]
@@ -107,7 +113,21 @@ impl AdoptArgs {
             judged.map_err(|refusal| refusal.message)
         };
         let node_id = self.node_id.or(self.config.as_ref().map(|_| config.node_id));
-        let mut plan = Plan::of(&[&self.dirs[..], &self.from].concat(), node_id, &judge)?;
+        let mut plan = match self.nodes.nodes() {
+            None => Plan::of(&[&self.dirs[..], &self.from].concat(), node_id, &judge)?,
+            Some(_) if self.dirs.is_empty() => {
+                return Err(ToolError::usage(
+                    "--brokers requires this node's own directories before --from",
+                ));
+            }
+            Some(nodes) => Plan::of_node(&self.dirs, &self.from, nodes, &judge)?,
+        };
+        if let Some(other) = node_id.filter(|id| *id != plan.found.node_id) {
+            let own = plan.found.node_id;
+            return Err(ToolError::usage(format!(
+                "with --brokers a node keeps its id, but the directories belong to node {own} and node.id is {other}"
+            )));
+        }
         match self.config {
             Some(_) => plan.found.notes.extend(config.warnings()),
             None => plan.found.notes.push(WITHOUT_CONFIG.to_owned()),
@@ -128,6 +148,7 @@ impl AdoptArgs {
         let written = plan.carry_out(&Target {
             data_dir,
             copies: self.copy,
+            verifies: self.verify,
             disk: &disk,
             progress: &progress,
         });
@@ -146,13 +167,15 @@ impl Report for AdoptReport {
         let it = &self.found;
         let size = match self.written {
             Some(written) => format!(
-                "{} ({} copied)",
+                "{} ({} copied, {} left for the broker to verify)",
                 human_bytes(it.bytes),
-                human_bytes(written.copied_bytes)
+                human_bytes(written.copied_bytes),
+                human_bytes(written.unverified_bytes)
             ),
             None => human_bytes(it.bytes),
         };
-        page.facts([
+        let metadata = format!("epoch {}, offset {}", it.metadata_epoch, it.metadata_offset);
+        let facts = [
             ("cluster", Cell::strong(&it.cluster_id)),
             ("node", Cell::plain(it.node_id)),
             ("topics", Cell::plain(it.topics)),
@@ -160,7 +183,15 @@ impl Report for AdoptReport {
             ("size", Cell::plain(size)),
             ("users", Cell::plain(it.users)),
             ("ACLs", Cell::plain(it.rules)),
-        ]);
+            ("metadata", Cell::plain(metadata)),
+        ];
+        let fingerprint = it.fingerprint.iter().map(|it| ("fingerprint", Cell::strong(it)));
+        page.facts(facts.into_iter().chain(fingerprint));
+        if self.written.is_some() && it.fingerprint.is_some() {
+            return page.line(Cell::good(
+                "adopted: after all nodes have shown this fingerprint, start them as a cluster",
+            ));
+        }
         if self.written.is_some() {
             return page.line(Cell::good(format!(
                 "adopted: run `weir serve` on the new directory with node.id={}",

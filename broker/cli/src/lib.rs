@@ -45,6 +45,7 @@ mod profile;
 mod progress;
 mod quota;
 mod record_json;
+mod seed_nodes;
 mod serve;
 mod shell;
 #[doc(hidden)]

@@ -2,6 +2,7 @@
 //! they end.
 
 mod access;
+mod adopted;
 mod broken;
 mod clusters;
 mod config_impact;

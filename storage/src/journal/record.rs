@@ -152,6 +152,16 @@ pub struct CleanedSegment {
     pub stamps: u32,
 }
 
+impl CleanedSegment {
+    /// The `stamps` of a segment that was taken over from Kafka without being read. Requires data format 6.
+    pub const UNKNOWN_STAMPS: u32 = u32::from_be_bytes(*b"UNRD");
+
+    /// Whether a segment whose batches give these stamps can be this one.
+    pub fn accepts_stamps(&self, stamps: u32) -> bool {
+        self.stamps == stamps || self.stamps == Self::UNKNOWN_STAMPS
+    }
+}
+
 /// Where a term began, of which Raft has no entry any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochStart {

@@ -280,7 +280,7 @@ impl BatchCursor {
     /// What is wrong with a segment that ends here, if anything is.
     pub(super) fn end(&self, segment: &Segment, end_offset: i64) -> Option<String> {
         match segment.cleaned() {
-            Some(cleaned) if !self.is_part && self.stamps != cleaned.stamps => {
+            Some(cleaned) if !self.is_part && !cleaned.accepts_stamps(self.stamps) => {
                 Some("its offsets or epochs differ from those that the cleaner wrote".to_string())
             }
             Some(_) => None,

@@ -42,6 +42,8 @@ pub const GROUP_CHECKPOINT: &str = "group-checkpoint";
 
 /// The note of damage that was found while the partition served.
 pub const DAMAGE: &str = "damage";
+/// The offset below which the segments that were adopted without being read have been verified.
+pub(super) const VERIFIED: &str = "verified-offset";
 /// The note of what a repair under way is to come to.
 pub(super) const REPAIR: &str = "repair";
 
@@ -180,7 +182,8 @@ pub(super) fn temporary_name(path: &Path) -> PathBuf {
 /// Whether a file in a partition's directory is one that a log makes.
 pub fn is_own_name(name: &str) -> bool {
     let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
-    parse_name(name).is_some() || [LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, DAMAGE, REPAIR].contains(&name)
+    parse_name(name).is_some()
+        || [LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, DAMAGE, REPAIR, VERIFIED].contains(&name)
 }
 
 /// Whether a file in a partition's directory is one that Weir makes: the coordinator of groups has one beside the log.

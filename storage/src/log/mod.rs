@@ -43,6 +43,7 @@ mod segment_txn_index;
 mod sibling_dirs;
 mod snapshot_install;
 mod truncate;
+mod unverified;
 pub mod verify;
 
 #[cfg(test)]
@@ -231,6 +232,7 @@ impl Log {
             suspected: ArcSwapOption::empty(),
             unavailable: OnceLock::new(),
             refused: IoFailures::default(),
+            verified_below: Default::default(),
         });
         Log {
             files,

@@ -104,7 +104,10 @@ impl LogReader {
             }
         }
         let entries = self.find_aborts(&segments[..segments.len().min(place + 2)], place, lacking, until)?;
-        tracing::warn!(target: LOG_TARGET, path = %path.display(), "rebuilt the aborted transactions of a segment from its batches");
+        // An adopted segment has no index at first.
+        if lacking.tally.is_some() || !segment.was_adopted_unread() {
+            tracing::warn!(target: LOG_TARGET, path = %path.display(), "rebuilt the aborted transactions of a segment from its batches");
+        }
         let is_saved = !entries.is_empty() && segment.put_own_file(&self.files, &path, &txn_index::encode(&entries));
         segment.aborts.supply(lacking, entries, is_saved);
         Ok(())

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 pub use by_time::TimestampedOffset;
 
@@ -152,6 +152,8 @@ pub struct LogReader {
     /// Why the log could not be opened: nothing of it can be read then.
     pub(super) unavailable: OnceLock<String>,
     pub(super) refused: IoFailures,
+    /// The content of the file `verified-offset`, once it was read.
+    pub(super) verified_below: Mutex<Option<i64>>,
 }
 
 impl LogReader {
@@ -288,7 +290,7 @@ impl LogReader {
         let segments = self.segments.load();
         let place = segments.partition_point(|segment| segment.base_offset() <= from).max(1) - 1;
         let segment = &segments[place];
-        let Some(position) = segment.position_in_memory(from) else {
+        let Some(position) = segment.position_in_memory(from).filter(|_| !segment.is_unverified()) else {
             return true;
         };
         let there = segment.size().saturating_sub(position).min(HEADER_LEN as u64) as usize;
@@ -382,6 +384,9 @@ impl LogReader {
         for segment in &segments[first..] {
             if segment.base_offset() > limit.segment_base {
                 break;
+            }
+            if segment.is_unverified() {
+                self.verify_adopted(segment)?;
             }
             let mut end = self.segment_end(segment, limit)?;
             let mut is_damaged = false;

@@ -363,7 +363,7 @@ fn first_damage(
             stamps.pass_header(&header);
         }
         if let Some(cleaned) = cleaned {
-            if (size, stamps.stamps()) != (cleaned.size, cleaned.stamps) {
+            if size != cleaned.size || !cleaned.accepts_stamps(stamps.stamps()) {
                 // Any of its batches may be the wrong one.
                 let reason = "it differs from what the cleaner wrote";
                 return Ok((LogPosition::segment_start(base), Some(reason.to_string())));

@@ -114,6 +114,9 @@ impl Scrub {
                 };
                 return Ok(Scrubbed::Damaged(damage(&path, at, reason), at));
             }
+            if segment.is_unverified() {
+                reader.note_verified(segment);
+            }
             self.at = None;
             self.next = LogPosition {
                 offset: following,

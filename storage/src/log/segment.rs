@@ -50,6 +50,10 @@ pub struct Segment {
     is_distrusted: AtomicBool,
     /// What the journal says of it, if the cleaner wrote it.
     cleaned: Option<CleanedSegment>,
+    /// It was adopted without being read, and is not known to have been verified since.
+    pub(super) unverified: AtomicBool,
+    /// Held while such a segment is verified.
+    pub(super) verifying: Mutex<()>,
     pub(super) bookmarks: Bookmarks,
     pub(super) aborts: Aborts,
 }
@@ -174,6 +178,8 @@ impl Segment {
             remakes: AtomicU64::new(0),
             is_distrusted: AtomicBool::new(false),
             cleaned,
+            unverified: AtomicBool::new(cleaned.is_some_and(|it| it.stamps == CleanedSegment::UNKNOWN_STAMPS)),
+            verifying: Mutex::new(()),
             bookmarks: Bookmarks::default(),
             aborts: Aborts::default(),
         }

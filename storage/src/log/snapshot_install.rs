@@ -6,6 +6,7 @@
 //! A transfer that broke off can go on with the files that it has left: they are read and checked as if they came again.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -219,7 +220,40 @@ impl IncomingLog {
         self.open_segment(Outline::unannounced(base_offset), 0, true).map(drop)
     }
 
-    /// Such a segment ends with the batches that have come, and the next one begins at this offset. On return they are synced.
+    /// Adds a segment whose file is in the directory already, without reading it; the caller sees to its sync. It is verified before its
+    /// first fetch. Such segments come first, and the last one ends at the offset of the producer snapshot.
+    ///
+    /// `aborted_from` is the lowest first offset of the aborted transactions whose markers it has. They are found on first use.
+    pub fn add_unread(
+        &mut self,
+        offsets: Range<i64>,
+        size: u64,
+        aborted_from: Option<i64>,
+    ) -> Result<(), IncomingError> {
+        let follows = self.segments.last().is_none_or(|it| it.end_offset == offsets.start);
+        if self.current.is_some() || !follows || offsets.is_empty() || offsets.end > self.producers_from {
+            return Err(wrong("a segment that does not follow the previous one"));
+        }
+        self.appendix.aborted.extend(aborted_from.map(|lowest_first| Witness {
+            segment_base: offsets.start,
+            lowest_first,
+            tally: None,
+        }));
+        self.segments.push(CleanedSegment {
+            base_offset: offsets.start,
+            end_offset: offsets.end,
+            size,
+            stamps: CleanedSegment::UNKNOWN_STAMPS,
+        });
+        if offsets.end == self.producers_from {
+            let producers = self.producers.iter();
+            let open = producers.filter_map(|(id, entry)| Some((id, entry.transaction_first_offset()?)));
+            self.finder = Finder::with_open(open.collect());
+        }
+        Ok(())
+    }
+
+    /// An unannounced segment ends with the batches that have come, and the next one begins at this offset. On return they are synced.
     pub fn end_unannounced(&mut self, end_offset: i64) -> Result<(), IncomingError> {
         let is_whole = |current: &&mut Current| current.rest.is_empty() && current.place.offset <= end_offset;
         let current = self.current.as_mut().filter(is_whole);
@@ -268,7 +302,7 @@ impl IncomingLog {
             .ok_or_else(|| wrong("an end marker outside a segment"))?;
         let (outline, stamps) = (current.outline, current.place.stamps());
         let is_whole = match outline.stamps {
-            Some(announced) => announced == stamps,
+            Some(announced) => announced == stamps || announced == CleanedSegment::UNKNOWN_STAMPS,
             None => current.place.offset == outline.end_offset,
         };
         if !is_whole || current.checked != outline.size {

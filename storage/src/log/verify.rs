@@ -219,7 +219,7 @@ impl Walk<'_> {
     fn end_cleaned(&mut self, path: &Path, cleaned: &CleanedSegment, size: u64, place: &BatchCursor) {
         let reason = if size != cleaned.size {
             format!("found {size} bytes, but the cleaner wrote {}", cleaned.size)
-        } else if place.stamps() != cleaned.stamps {
+        } else if !cleaned.accepts_stamps(place.stamps()) {
             "its offsets or epochs differ from those that the cleaner wrote".to_string()
         } else {
             self.seen.next_offset = cleaned.end_offset;

@@ -167,6 +167,12 @@ pub struct Finder {
 }
 
 impl Finder {
+    /// Starts at an offset where these producers have transactions open, each since the given offset.
+    pub(crate) fn with_open(open: HashMap<i64, i64>) -> Self {
+        let firsts = open.values().copied().collect();
+        Finder { open, firsts }
+    }
+
     /// Takes the next batch, with the marker that is in it, if any; answers what it aborts.
     pub fn see(&mut self, header: &BatchHeader, marker: Option<Marker>) -> Option<Aborted> {
         if !header.is_of_transaction() {

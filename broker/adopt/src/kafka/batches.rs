@@ -60,9 +60,9 @@ impl<'a> Batches<'a> {
     }
 
     /// Reads the first header, and no more than that.
-    pub(crate) fn check_beginning(mut self) -> Result<()> {
+    pub(crate) fn first_header(mut self) -> Result<Option<BatchHeader>> {
         self.file = BufReader::with_capacity(0, self.file.into_inner());
-        self.header().map(drop)
+        self.header()
     }
 
     fn header(&mut self) -> Result<Option<BatchHeader>> {

@@ -19,12 +19,17 @@ const LOCK: &str = ".lock";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const METADATA: &str = "__cluster_metadata-0";
 const RUNS: &str = "is in use by Kafka: stop Kafka first";
+/// Why a directory that was formatted for ZooKeeper is refused if its node has no metadata log.
+pub(crate) const USES_ZOOKEEPER: &str = "belongs to a ZooKeeper-based Kafka: migrate it to KRaft first, or copy the topics with \
+    MirrorMaker. If it was migrated, also pass the directory that has this broker's __cluster_metadata-0";
 
 /// A directory on which Kafka does not run.
 pub(crate) struct LogDir {
     pub(crate) path: PathBuf,
     pub(crate) cluster_id: String,
     pub(crate) node: i32,
+    /// It was formatted for ZooKeeper, and may have been migrated since.
+    pub(crate) has_used_zookeeper: bool,
     /// Its broker has stopped in order.
     pub(crate) is_clean: bool,
     /// By the names of their directories.
@@ -59,13 +64,13 @@ impl LogDir {
             meta.lines()
                 .find_map(|line| Some(line.strip_prefix(name)?.strip_prefix('=')?.trim()))
         };
-        if value("broker.id").is_some() {
-            return Err(unfit(
-                path,
-                "belongs to a ZooKeeper-based Kafka: migrate it to KRaft first, or copy the topics with MirrorMaker",
-            ));
+        // A migration to KRaft leaves this file as it was.
+        let has_used_zookeeper = value("broker.id").is_some();
+        if has_used_zookeeper && value("cluster.id").is_none() {
+            return Err(unfit(path, USES_ZOOKEEPER));
         }
-        let node = value("node.id").and_then(|id| id.parse().ok()).filter(|id| *id >= 0);
+        let node = value("node.id").or(value("broker.id"));
+        let node = node.and_then(|id| id.parse().ok()).filter(|id| *id >= 0);
         let Some((cluster_id, node)) = value("cluster.id").zip(node) else {
             return Err(unfit(&path.join(META), "does not contain a cluster.id and a node.id"));
         };
@@ -91,6 +96,7 @@ impl LogDir {
             path: path.to_owned(),
             cluster_id: cluster_id.to_owned(),
             node,
+            has_used_zookeeper,
             is_clean: has(CLEAN_SHUTDOWN),
             partitions: partitions.map(marks).collect(),
             metadata: has(METADATA).then(|| path.join(METADATA)),

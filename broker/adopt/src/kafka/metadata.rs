@@ -19,8 +19,10 @@ use crate::Result;
 use crate::error::{reading, unfit};
 use crate::leader_replica::PartitionState;
 
-/// Types of records. Those of nodes are their registration, fencing and change, and the state of a migration from ZooKeeper.
-const OF_NODES: [u8; 8] = [0, 1, 7, 8, 17, 21, 27, 29];
+/// Types of records. Those of nodes are their registration, fencing and change.
+const OF_NODES: [u8; 7] = [0, 1, 7, 8, 17, 27, 29];
+/// Its one field is the state: 0 without a migration from ZooKeeper, 3 after one, and otherwise during one.
+const MIGRATION_STATE: u8 = 21;
 const BEGIN_TRANSACTION: u8 = 23;
 const END_TRANSACTION: u8 = 24;
 const ABORT_TRANSACTION: u8 = 25;
@@ -40,6 +42,8 @@ pub(crate) struct Cluster {
     /// Its topics have no partitions.
     pub(crate) image: Image,
     pub(crate) partitions: BTreeMap<(Uuid, i32), PartitionState>,
+    /// The epoch and the end offset of the copy that was read.
+    pub(crate) reach: (i32, i64),
 }
 
 struct Replay {
@@ -47,6 +51,8 @@ struct Replay {
     partitions: BTreeMap<(Uuid, i32), PartitionState>,
     /// The records of a transaction that has not ended.
     pending: Option<Vec<Bytes>>,
+    /// A migration from ZooKeeper has begun, and is not finalized.
+    is_migrating: bool,
 }
 
 impl MetadataLog {
@@ -82,6 +88,7 @@ impl MetadataLog {
             image: ImageBuilder::after(&Image::empty("")),
             partitions: BTreeMap::new(),
             pending: None,
+            is_migrating: false,
         };
         let mut next = 0;
         if let Some((path, end, _)) = &self.snapshot {
@@ -104,7 +111,16 @@ impl MetadataLog {
         if next == 0 {
             return Err(unfit(&self.log.dir, "is empty: Kafka has never run on it"));
         }
+        // Until then ZooKeeper may have newer metadata: the cluster can be rolled back to it.
+        if replay.is_migrating {
+            return Err(unfit(
+                &self.log.dir,
+                "shows that the migration from ZooKeeper is not finalized: restart all brokers in KRaft mode, then the controllers \
+                 without zookeeper.metadata.migration.enable. If that was done, also pass a controller's directory",
+            ));
+        }
         Ok(Cluster {
+            reach: self.reach(),
             image: replay.image.finish(0, 0),
             partitions: replay.partitions,
         })
@@ -155,6 +171,10 @@ impl Replay {
     }
 
     fn apply(&mut self, bytes: &[u8]) -> Result<(), String> {
+        if let [_, MIGRATION_STATE, _, state, ..] = bytes {
+            self.is_migrating = !matches!(state, 0 | 3);
+            return Ok(());
+        }
         let said = |problem: RecordError| problem.to_string();
         let record = Record::decode(bytes).map_err(said)?;
         match &record {

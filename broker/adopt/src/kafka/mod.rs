@@ -4,6 +4,7 @@ pub(crate) mod batches;
 pub(crate) mod log_dir;
 pub(crate) mod metadata;
 pub(crate) mod replica;
+pub(crate) mod unread;
 
 use std::path::Path;
 use std::{fs, io};
@@ -23,8 +24,13 @@ fn names(dir: &Path) -> Result<Vec<String>> {
 
 /// A small file, if it is there.
 fn text(path: &Path) -> Result<Option<String>> {
+    Ok(content(path)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+/// The same as bytes.
+fn content(path: &Path) -> Result<Option<Vec<u8>>> {
     match fs::read(path) {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(reading(path)(error)),
     }

@@ -21,6 +21,8 @@ use crate::{Error, Result};
 pub(crate) struct Replica {
     pub(crate) dir: PathBuf,
     pub(crate) marks: Checkpoints,
+    /// Its broker has stopped in order.
+    pub(crate) is_clean: bool,
     /// Behind its last record.
     pub(crate) end: i64,
     /// That of its last batch; -1 without one.
@@ -53,7 +55,7 @@ impl Segment {
 
     /// An error unless it begins as a batch does.
     pub(crate) fn check_beginning(&self) -> Result<()> {
-        self.batches()?.check_beginning()
+        self.batches()?.first_header().map(drop)
     }
 }
 
@@ -97,6 +99,7 @@ impl Replica {
         let mut replica = Replica {
             dir: dir.to_owned(),
             marks,
+            is_clean,
             end: segments.last().map_or(0, |last| last.base),
             epoch: -1,
             segments,
@@ -125,13 +128,21 @@ impl Replica {
     pub(crate) fn producers(&self) -> Result<(Vec<u8>, i64)> {
         let first = self.segments.first().map_or(self.end, |first| first.base);
         for &offset in self.snapshots.iter().rev().filter(|it| (first..=self.end).contains(it)) {
-            let path = self.dir.join(format!("{offset:020}.{SNAPSHOT}"));
-            let snapshot = fs::read(&path).map_err(reading(&path))?;
-            if ProducerStates::decode_snapshot(&snapshot, usize::MAX).is_ok() {
+            if let Some(snapshot) = self.producers_at(offset)? {
                 return Ok((snapshot, offset));
             }
         }
         Ok((ProducerStates::new(0).encode_snapshot(), first))
+    }
+
+    /// The snapshot of its producers at this offset, if it has an intact one.
+    pub(crate) fn producers_at(&self, offset: i64) -> Result<Option<Vec<u8>>> {
+        if self.snapshots.binary_search(&offset).is_err() {
+            return Ok(None);
+        }
+        let path = self.dir.join(format!("{offset:020}.{SNAPSHOT}"));
+        let snapshot = fs::read(&path).map_err(reading(&path))?;
+        Ok(Some(snapshot).filter(|it| ProducerStates::decode_snapshot(it, usize::MAX).is_ok()))
     }
 
     /// Reads from the last segment with a batch on; after a crash also all that may not be synced.

@@ -1,10 +1,12 @@
 //! What is adopted, and what its owner has to know before.
 
 mod notes;
+mod share;
 
 use std::collections::{BTreeSet, HashSet};
 use std::path::PathBuf;
 
+use node::metadata::decide::seeding::{SeedLayout, SeedNodes};
 use node::metadata::image::{ConfigResource, Image, ResourceType};
 use node::metadata::record::{ConfigRecord, Record};
 use node::metadata::topic_name::{SHARE_GROUP_STATE_TOPIC, is_internal_topic};
@@ -14,7 +16,7 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use crate::error::{reading, unfit};
-use crate::kafka::log_dir::LogDir;
+use crate::kafka::log_dir::{LogDir, USES_ZOOKEEPER};
 use crate::kafka::metadata::{Cluster, MetadataLog};
 use crate::kafka::replica::{Replica, topic_of};
 use crate::leader_replica::{PartitionState, ReplicaEnd};
@@ -34,6 +36,8 @@ pub struct Plan {
     pub(crate) partitions: Vec<Partition>,
     /// What the metadata gets beside the topics.
     pub(crate) others: Vec<Record>,
+    /// If the cluster is adopted broker by broker. Then `partitions` are only this broker's.
+    pub(crate) layout: Option<SeedLayout>,
 }
 
 /// What Kafka's directories have.
@@ -55,6 +59,13 @@ pub struct Found {
     pub users: usize,
     /// Access rules.
     pub rules: usize,
+    /// The leader epoch at the end of the metadata log that was read. The newest copy has the highest epoch, then the highest offset.
+    pub metadata_epoch: i32,
+    /// The end offset of that log.
+    pub metadata_offset: i64,
+    /// If the cluster is adopted broker by broker: a checksum of the plan, which must be the same on all nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
     /// What does not come along, and where the directories disagree.
     pub notes: Vec<String>,
     /// Where records may be missing that Kafka has acknowledged.
@@ -74,9 +85,18 @@ impl Plan {
     /// Looks at the directories of one cluster's nodes, of which there is one at least. The new node has this id, or the lowest of
     /// those that have partitions.
     pub fn of(paths: &[PathBuf], node_id: Option<i32>, judge: Judge<'_>) -> Result<Self> {
-        let dirs = open(paths)?;
+        Plan::with(open(paths)?, node_id, None, judge)
+    }
+
+    /// With `nodes`, the plan has only the share of one node, and no directory of another node lists partitions.
+    fn with(dirs: Vec<LogDir>, node_id: Option<i32>, nodes: Option<SeedNodes>, judge: Judge<'_>) -> Result<Self> {
         let mut notes = Notes::default();
-        let Cluster { image, partitions } = newest_metadata(&dirs, &mut notes)?;
+        let cluster = newest_metadata(&dirs, &mut notes)?;
+        let Cluster {
+            image,
+            partitions,
+            reach,
+        } = &cluster;
         let lowest = dirs.iter().min_by_key(|dir| (dir.partitions.is_empty(), dir.node));
         let node_id = node_id.or(lowest.map(|dir| dir.node)).unwrap_or_default();
         let mut kept = |kind, name: &str| {
@@ -84,7 +104,7 @@ impl Plan {
                 kind,
                 name: name.to_owned(),
             };
-            let (kept, left) = sift(&resource, image.overrides(kind, name), node_id, judge);
+            let (kept, left) = sift(&resource, image.overrides(kind, name), (node_id, nodes.as_ref()), judge);
             for (setting, reason) in left {
                 match setting.as_str() {
                     "remote.storage.enable" => notes.lose("records in tiered storage are not adopted", name),
@@ -114,7 +134,7 @@ impl Plan {
                 partitions: (wanted.len() - before) as i32,
             });
         }
-        let mut others = as_they_are(&image);
+        let mut others = as_they_are(image);
         for kind in [ResourceType::Broker, ResourceType::ClientMetrics, ResourceType::Group] {
             for (resource, _) in image.resources(kind) {
                 others.extend(kept(kind, resource).into_iter().map(|(name, value)| {
@@ -127,13 +147,20 @@ impl Plan {
                 }));
             }
         }
+        let layout = nodes.map(|nodes| share::layout(nodes, &cluster, &mut notes));
+        match &layout {
+            Some(layout) => wanted.retain(|(_, group, _)| layout.source(*group) == node_id),
+            None => note_absent(|node| dirs.iter().any(|dir| dir.node == node), &cluster, &mut notes),
+        }
         let replicas = workers::each(&wanted, |(topic, group, standing)| {
             replicas(&dirs, topic, *group, standing)
         })?;
-        note_share_states(&image, &mut notes);
+        note_share_states(image, &mut notes);
         note_unclean(&dirs, &mut notes);
-        note_absent(&dirs, partitions.values(), &mut notes);
-        note_strays(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes);
+        match layout {
+            Some(_) => share::note_crashed(wanted.iter().zip(&replicas), &mut notes),
+            None => note_strays(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes),
+        }
         let partitions = wanted
             .iter()
             .zip(replicas)
@@ -158,6 +185,9 @@ impl Plan {
             bytes: taken().map(Replica::bytes).sum(),
             users: users.collect::<HashSet<_>>().len(),
             rules: image.acls().iter().count(),
+            metadata_epoch: reach.0,
+            metadata_offset: reach.1,
+            fingerprint: layout.as_ref().map(|it| format!("{:08x}", it.fingerprint())),
             notes,
             losses,
         };
@@ -167,6 +197,7 @@ impl Plan {
             topics,
             partitions,
             others,
+            layout,
         })
     }
 }
@@ -190,7 +221,15 @@ fn open(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
         }
         dirs.push(dir);
     }
-    Ok(dirs)
+    // A broker has a metadata log from the start of its migration on.
+    let has_metadata = |node| dirs.iter().any(|dir| dir.node == node && dir.metadata.is_some());
+    match dirs
+        .iter()
+        .find(|dir| dir.has_used_zookeeper && !has_metadata(dir.node))
+    {
+        Some(dir) => Err(unfit(&dir.path, USES_ZOOKEEPER)),
+        None => Ok(dirs),
+    }
 }
 
 fn newest_metadata(dirs: &[LogDir], notes: &mut Notes) -> Result<Cluster> {
@@ -326,12 +365,9 @@ fn note_unclean(dirs: &[LogDir], notes: &mut Notes) {
 }
 
 /// The others may have gone on without the nodes that are at hand, whatever their metadata says.
-fn note_absent<'a>(dirs: &[LogDir], partitions: impl Iterator<Item = &'a PartitionState>, notes: &mut Notes) {
-    let nodes: BTreeSet<_> = partitions.flat_map(|it| &it.replicas).collect();
-    for node in nodes
-        .into_iter()
-        .filter(|node| dirs.iter().all(|dir| dir.node != **node))
-    {
+fn note_absent(is_present: impl Fn(i32) -> bool, cluster: &Cluster, notes: &mut Notes) {
+    let nodes: BTreeSet<_> = cluster.partitions.values().flat_map(|it| &it.replicas).collect();
+    for node in nodes.into_iter().filter(|node| !is_present(**node)) {
         notes.lose(
             "the directories of a node with replicas were not passed, and may contain newer records",
             format!("node {node}"),

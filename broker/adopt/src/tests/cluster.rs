@@ -5,6 +5,7 @@ use node::metadata::record::{Record, TopicRecord};
 
 use super::kafka::{Kafka, TOPIC, batch, of_values, setting, topic};
 use super::{adopt, plan, refusal};
+use crate::leader_replica::PartitionState;
 
 /// Nodes from 1 on, each with one batch of this epoch and end.
 fn nodes(metadata: &[Bytes], reaches: &[(i32, i64)]) -> Vec<Kafka> {
@@ -55,6 +56,30 @@ fn without_any_in_sync_an_eligible_one_is() {
     );
     let (end, _, losses) = outcome(&nodes(&metadata, &[(1, 9), (1, 4)]));
     assert_eq!((end, losses), (4, vec![]));
+}
+
+#[test]
+fn broker_by_broker_the_last_leader_is_taken_if_it_has_all_committed_records() {
+    let source = |in_sync: &[i32], eligible: &[i32], leader, brokers: &[i32]| {
+        let state = PartitionState {
+            replicas: vec![1, 2, 3],
+            in_sync: in_sync.to_vec(),
+            eligible: eligible.to_vec(),
+            leader,
+            ..PartitionState::default()
+        };
+        state.source(&brokers.iter().copied().collect())
+    };
+    assert_eq!(source(&[2, 3], &[], 3, &[1, 2, 3]), Some(3));
+    assert_eq!(source(&[], &[2, 3], 3, &[1, 2, 3]), Some(3));
+    assert_eq!(
+        source(&[], &[2], 3, &[1, 2, 3]),
+        Some(2),
+        "the leader has lost its disk"
+    );
+    assert_eq!(source(&[3], &[2], -1, &[1, 2, 3]), Some(3));
+    assert_eq!(source(&[2, 3], &[], 3, &[1, 2]), Some(2));
+    assert_eq!(source(&[2, 3], &[], 3, &[4]), None);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use storage::producer_state::ProducerStates;
 
 use super::kafka::{Kafka, batch, topic};
 use super::{adopt, files, log, plan, refusal};
@@ -70,6 +71,39 @@ fn settled_segments_are_not_copied() {
     kafka.mark(0, 3, 3);
     let written = adopt(plan(&[kafka.path()]).unwrap(), home.path(), false).unwrap();
     assert!(written.shared_bytes >= 2 * batch(0, 1, 0).len() as u64, "{written:?}");
+}
+
+#[test]
+fn closed_segments_are_read_if_the_files_beside_them_do_not_fit() {
+    let size = batch(0, 1, 4).len() as u64;
+    let unverified = |spoil: &dyn Fn(&Kafka), copies| {
+        let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+        for base in 0..3 {
+            kafka.segment("t-0", base, &batch(base, 1, 4));
+            kafka.write(
+                &format!("t-0/{base:020}.snapshot"),
+                ProducerStates::new(0).encode_snapshot(),
+            );
+        }
+        kafka.write("t-0/leader-epoch-checkpoint", "0\n1\n4 0\n");
+        kafka.mark(0, 3, 3);
+        spoil(&kafka);
+        let written = adopt(plan(&[kafka.path()]).unwrap(), home.path(), copies).unwrap();
+        assert_eq!(log(&home.path().join("t-0")), log(&kafka.path().join("t-0")));
+        written.unverified_bytes / size
+    };
+    assert_eq!((unverified(&|_| (), false), unverified(&|_| (), true)), (2, 0));
+    assert_eq!(unverified(&|kafka| kafka.mark(0, 3, 1), false), 1);
+    for (name, content, segments) in [
+        ("00000000000000000002.snapshot", "torn", 1),
+        ("00000000000000000001.txnindex", "torn", 1),
+        ("leader-epoch-checkpoint", "0\n2\n4 0\n5 1\n", 1),
+        ("leader-epoch-checkpoint", "0\n1\n4 1\n", 0),
+        ("leader-epoch-checkpoint", "", 0),
+    ] {
+        let spoil = |kafka: &Kafka| _ = kafka.write(&format!("t-0/{name}"), content);
+        assert_eq!(unverified(&spoil, false), segments, "{name}: {content}");
+    }
 }
 
 #[test]

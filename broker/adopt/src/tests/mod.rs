@@ -29,6 +29,7 @@ fn adopt(plan: Plan, data_dir: &Path, copies: bool) -> Result<Written> {
     plan.carry_out(&Target {
         data_dir,
         copies,
+        verifies: false,
         disk: &|_| Ok(Arc::new(RealDisk::without_syncs(64))),
         progress: &|_, _| {},
     })

@@ -2,8 +2,9 @@
 //!
 //! [`plan`] says which topics there will be, [`point_in_time`] where each partition ends, and [`table_transactions`] mends these ends for the
 //! transactions of tables, as [`unique`] does for their unique indexes. Then the logs are written side by side ([`log`]), then the groups' [`offsets`] and [`share_groups`], then the [`metadata`]; and
-//! only then the directory becomes one that starts.
+//! only then the directory becomes one that starts. With a [`layout`], a node writes only its share of the logs.
 
+mod layout;
 mod log;
 mod metadata;
 mod offsets;
@@ -16,20 +17,25 @@ mod table_transactions;
 mod unique;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use node::metadata::decide::seeding::SeedNodes;
 use node::metadata::features::finalize;
+use node::metadata::record::Record;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 use node::{NewDir, Seed, SeedTopic, topic_id};
 use serde::Serialize;
 use storage::disk::Disk;
 use uuid::Uuid;
 
+use crate::manifest::SEALED_USERS;
 use crate::{Error, Progress, SIDE_BY_SIDE, Store, some_of};
 use offsets::Ends;
-use plan::Plan;
+use plan::{ONE_REPLICA, Plan};
+use range::RestoreRange;
 use share_groups::ShareRecords;
 
 const UNKNOWN_ENDS: &str = "transactions that were open at the first missing record are aborted, because no backup has their outcome; \
@@ -48,6 +54,9 @@ pub struct Wanted {
     pub accepts_loss: bool,
 }
 
+/// Decrypts the users of a backup, and returns the records that create them.
+pub type UnsealUsers<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<Record>, String>;
+
 /// What it takes to restore.
 pub struct Restore<'a> {
     /// What.
@@ -56,6 +65,10 @@ pub struct Restore<'a> {
     pub data_dir: &'a Path,
     /// The id of the node that will start on it.
     pub node_id: i32,
+    /// The nodes of a cluster that is restored broker by broker. Then this node gets only its share.
+    pub nodes: Option<SeedNodes>,
+    /// Without it no user is restored.
+    pub unseal_users: Option<UnsealUsers<'a>>,
     /// The disk for a new data directory at a path.
     pub disk: &'a dyn Fn(&Path) -> std::io::Result<Arc<dyn Disk>>,
     /// Who is told how far it has come.
@@ -79,6 +92,11 @@ pub struct Restored {
     pub groups: usize,
     /// Access rules.
     pub rules: usize,
+    /// Users with a password.
+    pub users: usize,
+    /// If a cluster is restored broker by broker: a checksum of the plan, which must be the same on all nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
     /// Entities with quotas.
     pub quotas: usize,
     /// Transactions that had not ended by then, counted in each of their partitions.
@@ -90,23 +108,62 @@ pub struct Restored {
 /// Makes a data directory. After an error it is as it was.
 pub async fn restore(store: &Store, restore: Restore<'_>) -> Result<Restored, Error> {
     NewDir::check_empty(restore.data_dir)?;
-    let plan = Plan::of(store, &restore.wanted).await?;
+    if restore.nodes.as_ref().is_some_and(|it| !it.contains(restore.node_id)) {
+        return Err(Error::NotListed(restore.node_id));
+    }
+    let mut plan = Plan::of(store, &restore.wanted).await?;
+    let users = users(&mut plan, &restore)?;
     let directory = NewDir::begin(restore.data_dir)?;
-    let restored = write(store, plan, &directory, &restore).await?;
+    let restored = write(store, plan, users, &directory, &restore).await?;
     directory.finish()?;
     Ok(restored)
 }
 
-async fn write(store: &Store, plan: Plan, directory: &NewDir, restore: &Restore<'_>) -> Result<Restored, Error> {
+/// The records of the users that this node restores. Corrects the notes about them.
+fn users(plan: &mut Plan, restore: &Restore<'_>) -> Result<Vec<Record>, Error> {
+    let has_metadata = restore.nodes.as_ref().is_none_or(|it| it.founder == restore.node_id);
+    if restore.unseal_users.is_some() || !has_metadata {
+        plan.others.left_out.retain(|note| !note.starts_with(SEALED_USERS));
+    }
+    let Some(unseal) = restore.unseal_users.filter(|_| has_metadata) else {
+        return Ok(Vec::new());
+    };
+    let Some(hex) = &plan.others.users else {
+        let id = &plan.backups[0];
+        return Err(Error::Users(format!(
+            "backup {id} was taken without --users: restore it without --users-key-file"
+        )));
+    };
+    let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
+    let sealed: Option<Vec<u8>> = (0..hex.len()).step_by(2).map(byte).collect();
+    let sealed = sealed.ok_or_else(|| Error::Users("the users in the backup's manifest are corrupt".to_owned()))?;
+    unseal(&sealed).map_err(Error::Users)
+}
+
+async fn write(
+    store: &Store,
+    mut plan: Plan,
+    users: Vec<Record>,
+    directory: &NewDir,
+    restore: &Restore<'_>,
+) -> Result<Restored, Error> {
     let inner = directory.inner();
     let disk = (restore.disk)(&inner).map_err(|source| Error::Directory {
         path: restore.data_dir.to_owned(),
         source,
     })?;
     let seed = Seed::begin(disk, inner, restore.node_id, &topic_id::encode(Uuid::new_v4()))?;
+    // All nodes of a cluster need the same id for `__share_group_state`, which is not in the backup.
+    let offsets_topic = plan.topics.iter().find(|topic| topic.name == CONSUMER_OFFSETS_TOPIC);
+    let share_states = Uuid::from_u128(!offsets_topic.map_or(1, |topic| topic.id.as_u128()));
+    let layout = (restore.nodes.as_ref()).map(|nodes| layout::of(&plan, nodes, share_states));
+    plan.notes
+        .retain(|note| layout.is_none() || !note.ends_with(ONE_REPLICA));
+    let is_here =
+        |it: &&RestoreRange| (layout.as_ref()).is_none_or(|layout| layout.source(it.group) == restore.node_id);
     let is_offsets = |topic: &&plan::Topic| topic.name == CONSUMER_OFFSETS_TOPIC;
     let of_users = || plan.topics.iter().filter(|topic| !is_offsets(topic));
-    let stretches = of_users().flat_map(|topic| &topic.stretches);
+    let (stretches, elsewhere): (Vec<_>, Vec<_>) = of_users().flat_map(|topic| &topic.stretches).partition(is_here);
     // Nobody is cut off at an error, for a thread may be writing for it: each ends by itself, with its next file.
     let failure = RefCell::new(None);
     let (mut restored, mut ends, mut in_doubt) = (Restored::default(), Ends::new(), Vec::new());
@@ -133,13 +190,18 @@ async fn write(store: &Store, plan: Plan, directory: &NewDir, restore: &Restore<
         return Err(error);
     }
     let of_groups = plan.topics.iter().find(is_offsets).map_or(&[][..], |it| &it.stretches);
+    restored.partitions = ends.len();
+    let has_groups = (restore.nodes.as_ref()).is_none_or(|nodes| layout::coordinator(nodes) == restore.node_id);
+    ends.extend(ends_of(store, elsewhere, has_groups && !of_groups.is_empty()).await?);
     let mut shares = ShareRecords::new(&plan.others.shares, &ends, of_groups.len() as i32);
-    for stretch in of_groups {
-        let records = shares.of_groups.remove(&stretch.group.partition).unwrap_or_default();
-        restored.groups += offsets::write(store, &seed, stretch, &ends, records).await?;
+    if has_groups {
+        for stretch in of_groups {
+            let records = shares.of_groups.remove(&stretch.group.partition).unwrap_or_default();
+            restored.groups += offsets::write(store, &seed, stretch, &ends, records).await?;
+        }
+        restored.groups += shares.groups;
+        shares.write_states(&seed, share_states)?;
     }
-    restored.groups += shares.groups;
-    let share_states = shares.write_states(&seed)?;
     let topics = plan.topics.iter().map(|topic| SeedTopic {
         name: topic.name.clone(),
         id: topic.id,
@@ -152,7 +214,17 @@ async fn write(store: &Store, plan: Plan, directory: &NewDir, restore: &Restore<
     if all.any(|topic| tables::check_partitions(&topic.settings, topic.stretches.len()).is_err()) {
         records.push(finalize());
     }
-    seed.finish(&topics.chain(share_states).collect::<Vec<_>>(), records)?;
+    let names = users.iter().filter_map(|record| match record {
+        Record::UserScramCredential(credential) => Some(&credential.name),
+        _ => None,
+    });
+    restored.users = names.collect::<BTreeSet<_>>().len();
+    records.extend(users);
+    let topics: Vec<_> = topics.chain(shares.states_topic(share_states)).collect();
+    match &layout {
+        Some(layout) => seed.finish_share(&topics, records, layout)?,
+        None => seed.finish(&topics, records)?,
+    }
     let topics = of_users().count();
     in_doubt.sort_unstable();
     let in_doubt = (!in_doubt.is_empty()).then(|| format!("{}: {UNKNOWN_ENDS}", some_of(&in_doubt)));
@@ -160,7 +232,7 @@ async fn write(store: &Store, plan: Plan, directory: &NewDir, restore: &Restore<
         backups: plan.backups,
         as_of_ms: plan.as_of_ms,
         topics,
-        partitions: ends.len(),
+        fingerprint: layout.map(|it| format!("{:08x}", it.fingerprint())),
         rules: plan.others.rules.len(),
         quotas: plan.others.quotas.len(),
         notes: plan
@@ -171,4 +243,17 @@ async fn write(store: &Store, plan: Plan, directory: &NewDir, restore: &Restore<
             .collect(),
         ..restored
     })
+}
+
+/// The ends of partitions that other brokers restore. Unless they have to be exact, nothing is read.
+async fn ends_of(store: &Store, stretches: Vec<&RestoreRange>, are_exact: bool) -> Result<Ends, Error> {
+    let ends = stream::iter(stretches).map(|stretch| async move {
+        let end = match are_exact {
+            true => stretch.end_of_batches(store).await?,
+            false => stretch.end,
+        };
+        let group = stretch.group;
+        Ok::<_, Error>(((stretch.topic.clone(), group.partition), (group.topic_id, end)))
+    });
+    ends.buffer_unordered(SIDE_BY_SIDE).try_collect().await
 }

@@ -31,7 +31,8 @@ const EXPIRED: &str = "has records older than its retention, which the broker de
     log.retention.check.interval.ms=86400000 and raise retention.ms on the topic";
 const SHARED_VALUES: &str =
     "two rows have the same value in a unique index; find them with `weir kv stats` and change one";
-const ONE_REPLICA: &str = "restored with one replica; in a cluster, add the others with `weir cluster replicate`";
+pub(super) const ONE_REPLICA: &str =
+    "restored with one replica; in a cluster, add the others with `weir cluster replicate`";
 
 /// What a restore writes.
 #[derive(Debug, Default)]
@@ -50,6 +51,8 @@ pub(super) struct Topic {
     pub(super) name: String,
     pub(super) id: Uuid,
     pub(super) settings: Settings,
+    /// Its replication factor.
+    pub(super) replicas: usize,
     pub(super) stretches: Vec<RestoreRange>,
     /// What is to be told, each with the partition or topic that it is true of.
     notes: Vec<(&'static str, String)>,
@@ -268,6 +271,7 @@ impl Topic {
             name: name.clone(),
             id: topic_id,
             settings,
+            replicas: topic.replicas,
             stretches: stretches.collect(),
             notes,
         }

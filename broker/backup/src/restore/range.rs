@@ -21,6 +21,8 @@ pub(super) struct RestoreRange {
     /// The end may be moved back as far as this.
     pub(super) optional_from: Option<i64>,
     pub(super) leader_epoch: i32,
+    /// The brokers that had it, if the backup says so.
+    pub(super) replicas: Vec<i32>,
     /// Those of a later backup may begin with batches that the earlier has, too.
     pub(super) pieces: Vec<Piece>,
     pub(super) undone: UndoneCommits,
@@ -66,6 +68,7 @@ impl RestoreRange {
             reach: chain.end,
             optional_from: chain.optional_from,
             leader_epoch: chain.leader_epoch,
+            replicas: chain.replicas.clone(),
             pieces: chain.pieces.clone(),
             undone: UndoneCommits {
                 offsets: chain.undone.clone(),
@@ -92,6 +95,20 @@ impl RestoreRange {
             position: from,
             end,
         }
+    }
+
+    /// The offset after its last batch, which compaction may have left below its end. Normally reads one file.
+    pub(super) async fn end_of_batches(&self, store: &Store) -> Result<i64, Error> {
+        for piece in self.pieces.iter().rev().filter(|piece| piece.base < self.end) {
+            let (mut reader, mut end) = (self.read(store, piece.base.max(self.start), self.end), None);
+            while let Some(batches) = reader.next().await? {
+                end = batches.last().map(|batch| batch.header.next_offset()).or(end);
+            }
+            if let Some(end) = end {
+                return Ok(end);
+            }
+        }
+        Ok(self.start)
     }
 
     /// For what cannot be read though its checksums are right.

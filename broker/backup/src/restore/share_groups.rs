@@ -66,23 +66,27 @@ impl ShareRecords {
         records
     }
 
-    /// Writes the logs of `__share_group_state`. Returns that topic, unless there are no groups.
-    pub(super) fn write_states(self, seed: &Seed) -> Result<Option<SeedTopic>, Error> {
-        let topic_id = Uuid::new_v4();
-        for (partition, records) in self.of_states {
+    /// Writes the logs of `__share_group_state`.
+    pub(super) fn write_states(&mut self, seed: &Seed, topic_id: Uuid) -> Result<(), Error> {
+        for (partition, records) in std::mem::take(&mut self.of_states) {
             let log = seed.log(SHARE_GROUP_STATE_TOPIC, GroupId { topic_id, partition }, 0);
             write_records(log, records, 0)?;
         }
+        Ok(())
+    }
+
+    /// That topic, unless there are no groups.
+    pub(super) fn states_topic(&self, topic_id: Uuid) -> Option<SeedTopic> {
         let settings = [
             ("cleanup.policy", "compact"),
             ("compression.type", "producer"),
             ("segment.bytes", SEGMENT_BYTES),
         ];
-        Ok((self.groups > 0).then(|| SeedTopic {
+        (self.groups > 0).then(|| SeedTopic {
             name: SHARE_GROUP_STATE_TOPIC.to_owned(),
             id: topic_id,
             settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             partitions: self.state_partitions,
-        }))
+        })
     }
 }

@@ -43,6 +43,7 @@ const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 pub struct ClusterSource {
     cluster: Arc<Cluster>,
     leaders: RefCell<BTreeMap<TopicPartition, i32>>,
+    includes_users: bool,
 }
 
 impl ClusterSource {
@@ -51,7 +52,13 @@ impl ClusterSource {
         ClusterSource {
             cluster,
             leaders: RefCell::default(),
+            includes_users: false,
         }
+    }
+
+    /// Whether the users' credentials are backed up. The brokers encrypt them.
+    pub fn with_users(self, includes_users: bool) -> Self {
+        ClusterSource { includes_users, ..self }
     }
 
     /// Asks until it is answered, or until the topic is gone: then `None`.
@@ -138,6 +145,7 @@ impl Source for ClusterSource {
             ListedTopic {
                 replicas: topic.partitions[0].replicas.len(),
                 leader_epochs: topic.partitions.iter().map(|it| it.leader_epoch.unwrap_or(0)).collect(),
+                assignment: topic.partitions.iter().map(|it| it.replicas.clone()).collect(),
                 name: topic.name,
                 id: topic.id,
             }
@@ -219,7 +227,7 @@ impl Source for ClusterSource {
     }
 
     async fn others(&self) -> Result<ClusterState, Error> {
-        Ok(cluster_state::read(&self.cluster).await?)
+        Ok(cluster_state::read(&self.cluster, self.includes_users).await?)
     }
 }
 

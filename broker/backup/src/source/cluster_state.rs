@@ -8,7 +8,7 @@ use kafka_protocol::messages::{DescribeAclsRequest, ListConfigResourcesRequest};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 
 use super::cluster::check;
-use crate::manifest::{ClusterState, Quota, Rule, Settings, ShareStart, Shares};
+use crate::manifest::{ClusterState, Quota, Rule, SEALED_USERS, Settings, ShareStart, Shares};
 use crate::some_of;
 
 /// In a filter: whichever.
@@ -20,7 +20,7 @@ const OF_ALL_BROKERS: ConfigSource = ConfigSource(3);
 /// Settings with these in their names are about the machines of the source, or count only beside a secret.
 const OF_MACHINES: [&str; 4] = ["listener", "ssl.", "sasl.", "cordoned."];
 
-pub(super) async fn read(cluster: &Cluster) -> Result<ClusterState, ClientError> {
+pub(super) async fn read(cluster: &Cluster, includes_users: bool) -> Result<ClusterState, ClientError> {
     let quotas = cluster.quotas().await?.into_iter();
     let mut others = ClusterState {
         rules: rules(cluster).await?,
@@ -48,9 +48,18 @@ pub(super) async fn read(cluster: &Cluster) -> Result<ClusterState, ClientError>
         }
     }
     let users: Vec<String> = cluster.users().await?.into_iter().map(|user| user.name).collect();
-    if !users.is_empty() {
+    if includes_users {
+        let sealed = cluster.sealed_users().await?;
+        others.users = Some(sealed.iter().map(|byte| format!("{byte:02x}")).collect());
+        others.left_out.extend((!users.is_empty()).then(|| {
+            format!(
+                "{SEALED_USERS}: restore them with --users-key-file, or add {} again (`weir user add`)",
+                some_of(&users)
+            )
+        }));
+    } else if !users.is_empty() {
         others.left_out.push(format!(
-            "users are not backed up, because brokers do not return credentials: after a restore, add {} again (`weir user add`)",
+            "users are not backed up without --users: after a restore, add {} again (`weir user add`)",
             some_of(&users)
         ));
     }

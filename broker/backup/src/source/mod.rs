@@ -25,6 +25,8 @@ pub struct ListedTopic {
     pub(crate) replicas: usize,
     /// One for each partition.
     pub(crate) leader_epochs: Vec<i32>,
+    /// The replicas of each partition.
+    pub(crate) assignment: Vec<Vec<i32>>,
 }
 
 /// A topic's effective settings.

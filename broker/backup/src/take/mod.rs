@@ -249,6 +249,7 @@ impl<S: Source> BackupRun<'_, S> {
             let chains = chains.map(|((copied, leader_epoch), index)| Chain {
                 optional_from: cut.bounds(&listed.name, index).map(|bounds| bounds.optional_from),
                 leader_epoch: *leader_epoch,
+                replicas: listed.assignment.get(index as usize).cloned().unwrap_or_default(),
                 undone: producers.undone(&copied.doubts),
                 ..copied.chain
             });

@@ -52,6 +52,8 @@ impl Rig {
             wanted,
             data_dir,
             node_id: 1,
+            nodes: None,
+            unseal_users: None,
             disk: &|_| Ok(Arc::new(RealDisk::without_syncs(64)) as Arc<dyn Disk>),
             progress: &|_, _| (),
         };

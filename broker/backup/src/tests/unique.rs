@@ -73,6 +73,7 @@ fn listed(name: &str, partitions: usize) -> ListedTopic {
         id: id_of(0),
         replicas: 1,
         leader_epochs: vec![0; partitions],
+        assignment: vec![vec![1]; partitions],
     }
 }
 

@@ -250,6 +250,7 @@ impl Source for World {
             id: id_of(place),
             replicas: 1,
             leader_epochs: vec![epoch],
+            assignment: vec![vec![1]],
         });
         Ok(listed.skip(self.0.borrow().hides.into()).collect())
     }

@@ -34,6 +34,9 @@ pub struct BackupArgs {
     /// Take a full backup that reuses no file of an earlier one
     #[arg(long)]
     full: bool,
+    /// Include SCRAM users, which the brokers encrypt with their weir.backup.users.key.file
+    #[arg(long)]
+    users: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
@@ -90,7 +93,7 @@ pub(super) fn run(args: &BackupArgs) -> Result<(), ToolError> {
 
 async fn take(args: &BackupArgs) -> Result<(), ToolError> {
     let store = open(args.place.as_deref().unwrap_or_default())?;
-    let source = ClusterSource::new(args.cluster.connect().await?);
+    let source = ClusterSource::new(args.cluster.connect().await?).with_users(args.users);
     let taken = with_progress(async |progress| backup::take(&source, &store, args.full, progress).await).await?;
     let pruned = match args.keep {
         Some(keep) => backup::prune(&store, keep).await.map(Some),

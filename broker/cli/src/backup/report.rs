@@ -80,7 +80,7 @@ impl Report for Pruned {
 
 impl Report for Restored {
     fn draw(&self, page: &mut Page) {
-        page.facts([
+        let facts = [
             ("as of", Cell::strong(show_time(self.as_of_ms))),
             ("from", Cell::plain(self.backups.join(", "))),
             ("topics", Cell::plain(self.topics)),
@@ -89,7 +89,10 @@ impl Report for Restored {
             ("groups", Cell::plain(self.groups)),
             ("ACLs", Cell::plain(self.rules)),
             ("quotas", Cell::plain(self.quotas)),
-        ]);
+            ("users", Cell::plain(self.users)),
+        ];
+        let fingerprint = self.fingerprint.iter().map(|it| ("fingerprint", Cell::strong(it)));
+        page.facts(facts.into_iter().chain(fingerprint));
         page.section("Notes", &self.notes, Cell::plain);
     }
 }

@@ -2,13 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use backup::{Restore, Wanted};
+use backup::{Restore, UnsealUsers, Wanted};
 use clap::Args;
+use weir_config::encryption::users;
 
 use super::{LocationArgs, open, with_progress};
 use crate::cluster_args::block_on;
 use crate::error::ToolError;
 use crate::log::{KeyArgs, give_to_owner};
+use crate::seed_nodes::SeedNodesArgs;
 use crate::time::parse_time;
 
 /// Arguments of `weir restore`.
@@ -34,6 +36,11 @@ pub struct RestoreArgs {
     /// Id of the node that will use the directory
     #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(i32).range(0..))]
     node_id: i32,
+    /// Restore the SCRAM users with this copy of the old brokers' weir.backup.users.key.file
+    #[arg(long, value_name = "FILE")]
+    users_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    nodes: SeedNodesArgs,
     #[command(flatten)]
     key: KeyArgs,
 }
@@ -41,6 +48,8 @@ pub struct RestoreArgs {
 pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
     let store = open(&args.at.place)?;
     let disk = |dir: &Path| args.key.new_disk(dir);
+    let unseal = (args.users_key_file.as_deref())
+        .map(|key_file| move |sealed: &[u8]| users::unseal(sealed, key_file).map_err(|error| error.to_string()));
     let restoring = with_progress(async |progress| {
         let restore = Restore {
             wanted: Wanted {
@@ -51,6 +60,8 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
             },
             data_dir: &args.data_dir,
             node_id: args.node_id,
+            nodes: args.nodes.nodes(),
+            unseal_users: unseal.as_ref().map(|unseal| unseal as UnsealUsers<'_>),
             disk: &disk,
             progress,
         };

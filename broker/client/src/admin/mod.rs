@@ -31,4 +31,4 @@ pub use tables::{TABLES_TAG, TableProblem};
 pub use tie_breakers::{TIE_BREAKER_TAG, TieBreakerChange, TieBreakerState};
 pub use topics::{CreatedTopic, NewTopic, Partition, Topic};
 pub use transactions::{ListedTransaction, OpenTransaction, TransactionDescription};
-pub use users::{User, credential_of};
+pub use users::{SEALED_USERS_TAG, User, credential_of};

@@ -1,5 +1,6 @@
 //! DescribeUserScramCredentials 0 and AlterUserScramCredentials 0. A password is salted here, and never sent.
 
+use bytes::Bytes;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -9,6 +10,9 @@ use security::sasl::{Hash, new_salt};
 use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, check, lacks};
 use crate::text;
+
+/// Weir's tagged field of DescribeUserScramCredentials. It is empty in a request, and has the encrypted credentials in the response.
+pub const SEALED_USERS_TAG: i32 = 10_060;
 
 /// A user whose password the cluster keeps.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +55,25 @@ impl Cluster {
         }
         users.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(users)
+    }
+
+    /// The credentials of all users, encrypted with the broker's `weir.backup.users.key.file`.
+    pub async fn sealed_users(&self) -> Result<Bytes, ClientError> {
+        let request = DescribeUserScramCredentialsRequest::default()
+            .with_users(None)
+            .with_unknown_tagged_field(SEALED_USERS_TAG, Bytes::new());
+        let ask = async || {
+            let mut answer = self.any().await?.call(&request).await?;
+            check(answer.error_code, &answer.error_message, || "users".to_owned())?;
+            let sealed = answer.unknown_tagged_fields.remove(&SEALED_USERS_TAG);
+            sealed.ok_or_else(|| {
+                lacks(
+                    "the broker",
+                    "credentials, which Kafka and earlier releases of Weir do not export",
+                )
+            })
+        };
+        self.retry(Effect::None, ask).await
     }
 
     /// Sets a user's password for one hash; the user need not exist.

@@ -29,8 +29,15 @@ const PAUSE: Duration = Duration::from_millis(2);
 
 /// The keys for the data directory `dir`; at least one.
 pub(super) fn load(source: &KeySource, dir: &Path) -> Result<Vec<MasterKey>, KeyError> {
+    match source {
+        KeySource::File(path) if lies_in(path, dir) => Err(KeyError::BesideTheData(path.clone())),
+        _ => read(source),
+    }
+}
+
+/// The keys of a source; at least one.
+pub(super) fn read(source: &KeySource) -> Result<Vec<MasterKey>, KeyError> {
     let text = match source {
-        KeySource::File(path) if lies_in(path, dir) => return Err(KeyError::BesideTheData(path.clone())),
         KeySource::File(path) => read_file(path),
         KeySource::Command(command) => run(command, COMMAND_LIMIT),
     };

@@ -6,6 +6,7 @@
 mod keys;
 #[cfg(test)]
 mod tests;
+pub mod users;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,15 +1,19 @@
 //! DescribeUserScramCredentials and AlterUserScramCredentials, version 0 (KIP-554).
 //!
 //! From a node of the cluster the second means something else: create the first users, if there are none.
+//!
+//! With [`SEALED_USERS_TAG`] the first also returns all credentials for a backup, encrypted with a key of the broker's.
 
 use std::sync::Arc;
 
-use client::admin::credential_of;
+use client::admin::{SEALED_USERS_TAG, credential_of};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ApiKey, DescribeUserScramCredentialsRequest,
 };
+use kafka_protocol::protocol::StrBytes;
 use security::sasl::{Hash, USUAL_ITERATIONS};
+use weir_config::encryption::users as sealed_users;
 use weir_coordinator::service::{Broker, PeerRequest};
 use weir_network::connection::{Outcome, Request};
 
@@ -24,9 +28,31 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
     or_close!(check_names(&context.limits, body.users.as_ref().map_or(0, Vec::len)));
     let context = context.clone();
     Outcome::large(move || {
-        let response = describe_users(&context.node.image(), &body);
-        let failed = response.results.iter().any(|it| it.error_code != 0);
+        let mut response = describe_users(&context.node.image(), &body);
+        if body.unknown_tagged_fields.contains_key(&SEALED_USERS_TAG) {
+            match seal_users(&context) {
+                Ok(sealed) => _ = response.unknown_tagged_fields.insert(SEALED_USERS_TAG, sealed.into()),
+                Err(message) => {
+                    response.error_code = ResponseError::InvalidConfig.code();
+                    response.error_message = Some(StrBytes::from_string(message));
+                }
+            }
+        }
+        let failed = response.error_code != 0 || response.results.iter().any(|it| it.error_code != 0);
         answer(&request, &response, failed)
+    })
+}
+
+/// The error is for the client, and names no path.
+fn seal_users(context: &Context) -> Result<Vec<u8>, String> {
+    let (setting, node) = (sealed_users::KEY_FILE, context.node.meta().node_id);
+    let path = context.config.load().settings().text(setting);
+    let path = path.ok_or_else(|| format!("broker {node} has no {setting}: set it on all brokers to back up users"))?;
+    sealed_users::seal(&context.node.image(), path.as_ref()).map_err(|error| {
+        if let Some(repeated) = context.node.may_say("encrypting users", &error) {
+            tracing::warn!(%error, repeated, "cannot encrypt the users for a backup");
+        }
+        format!("broker {node} cannot use its {setting}: see its log")
     })
 }
 

@@ -105,6 +105,68 @@ fn the_first_user_is_made_once_and_manages_the_others() {
 }
 
 #[test]
+fn a_backup_carries_users_only_on_request_and_encrypted() {
+    let files = tempdir().unwrap();
+    let path = |name: &str| files.path().join(name).to_str().unwrap().to_owned();
+    let (old_key, new_key) = ("11".repeat(32), "22".repeat(32));
+    fs::write(path("key"), &old_key).unwrap();
+    fs::write(path("wrong"), &new_key).unwrap();
+    fs::write(path("rotated"), format!("{new_key}\n{old_key}\n")).unwrap();
+    let refused = Weir::start().say(&["backup", &path("none"), "--users"]);
+    assert!(
+        refused.code == Some(1) && refused.err.contains("has no weir.backup.users.key.file"),
+        "{}",
+        refused.err
+    );
+
+    let old = Weir::open(
+        tempdir().unwrap(),
+        &["--set", &format!("weir.backup.users.key.file={}", path("key"))],
+    );
+    old.ok(&["user", "add", "alice"], "secret\n");
+    assert!(
+        old.ok(&["backup", &path("without")], "")
+            .contains("not backed up without --users")
+    );
+    old.ok(&["backup", &path("with"), "--users"], "");
+    let manifest = fs::read_dir(path("with/backups"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
+    let name_in_hex: String = "alice".bytes().map(|byte| format!("{byte:02x}")).collect();
+    assert!(!fs::read_to_string(manifest).unwrap().contains(&name_in_hex));
+
+    let restore = |backup: &str, key: Option<&str>| {
+        let (data, mut command) = (tempdir().unwrap(), weir());
+        command
+            .args(["restore", &path(backup), "--output=json", "--data-dir"])
+            .arg(data.path());
+        command.args(key.map(|key| format!("--users-key-file={}", path(key))));
+        (said(command.output().unwrap()), data)
+    };
+    for (backup, key, reason) in [
+        ("with", "wrong", "no key in"),
+        ("without", "key", "was taken without --users"),
+    ] {
+        let (said, data) = restore(backup, Some(key));
+        assert!(said.code == Some(1) && said.err.contains(reason), "{}", said.err);
+        assert_eq!(fs::read_dir(data.path()).unwrap().count(), 0);
+    }
+    for key in [Some("rotated"), None] {
+        let (said, data) = restore("with", key);
+        let restored: serde_json::Value = serde_json::from_str(&said.out).expect(&said.err);
+        assert_eq!(restored["users"], u8::from(key.is_some()));
+        assert_eq!(said.out.contains("restore them with --users-key-file"), key.is_none());
+        let new = Weir::spawn(serve(&data, "first"), data);
+        for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+            assert_eq!(is_in(&new, &password(mechanism, "alice", "secret")), key.is_some());
+        }
+    }
+}
+
+#[test]
 fn the_tool_takes_passwords_from_a_pipe_or_a_file_and_says_what_is_amiss() {
     let broker = Weir::start();
     broker.ok(&["user", "add", "alice", "--iterations", "5000"], "secret\n");

@@ -3,7 +3,7 @@
 use storage::journal::GroupId;
 
 use super::assignment::place;
-use super::move_replicas;
+use super::{move_replicas, seeding};
 use crate::Decision;
 use crate::image::{Image, Topic};
 use crate::record::Record;
@@ -15,7 +15,9 @@ pub fn grow_internal_topics(image: &Image, names: &[&str], replicas: i16) -> Dec
         .replica_hosts()
         .filter(|it| !it.fenced && !image.is_cordoned(it.id));
     let has_brokers = running.count() >= replicas as usize;
-    let topics = names.iter().filter(|_| has_brokers);
+    // Seeded partitions get the replicas that they had first.
+    let may_grow = has_brokers && !seeding::has_wanted_replicas(image);
+    let topics = names.iter().filter(|_| may_grow);
     let topics = topics.filter_map(|name| image.topic(name));
     topics.flat_map(|topic| grow(image, topic, replicas)).collect()
 }

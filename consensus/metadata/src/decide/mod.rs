@@ -16,6 +16,7 @@ mod reassign;
 mod recover_replica;
 mod refusal;
 mod register_broker;
+pub mod seeding;
 mod settings;
 mod tie_breakers;
 mod topic_ids;

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{Refusal, RefusalKind};
+use super::{Refusal, RefusalKind, seeding};
 use crate::Decision;
 use crate::features::SUPPORTED;
 use crate::image::{Broker, Image};
@@ -67,6 +67,10 @@ pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Di
         }
         None => {}
     }
+    let seeded = match seeding::check_directory(image, node_id, directory) {
+        Ok(seeded) => seeded,
+        Err(reason) => return answer(Err(Refusal::new(RefusalKind::ReplicaAssignment, reason))),
+    };
     let epoch = image.offset() + 1;
     let directory = Directory {
         id: directory,
@@ -84,7 +88,7 @@ pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Di
         directory: Some(directory),
         further_dirs: 0,
     };
-    Decision::new(vec![broker.record()], Ok(directory))
+    Decision::new([broker.record()].into_iter().chain(seeded).collect(), Ok(directory))
 }
 
 /// Why a node with this data directory does not belong to the cluster any more; `None` where it does, as far as this image knows. One that

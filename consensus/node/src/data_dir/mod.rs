@@ -3,6 +3,7 @@
 //! `weir.meta` is a text of `key=value` lines: `format` (of everything in the directory), `cluster.id`, `node.id`; and of a node
 //! among several `directory.id`, `metadata.first` and `metadata.own` ([`ClusterIdentity`]). It is written before anything else,
 //! but for the keyring of an encrypted directory. Each write-ahead ring that a start has to read has a line `ring=<directory id> <ring id>`.
+//! A directory that has seeded partitions but no metadata has the line `joining=<directory id>` until its cluster has admitted it.
 
 pub(crate) mod new_dir;
 pub(crate) mod partition_dir;
@@ -68,6 +69,13 @@ pub struct ClusterIdentity {
     pub own: u64,
 }
 
+impl ClusterIdentity {
+    /// If a directory has seeded partitions and has yet to join the node with their metadata: the id that it joins with.
+    pub fn joining_id(disk: &dyn Disk, dir: &Path) -> Result<Option<Uuid>, DataDirError> {
+        Ok(format_of(disk, dir)?.joining)
+    }
+}
+
 /// A write-ahead ring that may have records which the segments lack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ListedRing {
@@ -82,6 +90,8 @@ struct Format {
     version: u32,
     is_encrypted: bool,
     rings: Vec<ListedRing>,
+    /// See [`ClusterIdentity::joining_id`].
+    joining: Option<Uuid>,
 }
 
 impl Format {
@@ -95,6 +105,7 @@ impl Format {
             version: number % ENCRYPTED,
             is_encrypted: number % WITH_RING >= ENCRYPTED,
             rings: text.lines().filter_map(ring).collect(),
+            joining: roster::value_of(text, "joining").and_then(|id| id.trim().parse().ok()),
         }
     }
 
@@ -236,6 +247,10 @@ pub(crate) fn open(
             found: meta.node_id,
             configured: node_id,
         }),
+        Some((_, format)) if format.joining.is_some() => Err(DataDirError::Unfit(
+            dir.to_path_buf(),
+            "it has one broker's partitions of an adopted or restored cluster: start it with --cluster, and the other nodes too".into(),
+        )),
         Some((meta, format)) => Ok((meta, format.rings)),
         None => {
             let entries = disk.list(dir).map_err(io(dir))?;
@@ -266,6 +281,11 @@ pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirErro
     let mut format = format_of(disk, dir)?;
     (format.version, format.is_encrypted) = (format.version.max(least), disk.is_encrypted());
     write_as(disk, dir, meta, format)
+}
+
+/// Gives the directory a [joining id](ClusterIdentity::joining_id); on return that is durable.
+pub(crate) fn mark_joining(disk: &dyn Disk, dir: &Path, id: Uuid) -> Result<(), DataDirError> {
+    change_format(disk, dir, |stored| stored.joining = Some(id))
 }
 
 /// Keeps releases out that do not read this format; on return that is durable. Logs the upgrade unless the directory is new.
@@ -325,7 +345,7 @@ fn format_of(disk: &dyn Disk, dir: &Path) -> Result<Format, DataDirError> {
 }
 
 fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -> Result<(), DataDirError> {
-    let (format, rings) = (format.number(), format.rings);
+    let (format, rings, joining) = (format.number(), format.rings, format.joining);
     let Meta {
         cluster_id,
         node_id,
@@ -334,6 +354,8 @@ fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -> Result<
     let mut text = format!("format={format}\ncluster.id={cluster_id}\nnode.id={node_id}\n");
     if let Some(ClusterIdentity { directory, first, own }) = place {
         text += &format!("directory.id={directory}\nmetadata.first={first}\nmetadata.own={own}\n");
+    } else if let Some(id) = joining {
+        text += &format!("joining={id}\n");
     }
     text.extend(rings.iter().map(|it| format!("ring={} {}\n", it.dir, it.id)));
     let path = dir.join(META);

@@ -1,12 +1,15 @@
 //! The scrub: every log is read through now and then, so that damage shows before a consumer meets it.
 //!
+//! Before the first round it reads the segments that were adopted from Kafka without being read.
+//!
 //! Nothing here runs by itself: the owner calls [`Scrubber::run`] as often as its rate allows.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use storage::journal::GroupId;
 use storage::log::{LogError, Scrub, Scrubbed};
 
 use super::segment_changes::Segments;
@@ -41,6 +44,10 @@ struct Round {
     waiting: VecDeque<Arc<Partition>>,
     at: Scrub,
     refusals: u32,
+    /// Whether the first round has begun.
+    has_begun: bool,
+    /// The partitions that were read before it, for their unverified segments.
+    adopted: BTreeSet<GroupId>,
 }
 
 /// Counts of what the scrub did.
@@ -83,28 +90,46 @@ impl Scrubber {
         let mut round = self.round.lock();
         let next_ms = *round.next_ms.get_or_insert(now + interval_ms.min(FIRST_ROUND_MS));
         if round.waiting.is_empty() {
-            if now < next_ms {
-                return 0;
+            if now >= next_ms {
+                round.next_ms = Some(now + interval_ms);
+                round.at = Scrub::default();
+                round.has_begun = true;
+                round.waiting = self.hosted.all().into();
+            } else if !round.has_begun {
+                self.queue_unverified(&mut round);
             }
-            round.next_ms = Some(now + interval_ms);
-            round.at = Scrub::default();
-            round.waiting = self.hosted.all().into();
         }
         let Some(partition) = round.waiting.front().cloned() else {
             return 0;
         };
         let (bytes, is_done) = self.scrub_partition(&partition, &mut round, budget);
         self.counters.bytes.fetch_add(bytes, Ordering::Relaxed);
-        if is_done {
+        let is_verified = !round.has_begun && partition.reader().first_unverified().is_none();
+        if is_verified {
+            log::info!(%partition, "verified the segments that were adopted from Kafka");
+        }
+        if is_done || is_verified {
             round.waiting.pop_front();
             round.at = Scrub::default();
             round.refusals = 0;
-            if round.waiting.is_empty() {
+            if !round.has_begun {
+                round.at = resume(round.waiting.front());
+            } else if round.waiting.is_empty() {
                 self.counters.rounds.fetch_add(1, Ordering::Relaxed);
             }
         }
         // Also an empty log costs something.
         bytes.max(1)
+    }
+
+    /// Queues the partitions with unverified segments, each once.
+    fn queue_unverified(&self, round: &mut Round) {
+        for partition in self.hosted.all() {
+            if partition.reader().first_unverified().is_some() && round.adopted.insert(partition.id) {
+                round.waiting.push_back(partition);
+            }
+        }
+        round.at = resume(round.waiting.front());
     }
 
     /// Reads again what a reader took for damage. If it is, the partition is quarantined, lest producers go on writing what a
@@ -182,4 +207,10 @@ impl Scrubber {
             }
         })
     }
+}
+
+/// A scrub that begins at a partition's first unverified segment.
+fn resume(partition: Option<&Arc<Partition>>) -> Scrub {
+    let first = partition.and_then(|partition| partition.reader().first_unverified());
+    first.map_or_else(Scrub::default, Scrub::of_segment)
 }

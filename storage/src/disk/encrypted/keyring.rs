@@ -43,7 +43,7 @@ pub(super) const GAP: usize = 4096;
 /// Names a data key. Random, so that a file of another directory is known as that.
 pub(super) type KeyId = [u8; 8];
 
-/// The operator's key. It seals the keyring, and nothing else.
+/// The operator's key. It seals the keyring or other small secrets, never a log.
 #[derive(Clone)]
 pub struct MasterKey(Zeroizing<[u8; KEY_LEN]>);
 
@@ -58,13 +58,44 @@ impl MasterKey {
         hex(&self.print())
     }
 
+    /// Encrypts and authenticates a secret with AES-256-GCM-SIV, under a key that is derived for `purpose`. The result is this key's
+    /// fingerprint, a random nonce, and the ciphertext with its tag.
+    pub fn seal(&self, purpose: &str, secret: &[u8], entropy: &Entropy) -> io::Result<Vec<u8>> {
+        let (print, mut nonce) = (self.print(), [0; NONCE_LEN]);
+        entropy.fill(&mut nonce)?;
+        let mut sealed = Zeroizing::new(Vec::with_capacity(secret.len() + TAG_LEN));
+        sealed.extend_from_slice(secret);
+        self.key_for(purpose.as_bytes())?
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(print), &mut *sealed)
+            .map_err(failed)?;
+        Ok([&print[..], &nonce[..], &sealed[..]].concat())
+    }
+
+    /// Decrypts what [`Self::seal`] returned. `None` if it has another key or purpose, or was changed.
+    pub fn unseal(&self, purpose: &str, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        let print = self.print();
+        let (nonce, ciphertext) = sealed.strip_prefix(&print)?.split_first_chunk::<NONCE_LEN>()?;
+        let (key, mut secret) = (
+            self.key_for(purpose.as_bytes()).ok()?,
+            Zeroizing::new(ciphertext.to_vec()),
+        );
+        let opened = key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(print), &mut secret);
+        let len = opened.ok()?.len();
+        secret.truncate(len);
+        Some(secret)
+    }
+
     fn print(&self) -> [u8; 8] {
         let derived = self.derive(b"weir key fingerprint");
         *derived.as_ref().first_chunk().expect("SHA-256 gives 32 bytes")
     }
 
     fn sealing(&self) -> io::Result<LessSafeKey> {
-        let key = UnboundKey::new(&AES_256_GCM_SIV, self.derive(b"weir keyring").as_ref());
+        self.key_for(b"weir keyring")
+    }
+
+    fn key_for(&self, label: &[u8]) -> io::Result<LessSafeKey> {
+        let key = UnboundKey::new(&AES_256_GCM_SIV, self.derive(label).as_ref());
         key.map(LessSafeKey::new).map_err(failed)
     }
 

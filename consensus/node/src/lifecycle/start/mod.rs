@@ -22,6 +22,7 @@ use crate::base::{METADATA_TOPIC, log};
 use crate::config::{PartitionSettings, TopicSettings};
 use crate::data_dir::{self, DataDirError, ListedRing, Meta};
 use crate::maintenance::{Cleaner, DiskSpaces, Idle, Retention, Schedule, Scrubber, Segments};
+use crate::metadata::decide::seeding;
 use crate::node::Node;
 use crate::node::cluster::{FullReportDue, Installs, OfflineReplicas, Reassignments, RebuildBackoff, Sessions};
 use crate::node::metadata_log::OpenMetadata;
@@ -316,7 +317,8 @@ impl Node {
     /// For who connects it to no other node: an error where it knows of some. It would lead nothing, or go on without them.
     pub fn check_alone(&self) -> Result<(), StartError> {
         let knows_others = self.image().brokers().any(|broker| broker.id != self.meta.node_id);
-        match self.meta.place.is_some() && (knows_others || !self.hosted.metadata().is_alone()) {
+        let awaits_others = !seeding::awaited_brokers(&self.image()).is_empty();
+        match awaits_others || self.meta.place.is_some() && (knows_others || !self.hosted.metadata().is_alone()) {
             true => Err(StartError::NotAlone(self.context.data_dir.clone())),
             false => Ok(()),
         }
@@ -339,13 +341,17 @@ impl Node {
         let (clock, topics) = (&self.context.clock, &self.reconciler);
         let image = self.metadata.load(&self.context)?;
         let deleted = self.metadata.deleted.lock().clone();
-        stray_dirs::remove(
-            &self.context,
-            &deleted,
-            (&image, self.meta.node_id),
-            recovered,
-            topics.stop,
-        )?;
+        // A seeded broker has its partitions before their metadata. Their topics precede its admission in the metadata log.
+        let is_seeded = (self.meta.place).is_some_and(|place| seeding::fingerprint_of(place.directory).is_some());
+        if !is_seeded || image.broker(self.meta.node_id).is_some() {
+            stray_dirs::remove(
+                &self.context,
+                &deleted,
+                (&image, self.meta.node_id),
+                recovered,
+                topics.stop,
+            )?;
+        }
         let began = clock.monotonic_ms();
         let is_filesystem_synced = topics.sync_at_start(&image).map_err(StartError::Sync)?;
         let is_verified = topics.open_topics(&image, is_filesystem_synced, None);

@@ -6,8 +6,11 @@
 //! Unless a log is told of them, nothing is remembered of producers: one that has outlived its broker goes on at whatever sequence
 //! number it has. Terms are skipped, so that a client which has seen later leaders than the batches tell of takes this one for the newest.
 //!
+//! With a [`SeedLayout`] the directory has one node's share of a cluster, and only the founder keeps the metadata.
+//!
 //! Until [`Seed::finish`] has returned the directory looks whole and is not: a [`NewDir`](crate::NewDir) keeps others from it.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,6 +18,7 @@ use bytes::Bytes;
 use consensus::{FOUNDER, TERMS_SKIPPED, member_of, sole_voter};
 use storage::disk::Disk;
 use storage::journal::{EpochStart, GroupId, GroupState, HardState, JournalError, Record as JournalRecord};
+use storage::leader_epochs::LeaderEpochs;
 use storage::log::{IncomingError, IncomingLog, LOG, LogFiles, install_dir};
 use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, PREFIX_LEN, prefix};
@@ -23,9 +27,10 @@ use uuid::Uuid;
 use super::{OpenNode, StartError};
 use crate::base::clock::SystemClock;
 use crate::config::{PartitionSettings, TopicSettings, metadata_partition};
-use crate::data_dir::WITH_TRANSACTIONS;
+use crate::data_dir::{WITH_LEVEL_2, WITH_TRANSACTIONS, mark_joining};
 use crate::metadata::Decision;
-use crate::metadata::features::SUPPORTED;
+use crate::metadata::decide::seeding::{self, SeedLayout};
+use crate::metadata::features::{SUPPORTED, WEIR, finalize, has_level_2};
 use crate::metadata::image::{Overrides, Partition, ResourceType};
 use crate::metadata::record::{Record, TopicRecord};
 use crate::node::Node;
@@ -132,6 +137,13 @@ impl Seed {
         Ok(seed)
     }
 
+    /// Raises the directory to the highest `weir.version`, which [`SeedLog::add_unread`] requires.
+    pub fn upgrade(&self) -> Result<(), SeedError> {
+        let raised = self.node.metadata.keep_out_before(WITH_LEVEL_2, &self.node.context);
+        raised.map_err(StartError::from)?;
+        self.commit(vec![WEIR.at_max()])
+    }
+
     /// Begins the log of a partition, which can be read from `start` on. Several are written side by side.
     pub fn log(&self, topic: &str, group: GroupId, start: i64) -> SeedLog {
         let named = |name: &str| self.node.data_dir().join(format!("{name}-{}", group.partition));
@@ -153,11 +165,46 @@ impl Seed {
 
     /// All logs are finished: gives the metadata their topics and what else it is to have. On return all is durable.
     pub fn finish(self, topics: &[SeedTopic], others: Vec<Record>) -> Result<(), SeedError> {
+        self.write_metadata(topics, others, |_| self.node.meta.node_id)
+    }
+
+    /// The same for one node of a cluster. The logs are those of which the layout names this node as the source.
+    pub fn finish_share(self, topics: &[SeedTopic], others: Vec<Record>, layout: &SeedLayout) -> Result<(), SeedError> {
+        self.upgrade()?;
+        if self.node.meta.node_id == layout.founder() {
+            return self.write_metadata(topics, [others, layout.records()].concat(), |group| {
+                layout.source(group)
+            });
+        }
+        // The metadata serves only to open each partition once.
+        self.write_metadata(topics, Vec::new(), |group| layout.source(group))?;
+        let (node, metadata) = (&self.node, self.node.hosted.metadata());
+        metadata.close();
+        node.journal().append(&[(metadata.id, JournalRecord::GroupRemoved)])?;
+        node.journal().stopped()?;
+        let (disk, dir) = (node.disk(), &metadata.reader().files().dir);
+        let removed = disk.remove_dir_all(dir).and_then(|()| disk.sync_dir(node.data_dir()));
+        removed.map_err(|error| SeedError::Name(node.data_dir().to_owned(), error))?;
+        let id = seeding::directory_id(layout.fingerprint(), Uuid::new_v4().as_u64_pair().1);
+        Ok(mark_joining(&**disk, node.data_dir(), id).map_err(StartError::from)?)
+    }
+
+    /// `source` returns the node that has a partition's log.
+    fn write_metadata(
+        &self,
+        topics: &[SeedTopic],
+        mut others: Vec<Record>,
+        source: impl Fn(GroupId) -> i32,
+    ) -> Result<(), SeedError> {
+        if has_level_2(&self.node.image()) {
+            // It would lower the level.
+            others.retain(|record| *record != finalize());
+        }
         let dir = self.node.data_dir();
         let named = self.node.disk().sync_dir(dir);
         named.map_err(|error| SeedError::Name(dir.to_owned(), error))?;
         let mut batch = Vec::new();
-        let of_topics = topics.iter().map(|topic| self.records_of(topic));
+        let of_topics = topics.iter().map(|topic| Self::records_of(topic, &source));
         for records in of_topics.chain(others.into_iter().map(|record| vec![record])) {
             batch.extend(records);
             if batch.len() >= RECORDS_AT_ONCE {
@@ -173,7 +220,7 @@ impl Seed {
         Ok(())
     }
 
-    fn records_of(&self, topic: &SeedTopic) -> Vec<Record> {
+    fn records_of(topic: &SeedTopic, source: &impl Fn(GroupId) -> i32) -> Vec<Record> {
         let head = Record::Topic(TopicRecord {
             name: topic.name.clone(),
             topic_id: topic.id,
@@ -182,9 +229,10 @@ impl Seed {
             .settings
             .iter()
             .map(|(name, value)| Record::config(ResourceType::Topic, &topic.name, name, Some(value)));
-        let here = [self.node.meta.node_id];
-        let partition = Partition::created(&here, &here);
-        let partitions = (0..topic.partitions).map(|index| Record::Partition(partition.record(topic.id, index)));
+        let partitions = (0..topic.partitions).map(|index| {
+            let node = [source(GroupId::new(topic.id, index))];
+            Record::Partition(Partition::created(&node, &node).record(topic.id, index))
+        });
         [head].into_iter().chain(settings).chain(partitions).collect()
     }
 
@@ -227,6 +275,32 @@ impl SeedLog {
         }
         (self.segment, self.is_given) = (Some((base, 0)), true);
         Ok(self.incoming()?.begin_given(base)?)
+    }
+
+    /// Adds a segment without reading it: see [`IncomingLog::add_unread`]. `give` makes its file at a path. `epochs` are the leader
+    /// epochs of the whole log.
+    pub fn add_unread(
+        &mut self,
+        (offsets, size): (Range<i64>, u64),
+        epochs: &LeaderEpochs,
+        aborted_from: Option<i64>,
+        give: impl FnOnce(&Path) -> std::io::Result<()>,
+    ) -> Result<(), SeedError> {
+        assert!(
+            has_level_2(&self.seed.node.image()),
+            "an earlier release would take it for corrupt"
+        );
+        self.incoming()?;
+        let path = LogFiles::new(self.files.disk.clone(), install_dir(&self.files.dir)).path(offsets.start, LOG);
+        give(&path).map_err(|error| SeedError::Name(path, error))?;
+        let new = epochs.entries().iter().skip(self.epochs.len());
+        for entry in new.take_while(|entry| entry.start_offset < offsets.end) {
+            let (term, start) = (entry.epoch as u64, entry.start_offset);
+            self.incoming()?.begin_epoch(entry.epoch, start);
+            self.epochs.push(EpochStart { term, start });
+        }
+        self.end = offsets.end;
+        Ok(self.incoming()?.add_unread(offsets, size, aborted_from)?)
     }
 
     /// No batch has the offsets from the last one up to this.

@@ -6,7 +6,7 @@ use consensus::{MembershipChange, member_of};
 
 use super::voters::is_complete;
 use crate::base::log;
-use crate::metadata::decide::{grow_internal_topics, note_founder, set_fenced};
+use crate::metadata::decide::{grow_internal_topics, note_founder, seeding, set_fenced};
 use crate::metadata::image::Image;
 use crate::metadata::quorum::Quorum;
 use crate::node::Node;
@@ -100,6 +100,15 @@ impl Node {
         if self.is_controller() {
             self.decide("adding replicas to internal topics", |image| {
                 grow_internal_topics(image, names, replicas)
+            });
+        }
+    }
+
+    /// As the controller: see [`seeding::add_replicas`].
+    pub fn add_seeded_replicas(&self, has_tie_breakers: bool) {
+        if self.is_controller() && seeding::has_wanted_replicas(&self.image()) {
+            self.decide("adding replicas to adopted or restored partitions", |image| {
+                seeding::add_replicas(image, has_tie_breakers)
             });
         }
     }
