@@ -73,6 +73,7 @@ impl Maintenance {
             let wants_tie_breakers = config.settings().bool("weir.tie.breakers.enable");
             let config = context.config.clone();
             let grow = move |node: &Node| {
+                node.add_seeded_replicas(wants_tie_breakers);
                 let settings = controller_settings(&config.load(), &node.image());
                 let [replicas, of_transactions, of_shares] =
                     [settings.offsets_topic, settings.transaction_topic, settings.share_topic]

@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use consensus::{FOUNDER, member_of};
-use node::metadata::decide::Registration;
+use node::metadata::decide::{Registration, seeding};
 use node::metadata::features::has_level_2;
 use node::metadata::image::{Broker, Image, Roles};
 use node::metadata::quorum::Declaration;
@@ -37,17 +37,19 @@ const MAX_REFUSALS: usize = 32;
 
 impl Cluster {
     /// Sees to it that the data directory belongs to the cluster: one that does is opened as it is, an empty one joins the others,
-    /// or founds the cluster with them. Waits for as long as that takes.
+    /// or founds the cluster with them. One with seeded partitions and no metadata only joins. Waits for as long as that takes.
     pub fn join(&self, disk: &dyn Disk, data_dir: &Path) -> Result<Joined, ClusterError> {
-        if let Some(meta) = read_meta(disk, data_dir)? {
+        let meta = read_meta(disk, data_dir)?;
+        if let Some(meta) = meta.as_ref().filter(|meta| meta.node_id != self.node_id) {
+            return Err(ClusterError::DataDir(DataDirError::OtherNode {
+                dir: data_dir.to_owned(),
+                found: meta.node_id,
+                configured: self.node_id,
+            }));
+        }
+        let seeded = ClusterIdentity::joining_id(disk, data_dir)?;
+        if let Some(meta) = meta.filter(|_| seeded.is_none()) {
             self.cluster_id.store(Arc::new(meta.cluster_id.clone()));
-            if meta.node_id != self.node_id {
-                return Err(ClusterError::DataDir(DataDirError::OtherNode {
-                    dir: data_dir.to_owned(),
-                    found: meta.node_id,
-                    configured: self.node_id,
-                }));
-            }
             let (answers, _) = self.ask_all();
             let answers = answers.into_iter();
             let mut others = answers.filter_map(|(address, told)| Some((address, told?.cluster_id?)));
@@ -70,6 +72,9 @@ impl Cluster {
         loop {
             let (answers, is_listed) = self.ask_all();
             let reason = match decide(&self.told(), is_listed, &answers) {
+                Decision::Found if seeded.is_some() => {
+                    "no node in --cluster has the metadata of this node's adopted or restored partitions".to_owned()
+                }
                 Decision::Found => {
                     let cluster_id = topic_id::encode(Uuid::new_v4());
                     self.write_place(disk, data_dir, &cluster_id, None)?;
@@ -78,7 +83,7 @@ impl Cluster {
                     return Ok(Joined(()));
                 }
                 Decision::Join(cluster_id) => {
-                    let directory = directory_id(disk, data_dir)?;
+                    let directory = seeded.map_or_else(|| directory_id(disk, data_dir), Ok)?;
                     let question = PeerRequest::Join {
                         node_id: self.node_id,
                         directory,
@@ -194,6 +199,7 @@ impl Cluster {
         _ = self
             .runtime
             .block_on(applied.wait_for(|applied| *applied >= registered_until));
+        self.await_seeded_brokers(&node);
         let is_known = |it: &&Broker| !it.endpoints.is_empty() || it.directory.is_some_and(|it| it.is_given_up());
         let wanted = self.config.founders.len();
         let mut said = false;
@@ -258,6 +264,22 @@ impl Cluster {
         }
     }
 
+    /// Waits until all brokers of an adopted or restored cluster have joined. Only then is it known that they had the same input.
+    fn await_seeded_brokers(&self, node: &Node) {
+        let mut said = Vec::new();
+        loop {
+            let brokers = seeding::awaited_brokers(&node.image());
+            if brokers.is_empty() {
+                return;
+            }
+            if brokers != said {
+                tracing::info!(target: LOG_TARGET, ?brokers, "waiting for brokers to join with their adopted or restored partitions");
+                said = brokers;
+            }
+            self.pause(ROUND);
+        }
+    }
+
     /// So that the first clients are told the leaders.
     fn await_leaders(&self, node: &Node) {
         let begun = Instant::now();
@@ -288,7 +310,8 @@ impl Cluster {
 /// Whether clients of other brokers are already told these addresses, and there is something to serve.
 fn is_registered(image: &Image, registration: &Registration) -> bool {
     let known = image.broker(registration.node_id);
-    image.topic_count() > 0 && known.is_some_and(|known| known.endpoints == registration.endpoints)
+    let has_formed = image.topic_count() > 0 && seeding::awaited_brokers(image).is_empty();
+    has_formed && known.is_some_and(|known| known.endpoints == registration.endpoints)
 }
 
 /// The id of this data directory, which is on the disk before anybody is asked to admit it: who is killed before the answer comes
