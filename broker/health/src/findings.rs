@@ -553,6 +553,9 @@ mod tests {
             replicas: 0,
             needed_by: Vec::from_iter((id == 1).then(|| "__cluster_metadata-0".to_owned())),
             not_spread: Vec::new(),
+            below_min_isr: Vec::new(),
+            last_in_sync: Vec::new(),
+            interrupted: None,
         };
         let status = |third_lives| Status {
             controller: Some(1),
