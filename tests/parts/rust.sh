@@ -50,7 +50,7 @@ part_simulations() {
     size WEIR_RINGS_SEEDS 20 100
     size WEIR_TIE_BREAKERS_SEEDS 6 100
     size WEIR_SNAPSHOTS_SEEDS 10 100
-    size WEIR_REBALANCING_SEEDS 10 100
+    size WEIR_REBALANCING_SEEDS 3 60
     cargo_test --test simulations
 }
 

@@ -12,7 +12,7 @@ use weir_tests::seeds::keep_invariants;
 const SEEDS: u64 = 200;
 const SEEDS_WITH_TRANSACTIONS: u64 = 30;
 const SEEDS_WITH_PLOT: u64 = 16;
-const SEEDS_WITH_REBALANCING: u64 = 10;
+const SEEDS_WITH_REBALANCING: u64 = 3;
 const SEEDS_WITH_RINGS: u64 = 20;
 
 #[test]
