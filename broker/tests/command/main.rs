@@ -21,6 +21,7 @@ mod no_rows;
 mod nodes;
 mod partial_tables;
 mod queries;
+mod rebalance;
 mod records;
 mod redis;
 mod released;
