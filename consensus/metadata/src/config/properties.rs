@@ -31,7 +31,7 @@ struct Table {
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| {
     let mut table = Table::default();
-    for row in concat!(include_str!("properties.tsv"), include_str!("properties-4.4.tsv"))
+    for row in include_str!("properties.tsv")
         .lines()
         .filter(|row| !row.starts_with('#'))
     {
