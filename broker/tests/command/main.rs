@@ -2,6 +2,7 @@
 //! they end.
 
 mod access;
+mod adopted;
 mod broken;
 mod clusters;
 mod config_impact;
@@ -20,6 +21,7 @@ mod no_rows;
 mod nodes;
 mod partial_tables;
 mod queries;
+mod rebalance;
 mod records;
 mod redis;
 mod released;
