@@ -50,6 +50,11 @@ fn every_seed_with_tie_breakers_keeps_the_invariants() {
 }
 
 #[test]
+fn every_seed_with_a_configured_quorum_keeps_the_invariants() {
+    keep_invariants("WEIR_QUORUM", 6, run_from(weir_tests::cluster::FIRST_WITH_QUORUM));
+}
+
+#[test]
 fn every_seed_with_rebalancing_keeps_the_invariants() {
     keep_invariants(
         "WEIR_REBALANCING",
