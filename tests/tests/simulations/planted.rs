@@ -173,7 +173,7 @@ caught! {
 caught! {
     with_snapshots, Defect:
     trimmed_before_snapshot_is_synced: TrimmedBeforeSnapshotIsSynced in 2,
-    snapshot_loses_deletions: SnapshotLosesDeletions in 2,
+    snapshot_loses_deletions: SnapshotLosesDeletions in 1,
 }
 
 caught! {
