@@ -234,7 +234,7 @@ caught! {
 caught! {
     with_rebalancing, Defect:
     rebalance_overrides_reassignment: RebalanceOverridesReassignment in 1,
-    rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 0,
+    rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 8,
 }
 
 caught! {
