@@ -13,6 +13,7 @@ use super::listeners::{Listener, protocol_map};
 use super::settings::Settings;
 use super::{ClusterConfig, ConfigError, secured};
 
+const ANONYMOUS: &str = "weir.controller.anonymous.enable";
 /// The listener's name if `controller.listener.names` is not set.
 const DEFAULT_NAME: &str = "CONTROLLER";
 
@@ -49,7 +50,9 @@ pub(super) fn new(
         return checked.map(|()| Some(listener));
     }
     // Earlier releases did not read these settings, so they must not prevent a start.
-    let is_allowed = authenticates(&listener) || is_as_open(clients, &listener);
+    let is_named = !settings.list("controller.listener.names").is_empty();
+    let is_allowed =
+        settings.bool(ANONYMOUS) || (is_named && (authenticates(&listener) || is_as_open(clients, &listener)));
     Ok((checked.is_ok() && is_allowed).then_some(listener))
 }
 
@@ -94,5 +97,9 @@ mod tests {
         let three = "A://:9092,B://:9094,CONTROLLER://:9093";
         assert!(!is_served(three, "A:SASL_SSL,B:PLAINTEXT,CONTROLLER:PLAINTEXT", &[]));
         assert!(!is_served("A://127.0.0.1:9092,CONTROLLER://:9093", "A:PLAINTEXT", &[]));
+        let unnamed = broker(&[("controller.quorum.voters", "1@localhost:9093,2@localhost:9094")]);
+        assert_eq!(unnamed.listeners.controller, None);
+        let allowed = [(super::ANONYMOUS, "true")];
+        assert!(is_served(both, "A:SASL_SSL,CONTROLLER:PLAINTEXT", &allowed));
     }
 }
