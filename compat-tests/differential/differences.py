@@ -60,7 +60,7 @@ def _secured(topic: str, entries: list[tuple]) -> list[Accepted]:
 
 
 ACCEPTED: list[Accepted] = [
-    *_unserved("a broker by itself has no other to unregister, and a cluster chooses its voters itself",
+    *_unserved("a broker by itself has no other to unregister, and no voters to change",
                {64: "UnregisterBroker", 80: "AddRaftVoter", 81: "RemoveRaftVoter"}),
     Accepted("Features", "*", "ApiVersions", "SupportedFeatures[=*]", "Weir names a feature when it serves it", weir=ABSENT),
     Accepted("Features", "*", "ApiVersions", "FinalizedFeatures[=*]", "Weir names a feature when it serves it", weir=ABSENT),

@@ -10,8 +10,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from . import (adopt, backup, brokers, cluster, compaction, console, databases, disks, engines, exports, files, go, grpc_clients, install,
-               java, javascript, keys, link, logins, mirror, paths, process, recordings, redis_clients, schemas, secured, sql, tables)
+from . import (adopt, backup, brokers, cluster, compaction, console, controllers, databases, disks, engines, exports, files, go,
+               grpc_clients, install, java, javascript, keys, link, logins, mirror, paths, process, recordings, redis_clients, schemas,
+               secured, sql, tables)
 from .control import Control
 from .parallel import run_tasks
 from .suite import PREPARATION, RESTART, Run, Suite
@@ -153,6 +154,7 @@ SUITES = {suite.name: suite for suite in [
     *exports.SUITES,
     *databases.SUITES,
     *cluster.SUITES,
+    *controllers.SUITES,
     *backup.SUITES,
     *adopt.SUITES,
     *link.SUITES,
