@@ -154,8 +154,6 @@ ACCEPTED: list[Accepted] = [
              "Kafka fails on a negative partition, a topic without partitions and an empty group id; Weir knows no offset there"),
     Accepted("Share groups", "share_offsets.all_accepted", "DescribeShareGroupOffsets", "Groups[].Topics[].Partitions[].StartOffset",
              "Weir stores the start offset to which an acknowledgement leads; Kafka the one before it", kafka=0, weir=3, name="start offset"),
-    Accepted("Share groups", "share_session.unknown_topic", "ShareFetch", "*",
-             "Kafka fails on a topic id that it does not know; Weir answers UNKNOWN_TOPIC_ID for its partitions"),
     Accepted("Share groups", "share_record.odd_limits", "ShareFetch", "ErrorCode", "Kafka fails on an unknown acquire mode", kafka=-1, weir=42),
     Accepted("Share groups", "share_start.isolation[read_committed]", "ShareFetch", "Responses[].Partitions[].Records[]*",
              "Weir sends only batches of which something is acquired; Kafka also those between them, aborted ones too"),
@@ -167,8 +165,6 @@ ACCEPTED: list[Accepted] = [
              "delivered together", weir=ABSENT, name="more records than were asked for"),
     Accepted("Share groups", "share_session.without_state", "ShareAcknowledge", "Responses[].Partitions[].ErrorCode",
              "the partition is there, but its leader has locked nothing in it for the group", kafka=3, weir=121),
-    Accepted("Share groups", "share_state.late_write", "ReadShareGroupState", "Results[].Partitions[].StartOffset",
-             "in Weir no write moves the start offset back", kafka=9, weir=10, name="start offset"),
     Accepted("Share groups", "share_state.*", "ReadShareGroupStateSummary", "Results[].Partitions[].DeliveryCompleteCount",
              "Weir stores the count of the last write; Kafka the highest one at the same start offset", name="completed deliveries"),
     Accepted("Share groups", "*", "ReadShareGroupStateSummary", "Results[].Partitions[].LeaderEpoch",
@@ -210,6 +206,8 @@ ACCEPTED: list[Accepted] = [
          "them away", ABSENT),
         ("client_quotas.mutations", "CreateTopics", "Topics[].ErrorMessage", SAYS_WHY, None, "(text)")]),
     # The authorization matrix meets these, too. None is about who may do what.
+    *_secured("Configs", [("authorization.*", api, "Responses[].ErrorMessage", SAYS_WHY, None, "(text)")
+                          for api in ("AlterConfigs", "IncrementalAlterConfigs")]),
     *_secured("Topics", [("authorization.*", "CreatePartitions", "Results[].ErrorMessage", SAYS_WHY, None, "(text)")]),
     *_secured("Cluster", [("authorization.*", "DescribeQuorum", "Nodes[].Listeners[].Name", "a broker by itself has no listener for other nodes")]),
     *_secured("Share groups", [("authorization.*", "ShareAcknowledge", "Responses[].Partitions[].ErrorCode",
