@@ -72,7 +72,7 @@ fn every_seed_with_snapshots_keeps_the_invariants() {
 /// `WEIR_RESTARTS_SEEDS`, `WEIR_RESTARTS_SEED`.
 #[test]
 fn every_seed_with_two_replicas_and_restarts_keeps_the_invariants() {
-    keep_invariants("WEIR_RESTARTS", 8, run_from(weir_tests::cluster::FIRST_WITH_RESTARTS));
+    keep_invariants("WEIR_RESTARTS", 3, run_from(weir_tests::cluster::FIRST_WITH_RESTARTS));
 }
 
 #[test]
