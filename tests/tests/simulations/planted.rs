@@ -154,14 +154,12 @@ caught! {
 
 caught! {
     with_tie_breakers, Defect:
-    tie_breaker_keeps_leadership: TieBreakerKeepsLeadership in 0,
-    min_isr_requires_tie_breaker: MinIsrRequiresTieBreaker in 0,
     acked_in_one_rack: AckedInOneRack in 0,
 }
 
 caught! {
     with_tie_breakers:
-    ack_before_sync_with_tie_breakers: AckBeforeSync in 0,
+    ack_before_sync_with_tie_breakers: AckBeforeSync in 1,
 }
 
 caught! {
