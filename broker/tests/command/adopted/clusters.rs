@@ -125,7 +125,7 @@ const RECORDS: [&str; 6] = ["0 0 a", "0 1 b", "0 2 c", "1 0 d", "1 1 e", "2 0 f"
 
 /// Node 2 leads partition 0, of which node 1 lacks the end, and node 3 has records of an earlier leader.
 fn kafka_cluster() -> [Kafka; 3] {
-    let metadata = topic("t", 1, &[(&[3, 1, 2], &[2, 1]), (&[3, 1], &[3, 1]), (&[1], &[1])]);
+    let metadata = topic("t", 77, &[(&[3, 1, 2], &[2, 1]), (&[3, 1], &[3, 1]), (&[1], &[1])]);
     let mut nodes = [1, 2, 3].map(|node| Kafka::new(node, &metadata));
     nodes[0].log("t", 0, &[&[Plain("a"), Plain("b")]]);
     nodes[1].log("t", 0, &[&[Plain("a")], &[Plain("b")], &[Plain("c")]]);
@@ -232,7 +232,7 @@ fn a_broker_is_not_adopted_if_records_may_be_missing() {
 
 #[test]
 fn a_corrupt_adopted_segment_is_not_replicated() {
-    let metadata = topic("t", 1, &[(&[1, 2], &[1, 2]), (&[1, 2], &[1, 2])]);
+    let metadata = topic("t", 77, &[(&[1, 2], &[1, 2]), (&[1, 2], &[1, 2])]);
     let (mut kafka, mut cluster) = ([1, 2].map(|node| Kafka::new(node, &metadata)), Cluster::new(2));
     for index in 0..2 {
         kafka[0].log("t", index, &[&[Plain("a"), Plain("b")], &[Plain("c")]]);

@@ -44,7 +44,7 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 fn alone() -> Vec<Vec<u8>> {
-    topic("t", 1, &[(&[1], &[1])])
+    topic("t", 77, &[(&[1], &[1])])
 }
 
 #[test]
