@@ -7,6 +7,7 @@ import ctypes
 import fcntl
 import json
 import os
+import re
 import signal
 import socket
 import struct
@@ -91,6 +92,8 @@ class Container:
                   "--setuid", user, "--setgid", user, *command]
         done = subprocess.run(inside, input=text, env=self.environment, text=True, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, timeout=READY_SECONDS, check=False)
+        # A notice that depends on the machine's load.
+        done.stdout = re.sub(r"(?m)^weir: still connecting to .*\n", "", done.stdout)
         if check and done.returncode:
             raise AssertionError(f"{' '.join(command)} ended with {done.returncode}: {done.stdout}\n{self.said()}")
         return done

@@ -112,10 +112,12 @@ async fn the_initial_users_are_created_together_and_once() {
     let node = TestNode::start(&[("weir.initial.users", r#"a="1" b="2""#)]);
     crate::users::first::make(&node.context).await.unwrap();
     assert!(is_in(&node, "a", "1") && is_in(&node, "b", "2") && !is_in(&node, "a", "2"));
-    assert_eq!(alter(&node, &[("a", 1), ("b", 1)], &[]).await, [0, 0]);
-    assert_eq!(alter(&node, &[("a", 2), ("b", 2)], &[]).await, [0, 44]);
+    assert_eq!(alter(&node, &[("a", 1)], &[]).await, [0]);
+    assert_eq!(alter(&node, &[("a", 2)], &[]).await, [0]);
+    assert_eq!(alter(&node, &[("b", 1)], &[]).await, [44]);
     crate::users::first::make(&node.context).await.unwrap();
-    assert_eq!(described(&node, &[]).await, [("b".into(), 0, vec![(2, 4096)])]);
+    let left = [("b".into(), 0, vec![(1, 4096), (2, 4096)])];
+    assert_eq!(described(&node, &[]).await, left);
 }
 
 #[tokio::test]
