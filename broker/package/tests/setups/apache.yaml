@@ -193,12 +193,12 @@ cluster-combined-plaintext:
         KAFKA_PROCESS_ROLES: broker,controller
         KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka-1:9093,2@kafka-2:9093,3@kafka-3:9093
         KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT
-        KAFKA_LISTENERS: PLAINTEXT://:19092,CONTROLLER://:9093,PLAINTEXT_HOST://localhost:{id}9192
-        KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka-{id}:19092,PLAINTEXT_HOST://localhost:{id}9192
+        KAFKA_LISTENERS: PLAINTEXT://:19092,CONTROLLER://:9093,PLAINTEXT_HOST://localhost:2{id}192
+        KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka-{id}:19092,PLAINTEXT_HOST://localhost:2{id}192
         KAFKA_INTER_BROKER_LISTENER_NAME: PLAINTEXT
   listeners:
     - {at: "kafka-1:19092", brokers: ["kafka-1:19092", "kafka-2:19092", "kafka-3:19092"]}
-    - {at: "localhost:29192", brokers: ["localhost:19192", "localhost:29192", "localhost:39192"]}
+    - {at: "localhost:22192", brokers: ["localhost:21192", "localhost:22192", "localhost:23192"]}
 
 cluster-combined-ssl:
   topic: [1, 3]
@@ -209,12 +209,12 @@ cluster-combined-ssl:
       env:
         <<: [*ssl, *combined]
         KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: SSL:SSL,CONTROLLER:PLAINTEXT,SSL-INTERNAL:SSL
-        KAFKA_LISTENERS: SSL-INTERNAL://:19093,CONTROLLER://:9093,SSL://localhost:{id}9193
-        KAFKA_ADVERTISED_LISTENERS: SSL-INTERNAL://kafka-{id}:19093,SSL://localhost:{id}9193
+        KAFKA_LISTENERS: SSL-INTERNAL://:19093,CONTROLLER://:9093,SSL://localhost:2{id}193
+        KAFKA_ADVERTISED_LISTENERS: SSL-INTERNAL://kafka-{id}:19093,SSL://localhost:2{id}193
         KAFKA_INTER_BROKER_LISTENER_NAME: SSL-INTERNAL
         KAFKA_SECURITY_PROTOCOL: SSL
   listeners:
-    - {<<: *mutual, at: "localhost:19193", brokers: ["localhost:19193", "localhost:29193", "localhost:39193"]}
+    - {<<: *mutual, at: "localhost:21193", brokers: ["localhost:21193", "localhost:22193", "localhost:23193"]}
 
 cluster-isolated-plaintext:
   topic: [1, 3]
@@ -235,7 +235,7 @@ cluster-isolated-plaintext:
         <<: *combined
         KAFKA_PROCESS_ROLES: broker
         KAFKA_CONTROLLER_QUORUM_VOTERS: *voters
-        KAFKA_LISTENERS: PLAINTEXT://:19092,PLAINTEXT_HOST://localhost:{id}9192
+        KAFKA_LISTENERS: PLAINTEXT://:19092,PLAINTEXT_HOST://localhost:2{id}192
   listeners:
     - {at: "kafka-4:19092", brokers: ["kafka-4:19092", "kafka-5:19092", "kafka-6:19092"]}
 
@@ -249,8 +249,8 @@ cluster-isolated-ssl:
       env:
         <<: [*ssl, *isolated]
         KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: SSL:SSL,CONTROLLER:PLAINTEXT,SSL-INTERNAL:SSL
-        KAFKA_LISTENERS: SSL-INTERNAL://:19093,SSL://localhost:{id}9193
-        KAFKA_ADVERTISED_LISTENERS: SSL-INTERNAL://kafka-{id}:19093,SSL://localhost:{id}9193
+        KAFKA_LISTENERS: SSL-INTERNAL://:19093,SSL://localhost:2{id}193
+        KAFKA_ADVERTISED_LISTENERS: SSL-INTERNAL://kafka-{id}:19093,SSL://localhost:2{id}193
         KAFKA_INTER_BROKER_LISTENER_NAME: SSL-INTERNAL
         KAFKA_SECURITY_PROTOCOL: SSL
   listeners:
