@@ -272,10 +272,6 @@ pub enum Defect {
     TrimmedBeforeSnapshotIsSynced,
     /// A node that loads a metadata snapshot does not learn which topics were deleted before it.
     SnapshotLosesDeletions,
-    /// The only voter of a group acts as if it had no learners.
-    SoleVoterTakenForAlone,
-    /// A demoted replica is promoted again while its node is still stopping.
-    StoppingReplicaPromoted,
     /// A static member of a streams group stays in it after its successor has taken its tasks.
     StaticPredecessorKept,
     /// The write-ahead ring is freed before the segments are synced.

@@ -12,7 +12,7 @@ use raft::StateRole;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType,
 };
-use storage::planted::{Bug, Defect, is_planted};
+use storage::planted::{Bug, is_planted};
 
 use super::{Core, Replica, State};
 use crate::error::{AppendError, MembershipError, ReplicaError};
@@ -251,8 +251,7 @@ impl Core {
     /// Whether it is the group's only member, with none on its way out.
     pub(super) fn is_alone(&self) -> bool {
         let members = &self.node.store().conf_state;
-        let has_learners = !members.learners.is_empty() && !Defect::SoleVoterTakenForAlone.is_planted();
-        members.voters == [self.node.raft.id] && !has_learners && members.voters_outgoing.is_empty()
+        members.voters == [self.node.raft.id] && members.learners.is_empty() && members.voters_outgoing.is_empty()
     }
 }
 

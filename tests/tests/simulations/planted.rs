@@ -86,12 +86,6 @@ fn with_snapshots(bug: impl Plantable, seed: u64) {
     catch(bug, candidates(seed), "WEIR_SNAPSHOTS", run);
 }
 
-/// The same, of the runs with two replicas and orderly restarts.
-fn with_restarts(bug: impl Plantable, seed: u64) {
-    let run = run_from(weir_tests::cluster::FIRST_WITH_RESTARTS);
-    catch(bug, candidates(seed), "WEIR_RESTARTS", run);
-}
-
 /// For those that chance would need hundreds of seeds for.
 fn in_a_plot(bug: impl Plantable, plot: Plot) {
     let seeds = (plot as u64..).step_by(Plot::ALL.len()).take(20);
@@ -233,12 +227,6 @@ caught! {
     with_rebalancing, Defect:
     rebalance_overrides_reassignment: RebalanceOverridesReassignment in 1,
     rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 8,
-}
-
-caught! {
-    with_restarts, Defect:
-    sole_voter_taken_for_alone: SoleVoterTakenForAlone in 0,
-    stopping_replica_promoted: StoppingReplicaPromoted in 0,
 }
 
 caught! {

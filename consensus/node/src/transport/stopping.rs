@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use storage::planted::Defect;
 
 /// In place of a node id in [`Frame::HandOver`](super::Frame::HandOver): the sender is stopping. Sent at every tick.
 pub(crate) const STOPPING: i32 = -1;
@@ -49,6 +48,5 @@ impl StoppingNodes {
         announced
             .get(&node_id)
             .is_some_and(|at| seen_ms < at + LAST_RESPONSE_MS)
-            && !Defect::StoppingReplicaPromoted.is_planted()
     }
 }
