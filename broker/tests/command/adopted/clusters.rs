@@ -248,7 +248,7 @@ fn a_corrupt_adopted_segment_is_not_replicated() {
     eventually("the intact partition is copied", || copied(1));
     eventually("the corruption is reported", || {
         let health = cluster.say(&["cluster", "health"]).out;
-        health.contains("t-0") && health.contains("corrupt")
+        health.contains("t-0") && health.contains("damaged")
     });
     assert!(!copied(0));
 }

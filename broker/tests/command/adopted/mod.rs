@@ -86,7 +86,7 @@ fn closed_segments_are_verified_by_the_broker_and_keep_their_transactions() {
         let mut weir = Weir::open(data, &[]);
         if !verifies {
             eventually("the scrubber verifies them", || {
-                std::fs::read_to_string(&verified).is_ok_and(|offset| offset == "7\n")
+                std::fs::read_to_string(&verified).is_ok_and(|offset| offset == "9\n")
             });
         }
         assert_eq!(weir.ok(&["consume", "t", "-e"], ""), "a\nb\nc\nd\n");
@@ -110,7 +110,7 @@ fn corruption_in_a_closed_segment_is_reported_and_never_served() {
         let data = tempfile::tempdir().unwrap();
         assert_refused(&adopt(&kafka, data.path(), &["--verify"]), "is corrupt");
         succeeded(&adopt(&kafka, data.path(), &[]));
-        assert_refused(&log(&["verify"], data.path()), "corrupt");
+        assert_refused(&log(&["verify"], data.path()), "is damaged at byte");
         let weir = Weir::open(data, if scrubs { &[] } else { &NO_SCRUB });
         let is_reported = || weir.metrics().contains("\nweir_partitions_out_of_service 1\n");
         if scrubs {
