@@ -96,20 +96,30 @@ pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
 pub const FIRST_WITH_RINGS: u64 = 4_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have replication factor 2 with tie-breakers.
 pub const FIRST_WITH_TIE_BREAKERS: u64 = 5_000_000_000;
-/// The billion seeds from this one on are like those with rings, and have five nodes that are rebalanced continuously.
-pub const FIRST_WITH_REBALANCING: u64 = 8_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have a configured quorum: five voters of six nodes, or three of five.
 pub const FIRST_WITH_QUORUM: u64 = 6_000_000_000;
 /// The billion seeds from this one on are like those with rings, and have frequent metadata snapshots.
 pub const FIRST_WITH_SNAPSHOTS: u64 = 7_000_000_000;
-/// Those from this one on have two replicas of each partition, and orderly restarts.
+/// The billion seeds from this one on are like those with rings, and have five nodes that are rebalanced continuously.
+pub const FIRST_WITH_REBALANCING: u64 = 8_000_000_000;
+/// The billion seeds from this one on have two replicas of each partition, and orderly restarts.
 pub const FIRST_WITH_RESTARTS: u64 = 9_000_000_000;
+/// Those from this one on have tie-breakers and snapshots together, with a configured quorum or rebalancing in turn.
+pub const FIRST_COMBINED: u64 = 10_000_000_000;
 /// So many runs with groups are run where nobody says how many.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
 impl Options {
     /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.
     pub fn of(seed: u64) -> Self {
+        if let Some(turn) = seed.checked_sub(FIRST_COMBINED) {
+            let first = [FIRST_WITH_QUORUM, FIRST_WITH_REBALANCING][turn as usize % 2];
+            return Options {
+                has_tie_breakers: true,
+                has_snapshots: true,
+                ..Options::of(first + turn / 2)
+            };
+        }
         if (FIRST_WITH_RESTARTS..FIRST_WITH_RESTARTS + 1_000_000_000).contains(&seed) {
             return restarts::options(seed);
         }
