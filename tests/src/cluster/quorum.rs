@@ -197,21 +197,17 @@ impl World {
         })
     }
 
-    /// Has each voter lead in turn.
+    /// Deposes three controllers in a row, each by a pause that is too short to cost it its vote.
     fn change_controllers(&mut self, wanted: &[i32]) -> Result<(), Broken> {
-        for &next in wanted {
-            self.wait_until("the controller does not hand over", |world| {
-                let Some(controller) = world.controller() else {
-                    return false;
-                };
-                controller.ask_hand_over(controller.metadata_partition().id, next);
-                controller.meta().node_id == next
-            })?;
-            self.report.outcome("controllers that kept the voters");
-            self.run_until(self.now + 600)?;
+        for _ in 0..3 {
+            if let Some(controller) = self.controller() {
+                self.pause(controller.meta().node_id, SESSION_MS);
+            }
+            self.run_until(self.now + SESSION_MS + 1_000)?;
+            self.report.outcome("controllers deposed after the faults");
             let now = self.controller().map(|controller| controller.metadata_voters());
             if now.as_ref().is_some_and(|now| now != wanted) {
-                return Err(Broken::new(STEADY, format!("node {next} made {now:?} of {wanted:?}")));
+                return Err(Broken::new(STEADY, format!("{now:?} vote in place of {wanted:?}")));
             }
         }
         Ok(())

@@ -206,7 +206,8 @@ fn the_operator_adds_and_removes_one_voter_at_a_time() {
     assert_eq!(cluster.change(5, true), Err(InProgress));
     assert_eq!(cluster.next(), [1, 2, 3, 4]);
 
-    cluster.unhealthy.insert(3, Health::Lagging);
+    // Node 5 could otherwise stand in until node 3 is back.
+    cluster.unhealthy = BTreeMap::from([(3, Health::Lagging), (5, Health::Lagging)]);
     assert_eq!(cluster.change(2, false), Err(Unsafe(2)));
     assert_eq!(cluster.change(3, false), Ok(()));
     assert_eq!(cluster.next(), [1, 2, 4]);
