@@ -230,7 +230,18 @@ fn await_voters(cluster: &Cluster, what: &str, is_so: impl Fn(&[i32]) -> bool) -
 
 #[test]
 fn a_drained_node_loses_its_vote_and_gets_no_new_replicas() {
-    let cluster = Cluster::start(4, hurried);
+    const LIST: &str = "controller.quorum.voters";
+    // Node 4 is not listed, so it votes only as a substitute.
+    let mut cluster = Cluster::new(4, hurried);
+    let list = [1, 2, 3].map(|id| format!("{id}@{}", cluster.peer_address(id)));
+    for id in 1..=4 {
+        let own = cluster.peer_address(id).to_string();
+        let settings = &mut cluster.options(id).settings;
+        settings.retain(|(name, _)| name != LIST);
+        settings.extend([(LIST.to_owned(), list.join(",")), ("weir.peer.listen".to_owned(), own)]);
+    }
+    cluster.start_together(&[1, 2, 3, 4]);
+    await_voters(&cluster, "the listed nodes vote", |voters| voters == [1, 2, 3]);
     let drained = await_voters(&cluster, "three vote", |_| true)[0];
     set(&cluster, &["cluster", "drain", &drained.to_string()]);
     await_voters(&cluster, "another votes", |voters| !voters.contains(&drained));
