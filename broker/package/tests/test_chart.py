@@ -112,7 +112,9 @@ class Running(Pods):
             (tls / name).write_text(text)
         resources = render({
             "replicas": 4, "security": {"tlsSecretName": "tls"}, "placement": {"rackLabel": ZONE}, "external": EXTERNAL,
-            "config": {"num.partitions": 4, "log.retention.ms": 86400000000, "auto.create.topics.enable": False},
+            # The admin listener is on a loopback address here, where it would be open by default.
+            "config": {"num.partitions": 4, "log.retention.ms": 86400000000, "auto.create.topics.enable": False,
+                       "weir.admin.listener.name": "CLIENTS"},
             "extraEnv": [{"name": "KAFKA_WEIR_INITIAL_USERS", "valueFrom": {"secretKeyRef": {"name": "tls", "key": "users"}}}],
             "monitoring": MONITORING})
         pods = self.apply(resources, tls=tls)

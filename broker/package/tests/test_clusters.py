@@ -90,6 +90,7 @@ class Kubernetes(Pods):
         self.assertEqual(open_to_all & {finding["kind"] for finding in found["findings"]}, set())
         ending = {each["detail"]: each["subject"] for each in found["findings"] if each["kind"] == "certificate_ends"}
         self.assertEqual(ending, {"the certificate of listener CLIENTS expires within 20 days": "broker 0, broker 1, broker 2",
+                                  "the certificate of listener CONTROLLER expires within 20 days": "broker 0",
                                   "the certificate of listener WEIR-PEER expires within 20 days": "broker 0"})
         self.assertNotRegex(str(found["not_looked_at"]), "metrics|certificate|settings|process|clock of|host of broker 0")
         pods[0].run(*self.hook(0))

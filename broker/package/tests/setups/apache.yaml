@@ -248,6 +248,8 @@ cluster-isolated-ssl:
       files: *secrets
       env:
         <<: [*ssl, *isolated]
+        # Not in the example. Weir has one peer port, and these controllers have no certificates.
+        KAFKA_WEIR_PEER_PLAINTEXT_ALLOWED: "true"
         KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: SSL:SSL,CONTROLLER:PLAINTEXT,SSL-INTERNAL:SSL
         KAFKA_LISTENERS: SSL-INTERNAL://:19093,SSL://localhost:2{id}193
         KAFKA_ADVERTISED_LISTENERS: SSL-INTERNAL://kafka-{id}:19093,SSL://localhost:2{id}193
