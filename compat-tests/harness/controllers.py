@@ -13,6 +13,7 @@ LISTED = (1, 2, 3)
 SPARE = 4
 BROKER = 5
 SECONDS = 120
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 
 
 class _Node(Weir):
@@ -80,8 +81,8 @@ def _tools(cluster: _Cluster) -> str:
     features = cluster.tool("org.apache.kafka.tools.FeatureCommand", "describe")
     assert "metadata.version" in features, features
     entity = ("--entity-type", "brokers", "--entity-default")
-    cluster.tool("kafka.admin.ConfigCommand", "--alter", "--add-config", "log.retention.ms=1234567", *entity)
-    settings = cluster.tool("kafka.admin.ConfigCommand", "--describe", "--all", "--entity-type", "brokers", "--entity-name", "3")
+    cluster.tool(CONFIGS, "--alter", "--add-config", "log.retention.ms=1234567", *entity)
+    settings = cluster.tool(CONFIGS, "--describe", "--all", "--entity-type", "brokers", "--entity-name", "3")
     assert "log.retention.ms=1234567" in settings and "process.roles=controller" in settings, settings
     return "four controllers answer"
 
