@@ -9,10 +9,12 @@
 use node::metadata::image::Roles;
 use security::Protocol;
 
+use super::error::invalid;
 use super::listeners::{Listener, protocol_map};
-use super::settings::Settings;
-use super::{ClusterConfig, ConfigError, secured};
+use super::settings::{Origin, Settings};
+use super::{ClusterConfig, ConfigError, InvalidValue, secured};
 
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 const ANONYMOUS: &str = "weir.controller.anonymous.enable";
 /// The listener's name if `controller.listener.names` is not set.
 const DEFAULT_NAME: &str = "CONTROLLER";
@@ -36,7 +38,21 @@ pub(super) fn new(
     if cluster.roles == Roles::Broker || clients.iter().any(|client| client.name == name) {
         return Ok(None);
     }
-    let protocol = Protocol::named(protocol_map(settings)?.get(&name).unwrap_or(&name)).unwrap_or(Protocol::Plaintext);
+    let map = protocol_map(settings)?;
+    let protocol = Protocol::named(map.get(&name).unwrap_or(&name));
+    // As in Kafka, an unmapped listener is plaintext only if all others are: a misspelled name must not remove its authentication.
+    let is_secured = |protocol: &String| Protocol::named(protocol) != Some(Protocol::Plaintext);
+    if protocol.is_none()
+        && !matches!(settings.origin(PROTOCOL_MAP), Origin::Default | Origin::Preset(_))
+        && map.values().any(is_secured)
+    {
+        let expected = "a list of LISTENER:PROTOCOL that includes the controller listener";
+        return match cluster.roles {
+            Roles::Controller => Err(invalid(settings, PROTOCOL_MAP, InvalidValue::Malformed { expected })),
+            _ => Ok(None),
+        };
+    }
+    let protocol = protocol.unwrap_or(Protocol::Plaintext);
     let listener = Listener {
         listen: cluster.peer_listen.clone(),
         advertised: cluster.peer_advertised.as_ref().unwrap_or(&cluster.peer_listen).clone(),
@@ -97,6 +113,7 @@ mod tests {
         let three = "A://:9092,B://:9094,CONTROLLER://:9093";
         assert!(!is_served(three, "A:SASL_SSL,B:PLAINTEXT,CONTROLLER:PLAINTEXT", &[]));
         assert!(!is_served("A://127.0.0.1:9092,CONTROLLER://:9093", "A:PLAINTEXT", &[]));
+        assert!(!is_served(both, "A:PLAINTEXT,CONTROLER:SASL_SSL", &[]));
         let unnamed = broker(&[("controller.quorum.voters", "1@localhost:9093,2@localhost:9094")]);
         assert_eq!(unnamed.listeners.controller, None);
         let allowed = [(super::ANONYMOUS, "true")];

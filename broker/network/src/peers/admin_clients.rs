@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use node::metadata::features::has_level_2;
+use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
 use rustls::server::Acceptor;
 
 use super::Cluster;
@@ -53,13 +53,15 @@ impl Cluster {
         let config = self.live_config();
         let listener = config.as_ref().and_then(|config| config.listeners.controller.as_ref());
         let served = listener.zip(self.admin_clients.get());
+        // Before level 2, nodes do not identify themselves by ALPN, and an upgrade alone must not open a port that only nodes could use.
+        let is_level_2 = self.node().is_some_and(|node| has_level_2(&node.image()));
         match (first[0], served) {
+            (KAFKA, Some(_)) if !is_level_2 => Err(io::Error::new(io::ErrorKind::PermissionDenied, NEEDS_LEVEL_2)),
             (KAFKA, Some((_, handler))) => Ok(Some(handler)),
             (KAFKA, None) if config.is_none() => Err(io::Error::other("the node is still starting")),
             (KAFKA, None) => Err(io::Error::new(io::ErrorKind::PermissionDenied, NOT_SERVED)),
             (TLS_HANDSHAKE, Some((listener, handler))) if listener.protocol.has_tls() => {
-                let all_offer_alpn = self.node().is_some_and(|node| has_level_2(&node.image()));
-                Ok((all_offer_alpn && !is_hello_of_node(socket, deadline)?).then_some(handler))
+                Ok((is_level_2 && !is_hello_of_node(socket, deadline)?).then_some(handler))
             }
             _ => Ok(None),
         }
