@@ -31,7 +31,7 @@ impl Revoked {
         let mut revoked = HashSet::new();
         for list in lists.ok().filter(|lists| !lists.is_empty()).ok_or_else(malformed)? {
             let (_, list) = x509_parser::parse_x509_crl(&list).map_err(|_| malformed())?;
-            let issuer = name::written(list.issuer().as_raw());
+            let issuer = canonical(list.issuer().as_raw());
             let serials = list.iter_revoked_certificates().map(|it| it.serial().to_bytes_be());
             revoked.extend(serials.map(|serial| (issuer.clone(), serial)));
         }
@@ -41,8 +41,13 @@ impl Revoked {
     pub(super) fn has(&self, certificate: &[u8]) -> bool {
         !self.0.is_empty()
             && x509_parser::parse_x509_certificate(certificate).is_ok_and(|(_, it)| {
-                let issuer = name::written(it.issuer().as_raw());
+                let issuer = canonical(it.issuer().as_raw());
                 self.0.contains(&(issuer, it.serial.to_bytes_be()))
             })
     }
+}
+
+/// Path validation matches names regardless of case and spacing, so revocation must too.
+fn canonical(issuer: &[u8]) -> Option<String> {
+    Some(name::written(issuer)?.to_lowercase().split_whitespace().collect())
 }
