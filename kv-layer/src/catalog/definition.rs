@@ -274,7 +274,11 @@ fn create(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: 
 
 /// As many as other topics get, as far as there are nodes.
 fn replicas(context: &Context<'_>, is_for_cluster: bool) -> i16 {
-    let nodes = context.image.replica_hosts().filter(|broker| broker.has_registered()).count();
+    let nodes = context
+        .image
+        .replica_hosts()
+        .filter(|broker| broker.has_registered())
+        .count();
     let nodes = i16::try_from(nodes).unwrap_or(i16::MAX).max(1);
     match context.settings.default_replication_factor {
         // Any one node may be lost then.

@@ -46,6 +46,8 @@ impl DirThreads {
             for look in (1..).take_while(|_| is_watched.load(Ordering::Relaxed)) {
                 sleep(LOOK);
                 dirs.watch(look_ms, &watched.hosted);
+                // Housekeeping does this too, but may itself be waiting for a stalled partition.
+                watched.flusher.requeue_set_aside();
                 if look % LOOKS_PER_SAMPLE == 0 {
                     dirs.watch_locks(LOOKS_PER_SAMPLE * look_ms, &watched.hosted);
                 }

@@ -309,7 +309,9 @@ impl Node {
     /// As the leader of a trimmed metadata log, tells the nodes that are behind its start.
     pub(crate) fn offer_metadata_files(&self) {
         let metadata = self.hosted.metadata();
-        if metadata.leader_epoch().is_some() && metadata.reader().start_offset() > 0 {
+        let start = metadata.reader().start_offset();
+        // A repair can leave a log without its start and without a snapshot, from which no other node could build the image.
+        if metadata.leader_epoch().is_some() && start > 0 && self.metadata.replayed().snapshots.newest >= Some(start) {
             self.tell_lagging(&metadata);
         }
     }

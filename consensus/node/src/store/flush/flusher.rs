@@ -134,9 +134,16 @@ impl Flusher {
             self.context.journal.hurry();
             self.queue.push_journal();
         }
+        self.requeue_set_aside();
+        for lane in self.lanes() {
+            lane.queue.look_after();
+        }
+    }
+
+    /// Queues again the partitions that passes left out, if their locks are free.
+    pub(crate) fn requeue_set_aside(&self) {
         for lane in self.lanes() {
             lane.set_aside.requeue_free(&lane.queue);
-            lane.queue.look_after();
         }
     }
 
