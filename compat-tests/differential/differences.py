@@ -171,6 +171,8 @@ ACCEPTED: list[Accepted] = [
              "no leader has read the state yet", kafka=0, weir=-1),
     Accepted("Share groups", "share_state.*epochs", "*", "Results[].Partitions[].*",
              "in requests for share state Weir accepts an epoch of -1, as Kafka did before 4.4"),
+    Accepted("Share groups", "share_state.is_read_by_the_leader", "ShareFetch", "Responses[].Partitions[].AcquiredRecords[]*",
+             "in requests for share state Weir accepts an epoch of -1, as Kafka did before 4.4", name="records acquired after such a write"),
     Accepted("Share groups", "share_state.late_read", "ReadShareGroupState", "Results[].Partitions[].*",
              "an initialization forgets the last leader's epoch; Kafka stores none either, but goes on fencing by it until its coordinator moves"),
     Accepted("Transactions", "transaction.stale_init", "DescribeTransactions", "TransactionStates[].*",
