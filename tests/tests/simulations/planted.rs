@@ -159,7 +159,7 @@ caught! {
 caught! {
     with_quorum, Defect:
     substitute_keeps_vote: SubstituteKeepsVote in 0,
-    quorum_follows_own_list: QuorumFollowsOwnList in 0,
+    quorum_follows_own_list: QuorumFollowsOwnList in 5,
 }
 
 caught! {
@@ -197,7 +197,7 @@ caught! {
     group_takes_stale_commit: StaleEpochCommits in 1,
     group_keeps_loaded_member: LoadedMemberNeverExpires in 0,
     group_not_in_checkpoint: MembersNotInCheckpoint in 5,
-    share_verdict_of_other_counts: VerdictOfOtherCounts in 56,
+    share_verdict_of_other_counts: VerdictOfOtherCounts in 24,
     share_renewal_in_vain: RenewalInVain in 2,
     share_save_covers_later_changes: SaveCoversLaterChanges in 0,
     share_held_saved_as_settled: HeldSavedAsSettled in 1,
