@@ -15,6 +15,9 @@ fn in_racks(id: i32) -> Vec<Setting> {
     vec![
         ("broker.rack", if id <= 2 { "a" } else { "b" }.to_owned()),
         ("replica.selector.class", selector.to_owned()),
+        // Whichever replica wins the first election has to remain the leader.
+        ("auto.leader.rebalance.enable", "false".to_owned()),
+        crash_tests::cluster::without_tie_breakers(),
     ]
 }
 

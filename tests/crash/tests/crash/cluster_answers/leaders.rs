@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crash_tests::client::Connection;
-use crash_tests::cluster::Cluster;
+use crash_tests::cluster::{Cluster, without_tie_breakers};
 use kafka_protocol::messages::MetadataRequest;
 
 use super::{
@@ -79,7 +79,7 @@ fn who_keeps_asking_the_wrong_broker_is_told_once_that_nobody_leads() {
 /// Told -1, librdkafka forgets its epoch and checks its position again, by which it can pass over records.
 #[test]
 fn a_partition_without_a_leader_has_the_epoch_of_its_last_one() {
-    let mut cluster = Cluster::start(3, without_rebalancing);
+    let mut cluster = Cluster::start(3, |id| [without_rebalancing(id), vec![without_tie_breakers()]].concat());
     create(&cluster, TOPIC, 1, 2, &[]);
     let led = await_in_sync(&cluster, 1, 2);
     // One of them has a replica, and one has none.
