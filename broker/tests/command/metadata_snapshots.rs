@@ -92,6 +92,11 @@ fn nodes_join_and_catch_up_after_the_log_is_trimmed() {
     let starting = starting.map(|(node, data)| start_node(node, data, secret.path()));
     let [first, second, mut third] = starting.map(|node| node.join().unwrap());
     assert_eq!(third.ok(&["consume", "kept", "--exit"], ""), "first\n");
+    // Nodes that join a broker with data serve clients before they vote.
+    wait_until("three voters", || {
+        let status = first.say(&["cluster", "status", "--output", "json"]).out;
+        serde_json::from_str::<serde_json::Value>(&status).is_ok_and(|it| it["voters"] == serde_json::json!([1, 2, 3]))
+    });
     first.ok(&["topic", "create", "gone", "--replication-factor", "3"], "");
     wait_until("the replica", || third.data.path().join("gone-0").exists());
 
