@@ -200,7 +200,7 @@ def regex(t: Talk) -> None:
     group, one, _ = consumers.group(t), t.topic("one", 2), t.topic("other", 3)
     expression = rf"\Q{t.prefix}\Eo.*"
     first = Consumer(t, group, "a").join(SubscribedTopicRegex="(").join(SubscribedTopicRegex=expression)
-    t.ask_until(lambda answer: answer["Groups"][0]["GroupEpoch"] > 1, DESCRIBE, {"GroupIds": [group]})
+    t.ask_until(lambda answer: answer["Groups"][0]["GroupEpoch"] > 2, DESCRIBE, {"GroupIds": [group]})
     second = Consumer(t, group, "b").join(one, SubscribedTopicRegex=expression)
     converge(first, second)
     second.beat(SubscribedTopicRegex="[")
