@@ -8,6 +8,7 @@ use std::path::Path;
 use rustix::fs::{Advice, AtFlags, CWD, OFlags, StatxAttributes, StatxFlags};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 
+pub(super) use super::residency::is_cached;
 pub(super) use super::writeback::start_writeback;
 
 /// Opens a file for reads past the page cache.

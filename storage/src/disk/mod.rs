@@ -33,6 +33,8 @@ mod map;
 mod map;
 mod no_space;
 mod open_paths;
+#[cfg(all(target_os = "linux", not(weir_portable)))]
+mod residency;
 #[cfg(test)]
 mod tests;
 #[cfg(all(target_os = "linux", not(weir_portable)))]

@@ -51,6 +51,11 @@ pub(super) fn read_now(_: BorrowedFd<'_>, _: &mut [IoSliceMut<'_>], _: u64) -> R
     Err(Errno::NOSYS)
 }
 
+/// Residency is unknown here.
+pub(super) fn is_cached(_: BorrowedFd<'_>, _: u64, _: usize) -> io::Result<bool> {
+    Ok(false)
+}
+
 /// Writes at a position, possibly fewer bytes than given.
 pub(super) fn write(file: BorrowedFd<'_>, parts: &[IoSlice<'_>], position: u64) -> Result<usize, Errno> {
     let total: usize = parts.iter().map(|part| part.len()).sum();

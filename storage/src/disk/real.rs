@@ -337,6 +337,9 @@ struct RealFile {
 
 impl RealFile {
     fn is_memory(&self, descriptor: BorrowedFd<'_>) -> io::Result<bool> {
+        if let Some(known) = self.is_memory.get() {
+            return Ok(*known);
+        }
         let is_memory = filesystem::is_memory(descriptor)?;
         Ok(*self.is_memory.get_or_init(|| is_memory))
     }
@@ -521,8 +524,7 @@ impl DiskFile for RealFile {
 
     /// Looks at one byte in every 64 KiB, and at the last, without waiting (`preadv2` with `RWF_NOWAIT`). So `false` is
     /// certain but for luck, and `true` can overlook a gap of less than 64 KiB: such a read waits for the device, and is
-    /// no error. Bytes past the end count as resident. A filesystem that cannot tell answers `false`, but for one that is
-    /// memory itself.
+    /// no error. Bytes past the end count as resident. If the filesystem lacks that flag, `mincore` is used.
     fn is_resident(&self, position: u64, len: usize) -> io::Result<bool> {
         let Some(last) = len.checked_sub(1) else {
             return Ok(true);
@@ -538,7 +540,10 @@ impl DiskFile for RealFile {
             match system::read_now(borrow(&guard), &mut slices, at) {
                 Ok(0) => return Ok(true),
                 Ok(_) => {}
-                Err(Errno::OPNOTSUPP) => return self.is_memory(borrow(&guard)),
+                Err(Errno::OPNOTSUPP) => {
+                    let file = borrow(&guard);
+                    return Ok(self.is_memory(file)? || system::is_cached(file, position, len).unwrap_or(false));
+                }
                 Err(Errno::AGAIN | Errno::NOSYS) => return Ok(false),
                 Err(errno) => return Err(errno.into()),
             }
