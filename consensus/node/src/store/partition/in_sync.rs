@@ -286,7 +286,7 @@ impl Partition {
         // One that has only begun to lead has not heard all yet, and refuses nobody for that.
         let is_new = now_ms < seen.since_ms + HEARD_MS;
         let uncounted = self.uncounted_node().is_some_and(|node| nodes.contains(&node));
-        self.note_listed_in_sync(own_node, &nodes);
+        self.note_listed_in_sync(own_node, &nodes, now_ms);
         let count = match nodes.len() {
             count if count <= seen.followers.len() && !is_new => count - usize::from(uncounted),
             _ => ALL,

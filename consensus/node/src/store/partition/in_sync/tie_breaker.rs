@@ -88,11 +88,13 @@ impl Partition {
         Some(wanted < LISTED || self.lock_replica().is_held_by_some(end.offset, wanted, counts))
     }
 
-    /// As the leader, notes which nodes are in sync. Writes do not wait for one that has disconnected.
-    pub(super) fn note_listed_in_sync(&self, own_node: i32, in_sync: &[i32]) {
+    /// As the leader, notes which nodes are in sync. Writes do not wait for one that has disconnected or whose disk is full.
+    pub(super) fn note_listed_in_sync(&self, own_node: i32, in_sync: &[i32], now_ms: u64) {
         let Some(tie_breaker) = self.tie_breaker() else { return };
-        let connected = self.replication.peers.connected();
-        let counts = |node: &&i32| **node != tie_breaker && (**node == own_node || connected.contains(node));
+        let peers = &self.replication.peers;
+        let connected = peers.connected();
+        let can_write = |node: i32| connected.contains(&node) && !peers.full_disks.has(node, now_ms);
+        let counts = |node: &&i32| **node != tie_breaker && (**node == own_node || can_write(**node));
         let count = in_sync.iter().filter(counts).count();
         self.replication
             .in_sync
