@@ -22,7 +22,7 @@ pub(crate) fn status_json(asked: &Node) -> Value {
     let reserved = ids().filter(|id| quorum.as_ref().is_some_and(|quorum| quorum.reserves(*id)));
     json!({
         "controller": standing.controller,
-        "voters": asked.metadata_voters(),
+        "voters": asked.usable_metadata_voters(),
         "listed_voters": quorum.as_ref().map(Quorum::listed),
         "reserved_voters": reserved.collect::<Vec<_>>(),
         "roles": roles,

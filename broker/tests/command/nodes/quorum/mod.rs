@@ -86,18 +86,12 @@ fn controllers_hold_no_partitions_and_brokers_do_not_vote() {
 
     // A controller with a lost disk is replaced by its successor, not by a broker.
     nodes.kill(3);
-    let before = nodes.log(2).len();
     fs::remove_dir_all(nodes.data_dir(3)).unwrap();
     let replaced = nodes.insist(4, &["cluster", "replace", "3", "--yes"]);
     assert!(replaced.contains("empty --data-dir"), "{replaced}");
+    nodes.await_voters(4, &[1, 2]);
     nodes.start(3);
     nodes.await_ready();
-    // The status lists voters by node, so it does not tell the successor from the lost disk's member.
-    nodes.wait_for("the successor's promotion", || {
-        let log = nodes.log(2);
-        let (_, after) = log[before..].rsplit_once("add broker 3 as a learner")?;
-        after.contains("remove the outgoing voters").then_some(())
-    });
     nodes.wait_for("three voters in sync", || {
         needed(&nodes.await_voters(4, &[1, 2, 3])).is_empty().then_some(())
     });

@@ -75,6 +75,19 @@ impl Node {
         nodes
     }
 
+    /// [`Node::metadata_voters`] without the nodes whose vote still belongs to a data directory that was given up.
+    pub fn usable_metadata_voters(&self) -> Vec<i32> {
+        let (image, members) = (self.image(), self.voting_members());
+        let is_usable = |node: &i32| {
+            let Some(directory) = image.broker(*node).and_then(|broker| broker.directory) else {
+                return true;
+            };
+            let mut own = members.iter().filter(|it| node_of(**it) == Some(*node));
+            !directory.is_given_up() && own.all(|it| *it == member_of(*node, directory.epoch))
+        };
+        self.metadata_voters().into_iter().filter(is_usable).collect()
+    }
+
     /// Whether the metadata quorum is in a joint configuration, or cannot be asked right now.
     pub fn are_voters_changing(&self) -> bool {
         let members = self.hosted.metadata().try_members();
