@@ -312,7 +312,14 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
     if let Some(trouble) = facts.disks.troubles.get(&name) {
         let kind = trouble.kind.to_string();
         let detail = format!("{kind}: {}", trouble.reason);
+        let mut lacking = facts.status.iter().flat_map(|status| &status.lacking);
+        let is_moving = lacking.any(|it| it.moving && it.topic == topic && it.partition == partition.index);
         let step = match trouble.kind == node::FaultKind::Damaged && replicas > 1 {
+            // The new replicas are listed, but may be empty.
+            true if is_moving && partition.leader.is_none() => format!(
+                "check that disk. If another replica had all records before the reassignment, run `weir cluster recover`; otherwise {}",
+                trouble.step()
+            ),
             true => {
                 "check that disk. The replica is rebuilt when the others have a leader; if they cannot elect one, run `weir cluster recover`"
                     .to_owned()
