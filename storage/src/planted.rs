@@ -332,6 +332,14 @@ pub enum Defect {
     MinIsrRequiresTieBreaker,
     /// A write is acknowledged when only the leader and a tie-breaker in the same rack have it.
     AckedInOneRack,
+    /// A node of a group of two voters stops without waiting for its demotion.
+    StopSkipsDemotion,
+    /// A demoted replica stays a learner after its node is back.
+    DemotedReplicaNotPromoted,
+    /// Recovery replays only the write-ahead ring of the first log directory.
+    FurtherRingNotReplayed,
+    /// A flush in a log directory other than the first does not sync the journal.
+    FurtherDirSkipsJournalSync,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -64,6 +64,12 @@ fn with_tie_breakers(bug: impl Plantable, seed: u64) {
     catch(bug, candidates(seed), "WEIR_TIE_BREAKERS", run);
 }
 
+/// The same, of the runs with two replicas and orderly restarts.
+fn with_restarts(defect: Defect, seed: u64) {
+    let run = run_from(weir_tests::cluster::FIRST_WITH_RESTARTS);
+    catch(defect, candidates(seed), "WEIR_RESTARTS", run);
+}
+
 /// The same, of the runs with continuous rebalancing.
 fn with_rebalancing(defect: Defect, seed: u64) {
     catch(
@@ -149,6 +155,14 @@ caught! {
 caught! {
     with_tie_breakers, Defect:
     acked_in_one_rack: AckedInOneRack in 0,
+    tie_breaker_keeps_leadership: TieBreakerKeepsLeadership in 0,
+    min_isr_requires_tie_breaker: MinIsrRequiresTieBreaker in 0,
+}
+
+caught! {
+    with_restarts, Defect:
+    stop_skips_demotion: StopSkipsDemotion in 0,
+    demoted_replica_not_promoted: DemotedReplicaNotPromoted in 0,
 }
 
 caught! {
@@ -227,6 +241,8 @@ caught! {
     with_rebalancing, Defect:
     rebalance_overrides_reassignment: RebalanceOverridesReassignment in 1,
     rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 8,
+    further_ring_not_replayed: FurtherRingNotReplayed in 1,
+    further_dir_skips_journal_sync: FurtherDirSkipsJournalSync in 1,
 }
 
 caught! {

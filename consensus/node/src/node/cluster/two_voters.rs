@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use consensus::{Membership, MembershipChange, node_of};
+use storage::planted::Defect;
 
 use crate::metadata::features::has_level_2;
 use crate::metadata::image::Partition as Assignment;
@@ -37,7 +38,7 @@ impl Node {
             true => topics.partitions().filter(is_affected).cloned().collect(),
             false => Vec::new(),
         };
-        if !partitions.is_empty() {
+        if !partitions.is_empty() && !Defect::StopSkipsDemotion.is_planted() {
             self.peers.stopping.add_this_node();
             self.announce_if_stopping();
         }
@@ -149,7 +150,8 @@ fn next_change(
         }
         (&[voter], [], &[learner]) if is_assigned(voter) && is_assigned(learner) => {
             let voters = vec![voter.min(learner), voter.max(learner)];
-            (state_of(learner) == OtherReplica::CaughtUp).then_some(MembershipChange::Enter(voters))
+            let is_due = state_of(learner) == OtherReplica::CaughtUp && !Defect::DemotedReplicaNotPromoted.is_planted();
+            is_due.then_some(MembershipChange::Enter(voters))
         }
         (&[first, second], [_], _) if is_assigned(first) && is_assigned(second) => Some(MembershipChange::Leave),
         _ => None,

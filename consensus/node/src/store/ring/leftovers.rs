@@ -113,6 +113,9 @@ impl LogDir {
     /// which recovery begins may fail.
     pub(crate) fn ring_batches(&self, group: GroupId) -> io::Result<RingBatches> {
         let mut batches = RingBatches::default();
+        if Defect::FurtherRingNotReplayed.is_planted() && !self.is_first() {
+            return Ok(batches);
+        }
         for leftover in self.ring.leftovers.lock().iter() {
             let found = match Defect::RingReplayIgnoresTopicId.is_planted() {
                 true => leftover.batches.values().next(),
