@@ -178,7 +178,8 @@ fn progress(job: &Job) -> String {
 fn waiting(ids: &[i32]) -> String {
     let brokers = if ids.len() == 1 { "broker" } else { "brokers" };
     format!(
-        "balancing waits for {brokers} {} to return, or to count as dead (weir.rebalance.dead.broker.ms)",
+        "balancing waits for {brokers} {} to return, to be cordoned, or to count as dead (weir.rebalance.dead.broker.ms, if \
+         fewer than a third of the brokers are down)",
         id_list(ids)
     )
 }

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use storage::journal::GroupId;
+use uuid::Uuid;
+
 use super::{Refusal, RefusalKind};
 use crate::image::{Image, Partition};
 use crate::topic_name::INTERNAL_TOPICS;
@@ -125,6 +128,13 @@ pub fn check_together(partitions: &[Partition]) -> Result<(), Refusal> {
              the partitions or recreate the table.",
         )),
     }
+}
+
+/// [`check_together`] for an existing topic. Tie-breakers do not count, since they move and go independently.
+pub fn check_listed_together(image: &Image, topic_id: Uuid) -> Result<(), Refusal> {
+    let placements = (0..).map_while(|index| image.placement(GroupId::new(topic_id, index)));
+    let partitions: Vec<_> = placements.map(|it| Partition::created(&it.listed, &[])).collect();
+    check_together(&partitions)
 }
 
 /// A partition on the brokers that the user gave, if they can hold it. `replication_factor` is that of the topic's

@@ -1,6 +1,6 @@
 //! What is set on a topic, a broker, a group, a subscription or a link.
 
-use super::assignment::check_together;
+use super::assignment::check_listed_together;
 use super::{ConfigBudget, Context, Refusal, RefusalKind, says_table};
 use crate::features::{NEEDS_LEVEL_2, SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finalize, knows_kafka_4_4, knows_security};
 use crate::image::{Overrides, ResourceType};
@@ -28,7 +28,7 @@ pub fn configure<'a>(
         let topic = context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?;
         level = level_for(context, overrides, topic.partitions.len())?;
         if says_table(overrides) && !says_table(current) {
-            check_together(&topic.partitions)?;
+            check_listed_together(context.image, topic.id)?;
         }
     }
     let is_new_link = kind == ResourceType::Link && current.is_empty() && !overrides.is_empty();

@@ -27,7 +27,7 @@ pub use configure::{SKIPPED_PRODUCER_IDS, check_lengths, configure};
 pub use create_topic::{MadeTopic, NewTopic, check_name, create_topic, start_of, too_many_partitions};
 pub use decommission::{GivenUp, give_up};
 pub use internal_replicas::grow_internal_topics;
-pub use reassign::{cancel_move, move_replicas, reassign, settle};
+pub use reassign::{awaits_whole_table, cancel_move, move_replicas, reassign, settle};
 pub use recover_replica::renew;
 pub use refusal::{Refusal, RefusalKind};
 pub use register_broker::{Registration, admit, is_out, note_founder, register_broker, register_with_dirs, set_fenced};

@@ -13,6 +13,7 @@ use super::{is_table, move_replicas, start_of};
 use crate::Decision;
 use crate::features::has_level_2;
 use crate::image::{Image, Marking, Partition, Topic};
+use crate::rebalance::Job;
 use crate::record::Record;
 
 /// The most partitions that one pass of [`maintain_tie_breakers`] changes.
@@ -183,7 +184,8 @@ impl<'i> TieBreakerPlacer<'i> {
 /// The controller's periodic work on tie-breakers, which Kafka's tools cannot see and so cannot move:
 ///
 /// - Partitions of the `internal` topics that have two replicas get one.
-/// - They leave a cordoned broker after its last listed replica has, so that it can be removed.
+/// - They leave a cordoned broker after its last listed replica has, so that it can be removed. While a rebalance runs, that moves
+///   them, with its throttle.
 /// - One whose broker fails before it has caught up is placed again, since it blocks its partition's reassignment.
 pub fn maintain_tie_breakers(image: &Image, internal: &[&str]) -> Decision<()> {
     let mut placer = TieBreakerPlacer::new(image, true);
@@ -210,7 +212,8 @@ fn misplaced(placer: &TieBreakerPlacer<'_>) -> Vec<GroupId> {
         return Vec::new();
     }
     let all = || image.topics().flat_map(|topic| groups_of(topic));
-    let cordoned = placer.sites.iter().filter(|site| site.is_cordoned);
+    let is_rebalancing = Job::running(image).is_some();
+    let cordoned = placer.sites.iter().filter(|site| site.is_cordoned && !is_rebalancing);
     let mut emptied: BTreeSet<i32> = cordoned.map(|site| site.id).collect();
     if !emptied.is_empty() {
         for (group, partition) in all() {

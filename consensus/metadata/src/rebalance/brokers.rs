@@ -56,7 +56,7 @@ impl Brokers {
         let state = |id: i32, is_fenced: bool| {
             let is_unwanted = image.is_cordoned(id) || !image.hosts_replicas(id);
             match is_fenced {
-                true if down.contains(&id) && !is_outage && (is_unwanted || is_dead(id)) => BrokerState::Leaving,
+                true if down.contains(&id) && (is_unwanted || (!is_outage && is_dead(id))) => BrokerState::Leaving,
                 true => BrokerState::Unavailable,
                 false if is_unwanted => BrokerState::Leaving,
                 false => BrokerState::Active,

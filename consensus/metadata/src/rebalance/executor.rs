@@ -43,7 +43,7 @@ struct Run {
     job_id: i64,
     /// The job's plans since the brokers last changed.
     plans: u32,
-    /// Whether earlier moves were in progress, whose partitions the plan had to leave out.
+    /// Whether earlier moves or reverts were in progress, whose partitions the plan had to leave out.
     is_partial: bool,
     stuck: u64,
     awaited: Vec<i32>,
@@ -121,11 +121,12 @@ impl Executor {
             Goal::Balance
         };
         let planned = plan(image, facts, &self.brokers, &self.disks, goal);
+        let is_changing = |group: &GroupId| image.partition(*group).is_some_and(|it| it.is_changing());
         self.queue.replace(planned.steps);
         self.run = Some(Run {
             job_id: job.id,
             plans: self.run.as_ref().map_or(0, |run| run.plans) + u32::from(planned.awaited.is_empty()),
-            is_partial: moves::any(image),
+            is_partial: moves::any(image) || planned.stuck.iter().any(is_changing),
             stuck: planned.stuck.len() as u64,
             awaited: planned.awaited,
             progress_ms: now_ms,

@@ -31,6 +31,8 @@ pub(super) struct PlannedMove {
     pub(super) group: GroupId,
     /// The partition epoch at which it was planned.
     pub(super) epoch: i32,
+    /// Whether its topic was a table then.
+    pub(super) is_table: bool,
     pub(super) change: Move,
 }
 
@@ -51,6 +53,7 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
         PlannedMove {
             group: group_of(it.topic, it.partition),
             epoch: topics[it.topic].partitions[it.partition].partition_epoch,
+            is_table: cluster.topics[it.topic].together,
             change: Move {
                 from: replicas(&before.replicas, before.has_tie_breaker),
                 to: replicas(&it.replicas, before.has_tie_breaker),
@@ -87,8 +90,11 @@ fn describe(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks) 
     };
     let partition = |group: GroupId, known: &crate::image::Partition| {
         let replicas = Replicas::of(image, group).expect("the partition is of this image");
-        // A move to a broker that has died needs a new target.
-        let is_stranded = || replicas.nodes.iter().any(|id| brokers.is_dead(*id)) && is_moving(image, group);
+        // A move to a broker that has died or was cordoned needs a new target.
+        let is_unwanted = |id: &i32| {
+            brokers.is_dead(*id) || (known.adding_replicas.contains(id) && brokers.is(*id, BrokerState::Leaving))
+        };
+        let is_stranded = || replicas.nodes.iter().any(is_unwanted) && is_moving(image, group);
         let is_busy = known.is_changing() && !is_stranded() && !Defect::RebalanceOverridesReassignment.is_planted();
         // Only a leader can change the members.
         let is_offline = brokers.any_down(&known.replicas) && (facts.leader_of)(group).is_none();

@@ -10,6 +10,7 @@ use super::moves::{Move, Progress, Replicas};
 use super::planning::{PlannedMove, Step};
 use super::{Amount, Facts, Job};
 use crate::config::FILES_FROM_BYTES;
+use crate::decide::is_table;
 use crate::image::Image;
 use crate::record::Record;
 
@@ -24,6 +25,8 @@ pub(super) struct Queue {
     /// When each broker may take part in its next move. Small logs are sent as Raft entries, which brokers do not throttle, so
     /// their moves are spaced out instead.
     next_start_ms: BTreeMap<i32, u64>,
+    /// The bytes per second on which those times are based.
+    rate: u64,
 }
 
 /// What a pass of the executor reads and produces.
@@ -64,6 +67,9 @@ impl Queue {
     pub(super) fn start(&mut self, pass: &mut Pass<'_>, job: &Job, disks: &mut Disks) -> bool {
         let (settings, now_ms) = (pass.facts.settings, pass.facts.now_ms);
         let rate = job.bytes_per_second.unwrap_or(settings.bytes_per_second).max(1);
+        if std::mem::replace(&mut self.rate, rate) < rate {
+            self.next_start_ms.clear();
+        }
         let mut busy: BTreeMap<i32, usize> = BTreeMap::new();
         // A move that waits for a broker to return occupies no other.
         let is_active = |(_, change, progress): &&(GroupId, Move, Progress)| {
@@ -116,8 +122,12 @@ fn participants<'a>(facts: &'a Facts<'a>, group: GroupId, change: &'a Move) -> i
 }
 
 fn is_current(image: &Image, planned: &PlannedMove) -> bool {
-    let partition = image.partition(planned.group);
+    let (topic, partition) = (
+        image.topic_by_id(planned.group.topic_id),
+        image.partition(planned.group),
+    );
     partition.is_some_and(|it| it.partition_epoch == planned.epoch)
+        && topic.is_some_and(|it| is_table(image, &it.name) == planned.is_table)
         && Replicas::of(image, planned.group).as_ref() == Some(&planned.change.from)
 }
 

@@ -1,6 +1,6 @@
 //! The executor against an image, with the partitions' leaders played by the test.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use storage::journal::GroupId;
 use uuid::Uuid;
@@ -365,8 +365,95 @@ fn a_move_to_a_dead_broker_is_reverted_if_no_other_can_take_it() {
     assert_eq!(rig.targets(), [[1, 2, 3]]);
     // The revert is an ordinary reassignment.
     rig.complete(group);
+    rig.run(2_000);
     assert!(rig.changing().is_empty() && !moves::any(&rig.image));
     assert_eq!(rig.job().state, JobState::Incomplete);
+}
+
+#[test]
+fn a_reverted_move_is_planned_again_after_the_revert_has_ended() {
+    let mut rig = Rig::new(8);
+    let group = rig.create("orders", 1, &[1, 2, 3]);
+    rig.cordon(3);
+    rig.start();
+    rig.pass();
+    rig.fence(4, true);
+    rig.run(12_000);
+    assert_eq!(rig.targets(), [[1, 2, 3]]);
+    rig.complete(group);
+    rig.run(3_000);
+    assert_eq!((rig.targets(), rig.job().state), (vec![vec![1, 2, 5]], JobState::Done));
+}
+
+#[test]
+fn a_move_gets_a_new_target_if_its_broker_is_cordoned() {
+    let mut rig = Rig::new(5);
+    rig.create("orders", 1, &[1, 2, 3]);
+    rig.cordon(3);
+    rig.start();
+    rig.pass();
+    assert_eq!(rig.targets(), [[1, 2, 4]]);
+    rig.cordon(4);
+    rig.pass();
+    assert_eq!(rig.targets(), [[1, 2, 5]]);
+}
+
+#[test]
+fn a_topic_that_becomes_a_table_is_not_split_by_the_earlier_plan() {
+    let mut rig = Rig::new(3);
+    rig.create("users", 12, &[1, 2]);
+    rig.lagging = Some(2);
+    rig.cordon(1);
+    rig.register(4);
+    rig.start();
+    rig.run(1_000);
+    let enabled = "true".to_owned();
+    rig.apply(vec![Record::config(
+        ResourceType::Topic,
+        "users",
+        "kv.enable",
+        Some(&enabled),
+    )]);
+    let before = rig.targets();
+    rig.lagging = None;
+    rig.run(10_000);
+    let nodes = |targets: Vec<Vec<i32>>| BTreeSet::from_iter(targets.into_iter().map(BTreeSet::from_iter));
+    assert_eq!(
+        (nodes(before).len(), nodes(rig.targets()).len(), rig.counts()[0]),
+        (1, 1, 0)
+    );
+}
+
+#[test]
+fn a_higher_throttle_ends_the_wait_for_the_next_move() {
+    let mut rig = Rig::new(2);
+    rig.create("orders", 8, &[1]);
+    (rig.bytes, rig.settings.bytes_per_second) = (1 << 20, 1);
+    rig.start();
+    rig.run(2_000);
+    assert_eq!(rig.counts(), [7, 1]);
+    rig.command(Command::Start {
+        bytes_per_second: Some(GIB),
+    });
+    rig.run(2_000);
+    assert_eq!(rig.counts(), [4, 4]);
+}
+
+#[test]
+fn cordoned_brokers_are_emptied_even_if_a_third_are_down() {
+    let mut rig = Rig::new(6);
+    rig.create("a", 2, &[1, 2, 3]);
+    rig.create("b", 2, &[4, 2, 3]);
+    for id in [1, 4] {
+        rig.fence(id, true);
+        rig.cordon(id);
+    }
+    rig.start();
+    rig.run(5_000);
+    assert_eq!(
+        (rig.counts()[0], rig.counts()[3], rig.job().state),
+        (0, 0, JobState::Done)
+    );
 }
 
 #[test]

@@ -19,7 +19,7 @@ use storage::journal::GroupId;
 use super::{ApiError, Decision};
 use node::metadata::decide::{MAX_RECORDS_PER_OPERATION, TieBreakerPlacer, assignment, cancel_move, is_table};
 use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
-use node::metadata::image::{Image, Partition};
+use node::metadata::image::Image;
 use node::metadata::record::Record;
 
 /// The records for each partition that changes. Each list fits the image before the request, so only a partition's last one counts.
@@ -90,7 +90,7 @@ pub fn reassign_partitions(
     Decision { records, response }
 }
 
-/// Refuses moves after which no node has all of a table. Tie-breakers do not count, since they move and go independently.
+/// Refuses moves after which no node has all of a table.
 fn check_table(image: &Image, topic: &str, moves: &Moves) -> Result<(), ApiError> {
     let Some(topic) = image
         .topic(topic)
@@ -100,9 +100,7 @@ fn check_table(image: &Image, topic: &str, moves: &Moves) -> Result<(), ApiError
     };
     let after = image.after(moves.values().flatten(), image.offset(), image.epoch());
     let after = after.expect("the records fit the image that they were decided on");
-    let placements = (0..).map_while(|index| after.placement(GroupId::new(topic.id, index)));
-    let partitions: Vec<_> = placements.map(|it| Partition::created(&it.listed, &[])).collect();
-    Ok(assignment::check_together(&partitions)?)
+    Ok(assignment::check_listed_together(&after, topic.id)?)
 }
 
 /// Decides the partitions of one request.

@@ -95,7 +95,9 @@ impl Node {
                 since_ms = before.get(&(group, partition.member)).copied().unwrap_or(now_ms);
                 leaderless.insert((group, partition.member), since_ms);
             }
-            let reach = partition.lock_replica().reach();
+            let Some(reach) = partition.lock_replica_unless_stuck().map(|replica| replica.reach()) else {
+                continue;
+            };
             // What a reader only takes for damage is in service until it is verified.
             let is_damaged = reach.is_none() && partition.trouble().is_some_and(|it| it.kind == FaultKind::Damaged);
             if is_damaged || (reach.is_some() && now_ms >= since_ms + LEADERLESS_MS) {

@@ -12,9 +12,10 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::planted::{Bug, is_planted};
 use tokio::sync::oneshot::{self, error::TryRecvError};
+use uuid::Uuid;
 
 use crate::base::clock::TICK_MS;
-use crate::metadata::decide::settle;
+use crate::metadata::decide::{awaits_whole_table, is_table, settle};
 use crate::metadata::features::has_level_2;
 use crate::metadata::image::{Image, Partition as Assignment};
 use crate::node::Node;
@@ -89,13 +90,16 @@ impl Node {
     pub(super) fn maintain_members(&self) {
         let (image, topics) = (self.image(), self.hosted.topics.load_full());
         let mut before = std::mem::take(&mut *self.changes.briefings.lock());
-        let mut briefings = BTreeMap::new();
+        let (mut briefings, mut held) = (BTreeMap::new(), BTreeMap::new());
         // A leader may need members that lack files before it is established.
         for partition in topics
             .partitions()
             .filter(|it| it.has_company() && it.leader_epoch().is_some())
         {
             if !partition.is_idle() {
+                if partition.lock_replica_unless_stuck().is_none() {
+                    continue;
+                }
                 self.tell_lagging(partition);
             }
             let wanted = image.partition(partition.id).filter(|wanted| wanted.is_changing());
@@ -103,7 +107,11 @@ impl Node {
                 let lead = (partition.id, epoch);
                 let briefing = MetadataCatchUp::advance(before.remove(&lead), &self.hosted.metadata());
                 if briefing.is_over(&image) && !(has_level_2(&image) && self.is_handing_over(partition, wanted, lead)) {
-                    self.change_members(partition, wanted);
+                    let topic_id = partition.id.topic_id;
+                    let is_held = held
+                        .entry(topic_id)
+                        .or_insert_with(|| self.awaits_table(&image, topic_id));
+                    self.change_members(partition, wanted, *is_held);
                 }
                 briefings.insert(lead, briefing);
             }
@@ -135,11 +143,22 @@ impl Node {
         }
     }
 
-    fn change_members(&self, partition: &Arc<Partition>, wanted: &Assignment) {
+    /// See [`awaits_whole_table`]. A partition without a leader holds up no other.
+    fn awaits_table(&self, image: &Image, topic_id: Uuid) -> bool {
+        let has_caught_up = |index, node| {
+            let leader = self.living_leader(GroupId::new(topic_id, index));
+            leader.is_none_or(|it| it.in_sync.contains(&node))
+        };
+        let table = image.topic_by_id(topic_id).filter(|it| is_table(image, &it.name));
+        table.is_some_and(|it| awaits_whole_table(&it.partitions, has_caught_up))
+    }
+
+    /// `is_held`: new replicas are added as learners, but the voters stay.
+    fn change_members(&self, partition: &Arc<Partition>, wanted: &Assignment, is_held: bool) {
         let mut target: Vec<u64> = wanted.target().filter_map(|node| wanted.member(node)).collect();
         target.sort_unstable();
         let epoch = wanted.partition_epoch;
-        let is_settled = partition.maintain_members(&target, epoch, self.context.clock.monotonic_ms());
+        let is_settled = partition.maintain_members(&target, epoch, is_held, self.context.clock.monotonic_ms());
         if partition.wants_flush() {
             self.flusher.push(partition, Urgency::Now);
         }

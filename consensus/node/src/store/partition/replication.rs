@@ -343,12 +343,12 @@ impl Partition {
     }
 
     /// Brings the group a step nearer to these members, which are sorted, if this replica leads it. Whether it has them, and all
-    /// know that: who is none of them may forget everything.
-    pub(crate) fn maintain_members(&self, target: &[u64], partition_epoch: i32, now_ms: u64) -> bool {
+    /// know that: who is none of them may forget everything. If `is_held`, no learner is promoted.
+    pub(crate) fn maintain_members(&self, target: &[u64], partition_epoch: i32, is_held: bool, now_ms: u64) -> bool {
         let is_there = self.who_is_there(now_ms);
         let mut confirmation = self.replication.confirmation.lock();
         let settled = self.with_replica(|replica| {
-            let has_caught_up = |member| is_there(member) && replica.has_caught_up(member);
+            let has_caught_up = |member| !is_held && is_there(member) && replica.has_caught_up(member);
             let members = replica.membership();
             if let Some(change) = members.next_change(target, &[], has_caught_up) {
                 *confirmation = None;

@@ -45,8 +45,8 @@ impl Partition {
         age.is_stuck()
     }
 
-    /// The replica, unless its lock is stuck. For status queries, which must not hang with the disk.
-    pub(super) fn lock_replica_unless_stuck(&self) -> Option<HeldReplica<'_>> {
+    /// The replica, unless its lock is stuck. For status queries and housekeeping, which must not hang with the disk.
+    pub(crate) fn lock_replica_unless_stuck(&self) -> Option<HeldReplica<'_>> {
         loop {
             if let Some(replica) = self.try_lock_replica() {
                 return Some(replica);
