@@ -17,6 +17,7 @@ use super::progress::Progress;
 use super::seed_nodes::SeedNodesArgs;
 use super::{ServeArgs, host_name};
 use weir_config::BrokerSchema;
+use weir_config::vendor::fallback;
 
 const WITHOUT_CONFIG: &str = "Kafka's server.properties is not part of its log directories. Start Weir with that file; otherwise \
     topics without their own retention lose records older than 7 days, and ACLs are not enforced";
@@ -154,6 +155,11 @@ impl AdoptArgs {
         });
         shown.finish();
         let written = written?;
+        // Kafka applied the vendor settings, so the node must not start without them.
+        fallback::mark(data_dir).map_err(|error| {
+            let (dir, name) = (data_dir.display(), fallback::MARKER);
+            ToolError::Failed(format!("created {dir}, but not the empty file {name} in it: {error}"))
+        })?;
         give_to_owner(data_dir).map_err(|error| {
             let dir = data_dir.display();
             ToolError::Failed(format!("created {dir}, but its files are still owned by root: {error}"))

@@ -17,6 +17,9 @@ use weir_config::{
 /// Bytes of a configuration file that are read at most.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
+/// A line, variable or flag.
+type Parsed = Result<Assignment, ConfigError>;
+
 /// Arguments of `weir serve`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ServeArgs {
@@ -116,45 +119,73 @@ impl ServeArgs {
     /// Reads the file, if one is named, and puts the environment and the command line over it. `host_name` as in
     /// [`BrokerConfig::new`].
     pub fn load(&self, host_name: &str) -> Result<BrokerConfig, LoadError> {
-        let (mut assignments, mut problems) = (Vec::new(), Vec::new());
-        let mut take = |read: Vec<Result<Assignment, ConfigError>>| {
-            let sound = read
-                .into_iter()
-                .filter_map(|it| it.map_err(|problem| problems.push(problem)).ok());
-            assignments.extend(sound);
+        let (files, overrides) = (self.file_layers()?, self.override_layers());
+        let explicit = || {
+            let assignments: Result<Vec<_>, _> = files.iter().chain(&overrides).cloned().collect();
+            let assignments = assignments.ok()?;
+            let reloadable = Reloadable::new(&assignments, Arc::new(Machine));
+            let config = BrokerConfig::at_start(references::resolve(assignments, &Machine), Vec::new(), host_name);
+            Some(config.ok()?.with_reloadable(reloadable))
         };
+        vendor::fallback::choose(self.interpret(&files, &overrides, host_name), explicit)
+    }
+
+    /// The configuration with vendor settings: a mounted file, and what is derived from the environment.
+    fn interpret(&self, files: &[Parsed], overrides: &[Parsed], host_name: &str) -> Result<BrokerConfig, LoadError> {
+        let mounted = match self.mounted_file()? {
+            Some(path) => file_assignments(path, &read(path)?),
+            None => Vec::new(),
+        };
+        let (mut assignments, mut problems) = (Vec::new(), Vec::new());
+        for parsed in files.iter().chain(&mounted).chain(overrides).cloned() {
+            match parsed {
+                Ok(assignment) => assignments.push(assignment),
+                Err(problem) => problems.push(problem),
+            }
+        }
+        problems.extend(references::of_unsupported_providers(&assignments));
+        let reloadable = Reloadable::new(&assignments, Arc::new(Machine));
+        let assignments = references::resolve(assignments, &Machine);
+        let completed = vendor::complete(assignments.clone(), &Machine, self.kafka_env);
+        let has_vendor_settings = !mounted.is_empty() || completed.assignments != assignments;
+        problems.extend(completed.problems);
+        let config = BrokerConfig::at_start(completed.assignments, problems, host_name)?;
+        let config = config.with_warnings(completed.warnings).with_reloadable(reloadable);
+        Ok(config.with_vendor_settings(has_vendor_settings))
+    }
+
+    /// `--defaults`, then `--config`.
+    fn file_layers(&self) -> Result<Vec<Parsed>, LoadError> {
+        let mut layers = Vec::new();
         if let Some(path) = &self.defaults {
             let preset = |assignment| Assignment {
                 origin: Origin::Preset("--defaults"),
                 ..assignment
             };
             let assignments = file_assignments(path, &read(path)?).into_iter();
-            take(assignments.map(|it| it.map(preset)).collect());
+            layers.extend(assignments.map(|it| it.map(preset)));
         }
         if let Some(path) = &self.config {
-            take(file_assignments(path, &read(path)?));
+            layers.extend(file_assignments(path, &read(path)?));
         }
-        if let Some(path) = self.mounted_file()? {
-            take(file_assignments(path, &read(path)?));
-        }
+        Ok(layers)
+    }
+
+    /// The environment, then the command line.
+    fn override_layers(&self) -> Vec<Parsed> {
+        let mut layers: Vec<Parsed> = Vec::new();
         if self.kafka_env {
             let text = |text: OsString| text.to_string_lossy().into_owned();
             let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-            take(environment::assignments(variables).into_iter().map(Ok).collect());
+            layers.extend(environment::assignments(variables).into_iter().map(Ok));
         }
         if self.ephemeral.is_some() {
-            take(ephemeral_defaults().map(Ok).collect());
+            layers.extend(ephemeral_defaults().map(Ok));
         }
         let set = |text: &String| set_assignment(text).and_then(|set| self.keeps_no_data(set));
-        take(self.set.iter().map(set).collect());
-        take(self.flag_assignments());
-        problems.extend(references::of_unsupported_providers(&assignments));
-        let reloadable = Reloadable::new(&assignments, Arc::new(Machine));
-        let assignments = references::resolve(assignments, &Machine);
-        let completed = vendor::complete(assignments, &Machine, self.kafka_env);
-        problems.extend(completed.problems);
-        let config = BrokerConfig::at_start(completed.assignments, problems, host_name)?;
-        Ok(config.with_warnings(completed.warnings).with_reloadable(reloadable))
+        layers.extend(self.set.iter().map(set));
+        layers.extend(self.flag_assignments());
+        layers
     }
 
     /// A file that is mounted where a Kafka image expects it. It stands in for `--config` if that sets nothing, as in Weir's image.

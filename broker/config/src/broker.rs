@@ -74,6 +74,7 @@ pub struct BrokerConfig {
     reloadable: Reloadable,
     /// Warnings about the environment, which the settings do not hold.
     environment_warnings: Vec<String>,
+    has_vendor_settings: bool,
 }
 
 /// Connections and requests.
@@ -343,6 +344,7 @@ impl BrokerConfig {
             is_standalone,
             reloadable: Reloadable::default(),
             environment_warnings: Vec::new(),
+            has_vendor_settings: false,
             node,
         };
         Ok(config)
@@ -396,6 +398,17 @@ impl BrokerConfig {
     pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
         self.environment_warnings.extend(warnings);
         self
+    }
+
+    /// Sets [`BrokerConfig::has_vendor_settings`].
+    pub fn with_vendor_settings(mut self, has_any: bool) -> Self {
+        self.has_vendor_settings = has_any;
+        self
+    }
+
+    /// Whether JVM options, or a Kafka image's variables or files, have changed a setting: see [`crate::vendor::fallback`].
+    pub fn has_vendor_settings(&self) -> bool {
+        self.has_vendor_settings
     }
 
     /// What holds for a topic with these overrides.

@@ -35,6 +35,7 @@ use std::time::{Duration, Instant};
 
 use tables::Tables;
 use weir_cli::{ServeArgs, host_name};
+use weir_config::vendor::fallback;
 use weir_config::{AuditTarget, BrokerConfig};
 use weir_gateways::TableAuthorizer;
 use weir_kafka::api::{Api, Context};
@@ -133,6 +134,12 @@ async fn serve(
     let told = told.collect();
     // It is given back by the system when the last thread has ended: until then one may touch a file.
     std::mem::forget(data_dir::lock(&config)?);
+    // Before `weir.meta` is written, so that an interrupted first start does not look like an earlier release's.
+    if config.has_vendor_settings()
+        && let Err(error) = fallback::mark(&config.data_dir)
+    {
+        tracing::warn!(%error, "cannot create the file {} in the data directory", fallback::MARKER);
+    }
     if let Some(AuditTarget::File(path)) = &config.access.audit_to {
         weir_network::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
     }

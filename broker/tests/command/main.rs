@@ -40,3 +40,4 @@ mod tables;
 mod tls;
 mod transactions;
 mod unique;
+mod vendor_settings;

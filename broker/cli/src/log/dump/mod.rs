@@ -112,7 +112,10 @@ impl<W: Write> Dump<'_, W> {
         let entries = fs::read_dir(path).map_err(cannot)?.map(|entry| Ok(entry?.path()));
         let mut paths = entries.collect::<io::Result<Vec<_>>>().map_err(cannot)?;
         paths.sort_unstable();
-        paths.retain(|path| path.file_name().is_some_and(|name| name != ".lock"));
+        paths.retain(|path| {
+            path.file_name()
+                .is_some_and(|name| name != ".lock" && name != weir_config::vendor::fallback::MARKER)
+        });
         paths.iter().try_for_each(|path| self.path(path))
     }
 

@@ -1,0 +1,61 @@
+//! Unusable vendor settings stop a node only if it may depend on them.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::Stdio;
+
+use crate::starter::weir;
+
+const IGNORING: &str = "IGNORING VENDOR SETTINGS";
+
+/// Whether a broker with a PLAIN listener becomes ready, and its log.
+fn start(home: &Path, variables: &[(&str, &str)]) -> (bool, String) {
+    let log = home.join("log");
+    let mut command = weir();
+    command.args(["serve", "--kafka-env", "--log", "warn", "--admin-listen", "127.0.0.1:0"]);
+    command.args(["--set", "listeners=SASL_PLAINTEXT://127.0.0.1:0"]);
+    command.args(["--set", "sasl.enabled.mechanisms=PLAIN"]);
+    command.arg("--data-dir").arg(home.join("data"));
+    command.envs(variables.iter().copied());
+    command.stdout(Stdio::piped()).stderr(fs::File::create(&log).unwrap());
+    let mut broker = command.spawn().unwrap();
+    let is_ready = BufReader::new(broker.stdout.take().unwrap()).lines().next().is_some();
+    if is_ready {
+        broker.kill().unwrap();
+    }
+    broker.wait().unwrap();
+    (is_ready, fs::read_to_string(log).unwrap())
+}
+
+#[test]
+fn only_a_node_that_has_run_without_them_ignores_unusable_vendor_settings() {
+    let home = tempfile::tempdir().unwrap();
+    let missing = format!("-Djava.security.auth.login.config={}/missing", home.path().display());
+    let unusable: [&[(&str, &str)]; 4] = [
+        &[("KAFKA_OPTS", &missing)],
+        &[("KAFKA_CLIENT_USERS", "a,b"), ("KAFKA_CLIENT_PASSWORDS", "1")],
+        &[("KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND", "echo")],
+        &[
+            ("KAFKA_CONFIG_PROVIDERS", "x"),
+            ("KAFKA_CONFIG_PROVIDERS_X_CLASS", "com.example.Provider"),
+            ("KAFKA_SASL_OAUTHBEARER_EXPECTED_ISSUER", "${x:issuer}"),
+        ],
+    ];
+    let expect_all = |starts: bool| {
+        for variables in unusable {
+            let (is_ready, log) = start(home.path(), variables);
+            assert_eq!(
+                (is_ready, log.contains(IGNORING)),
+                (starts, starts),
+                "{variables:?}: {log}"
+            );
+        }
+    };
+    expect_all(false);
+    assert!(start(home.path(), &[]).0);
+    expect_all(true);
+    let (is_ready, log) = start(home.path(), &[("KAFKA_CLIENT_PASSWORDS", "secret")]);
+    assert!(is_ready && !log.contains(IGNORING), "{log}");
+    expect_all(false);
+}
