@@ -4,7 +4,7 @@
 //! transaction indexes. If one of these is missing or implausible, the segments are read.
 
 use storage::leader_epochs::{FILE_NAME, LeaderEpochs};
-use storage::log::TXN_INDEX;
+use storage::log::{INDEX, TXN_INDEX};
 use storage::txn_index::{self, Aborted};
 
 use super::content;
@@ -64,8 +64,14 @@ fn begins_in_its_epoch(segment: &Segment, epochs: &LeaderEpochs, start: i64) -> 
     })
 }
 
-/// The entries of a segment's transaction index; `None` if that is invalid.
+/// The entries of a segment's transaction index; `None` if that is invalid or may have been deleted.
+///
+/// A segment without aborted transactions has no such file. As in Kafka, a missing offset index is the sign that all its indexes must be
+/// rebuilt.
 fn aborted(segment: &Segment) -> Result<Option<Vec<Aborted>>> {
+    if !segment.path.with_extension(INDEX).exists() {
+        return Ok(None);
+    }
     let bytes = content(&segment.path.with_extension(TXN_INDEX))?.unwrap_or_default();
     let entries: Vec<_> = txn_index::decode(&bytes).collect();
     let fits = |it: &Aborted| {

@@ -45,6 +45,7 @@ impl Kafka {
     }
 
     pub(super) fn segment(&self, partition: &str, base: i64, batches: &[u8]) -> PathBuf {
+        self.write(&format!("{partition}/{base:020}.index"), "");
         self.write(&format!("{partition}/{base:020}.log"), batches)
     }
 

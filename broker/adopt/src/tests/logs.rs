@@ -94,6 +94,10 @@ fn closed_segments_are_read_if_the_files_beside_them_do_not_fit() {
     };
     assert_eq!((unverified(&|_| (), false), unverified(&|_| (), true)), (2, 0));
     assert_eq!(unverified(&|kafka| kafka.mark(0, 3, 1), false), 1);
+    for base in 0..2_u64 {
+        let delete = |kafka: &Kafka| fs::remove_file(kafka.path().join(format!("t-0/{base:020}.index"))).unwrap();
+        assert_eq!(unverified(&delete, false), base);
+    }
     for (name, content, segments) in [
         ("00000000000000000002.snapshot", "torn", 1),
         ("00000000000000000001.txnindex", "torn", 1),

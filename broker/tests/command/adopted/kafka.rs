@@ -127,6 +127,7 @@ impl Kafka {
                 end += 1;
             }
             self.write(&name(base, "log"), bytes);
+            self.write(&name(base, "index"), "");
             self.write(&name(end, "snapshot"), producers.encode_snapshot());
             if !aborted.is_empty() {
                 self.write(&name(base, "txnindex"), storage::txn_index::encode(&aborted));
