@@ -72,20 +72,33 @@ impl Keys {
 }
 
 /// Says in one line what other machines reach, and nothing protects.
-pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: SocketAddr) {
+pub(super) fn warn_of_open(config: &BrokerConfig, clients: &[Bound], peer: Option<SocketAddr>, admin: SocketAddr) {
+    let addresses: Vec<_> = clients.iter().map(|bound| bound.address).chain(peer).collect();
+    let open = open_ports(config, &addresses, admin);
+    if !open.is_empty() {
+        tracing::warn!(
+            target: LOG_TARGET,
+            "OPEN TO THE NETWORK: {}. See docs/security/overview.md to secure it",
+            open.join("; ")
+        );
+    }
+}
+
+/// `addresses` are those of the client listeners, then that of the peer port, which the controller listener shares.
+fn open_ports(config: &BrokerConfig, addresses: &[SocketAddr], admin: SocketAddr) -> Vec<String> {
     let is_reached = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
     let (mut open, mut is_admin_open) = (Vec::new(), config.admin_security.is_none());
-    for (bound, listener) in listeners.iter().zip(config.listeners.all()) {
+    for (address, listener) in addresses.iter().zip(config.listeners.all()) {
         let asks_for_certificate = listener.security.get("ssl.client.auth") == Some("required");
-        let lacks = match bound.protocol {
+        let lacks = match listener.protocol {
             Protocol::Plaintext => "has no encryption or authentication",
             Protocol::SaslPlaintext => "has no encryption",
             Protocol::Ssl if !asks_for_certificate => "has no authentication",
             Protocol::Ssl | Protocol::SaslSsl => continue,
         };
-        is_admin_open |= bound.protocol == Protocol::Ssl && config.admin_security.as_deref() == Some(&bound.name);
-        if is_reached(&bound.address) {
-            open.push(format!("{} at {} {lacks}", bound.name, bound.address));
+        is_admin_open |= listener.protocol == Protocol::Ssl && config.admin_security.as_ref() == Some(&listener.name);
+        if is_reached(address) {
+            open.push(format!("{} at {address} {lacks}", listener.name));
         }
     }
     if is_reached(&admin) && is_admin_open {
@@ -96,11 +109,39 @@ pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: So
         .as_ref()
         .filter(|it| it.tls.is_none() && !it.peer_listen.is_loopback());
     open.extend(of_others.map(|it| format!("the peer port at {} has no encryption", it.peer_listen)));
-    if !open.is_empty() {
-        tracing::warn!(
-            target: LOG_TARGET,
-            "OPEN TO THE NETWORK: {}. See docs/security/overview.md to secure it",
-            open.join("; ")
-        );
+    open
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use weir_config::{Assignment, BrokerConfig, Origin};
+
+    use super::open_ports;
+
+    #[test]
+    fn the_controller_listener_of_a_combined_node_is_reported_if_it_is_served() {
+        let is_reported = |anonymous: &str| {
+            let settings = [
+                ("controller.quorum.voters", "1@a:9093,2@b:9093,3@c:9093"),
+                ("controller.listener.names", "CONTROLLER"),
+                ("listeners", "A://:9092,CONTROLLER://:9093"),
+                ("listener.security.protocol.map", "A:SASL_SSL,CONTROLLER:PLAINTEXT"),
+                ("weir.controller.anonymous.enable", anonymous),
+            ];
+            let assignments = settings.map(|(name, value)| Assignment {
+                name: name.to_owned(),
+                value: value.to_owned(),
+                origin: Origin::Set,
+            });
+            let config = BrokerConfig::at_start(assignments, Vec::new(), "host").unwrap();
+            let addresses = [9092, 9093].map(|port| SocketAddr::from(([0, 0, 0, 0], port)));
+            let open = open_ports(&config, &addresses, SocketAddr::from(([127, 0, 0, 1], 9644)));
+            open.iter()
+                .any(|it| it == "CONTROLLER at 0.0.0.0:9093 has no encryption or authentication")
+        };
+        assert!(is_reported("true"));
+        assert!(!is_reported("false"));
     }
 }

@@ -154,7 +154,8 @@ async fn serve(
         .as_ref()
         .and_then(|it| listen::Bound::of_controller(&config, it));
     let shown = of_controller.as_ref().map_or(&listeners[..], std::slice::from_ref);
-    listener_security::warn_of_open(&config, shown, admin.address);
+    let peer = cluster.as_ref().and_then(|it| it.local_address().ok());
+    listener_security::warn_of_open(&config, &listeners, peer, admin.address);
     let ready = ReadyLine::new(shown, admin.address, &config.data_dir);
     let address = shown[0].address.to_string();
     let joining = cluster.clone();
