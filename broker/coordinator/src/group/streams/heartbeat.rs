@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use client::streams::{Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use kafka_protocol::ResponseError;
+use node::metadata::features::{NEEDS_LEVEL_2, knows_kafka_4_4};
 use node::metadata::image::Image;
 use storage::planted::{Bug, is_planted};
 
@@ -122,6 +123,10 @@ impl Shard {
 impl CheckedStreamsHeartbeat<'_> {
     fn admit(&self, group: &StreamsGroup, image: &Image, runtime: &Runtime) -> Result<Admitted, GroupError> {
         let (request, config) = (self.request, &runtime.config);
+        if request.instance_id.is_some() && !knows_kafka_4_4(image) {
+            let message = format!("Cannot use group.instance.id: {NEEDS_LEVEL_2}.");
+            return Err(GroupError::new(ResponseError::InvalidRequest, message));
+        }
         let is_joining = request.member_epoch == JOINING_EPOCH;
         let replaced = match request.instance_id.as_deref().filter(|_| is_joining) {
             Some(instance_id) => static_member::predecessor(group, instance_id)?,

@@ -72,7 +72,7 @@ impl Topics {
         shard
     }
 
-    fn apply(&self, records: impl IntoIterator<Item = Metadata>) {
+    pub(in crate::group::tests) fn apply(&self, records: impl IntoIterator<Item = Metadata>) {
         let image = self.image();
         let mut builder = ImageBuilder::after(&image);
         records.into_iter().for_each(|record| builder.apply(&record).unwrap());

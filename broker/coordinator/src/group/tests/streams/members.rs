@@ -2,6 +2,9 @@
 
 use client::streams::*;
 use kafka_protocol::ResponseError;
+use node::metadata::features::WEIR;
+use node::metadata::record::{Directory, Record as Metadata, RegisterBrokerRecord};
+use uuid::Uuid;
 
 use super::rig::*;
 use crate::group::tests::consumer::rig::CLIENT;
@@ -39,6 +42,26 @@ fn a_static_member_gets_its_tasks_back_without_a_rebalance_also_from_the_next_co
     rig.send(&as_static(beat("b", -2)));
     rig.harness.pass(45_000);
     assert_eq!(rig.state(), "Empty");
+}
+
+#[test]
+fn a_cluster_admits_static_members_only_after_it_is_finalized() {
+    let (mut rig, id) = (Rig::ready(), Uuid::from_u128(1));
+    rig.topics.apply([Metadata::RegisterBroker(RegisterBrokerRecord {
+        broker_id: 1,
+        incarnation_id: id,
+        broker_epoch: 0,
+        endpoints: Vec::new(),
+        rack: None,
+        fenced: false,
+        directory: Some(Directory { id, epoch: 0 }),
+        further_dirs: 0,
+    })]);
+    let request = as_static(joining("a", "one"));
+    assert_eq!(rig.send(&request).error_code, code(ResponseError::InvalidRequest));
+    assert_eq!(rig.send(&joining("b", "two")).error_code, 0);
+    rig.topics.apply([WEIR.at_max()]);
+    assert_eq!(rig.send(&request).error_code, 0);
 }
 
 #[test]
