@@ -5,8 +5,11 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::RemoveRaftVoterRequest;
 use serde_json::Value;
 
+use crate::secured::wire::Wire;
 use crate::starter::{Said, said, weir};
 
 /// Without what is waited for after so long it will not come.
@@ -113,6 +116,11 @@ fn a_cluster_of_each_release_goes_on_and_is_finalized() {
             assert_ne!(said.code, Some(0));
             said.err.contains("run `weir cluster upgrade`")
         });
+        for node in 1..=3 {
+            let removal = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(3);
+            let response = Wire::plain(&address(node, 0)).ask(0, &removal).unwrap();
+            assert_eq!(response.error_code, ResponseError::UnsupportedVersion.code());
+        }
         assert!((1..=3).all(|node| cluster.has_format(node, 2)), "it can still go back");
         done(&["cluster", "upgrade"]);
         done(&QUOTA);

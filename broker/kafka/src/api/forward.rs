@@ -8,7 +8,7 @@ use std::time::Instant;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, InitProducerIdRequest};
-use node::metadata::features::knows_security;
+use node::metadata::features::{has_level_2, knows_security};
 use weir_config::BrokerConfig;
 use weir_network::connection::{ConnectionInfo, Outcome, Request, Service};
 use weir_network::peers::{Cluster, Forwarded, ForwardedRequests, RequestOrigin};
@@ -126,6 +126,8 @@ fn is_for_other(context: &Context, request: &Request) -> bool {
     };
     match key {
         ApiKey::IncrementalAlterConfigs => !is_of_loggers(),
+        // A controller of an earlier release would close the connection.
+        ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => has_level_2(&context.node.image()),
         ApiKey::InitProducerId if context.with_id_reserves().is_some() || context.node.lacks_controller() => false,
         // One with a transactional id is for its coordinator.
         ApiKey::InitProducerId => {

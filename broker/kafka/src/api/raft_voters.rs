@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use kafka_protocol::protocol::StrBytes;
+use node::metadata::features::has_level_2;
 use node::metadata::quorum::{VoterChange, VoterChangeError, change_voters};
 use tokio::time::{sleep, timeout};
 use weir_network::connection::{Outcome, Request};
@@ -76,6 +77,9 @@ async fn run(
     if context.cluster.is_none() {
         let message = "A standalone broker has no metadata quorum to change.";
         return Err(ApiError::new(ResponseError::UnsupportedVersion, message));
+    }
+    if !has_level_2(&node.image()) {
+        return Err(refusal(VoterChangeError::NotUpgraded));
     }
     if !node.is_controller() {
         let message = "The metadata quorum has no leader.";

@@ -6,7 +6,7 @@ mod doors;
 mod logins;
 mod strangers;
 mod users;
-mod wire;
+pub(crate) mod wire;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

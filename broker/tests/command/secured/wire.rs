@@ -16,13 +16,13 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-pub(super) enum Wire {
+pub(crate) enum Wire {
     Plain(TcpStream),
     Encrypted(Box<StreamOwned<ClientConnection, TcpStream>>),
 }
 
 impl Wire {
-    pub(super) fn plain(address: &str) -> Self {
+    pub(crate) fn plain(address: &str) -> Self {
         Wire::Plain(socket(address))
     }
 
@@ -70,7 +70,7 @@ impl Wire {
         Ok(frame.into())
     }
 
-    pub(super) fn ask<Q: Request>(&mut self, version: i16, request: &Q) -> io::Result<Q::Response> {
+    pub(crate) fn ask<Q: Request>(&mut self, version: i16, request: &Q) -> io::Result<Q::Response> {
         self.write_all(&frame(version, request))?;
         self.answer::<Q>(version)
     }
