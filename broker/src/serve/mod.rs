@@ -35,6 +35,7 @@ use std::time::{Duration, Instant};
 
 use tables::Tables;
 use weir_cli::{ServeArgs, host_name};
+use weir_config::vendor::fallback;
 use weir_config::{AuditTarget, BrokerConfig};
 use weir_gateways::TableAuthorizer;
 use weir_kafka::api::{Api, Context};
@@ -133,6 +134,12 @@ async fn serve(
     let told = told.collect();
     // It is given back by the system when the last thread has ended: until then one may touch a file.
     std::mem::forget(data_dir::lock(&config)?);
+    // Before `weir.meta` is written, so that an interrupted first start does not look like an earlier release's.
+    if config.has_vendor_settings()
+        && let Err(error) = fallback::mark(&config.data_dir)
+    {
+        tracing::warn!(%error, "cannot create the file {} in the data directory", fallback::MARKER);
+    }
     if let Some(AuditTarget::File(path)) = &config.access.audit_to {
         weir_network::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
     }
@@ -147,7 +154,8 @@ async fn serve(
         .as_ref()
         .and_then(|it| listen::Bound::of_controller(&config, it));
     let shown = of_controller.as_ref().map_or(&listeners[..], std::slice::from_ref);
-    listener_security::warn_of_open(&config, shown, admin.address);
+    let peer = cluster.as_ref().and_then(|it| it.local_address().ok());
+    listener_security::warn_of_open(&config, &listeners, peer, admin.address);
     let ready = ReadyLine::new(shown, admin.address, &config.data_dir);
     let address = shown[0].address.to_string();
     let joining = cluster.clone();
