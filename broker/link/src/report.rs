@@ -21,7 +21,7 @@ pub struct Report {
     pub(crate) is_promoted: bool,
     /// Of the partitions that it leads, by topic.
     pub(crate) topics: BTreeMap<String, MirrorProgress>,
-    /// Of the controller.
+    /// Of the controller. Brokers relay that of a controller-only node.
     pub(crate) survey: Option<Survey>,
 }
 
@@ -83,9 +83,24 @@ impl Report {
 
     /// Of settings in the order of their names.
     pub(crate) fn of(entries: &[ConfigEntry]) -> Option<Self> {
-        let pieces = entries.iter().filter(|entry| entry.name.starts_with(PIECE));
-        let text: String = pieces.filter_map(|entry| entry.value.as_deref()).collect();
+        Self::parse(
+            entries
+                .iter()
+                .filter_map(|it| Some((it.name.as_str(), it.value.as_deref()?))),
+        )
+    }
+
+    fn parse<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>) -> Option<Self> {
+        let pieces = settings.filter(|(name, _)| name.starts_with(PIECE));
+        let text: String = pieces.map(|(_, piece)| piece).collect();
         serde_json::from_str(&text).ok()
+    }
+
+    /// Adds the controller's comparison of the clusters, from the names and values with which the controller describes the link.
+    pub fn add_survey<'a>(&mut self, settings: impl Iterator<Item = (&'a str, &'a str)>) {
+        if let Some(report) = Self::parse(settings) {
+            self.survey = report.survey;
+        }
     }
 
     /// Offsets that are known to be missing, and partitions that are not copied now, by topic.

@@ -2,17 +2,19 @@
 //!
 //! Topics, this broker, all brokers (the empty name), groups, subscriptions to client metrics, links, and the broker's loggers.
 //! Errors as in Kafka's `ConfigHelper`: a topic that does not exist is 3, another broker 42.
+//!
+//! Clients cannot reach a controller-only node, so a broker adds that node's part of a link's report to its own.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, ResponseHeader};
+use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 use link::definition::is_secret;
 use node::config::ConfigSource;
 use node::metadata::decide::Refusal;
@@ -24,11 +26,12 @@ use weir_config::describe::{
 use weir_config::topic::TopicKind;
 use weir_config::{BrokerConfig, ConfigEntry};
 use weir_network::connection::{Outcome, Request};
+use weir_network::peers::{Forwarded, RequestOrigin};
 use weir_wire::{BodyWriter, EncodeError, Response};
 
-use super::Context;
 use super::guard::words;
 use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names};
+use super::{Context, forward};
 use crate::controller::decide::ApiError;
 use crate::controller::describe::BROKER_LOGGER;
 use crate::loggers::Level;
@@ -47,14 +50,63 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let keys = |resource: &DescribeConfigsResource| resource.configuration_keys.as_ref().map_or(0, Vec::len);
     let count = body.resources.iter().map(|resource| 1 + keys(resource)).sum();
     or_close!(check_names(&context.limits, count));
-    if body.resources.len() <= AT_ONCE {
-        return encode(context, &request, &body).into();
+    if !body.resources.iter().any(|it| is_link(it.resource_type))
+        || forward::is_passed_on(&request)
+        || !has_dedicated_controller(context)
+    {
+        return respond(context, request, body, Vec::new());
     }
     let context = context.clone();
-    Outcome::large(move || encode(&context, &request, &body).into())
+    Outcome::later(async move {
+        let relayed = ask_controller(&context, &request).await.unwrap_or_default();
+        respond(&context, request, body, relayed)
+    })
 }
 
-fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -> Result<Response, EncodeError> {
+fn is_link(resource_type: i8) -> bool {
+    matches!(ResourceType::from_code(resource_type), Some(ResourceType::Link))
+}
+
+/// Whether the active controller is a controller-only node.
+fn has_dedicated_controller(context: &Context) -> bool {
+    let leader = context.node.metadata_partition().known_leader();
+    leader.is_some_and(|(id, _)| !context.node.image().hosts_replicas(id))
+}
+
+/// The links in the controller's response to the same request. `None` if it does not respond, or is this node.
+async fn ask_controller(context: &Context, request: &Request) -> Option<Vec<DescribeConfigsResult>> {
+    let cluster = context.controlled_by_other()?;
+    let origin = RequestOrigin::on(&request.connection);
+    let Forwarded::Answered(frame) = cluster.forward(origin, forward::frame(request)).await else {
+        return None;
+    };
+    let (mut bytes, version) = (frame.get(size_of::<i32>()..)?, request.header.api_version);
+    ResponseHeader::decode(&mut bytes, DescribeConfigsResponse::header_version(version)).ok()?;
+    let mut results = DescribeConfigsResponse::decode(&mut bytes, version).ok()?.results;
+    results.retain(|it| is_link(it.resource_type));
+    Some(results)
+}
+
+/// `relayed`: the links as a dedicated controller describes them.
+fn respond(
+    context: &Arc<Context>,
+    request: Request,
+    body: DescribeConfigsRequest,
+    relayed: Vec<DescribeConfigsResult>,
+) -> Outcome {
+    if body.resources.len() <= AT_ONCE {
+        return encode(context, &request, &body, &relayed).into();
+    }
+    let context = context.clone();
+    Outcome::large(move || encode(&context, &request, &body, &relayed).into())
+}
+
+fn encode(
+    context: &Context,
+    request: &Request,
+    body: &DescribeConfigsRequest,
+    relayed: &[DescribeConfigsResult],
+) -> Result<Response, EncodeError> {
     let (config, image) = (context.config.load(), context.node.image());
     let mut budget = ResponseBudget::new(&context.limits);
     let mut out = BodyWriter::new(&request.header, request.header.api_version >= FIRST_FLEXIBLE);
@@ -71,7 +123,7 @@ fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -
         {
             Err(ApiError::new(error, words(error).to_string()))
         } else {
-            describe(context, &config, &image, resource)
+            describe(context, &config, &image, resource, relayed)
         };
         failed |= entries.is_err();
         let result = match entries {
@@ -92,6 +144,7 @@ fn describe(
     config: &BrokerConfig,
     image: &Image,
     resource: &DescribeConfigsResource,
+    relayed: &[DescribeConfigsResult],
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     let name = resource.resource_name.as_str();
     if resource.resource_type == BROKER_LOGGER {
@@ -131,13 +184,18 @@ fn describe(
         }
         ResourceType::Group => describe_group(config, overrides),
         ResourceType::ClientMetrics => describe_client_metrics(overrides),
-        ResourceType::Link => return Ok(describe_link(context, name, overrides)),
+        ResourceType::Link => return Ok(describe_link(context, name, overrides, relayed)),
     };
     Ok(entries.into_iter().map(result_of).collect())
 }
 
 /// What is set on it, without secrets, and what this node reports.
-fn describe_link(context: &Context, link: &str, settings: &Overrides) -> Vec<DescribeConfigsResourceResult> {
+fn describe_link(
+    context: &Context,
+    link: &str,
+    settings: &Overrides,
+    relayed: &[DescribeConfigsResult],
+) -> Vec<DescribeConfigsResourceResult> {
     let entry = |name: String, value: Option<String>| {
         DescribeConfigsResourceResult::default()
             .with_name(name.into())
@@ -146,7 +204,12 @@ fn describe_link(context: &Context, link: &str, settings: &Overrides) -> Vec<Des
             .with_config_source(ConfigSource::DynamicTopic.id())
     };
     let shown = |(name, value): (&String, &String)| entry(name.clone(), (!is_secret(name)).then(|| value.clone()));
-    let report = context.links.get().and_then(|links| links.ask(link));
+    let mut report = context.links.get().and_then(|links| links.ask(link));
+    let of_controller = relayed.iter().find(|it| it.resource_name.as_str() == link);
+    if let (Some(report), Some(result)) = (&mut report, of_controller) {
+        let entries = result.configs.iter();
+        report.add_survey(entries.filter_map(|it| Some((it.name.as_str(), it.value.as_ref()?.as_str()))));
+    }
     let pieces = report.iter().flat_map(link::Report::pieces);
     let reported = pieces.map(|(name, piece)| entry(name, Some(piece)).with_read_only(true));
     settings.iter().map(shown).chain(reported).collect()

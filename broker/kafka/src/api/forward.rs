@@ -165,7 +165,7 @@ fn is_new(request: &Request) -> bool {
     new.into_iter().any(|key| request.header.api.is(key))
 }
 
-fn frame(request: &Request) -> Bytes {
+pub(super) fn frame(request: &Request) -> Bytes {
     let mut frame = BytesMut::with_capacity(request.body.len() + 64);
     request.header.encode(&mut frame);
     frame.extend_from_slice(&request.body);

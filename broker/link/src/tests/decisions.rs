@@ -370,3 +370,23 @@ fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
         Step::Doubt
     );
 }
+
+#[test]
+fn a_broker_relays_only_the_survey_of_a_dedicated_controller() {
+    let of_controller = Report {
+        survey: Some(Survey {
+            groups: 7,
+            ..Survey::default()
+        }),
+        ..Report::default()
+    };
+    let mut report = Report {
+        is_promoted: true,
+        ..Report::default()
+    };
+    let pieces = of_controller.pieces();
+    let pieces = pieces.iter().map(|(name, piece)| (name.as_str(), piece.as_str()));
+    report.add_survey([("topics", "*")].into_iter().chain(pieces));
+    assert!(report.is_promoted);
+    assert_eq!(Status::of(&[report]).groups, 7);
+}
