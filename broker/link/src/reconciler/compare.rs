@@ -36,6 +36,7 @@ pub(super) async fn topics(
     let cluster = LocalCluster {
         reports: &reports,
         settings: &settings,
+        is_controller_only: !link.node.image().hosts_replicas(link.node.meta().node_id),
         brokers: link.node.image().replica_hosts().count(),
     };
     let follow = async |name: &str, topic: &MetadataResponseTopic| {

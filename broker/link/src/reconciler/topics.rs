@@ -48,6 +48,8 @@ pub(crate) struct SourceTopic {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LocalCluster<'a> {
     pub(crate) settings: &'a Settings,
+    /// Whether `settings` are those of a controller-only node, and so say nothing about the brokers' defaults.
+    pub(crate) is_controller_only: bool,
     pub(crate) brokers: usize,
     /// What its nodes say, where a topic was taken over.
     pub(crate) reports: &'a [Report],
@@ -71,7 +73,7 @@ pub(crate) fn plan(
     here: LocalCluster<'_>,
 ) -> Result<Plan, String> {
     let mut plan = Plan::default();
-    let mut wanted = wanted(&theirs.settings, here.settings, &mut plan.left_out);
+    let mut wanted = wanted(&theirs.settings, here, &mut plan.left_out);
     let marked = [
         (topic_settings::LINK, &link.name),
         (topic_settings::SOURCE, &theirs.origin),
@@ -135,9 +137,9 @@ pub(crate) fn plan(
 }
 
 /// The settings that are followed, each with the value that is to be set, if any. Those that the source does not know are free here.
-fn wanted(theirs: &[ConfigEntry], broker: &Settings, left_out: &mut Vec<String>) -> Vec<(String, Option<String>)> {
+fn wanted(theirs: &[ConfigEntry], here: LocalCluster<'_>, left_out: &mut Vec<String>) -> Vec<(String, Option<String>)> {
     let unset = Effective {
-        broker,
+        broker: here.settings,
         overrides: &Overrides::new(),
         kind: TopicKind::User,
     };
@@ -152,12 +154,12 @@ fn wanted(theirs: &[ConfigEntry], broker: &Settings, left_out: &mut Vec<String>)
             wanted.push((name.clone(), None));
             continue;
         };
-        let differs = properties::topic_property(name).and_then(|property| {
+        let may_differ = properties::topic_property(name).and_then(|property| {
             let value = checked_property(property, name, text, &Origin::Request("topic")).ok()?;
-            Some(value != unset.inherited(property))
+            Some(here.is_controller_only || value != unset.inherited(property))
         });
-        match differs {
-            Some(differs) => wanted.push((name.clone(), (is_set || differs).then(|| text.clone()))),
+        match may_differ {
+            Some(may_differ) => wanted.push((name.clone(), (is_set || may_differ).then(|| text.clone()))),
             None => left_out.push(format!("{name}={text}")),
         }
     }

@@ -65,6 +65,14 @@ fn wrong_settings_are_named_and_passwords_are_not() {
 }
 
 fn plan(link: &Definition, ours: Option<(usize, &[(&str, &str)])>) -> Result<topics::Plan, String> {
+    plan_on(false, link, ours)
+}
+
+fn plan_on(
+    is_controller_only: bool,
+    link: &Definition,
+    ours: Option<(usize, &[(&str, &str)])>,
+) -> Result<topics::Plan, String> {
     let entry = |(name, value, is_set): (&str, &str, bool)| ConfigEntry {
         name: name.to_owned(),
         value: Some(value.to_owned()),
@@ -97,6 +105,7 @@ fn plan(link: &Definition, ours: Option<(usize, &[(&str, &str)])>) -> Result<top
         ours,
         LocalCluster {
             settings,
+            is_controller_only,
             brokers: 2,
             reports: &[],
         },
@@ -123,6 +132,14 @@ fn a_copy_keeps_its_records_as_long_as_the_sources_brokers_say() {
     let set = ConfigChange::Set("retention.ms".into(), "-1".into());
     assert_eq!(changed.changes, [set, ConfigChange::Unset("segment.bytes".into())]);
     assert_eq!(changed.grow_to, Some(4));
+}
+
+#[test]
+fn a_dedicated_controller_pins_decisive_settings_that_equal_its_own_defaults() {
+    let made = plan_on(true, &link(&[]).unwrap(), None).unwrap();
+    let configs = Overrides::from_iter(made.create.unwrap().configs);
+    assert_eq!(configs["cleanup.policy"], "delete");
+    assert!(!configs.contains_key("segment.bytes"));
 }
 
 #[test]
