@@ -9,6 +9,7 @@ use node::metadata::decide::{
     Registration, TopicIds, create_topic, is_table, register_broker,
 };
 use node::metadata::image::{Image, Overrides, ResourceType};
+use node::metadata::quorum::topic_default;
 use node::metadata::record::Record;
 use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Committed, Node};
@@ -280,12 +281,25 @@ fn replicas(context: &Context<'_>, is_for_cluster: bool) -> i16 {
         .filter(|broker| broker.has_registered())
         .count();
     let nodes = i16::try_from(nodes).unwrap_or(i16::MAX).max(1);
-    match context.settings.default_replication_factor {
+    match default_replicas(context) {
         // Any one node may be lost then.
         NOT_SAID if nodes >= 3 => 3,
         // All tables depend on it.
         wanted if is_for_cluster && nodes >= 3 => wanted.clamp(3, nodes),
         wanted => wanted.clamp(1, nodes),
+    }
+}
+
+/// `default.replication.factor`. A controller-only node that does not set it takes the brokers' value.
+fn default_replicas(context: &Context<'_>) -> i16 {
+    match context.settings.default_replication_factor {
+        NOT_SAID if !context.image.hosts_replicas(context.settings.node_id) => {
+            let of_brokers = topic_default(context.image, REPLICATION_FACTOR);
+            of_brokers
+                .and_then(|count| i16::try_from(count).ok())
+                .unwrap_or(NOT_SAID)
+        }
+        own => own,
     }
 }
 

@@ -7,7 +7,9 @@ use client::{ClientError, Cluster, Effect, ErrorCode};
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use node::metadata::image::ResourceType;
+use node::config::{Origin, Settings};
+use node::metadata::image::{Image, ResourceType};
+use node::metadata::quorum::topic_default;
 
 use super::AT_ONCE;
 use super::groups::Offsets;
@@ -33,10 +35,12 @@ pub(super) async fn topics(
         true => reports(here, &link.definition.name).await.unwrap_or_default(),
         false => Vec::new(),
     };
+    let is_controller_only = !link.node.image().hosts_replicas(link.node.meta().node_id);
     let cluster = LocalCluster {
         reports: &reports,
         settings: &settings,
-        is_controller_only: !link.node.image().hosts_replicas(link.node.meta().node_id),
+        is_controller_only,
+        min_replicas: default_replicas(&settings, &link.node.image(), is_controller_only),
         brokers: link.node.image().replica_hosts().count(),
     };
     let follow = async |name: &str, topic: &MetadataResponseTopic| {
@@ -92,6 +96,14 @@ pub(super) async fn topics(
         survey.topics.entry(name.to_owned()).or_default().problem = Some(problem.to_owned());
     }
     Ok(followed)
+}
+
+/// `default.replication.factor`. A controller-only node that does not set it takes the brokers' value.
+fn default_replicas(settings: &Settings, image: &Image, is_controller_only: bool) -> usize {
+    const NAME: &str = "default.replication.factor";
+    let inherits = is_controller_only && settings.origin(NAME) == Origin::Default;
+    let of_brokers = topic_default(image, NAME).filter(|_| inherits);
+    (of_brokers.and_then(|count| usize::try_from(count).ok())).unwrap_or_else(|| settings.count(NAME))
 }
 
 /// One that was adopted or restored has its source's id, but other addresses.

@@ -50,6 +50,8 @@ pub(crate) struct LocalCluster<'a> {
     pub(crate) settings: &'a Settings,
     /// Whether `settings` are those of a controller-only node, and so say nothing about the brokers' defaults.
     pub(crate) is_controller_only: bool,
+    /// `default.replication.factor`.
+    pub(crate) min_replicas: usize,
     pub(crate) brokers: usize,
     /// What its nodes say, where a topic was taken over.
     pub(crate) reports: &'a [Report],
@@ -80,7 +82,7 @@ pub(crate) fn plan(
     ];
     let marked = marked.map(|(name, value)| (name.to_owned(), Some(value.clone())));
     let Some((partitions, settings)) = ours else {
-        let replicas = (theirs.replicas.min(here.brokers)).max(here.settings.count("default.replication.factor"));
+        let replicas = (theirs.replicas.min(here.brokers)).max(here.min_replicas);
         let set = wanted.into_iter().chain(marked);
         plan.create = Some(NewTopic {
             name: theirs.name.clone(),

@@ -106,6 +106,7 @@ fn plan_on(
         LocalCluster {
             settings,
             is_controller_only,
+            min_replicas: 1,
             brokers: 2,
             reports: &[],
         },

@@ -133,6 +133,56 @@ fn one_controller_serves_three_brokers() {
 }
 
 #[test]
+fn a_dedicated_controller_applies_the_brokers_defaults_and_promotes_a_link() {
+    let mut source = Nodes::new(218);
+    let list = source.voters(&[1]);
+    source.add(1, BOTH, &[&list]);
+    let mut nodes = Nodes::new(219);
+    let list = nodes.voters(&[1]);
+    nodes.add(1, "controller", &[&list]);
+    for id in [2, 3] {
+        nodes.add(
+            id,
+            "broker",
+            &[&list, "default.replication.factor=2", "log.retention.ms=60000"],
+        );
+    }
+    source.await_ready();
+    nodes.await_ready();
+    source.insist(1, &["topic", "create", "mirror"]);
+    let address = source.client_address(1);
+    nodes.insist(
+        2,
+        &[
+            "link",
+            "create",
+            "l",
+            "--bootstrap",
+            &address,
+            "--topics=mirror",
+            "--acls=false",
+        ],
+    );
+    nodes.wait_for("the controller's survey", || {
+        let status = nodes.json(3, &["link", "status", "l"]);
+        (status["topics"][0]["lag"] == 0).then_some(())
+    });
+
+    // The source's retention is the controller's default, but not the brokers'.
+    let retention = nodes.insist(2, &["config", "get", "--topic", "mirror", "retention.ms"]);
+    assert!(retention.contains("604800000"), "{retention}");
+    nodes.insist(2, &["kv", "put", "table", "key", "{}"]);
+    for topic in ["mirror", "table"] {
+        let described = nodes.json(2, &["topic", "describe", topic]);
+        assert_eq!(described["replication_factor"], 2, "{described}");
+    }
+
+    // Without --force, a promotion waits until the source has been idle for three seconds.
+    let force: &[&str] = if is_full_size() { &[] } else { &["--force", "--yes"] };
+    nodes.insist(2, &[&["link", "promote", "l"], force].concat());
+}
+
+#[test]
 fn five_voters_tolerate_two_failures_and_are_recovered_after_three() {
     if !is_full_size() {
         return;
