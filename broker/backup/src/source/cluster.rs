@@ -136,7 +136,7 @@ impl Source for ClusterSource {
     }
 
     async fn topics(&self) -> Result<Vec<ListedTopic>, Error> {
-        let mut topics = self.cluster.topics().await?;
+        let mut topics = self.cluster.topics_with_target_replicas().await?;
         topics.retain(|it| !it.partitions.is_empty() && (!it.is_internal || OWN_TOPICS.contains(&it.name.as_str())));
         let mut leaders = self.leaders.borrow_mut();
         let listed = topics.into_iter().map(|topic| {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, ListPartitionReassignmentsRequest,
     UnregisterBrokerRequest,
@@ -95,6 +96,15 @@ impl Cluster {
 
     /// The partitions whose replicas are being changed, each with the brokers that are to lose theirs.
     pub async fn reassigned(&self) -> Result<BTreeMap<TopicPartition, Vec<i32>>, ClientError> {
+        let all = self.ongoing_reassignments().await?.into_iter();
+        Ok(all
+            .map(|(name, it)| (name, it.removing_replicas.iter().map(|id| id.0).collect()))
+            .collect())
+    }
+
+    pub(super) async fn ongoing_reassignments(
+        &self,
+    ) -> Result<BTreeMap<TopicPartition, OngoingPartitionReassignment>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.timeout_ms())
             .with_topics(None);
@@ -103,14 +113,13 @@ impl Cluster {
             check(answer.error_code, &answer.error_message, || {
                 "the partition reassignments".to_owned()
             })?;
-            let mut leaving = BTreeMap::new();
-            for topic in &answer.topics {
-                for it in &topic.partitions {
-                    let replicas = it.removing_replicas.iter().map(|id| id.0).collect();
-                    leaving.insert((topic.name.to_string(), it.partition_index), replicas);
+            let mut ongoing = BTreeMap::new();
+            for topic in answer.topics {
+                for it in topic.partitions {
+                    ongoing.insert((topic.name.to_string(), it.partition_index), it);
                 }
             }
-            Ok(leaving)
+            Ok(ongoing)
         })
         .await
     }

@@ -13,6 +13,7 @@ mod rebalance;
 mod share_groups;
 mod streams_groups;
 mod tables;
+mod target_replicas;
 mod tie_breakers;
 mod topics;
 mod transactions;

@@ -43,10 +43,22 @@ pub(super) async fn topics(
         min_replicas: default_replicas(&settings, &link.node.image(), is_controller_only),
         brokers: link.node.image().replica_hosts().count(),
     };
+    let wanted = answer
+        .topics
+        .iter()
+        .filter_map(|it| Some((it.name.as_ref()?.as_str(), it)));
+    let wanted: Vec<_> = wanted.filter(|(name, _)| link.definition.has_topic(name)).collect();
+    // Only a new mirror needs the source's replication factor.
+    let has_new = wanted.iter().any(|(name, _)| link.node.image().topic(name).is_none());
+    let factors = match has_new {
+        true => replication_factors(source).await.map_err(|it| it.to_string())?,
+        false => BTreeMap::new(),
+    };
     let follow = async |name: &str, topic: &MetadataResponseTopic| {
-        let theirs = described(source, name, topic, cluster_id)
+        let mut theirs = described(source, name, topic, cluster_id)
             .await
             .map_err(|it| format!("source: {it}"))?;
+        theirs.replicas = factors.get(name).copied().unwrap_or(theirs.replicas);
         let plan = {
             let image = link.node.image();
             let ours = image.topic(name).map(|it| it.partitions.len());
@@ -58,11 +70,6 @@ pub(super) async fn topics(
             .map_err(|it| format!("this cluster: {it}"))?;
         Ok::<_, String>(plan.left_out)
     };
-    let wanted = answer
-        .topics
-        .iter()
-        .filter_map(|it| Some((it.name.as_ref()?.as_str(), it)));
-    let wanted: Vec<_> = wanted.filter(|(name, _)| link.definition.has_topic(name)).collect();
     let each = stream::iter(wanted.iter().map(|(name, topic)| follow(name, topic)));
     let outcomes: Vec<_> = each.buffered(AT_ONCE).collect().await;
 
@@ -122,6 +129,14 @@ fn check_is_other(link: &Link, source: &MetadataResponse) -> Result<(), String> 
         true => Err("the source is this same cluster: --bootstrap is the source, and -b is the destination".to_owned()),
         false => Ok(()),
     }
+}
+
+/// By topic, without the replicas that a reassignment is removing.
+async fn replication_factors(source: &Cluster) -> Result<BTreeMap<String, usize>, ClientError> {
+    let topics = source.topics_with_target_replicas().await?.into_iter();
+    Ok(topics
+        .filter_map(|it| Some((it.name, it.partitions.first()?.replicas.len())))
+        .collect())
 }
 
 async fn described(
