@@ -21,6 +21,8 @@ use weir_balance::{BrokerState, Goal};
 const AT_ONCE: usize = 1_000;
 /// Between two looks at how far the moves are.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How often the result is checked before a drain fails: a broker's metadata can lag behind the controller's.
+const MAX_CHECKS: usize = 10;
 
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
@@ -200,6 +202,46 @@ async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, Cl
     Ok(open)
 }
 
+/// The partitions that have a replica or a tie-breaker on a node, except those that are known to `stay`.
+fn left_on(
+    node: i32,
+    topics: &[Topic],
+    states: &BTreeMap<TopicPartition, TieBreakerState>,
+    stay: &[String],
+) -> Vec<String> {
+    let stay: BTreeSet<&String> = stay.iter().collect();
+    let mut left = Vec::new();
+    for topic in topics {
+        for partition in &topic.partitions {
+            let state = states.get(&(topic.name.clone(), partition.index));
+            if partition.replicas.contains(&node)
+                || state.is_some_and(|it| it.broker == Some(node) || it.listed.contains(&node))
+            {
+                left.push(format!("{}-{}", topic.name, partition.index));
+            }
+        }
+    }
+    left.retain(|name| !stay.contains(name));
+    left
+}
+
+/// Fails if a node holds more than the partitions that `stay`. A reassignment that is no longer listed may have been cancelled.
+async fn check_drained(cluster: &Cluster, node: i32, stay: &[String]) -> Result<(), ToolError> {
+    let mut left = Vec::new();
+    for _ in 0..MAX_CHECKS {
+        left = left_on(node, &cluster.topics().await?, &cluster.tie_breakers().await?, stay);
+        if left.is_empty() {
+            return Ok(());
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    Err(ToolError::Failed(format!(
+        "node {node} still has replicas of {}: their reassignments were cancelled or changed, or the replicas are new\n  \
+         keep the node running, and run `weir cluster drain {node}` again",
+        named(&left)
+    )))
+}
+
 pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let topics = cluster.topics().await?;
@@ -219,7 +261,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         cordon(&cluster, args.node, true).await?;
     }
     let topics = after_moves(with_listed(topics, &states), &cluster.reassigned().await?);
-    let tables = tables_among(&cluster, &topics).await.unwrap_or_default();
+    let tables = tables_among(&cluster, &topics).await?;
     let open = uncordoned(&cluster, nodes).await?;
     let (moved, stay) = plan(args.node, &topics, &open, &tables);
     let mut targets: Vec<(TopicPartition, Vec<i32>)> = moved
@@ -271,6 +313,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
             }
             tokio::time::sleep(PAUSE).await;
         }
+        check_drained(&cluster, args.node, &stay).await?;
     }
     let name = |(topic, index): &TopicPartition| format!("{topic}-{index}");
     let loses_it = |(partition, listed): &&(TopicPartition, Vec<i32>)| {
@@ -357,6 +400,18 @@ mod tests {
             node(4, Some("a")),
         ];
         assert_eq!(planned(&[&[1, 2], &[3]], &racks).0, [[1, 3]]);
+    }
+
+    #[test]
+    fn replicas_and_tie_breakers_are_left_over_unless_they_were_to_stay() {
+        let topics = [topic(&[&[1, 2], &[1, 3], &[1, 3], &[2, 3], &[1, 3]])];
+        let states = BTreeMap::from([
+            (("t".to_owned(), 1), TieBreakerState::new(Some(2), vec![1, 3])),
+            // The leading tie-breaker hides the listed replica.
+            (("t".to_owned(), 2), TieBreakerState::new(Some(3), vec![1, 2])),
+        ]);
+        assert_eq!(left_on(2, &topics, &states, &["t-3".to_owned()]), ["t-0", "t-1", "t-2"]);
+        assert!(left_on(4, &topics, &states, &[]).is_empty());
     }
 
     #[test]
