@@ -174,7 +174,7 @@ fn a_dedicated_controller_applies_the_brokers_defaults_and_promotes_a_link() {
     nodes.insist(2, &["kv", "put", "table", "key", "{}"]);
     for topic in ["mirror", "table"] {
         let described = nodes.json(2, &["topic", "describe", topic]);
-        assert_eq!(described["replication_factor"], 2, "{described}");
+        assert_eq!(described[0]["replication_factor"], 2, "{described}");
     }
 
     // Without --force, a promotion waits until the source has been idle for three seconds.
