@@ -35,7 +35,7 @@ pub(super) struct AlterArgs {
 
 #[derive(Debug, Args)]
 struct SettingsArgs {
-    /// Bootstrap brokers of the source cluster, as reachable from this cluster's brokers
+    /// Bootstrap brokers of the source cluster, as reachable from this cluster's nodes
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT", value_parser = address)]
     bootstrap: Vec<HostPort>,
     /// Topics to mirror: names or patterns with *; a leading ! excludes
@@ -44,7 +44,7 @@ struct SettingsArgs {
     /// Groups whose offsets in these topics are mirrored, in the same syntax [default: none]
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     groups: Vec<String>,
-    /// Kafka client properties file for TLS and SASL at the source; files that it refers to are read on each broker
+    /// Kafka client properties file for TLS and SASL at the source; files that it refers to are read on each node
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
     /// Maximum bytes per second that each broker fetches, such as 50MB; 0 for no limit [default: 0]
