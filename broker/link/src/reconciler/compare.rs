@@ -7,7 +7,9 @@ use client::{ClientError, Cluster, Effect, ErrorCode};
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use node::metadata::image::ResourceType;
+use node::config::{Origin, Settings};
+use node::metadata::image::{Image, ResourceType};
+use node::metadata::quorum::topic_default;
 
 use super::AT_ONCE;
 use super::groups::Offsets;
@@ -33,15 +35,30 @@ pub(super) async fn topics(
         true => reports(here, &link.definition.name).await.unwrap_or_default(),
         false => Vec::new(),
     };
+    let is_controller_only = !link.node.image().hosts_replicas(link.node.meta().node_id);
     let cluster = LocalCluster {
         reports: &reports,
         settings: &settings,
+        is_controller_only,
+        min_replicas: default_replicas(&settings, &link.node.image(), is_controller_only),
         brokers: link.node.image().replica_hosts().count(),
     };
+    let wanted = answer
+        .topics
+        .iter()
+        .filter_map(|it| Some((it.name.as_ref()?.as_str(), it)));
+    let wanted: Vec<_> = wanted.filter(|(name, _)| link.definition.has_topic(name)).collect();
+    // Only a new mirror needs the source's replication factor.
+    let has_new = wanted.iter().any(|(name, _)| link.node.image().topic(name).is_none());
+    let factors = match has_new {
+        true => replication_factors(source).await.map_err(|it| it.to_string())?,
+        false => BTreeMap::new(),
+    };
     let follow = async |name: &str, topic: &MetadataResponseTopic| {
-        let theirs = described(source, name, topic, cluster_id)
+        let mut theirs = described(source, name, topic, cluster_id)
             .await
             .map_err(|it| format!("source: {it}"))?;
+        theirs.replicas = factors.get(name).copied().unwrap_or(theirs.replicas);
         let plan = {
             let image = link.node.image();
             let ours = image.topic(name).map(|it| it.partitions.len());
@@ -53,11 +70,6 @@ pub(super) async fn topics(
             .map_err(|it| format!("this cluster: {it}"))?;
         Ok::<_, String>(plan.left_out)
     };
-    let wanted = answer
-        .topics
-        .iter()
-        .filter_map(|it| Some((it.name.as_ref()?.as_str(), it)));
-    let wanted: Vec<_> = wanted.filter(|(name, _)| link.definition.has_topic(name)).collect();
     let each = stream::iter(wanted.iter().map(|(name, topic)| follow(name, topic)));
     let outcomes: Vec<_> = each.buffered(AT_ONCE).collect().await;
 
@@ -93,6 +105,14 @@ pub(super) async fn topics(
     Ok(followed)
 }
 
+/// `default.replication.factor`. A controller-only node that does not set it takes the brokers' value.
+fn default_replicas(settings: &Settings, image: &Image, is_controller_only: bool) -> usize {
+    const NAME: &str = "default.replication.factor";
+    let inherits = is_controller_only && settings.origin(NAME) == Origin::Default;
+    let of_brokers = topic_default(image, NAME).filter(|_| inherits);
+    (of_brokers.and_then(|count| usize::try_from(count).ok())).unwrap_or_else(|| settings.count(NAME))
+}
+
 /// One that was adopted or restored has its source's id, but other addresses.
 fn check_is_other(link: &Link, source: &MetadataResponse) -> Result<(), String> {
     let image = link.node.image();
@@ -109,6 +129,14 @@ fn check_is_other(link: &Link, source: &MetadataResponse) -> Result<(), String> 
         true => Err("the source is this same cluster: --bootstrap is the source, and -b is the destination".to_owned()),
         false => Ok(()),
     }
+}
+
+/// By topic, without the replicas that a reassignment is removing.
+async fn replication_factors(source: &Cluster) -> Result<BTreeMap<String, usize>, ClientError> {
+    let topics = source.topics_with_target_replicas().await?.into_iter();
+    Ok(topics
+        .filter_map(|it| Some((it.name, it.partitions.first()?.replicas.len())))
+        .collect())
 }
 
 async fn described(

@@ -65,6 +65,14 @@ fn wrong_settings_are_named_and_passwords_are_not() {
 }
 
 fn plan(link: &Definition, ours: Option<(usize, &[(&str, &str)])>) -> Result<topics::Plan, String> {
+    plan_on(false, link, ours)
+}
+
+fn plan_on(
+    is_controller_only: bool,
+    link: &Definition,
+    ours: Option<(usize, &[(&str, &str)])>,
+) -> Result<topics::Plan, String> {
     let entry = |(name, value, is_set): (&str, &str, bool)| ConfigEntry {
         name: name.to_owned(),
         value: Some(value.to_owned()),
@@ -97,6 +105,8 @@ fn plan(link: &Definition, ours: Option<(usize, &[(&str, &str)])>) -> Result<top
         ours,
         LocalCluster {
             settings,
+            is_controller_only,
+            min_replicas: 1,
             brokers: 2,
             reports: &[],
         },
@@ -123,6 +133,14 @@ fn a_copy_keeps_its_records_as_long_as_the_sources_brokers_say() {
     let set = ConfigChange::Set("retention.ms".into(), "-1".into());
     assert_eq!(changed.changes, [set, ConfigChange::Unset("segment.bytes".into())]);
     assert_eq!(changed.grow_to, Some(4));
+}
+
+#[test]
+fn a_dedicated_controller_pins_decisive_settings_that_equal_its_own_defaults() {
+    let made = plan_on(true, &link(&[]).unwrap(), None).unwrap();
+    let configs = Overrides::from_iter(made.create.unwrap().configs);
+    assert_eq!(configs["cleanup.policy"], "delete");
+    assert!(!configs.contains_key("segment.bytes"));
 }
 
 #[test]
@@ -369,4 +387,24 @@ fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
         ),
         Step::Doubt
     );
+}
+
+#[test]
+fn a_broker_relays_only_the_survey_of_a_dedicated_controller() {
+    let of_controller = Report {
+        survey: Some(Survey {
+            groups: 7,
+            ..Survey::default()
+        }),
+        ..Report::default()
+    };
+    let mut report = Report {
+        is_promoted: true,
+        ..Report::default()
+    };
+    let pieces = of_controller.pieces();
+    let pieces = pieces.iter().map(|(name, piece)| (name.as_str(), piece.as_str()));
+    report.add_survey([("topics", "*")].into_iter().chain(pieces));
+    assert!(report.is_promoted);
+    assert_eq!(Status::of(&[report]).groups, 7);
 }
