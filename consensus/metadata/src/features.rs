@@ -89,8 +89,7 @@ pub fn is_level_of_kafka_4_4(name: &str, level: i16) -> bool {
     matches!((name, level), (METADATA_VERSION, 31..) | (SHARE_VERSION, 2..))
 }
 
-/// The dynamic settings of brokers, topics and groups that Kafka 4.4 added. A node of an earlier release would not enforce them, and as
-/// the controller it would refuse every later change to a resource that has one.
+/// The dynamic settings of brokers, topics and groups that Kafka 4.4 added. A node of an earlier release would not enforce them.
 pub const SETTINGS_OF_KAFKA_4_4: [&str; 19] = [
     "consumer.assignor.offload.enable",
     "errors.deadletterqueue.auto.create.topics.enable",
