@@ -109,7 +109,7 @@ def is_read_by_the_leader(t: Talk) -> None:
         t.fill(topic, count=4)
     name = group(t)
     t.ask(INITIALIZE, state(name, topic, StateEpoch=5, StartOffset=1))
-    t.ask(WRITE, state(name, topic, **USUAL[WRITE] | {"LeaderEpoch": -1, "StartOffset": 1, "StateBatches": _batches(
+    t.ask(WRITE, state(name, topic, **USUAL[WRITE] | {"LeaderEpoch": 0, "StartOffset": 1, "StateBatches": _batches(
         (2, 3, ACKNOWLEDGED, 1), (4, 5, AVAILABLE, 2), (8, 8, ARCHIVED, 1))}))
     Session(t, name, topic).take()
 

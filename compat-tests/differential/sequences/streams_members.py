@@ -126,9 +126,11 @@ def topology_description(t: Talk) -> None:
 @sequence("limits.topology_description", api=HEARTBEAT)
 def stored_description(t: Talk) -> None:
     """With Kafka's in-memory plug-in: the first member of version 1 is asked, and a valid description is returned afterwards."""
-    source = t.topic().name
-    name = group(t)
+    topic = t.topic()
+    source, name = topic.name, group(t)
     member = Thread(t, name, "a", topology(part("0", source))).join()
+    # Without an offset, the periodic cleanup could remove the group before DeleteGroups does.
+    t.ask("OffsetCommit", bodies.commit(name, topic, {0: 0}, generation=member.epoch, member="a"))
     update = {"GroupId": name, "MemberId": "a", "TopologyDescription": _description(source)}
     for fields in ({"MemberId": ""}, {"MemberId": "b"}, {"GroupId": ""}, {"GroupId": t.group("none")}, {"TopologyEpoch": 1},
                    {"TopologyDescription": _description(source, sink=4)}, {"TopologyDescription": _description(source, updater=3)}, {}):
