@@ -241,6 +241,31 @@ def _blocked_writes(directory: Path) -> str:
     return f"{stuck_partitions} producers waited for it"
 
 
+def _only_disk_hangs(directory: Path) -> str:
+    """The only disk of a cluster node is frozen under many producers. The node still answers, and the other nodes take over."""
+    cluster, partitions = Cluster("weir", directory, REPLICATED), 12 * max(4, os.cpu_count() or 1)
+    one = cluster.brokers[1]
+    with _disk(directory / "image", one.data) as at, cluster, ThreadPoolExecutor(partitions) as producers:
+        weir = Tool(cluster.bootstrap())
+        weir.run("topic", "create", "stuck", f"--partitions={partitions}", "--replication-factor=3")
+        weir.run("cluster", "status", "--spare", 1, "--wait", SECONDS)
+        _system("fsfreeze", "--freeze", at)
+        try:
+            writes = [producers.submit(weir.run, "produce", "stuck", f"--partition={index}", f"--timeout={SECONDS}", lines="late\n")
+                      for index in range(partitions)]
+            wait_until("it is noticed", lambda: "a log directory is not responding" in one.log.read_text())
+            # New connections are spread over all threads.
+            for _ in range(partitions):
+                assert "stuck" in Tool(one.bootstrap).run("topic", "list")
+            Tool(one.bootstrap).run("produce", "stuck", "--partition=0", f"--timeout={SECONDS}", lines="meanwhile\n")
+        finally:
+            _system("fsfreeze", "--unfreeze", at)
+        for write in writes:
+            write.result()
+        assert sorted(weir.values("stuck")) == ["late"] * partitions + ["meanwhile"]
+    return f"{partitions} producers"
+
+
 def _run(run: Run, broker: Broker) -> None:
     """Each check has brokers of its own."""
     if run.kind == "weir":
@@ -249,6 +274,7 @@ def _run(run: Run, broker: Broker) -> None:
         run.check("disks", "disks.failure", lambda: _failure(top / "failure"))
         run.check("disks", "disks.hang", lambda: _hang(top / "hang"))
         run.check("disks", "disks.blocked_writes", lambda: _blocked_writes(top / "blocked_writes"))
+        run.check("disks", "disks.only_disk_hangs", lambda: _only_disk_hangs(top / "only_disk"))
 
 
 def _prepare() -> None:

@@ -99,7 +99,7 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     }
     process::raise_descriptor_limit();
     process::refuse_huge_pages();
-    let workers = process::start_workers(!config.further_dirs.is_empty())?;
+    let workers = process::start_workers(config.cluster.is_some() || !config.further_dirs.is_empty())?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(process::background_threads())
         .enable_all()

@@ -9,9 +9,10 @@ use super::ServeError;
 /// At least this many threads for connections, so that one append that the kernel throttles stalls few.
 const MIN_WORKERS: usize = 4;
 
-pub(super) fn start_workers(has_several_dirs: bool) -> Result<Workers, ServeError> {
+/// `outlasts_hung_disk`: the broker has something left to serve if a disk hangs, such as other directories or the way to new leaders.
+pub(super) fn start_workers(outlasts_hung_disk: bool) -> Result<Workers, ServeError> {
     let count = std::thread::available_parallelism().map_or(MIN_WORKERS, usize::from);
-    let start = if has_several_dirs {
+    let start = if outlasts_hung_disk {
         Workers::start_replaceable
     } else {
         Workers::start

@@ -5,7 +5,8 @@
 //! of 9.1, and twice as many came through (two cores, beside other work); what is lost is that one busy thread's connections
 //! cannot move to an idle one.
 //!
-//! A broker with several log directories must outlast one that hangs. Its workers have an [`Executor`], whose thread can be replaced.
+//! A broker in a cluster, or with several log directories, must outlast a disk that hangs. Its workers have an [`Executor`],
+//! whose thread can be replaced.
 
 mod executor;
 

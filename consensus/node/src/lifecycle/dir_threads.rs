@@ -23,7 +23,7 @@ const EACH: usize = 2;
 /// Threads, each with the directory that it waits for.
 type Threads = Vec<(Arc<LogDir>, JoinHandle<()>)>;
 
-/// The threads for directories; none where there is one.
+/// The threads for directories. With a single directory, a node of a cluster has only the watcher, and a standalone node has none.
 #[derive(Default)]
 pub(crate) struct DirThreads {
     is_ending: Arc<AtomicBool>,
@@ -36,7 +36,8 @@ pub(crate) struct DirThreads {
 
 impl DirThreads {
     pub(crate) fn start(&mut self, node: &Arc<Node>) -> io::Result<()> {
-        if !node.context.dirs.are_several() {
+        let are_several = node.context.dirs.are_several();
+        if !are_several && node.meta().place.is_none() {
             return Ok(());
         }
         self.is_watched.store(true, Ordering::Relaxed);
@@ -53,7 +54,7 @@ impl DirThreads {
                 }
             }
         })?);
-        for dir in node.context.dirs.online() {
+        for dir in node.context.dirs.online().filter(|_| are_several) {
             let mut mover = Mover::default();
             self.repeat(node, dir, "move", LOOK, move |node, dir| node.move_on(dir, &mut mover))?;
             let Some(errands) = &dir.errands else { continue };
