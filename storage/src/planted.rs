@@ -338,8 +338,6 @@ pub enum Defect {
     DemotedReplicaNotPromoted,
     /// Recovery replays only the write-ahead ring of the first log directory.
     FurtherRingNotReplayed,
-    /// A flush in a log directory other than the first does not sync the journal.
-    FurtherDirSkipsJournalSync,
 }
 
 #[cfg(feature = "planted-bugs")]

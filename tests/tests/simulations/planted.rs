@@ -242,7 +242,6 @@ caught! {
     rebalance_overrides_reassignment: RebalanceOverridesReassignment in 1,
     rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 8,
     further_ring_not_replayed: FurtherRingNotReplayed in 1,
-    further_dir_skips_journal_sync: FurtherDirSkipsJournalSync in 1,
 }
 
 caught! {

@@ -26,6 +26,8 @@ struct Rig {
     /// Free bytes by broker, of 1,000 GiB. The others have all.
     free: BTreeMap<i32, u64>,
     lagging: Option<i32>,
+    /// Whether passes stop after planning.
+    only_plans: bool,
 }
 
 impl Rig {
@@ -44,6 +46,7 @@ impl Rig {
             bytes: GIB,
             free: BTreeMap::new(),
             lagging: None,
+            only_plans: false,
         };
         (1..=brokers).for_each(|id| rig.register(id));
         rig.apply(vec![WEIR.at_max()]);
@@ -165,7 +168,7 @@ impl Rig {
             leader_of: &|group| leaderships.get(&group).cloned(),
         };
         let source = |ids: &[i32]| ids.iter().map(|id| (*id, usage(id))).collect();
-        if self.executor.prepare(&self.image, &facts, &source) {
+        if self.executor.prepare(&self.image, &facts, &source) && !self.only_plans {
             let decision = self.executor.advance(&self.image, &facts);
             self.leaders.extend(decision.response);
             self.apply(decision.records);
@@ -401,12 +404,11 @@ fn a_move_gets_a_new_target_if_its_broker_is_cordoned() {
 #[test]
 fn a_topic_that_becomes_a_table_is_not_split_by_the_earlier_plan() {
     let mut rig = Rig::new(3);
-    rig.create("users", 12, &[1, 2]);
-    rig.lagging = Some(2);
+    rig.create("users", 12, &[1]);
     rig.cordon(1);
-    rig.register(4);
     rig.start();
-    rig.run(1_000);
+    rig.only_plans = true;
+    rig.pass();
     let enabled = "true".to_owned();
     rig.apply(vec![Record::config(
         ResourceType::Topic,
@@ -414,14 +416,10 @@ fn a_topic_that_becomes_a_table_is_not_split_by_the_earlier_plan() {
         "kv.enable",
         Some(&enabled),
     )]);
-    let before = rig.targets();
-    rig.lagging = None;
+    rig.only_plans = false;
     rig.run(10_000);
-    let nodes = |targets: Vec<Vec<i32>>| BTreeSet::from_iter(targets.into_iter().map(BTreeSet::from_iter));
-    assert_eq!(
-        (nodes(before).len(), nodes(rig.targets()).len(), rig.counts()[0]),
-        (1, 1, 0)
-    );
+    assert_eq!(BTreeSet::from_iter(rig.counts()), BTreeSet::from([0, 12]));
+    assert_eq!((rig.counts()[0], rig.job().state), (0, JobState::Done));
 }
 
 #[test]

@@ -326,9 +326,6 @@ fn sync_journal(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), Journ
         .filter_map(|(_, flush, _)| flush.as_ref().map(|flush| flush.journal))
         .max()
         .unwrap_or(JournalPosition::default());
-    if Defect::FurtherDirSkipsJournalSync.is_planted() && !flusher.dir.is_first() {
-        return Ok(());
-    }
     // Another directory waits for the first one's disk only where it has to.
     if needed > journal.synced() || (flusher.dir.is_first() && journal.needs_sync()) {
         counters.syncs.fetch_add(1, Ordering::Relaxed);
