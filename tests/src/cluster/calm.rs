@@ -72,7 +72,15 @@ impl World {
         if self.options.rebalances {
             self.await_balance()?;
         }
-        self.wait_until("not equal", |world| world.are_equal())
+        // No time may pass after this: groups go on committing.
+        self.wait_until("not equal", |world| {
+            world.are_equal() && (!world.options.has_snapshots || world.is_metadata_applied())
+        })
+    }
+
+    fn is_metadata_applied(&self) -> bool {
+        let mut nodes = self.members.iter().flat_map(|it| &it.node);
+        nodes.all(|node| node.image().offset() + 1 == node.metadata_partition().reader().end_offset())
     }
 
     /// Waits until all producers and groups have been answered some more times.

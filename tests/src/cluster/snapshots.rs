@@ -126,14 +126,7 @@ impl World {
     }
 
     /// In the end, no node has missed the deletion of a topic.
-    pub(super) fn audit_snapshots(&mut self) -> Result<(), Broken> {
-        if self.snapshots.is_none() {
-            return Ok(());
-        }
-        let is_applied =
-            |node: &Arc<Node>| node.image().offset() + 1 == node.metadata_partition().reader().end_offset();
-        let are_applied = |world: &World| world.members.iter().flat_map(|it| &it.node).all(is_applied);
-        self.wait_until("the metadata is not applied", are_applied)?;
+    pub(super) fn audit_snapshots(&self) -> Result<(), Broken> {
         for member in &self.members {
             if let Some((node, snapshots)) = member.node.as_ref().zip(self.snapshots.as_ref())
                 && let Some(what) = snapshots.missed_deletion(member, node)
