@@ -102,22 +102,24 @@ impl Tables {
         // Earlier releases accept a forwarded Redis read only at the leader of its first key.
         let first = keys.and_then(|keys| partition_of(&image, known, keys.first()?).ok());
         let leader = leader_of(&self.node, known, first.unwrap_or(0));
-        choose(
-            known,
-            &partitions,
-            self.node.meta().node_id,
-            leader,
-            self.can_read(known),
-        )
+        let own = self.node.meta().node_id;
+        let (can_read, is_working) = (self.can_read(known), self.is_working(known));
+        let is_new_and_in_sync = |node, partition| {
+            let led = self.node.peers().leaders().of(GroupId::new(known.id, partition));
+            led.is_some_and(|led| led.in_sync.contains(&node)) && is_working(node, partition)
+        };
+        choose_while_moving(known, &partitions, own, leader, can_read, is_new_and_in_sync)
     }
 
-    /// Tells whether a node has a working replica of a partition, as far as this node knows.
+    /// Tells whether a node has an assigned, working replica of a partition, as far as this node knows.
     fn can_read(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
+        let is_working = self.is_working(topic);
+        move |node, partition| is_assigned(topic, node, partition) && is_working(node, partition)
+    }
+
+    fn is_working(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
         let (own, connected) = (self.node.meta().node_id, self.node.peers().connected());
         move |node, partition| {
-            if !is_assigned(topic, node, partition) {
-                return false;
-            }
             if node == own {
                 let replica = self.node.topics().partition_by_id(topic.id, partition);
                 return replica.is_some_and(|replica| outage(&replica).is_none());
@@ -229,6 +231,29 @@ fn is_assigned(topic: &Topic, node: i32, partition: i32) -> bool {
     known.is_some_and(|it| it.replicas.contains(&node) && !it.adding_replicas.contains(&node))
 }
 
+/// As [`choose`]. If only some partitions have finished a move, no node has them all assigned: then new replicas count once they are
+/// in sync. They come last because their table may still have to be loaded.
+fn choose_while_moving(
+    topic: &Topic,
+    partitions: &[i32],
+    own: i32,
+    leader: Option<i32>,
+    can_read: impl Fn(i32, i32) -> bool,
+    is_in_sync: impl Fn(i32, i32) -> bool,
+) -> Route {
+    let is_adding = |node, partition| {
+        topic
+            .partition(partition)
+            .is_some_and(|it| it.adding_replicas.contains(&node))
+    };
+    match choose(topic, partitions, own, leader, &can_read) {
+        Route::Nowhere => choose(topic, partitions, own, leader, |node, partition| {
+            can_read(node, partition) || (is_adding(node, partition) && is_in_sync(node, partition))
+        }),
+        route => route,
+    }
+}
+
 /// A node that can read these partitions: this one, or else the leader or another replica.
 fn choose(
     topic: &Topic,
@@ -286,6 +311,25 @@ mod tests {
         assert_eq!(chosen(&topic(&[&[1], &[2]]), &[0, 1], 3, &[]), Route::Nowhere);
         let together = topic(&[&[1, 2], &[1, 2]]);
         assert_eq!(chosen(&together, &[0, 1], 1, &[(1, 1)]), Route::Node(2));
+    }
+
+    #[test]
+    fn new_replicas_serve_a_query_only_if_no_node_has_all_partitions_assigned() {
+        let route = |second: &[i32], own, in_sync: &[i32]| {
+            let mut table = topic(&[&[7, 8, 1], second]);
+            (
+                table.partitions[0].adding_replicas,
+                table.partitions[0].removing_replicas,
+            ) = (vec![7, 8], vec![1]);
+            let can_read = |node, partition| is_assigned(&table, node, partition);
+            choose_while_moving(&table, &[0, 1], own, Some(1), can_read, |node, _| {
+                in_sync.contains(&node)
+            })
+        };
+        assert_eq!(route(&[7, 8], 1, &[8]), Route::Node(8));
+        assert_eq!(route(&[7, 8], 8, &[8]), Route::Here);
+        assert_eq!(route(&[7, 8], 8, &[]), Route::Nowhere);
+        assert_eq!(route(&[1, 8], 8, &[8]), Route::Node(1));
     }
 
     #[test]
