@@ -46,6 +46,7 @@ struct PlanReport {
     leader_changes: u64,
     moves: Vec<PreviewMove>,
     stuck: Vec<String>,
+    without_room: Vec<i32>,
     waiting_for: Vec<i32>,
     /// The rebalance that is running.
     running: Option<Job>,
@@ -59,6 +60,7 @@ struct RunReport {
     moved: Amount,
     unfinished: u64,
     stuck: Vec<String>,
+    without_room: Vec<i32>,
 }
 
 #[derive(Debug, Serialize)]
@@ -89,6 +91,7 @@ pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
             leader_changes: plan.leader_changes,
             moves: plan.moves,
             stuck: plan.stuck,
+            without_room: plan.without_room,
             waiting_for: plan.waiting_for,
             running: job.filter(Job::is_running),
         });
@@ -108,6 +111,7 @@ pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
         moved: job.moved,
         unfinished: job.unfinished,
         stuck: now.stuck,
+        without_room: now.without_room,
     })?;
     ToolError::reported_if(job.state != JobState::Done)
 }
@@ -220,6 +224,16 @@ fn draw_stuck(page: &mut Page, stuck: &[String]) {
     }
 }
 
+fn draw_without_room(page: &mut Page, ids: &[i32]) {
+    if !ids.is_empty() {
+        page.line(Cell::bad(format!(
+            "no data moves to {} {}: the free disk space is below weir.rebalance.disk.reserve.percent. Free space, or lower that setting",
+            if ids.len() == 1 { "broker" } else { "brokers" },
+            id_list(ids)
+        )));
+    }
+}
+
 impl Report for PlanReport {
     fn draw(&self, page: &mut Page) {
         draw_brokers(page, &self.brokers);
@@ -236,16 +250,18 @@ impl Report for PlanReport {
             let more = self.moves.len() - MAX_SHOWN;
             page.line(Cell::plain(format!("and {more} more; --output json lists all")));
         }
+        let is_hindered = !self.stuck.is_empty() || !self.waiting_for.is_empty() || !self.without_room.is_empty();
         if !self.moves.is_empty() || self.leader_changes > 0 {
             let leaders = counted(self.leader_changes, "leader");
             page.line(Cell::plain(format!(
                 "would move {} and change {leaders}",
                 amount(self.copies)
             )));
-        } else if self.stuck.is_empty() && self.waiting_for.is_empty() && self.running.is_none() {
+        } else if !is_hindered && self.running.is_none() {
             page.line(Cell::good("the cluster is balanced"));
         }
         draw_stuck(page, &self.stuck);
+        draw_without_room(page, &self.without_room);
         match &self.running {
             Some(job) => page.line(Cell::strong(format!("a rebalance is running: {}", progress(job)))),
             None if !self.waiting_for.is_empty() => page.line(Cell::bad(waiting(&self.waiting_for))),
@@ -259,7 +275,10 @@ impl Report for RunReport {
         draw_brokers(page, &self.brokers);
         let moved = amount(self.moved);
         page.line(match self.state {
-            JobState::Done => Cell::good(format!("moved {moved}; the cluster is balanced")),
+            JobState::Done if self.without_room.is_empty() => {
+                Cell::good(format!("moved {moved}; the cluster is balanced"))
+            }
+            JobState::Done => Cell::plain(format!("moved {moved}")),
             JobState::Cancelled => Cell::bad(format!("the rebalance was cancelled after moving {moved}")),
             _ => Cell::bad(format!(
                 "moved {moved}, but could not finish {}: check `weir cluster health`, then run this command again",
@@ -269,6 +288,7 @@ impl Report for RunReport {
         if self.state == JobState::Incomplete {
             draw_stuck(page, &self.stuck);
         }
+        draw_without_room(page, &self.without_room);
     }
 }
 

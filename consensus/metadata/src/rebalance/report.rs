@@ -78,6 +78,8 @@ pub struct Preview {
     pub stuck: Vec<String>,
     /// See [`Job::waiting_for`].
     pub waiting_for: Vec<i32>,
+    /// The brokers that get no data, because their free disk space is below `weir.rebalance.disk.reserve.percent`.
+    pub without_room: Vec<i32>,
     /// Whether the cluster is uneven enough for a warning.
     pub lopsided: bool,
 }
@@ -178,7 +180,9 @@ pub fn preview(image: &Image, facts: &Facts<'_>, source: UsageSource<'_>, lists_
         bytes: it.change.amount().bytes,
     });
     let stuck = planned.stuck.iter().map(|it| format!("{}-{}", name(*it), it.partition));
+    let is_full = |id: &i32| brokers.is(*id, BrokerState::Active) && !disks.has_room(*id, 1);
     Preview {
+        without_room: disks.room.keys().copied().filter(is_full).collect(),
         brokers: hosts.map(change).collect(),
         copies: moves().fold(Amount::default(), |sum, it| sum.plus(it.change.amount())),
         leader_changes,
