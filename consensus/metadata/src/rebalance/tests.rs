@@ -423,6 +423,24 @@ fn a_topic_that_becomes_a_table_is_not_split_by_the_earlier_plan() {
 }
 
 #[test]
+fn a_preview_names_the_brokers_below_the_disk_reserve() {
+    let rig = Rig::new(3);
+    let facts = Facts {
+        settings: &rig.settings,
+        now_ms: 0,
+        liveness: &rig.liveness,
+        leader_of: &|_| None,
+    };
+    let usage = |id: &i32| DiskUsage {
+        total: 1_000 * GIB,
+        free: if *id == 2 { 149 * GIB } else { 151 * GIB },
+        replicas: Vec::new(),
+    };
+    let source = |ids: &[i32]| ids.iter().map(|id| (*id, usage(id))).collect();
+    assert_eq!(preview(&rig.image, &facts, &source, false).without_room, [2]);
+}
+
+#[test]
 fn a_higher_throttle_ends_the_wait_for_the_next_move() {
     let mut rig = Rig::new(2);
     rig.create("orders", 8, &[1]);
