@@ -317,10 +317,8 @@ mod tests {
     fn new_replicas_serve_a_query_only_if_no_node_has_all_partitions_assigned() {
         let route = |second: &[i32], own, in_sync: &[i32]| {
             let mut table = topic(&[&[7, 8, 1], second]);
-            (
-                table.partitions[0].adding_replicas,
-                table.partitions[0].removing_replicas,
-            ) = (vec![7, 8], vec![1]);
+            table.partitions[0].adding_replicas = [7, 8].into();
+            table.partitions[0].removing_replicas = [1].into();
             let can_read = |node, partition| is_assigned(&table, node, partition);
             choose_while_moving(&table, &[0, 1], own, Some(1), can_read, |node, _| {
                 in_sync.contains(&node)
