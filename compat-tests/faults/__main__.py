@@ -29,7 +29,7 @@ def campaign(options: argparse.Namespace, size: int) -> None:
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     begun = time.monotonic()
-    scene = Scene(directory, size, has_transactions)
+    scene = Scene(directory, size, has_transactions, has_tie_breakers=True)
     random = Random(f"{seed} {size}")
     faults = Faults(scene, random, awaits_clients=not options.brief)
     passed = False

@@ -27,9 +27,9 @@ SHOWN = 10
 
 
 class Scene:
-    """Brokers with two topics: `three` has three replicas, `all` one on each node."""
+    """Brokers with topics: `three` has three replicas, `all` one on each node, and `two`, if wanted, two and a tie-breaker."""
 
-    def __init__(self, directory: Path, size: int, has_transactions: bool):
+    def __init__(self, directory: Path, size: int, has_transactions: bool, has_tie_breakers: bool = False):
         self.directory = directory
         self.has_transactions = has_transactions
         self.numbers = list(range(1, size + 1))
@@ -38,8 +38,8 @@ class Scene:
         secret.touch(0o600)
         secret.write_text(secrets.token_hex())
         self.nodes = {it: Node(it, self.numbers, directory, secret, self.network) for it in self.numbers}
-        self._topics = {"three": 3, "all": size}
-        self._replicas = {f"{topic}-{it}": count for topic, count in self._topics.items() for it in range(PARTITIONS)}
+        self._topics = {"three": 3, "all": size} | ({"two": 2} if has_tie_breakers else {})
+        self._replicas = {f"{topic}-{it}": max(count, 3) for topic, count in self._topics.items() for it in range(PARTITIONS)}
         self._partitions = list(self._replicas)
         self._clients: dict[str, Client] = {}
         self.checker = Checker()
