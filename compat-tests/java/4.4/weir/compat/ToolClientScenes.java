@@ -197,7 +197,8 @@ final class ToolClientScenes {
     }
 
     private void latency(ToolScene scene) throws Exception {
-        String topic = cluster.name("p-latency");
+        // If the tool creates the topic itself, it fails whenever Kafka's metadata lags behind the creation.
+        String topic = cluster.topic("p-latency", 1, ToolTopics.KEPT);
         for (String acks : new String[] {"1", "all"}) {
             scene.run(E2E_LATENCY, "--topic", topic, "--num-records", "50", "--producer-acks", acks, "--record-size",
                     "20").figures().says("Avg latency", "Percentiles");
