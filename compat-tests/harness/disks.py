@@ -248,6 +248,7 @@ def _only_disk_hangs(directory: Path) -> str:
     with _disk(directory / "image", one.data) as at, cluster, ThreadPoolExecutor(partitions) as producers:
         weir = Tool(cluster.bootstrap())
         weir.run("topic", "create", "stuck", f"--partitions={partitions}", "--replication-factor=3")
+        weir.run("topic", "create", "idle", "--partitions=3", "--replication-factor=3")
         weir.run("cluster", "status", "--spare", 1, "--wait", SECONDS)
         _system("fsfreeze", "--freeze", at)
         try:
@@ -257,12 +258,14 @@ def _only_disk_hangs(directory: Path) -> str:
             # New connections are spread over all threads.
             for _ in range(partitions):
                 assert "stuck" in Tool(one.bootstrap).run("topic", "list")
-            Tool(one.bootstrap).run("produce", "stuck", "--partition=0", f"--timeout={SECONDS}", lines="meanwhile\n")
+            # The node leads one of these, on which no write hangs.
+            for index in range(3):
+                Tool(one.bootstrap).run("produce", "idle", f"--partition={index}", f"--timeout={SECONDS}", lines="meanwhile\n")
         finally:
             _system("fsfreeze", "--unfreeze", at)
         for write in writes:
             write.result()
-        assert sorted(weir.values("stuck")) == ["late"] * partitions + ["meanwhile"]
+        assert (weir.values("stuck"), weir.values("idle")) == (["late"] * partitions, ["meanwhile"] * 3)
     return f"{partitions} producers"
 
 

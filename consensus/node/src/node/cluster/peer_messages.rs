@@ -144,6 +144,10 @@ impl Node {
         let all = self.full_report_due.0.swap(false, Ordering::AcqRel) || self.schedule.leads.is_due(now_ms);
         let mut led = Vec::new();
         let mut tick = |partition: &Arc<Partition>, heartbeats: &mut Heartbeats| {
+            // This leader refuses all requests, and cannot hand over without its disk. Without its heartbeats, the others elect one.
+            if partition.dir().is_blocked() && partition.has_company() && partition.leader_epoch().is_some() {
+                return;
+            }
             let mut has_sent = false;
             let is_idle = partition.tick_idle(now_ms, |heartbeat| {
                 has_sent = true;
