@@ -189,7 +189,14 @@ impl LocalLeaders<'_> {
         };
         // One that is out of service hears of no leader itself.
         let elsewhere = partition.out_of_service().and_then(|_| partition.led_elsewhere());
-        let elsewhere = elsewhere.map(leader_and_epoch);
+        // Nor does one whose disk hangs.
+        let reported = || {
+            partition
+                .dir()
+                .is_blocked()
+                .then(|| self.node.peers().leaders().of(partition.id))?
+        };
+        let elsewhere = elsewhere.or_else(reported).map(leader_and_epoch);
         elsewhere.or_else(|| epoch_of(partition).map(own)).or_else(other)
     }
 }

@@ -133,6 +133,7 @@ fn leader_elsewhere<M: Machine>(context: &Context, of: ShardsOf<M>, key: &str) -
     };
     let here = context.node.topics().partition_by_id(group.topic_id, index);
     let known = here
+        .filter(|partition| !partition.dir().is_blocked())
         .and_then(|partition| partition.known_leader())
         .map(|(leader, _)| leader);
     let likely = || Some(context.node.likely_leader(group, image.partition(group)?)?.node_id);
