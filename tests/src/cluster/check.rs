@@ -209,7 +209,9 @@ impl History {
         });
         let log = self.logs.entry(line).or_default();
         log.has_unseen |= is_damaged && now.leads.is_some() && &*partition.topic == super::fragile::FRAGILE;
-        log.has_gaps |= partition.settings().log.compact || log.has_unseen;
+        // Nothing new is recorded from a corrupt node. The others may install its snapshot instead of the batches that it trimmed.
+        let has_trimmed_unseen = is_damaged && partition.id.topic_id == node::METADATA_TOPIC_ID && now.start > 0;
+        log.has_gaps |= partition.settings().log.compact || log.has_unseen || has_trimmed_unseen;
         if let Some(epoch) = now.leads {
             if partition.settings().durability == Durability::Written && log.leaders.range(epoch..).next().is_none() {
                 // One that was founded anew has a single voter at first.
