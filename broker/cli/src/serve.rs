@@ -122,7 +122,8 @@ impl ServeArgs {
         let (files, overrides) = (self.file_layers()?, self.override_layers());
         let explicit = || {
             let assignments: Result<Vec<_>, _> = files.iter().chain(&overrides).cloned().collect();
-            let assignments = assignments.ok()?;
+            let mut assignments = assignments.ok()?;
+            assignments.retain(|it| !environment::is_respelled(it));
             let reloadable = Reloadable::new(&assignments, Arc::new(Machine));
             let config = BrokerConfig::at_start(references::resolve(assignments, &Machine), Vec::new(), host_name);
             Some(config.ok()?.with_reloadable(reloadable))
@@ -147,7 +148,9 @@ impl ServeArgs {
         let reloadable = Reloadable::new(&assignments, Arc::new(Machine));
         let assignments = references::resolve(assignments, &Machine);
         let completed = vendor::complete(assignments.clone(), &Machine, self.kafka_env);
-        let has_vendor_settings = !mounted.is_empty() || completed.assignments != assignments;
+        let has_vendor_settings = !mounted.is_empty()
+            || completed.assignments != assignments
+            || assignments.iter().any(environment::is_respelled);
         problems.extend(completed.problems);
         let config = BrokerConfig::at_start(completed.assignments, problems, host_name)?;
         let config = config.with_warnings(completed.warnings).with_reloadable(reloadable);

@@ -74,6 +74,13 @@ fn with_sasl_listener(name: String) -> String {
     }
 }
 
+/// Whether a `_` was restored in the name of a listener. Release 7690576f ignored such variables, so they are vendor settings.
+pub fn is_respelled(assignment: &Assignment) -> bool {
+    matches!(&assignment.origin, Origin::Environment(name) if name.starts_with("KAFKA_CFG_LISTENER_NAME_SASL_")
+        && !name.starts_with("KAFKA_CFG_LISTENER_NAME_SASL__")
+        && assignment.name.starts_with("listener.name.sasl_"))
+}
+
 /// The images write each value into a properties file, so compose files use its escapes. Those are resolved that can mean nothing
 /// else: a continued line, `\n` in PEM, and `\ ` in JAAS, which is a continued line that YAML has folded.
 fn unescape(name: &str, value: &str) -> String {

@@ -32,7 +32,11 @@ fn start(home: &Path, variables: &[(&str, &str)]) -> (bool, String) {
 fn only_a_node_that_has_run_without_them_ignores_unusable_vendor_settings() {
     let home = tempfile::tempdir().unwrap();
     let missing = format!("-Djava.security.auth.login.config={}/missing", home.path().display());
-    let unusable: [&[(&str, &str)]; 4] = [
+    let unusable: [&[(&str, &str)]; 5] = [
+        &[(
+            "KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_CONNECTIONS_MAX_REAUTH_MS",
+            "soon",
+        )],
         &[("KAFKA_OPTS", &missing)],
         &[("KAFKA_CLIENT_USERS", "a,b"), ("KAFKA_CLIENT_PASSWORDS", "1")],
         &[("KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND", "echo")],

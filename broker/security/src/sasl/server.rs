@@ -57,6 +57,19 @@ impl Server {
         })))
     }
 
+    /// Finds the errors in a listener's settings that need no request to an identity provider.
+    pub fn check(properties: &Properties) -> Result<(), SaslError> {
+        for mechanism in Mechanism::enabled(properties)? {
+            let settings = mechanism.settings(properties);
+            check_class(&settings, HANDLER, &SERVED_HANDLERS)?;
+            let jaas = Jaas::of(&settings)?;
+            if mechanism == Mechanism::Bearer {
+                Validator::endpoint(&settings, &jaas)?;
+            }
+        }
+        Ok(())
+    }
+
     /// The names of the mechanisms, for SaslHandshake.
     pub fn mechanisms(&self) -> Vec<&'static str> {
         self.0.mechanisms.iter().map(|it| it.name()).collect()

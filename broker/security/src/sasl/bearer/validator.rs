@@ -30,12 +30,7 @@ pub(in crate::sasl) struct Validator {
 
 impl Validator {
     pub(in crate::sasl) fn new(settings: &Properties, jaas: &Jaas) -> Result<Self, SaslError> {
-        check_class(settings, VALIDATOR, &["DefaultJwtValidator", "BrokerJwtValidator"])?;
-        let endpoint = Endpoint::of(settings, KEYS, jaas, Timeouts::default())?.ok_or_else(|| {
-            let problem = "is not set, but OAUTHBEARER accepts only signed tokens: set it to the identity provider's key set, as \
-                 https://HOST/PATH or file:/PATH";
-            SaslError::setting(KEYS, problem)
-        })?;
+        let endpoint = Self::endpoint(settings, jaas)?;
         // As in Kafka, an expected value is verified even if the opt-out is set.
         let allows_any_issuer = settings.get(ISSUER).is_none() && settings.is_true(UNVERIFIED_ISSUER);
         let allows_any_audience = settings.list(AUDIENCE).is_empty() && settings.is_true(UNVERIFIED_AUDIENCE);
@@ -78,6 +73,16 @@ impl Validator {
         }
         let keys = KeySource::new(endpoint, settings)?;
         Ok(Validator { keys, expected })
+    }
+
+    /// Where the keys come from. Nothing is requested yet.
+    pub(in crate::sasl) fn endpoint(settings: &Properties, jaas: &Jaas) -> Result<Endpoint, SaslError> {
+        check_class(settings, VALIDATOR, &["DefaultJwtValidator", "BrokerJwtValidator"])?;
+        Endpoint::of(settings, KEYS, jaas, Timeouts::default())?.ok_or_else(|| {
+            let problem = "is not set, but OAUTHBEARER accepts only signed tokens: set it to the identity provider's key set, as \
+                 https://HOST/PATH or file:/PATH";
+            SaslError::setting(KEYS, problem)
+        })
     }
 
     pub(in crate::sasl) fn check(&self, token: &str, now_ms: i64) -> Result<Login, Refusal> {
