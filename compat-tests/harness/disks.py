@@ -258,6 +258,8 @@ def _only_disk_hangs(directory: Path) -> str:
             # New connections are spread over all threads.
             for _ in range(partitions):
                 assert "stuck" in Tool(one.bootstrap).run("topic", "list")
+            listed = subprocess.check_output(["kcat", "-L", "-J", "-t", "idle", "-b", one.bootstrap], timeout=SECONDS)
+            assert json.loads(listed)["controllerid"] in (2, 3), "admin clients are sent to the node whose disk hangs"
             # The node leads one of these, on which no write hangs.
             for index in range(3):
                 Tool(one.bootstrap).run("produce", "idle", f"--partition={index}", f"--timeout={SECONDS}", lines="meanwhile\n")

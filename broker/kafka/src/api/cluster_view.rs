@@ -54,6 +54,12 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
     };
     // Any broker passes admin requests on, and waits for an election. librdkafka asks no more once it is told of nobody.
     let controller = match request.header.api.is(ApiKey::Metadata) {
+        // A node whose disk hangs learns of no election, and could not apply a change.
+        true if metadata.dir().is_blocked() => {
+            let mut others = image.replica_hosts().filter(|it| !it.fenced).map(|it| it.id);
+            let other = others.find(|id| *id != config.node_id && !leaders.stopped.contains(id));
+            other.or(Some(config.node_id))
+        }
         true => controller
             .filter(|id| image.broker(*id).is_some_and(|it| !it.fenced) && !context.node.has_stopped(*id))
             .or(Some(config.node_id)),

@@ -50,7 +50,7 @@ impl LogDir {
     }
 
     /// Whether a thread has held the lock of one of its partitions for seconds, as in a write to a hung disk. A slow sync is not
-    /// enough. Only a node with several directories detects this.
+    /// enough. A standalone broker with one directory does not detect this.
     #[inline]
     pub fn is_blocked(&self) -> bool {
         self.is_blocked.load(Ordering::Relaxed)
