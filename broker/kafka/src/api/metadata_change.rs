@@ -78,7 +78,10 @@ pub(super) fn propose<R>(
             if let Some(repeated) = context.node.may_say("a change of the metadata", &error) {
                 tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot append a change to the metadata log");
             }
-            Err(ApiError::new(errors::of_metadata(&error), error.to_string()))
+            Err(match errors::of_metadata(&error) {
+                code @ ResponseError::NotController => ApiError::new(code, "No controller is active."),
+                code => ApiError::new(code, error.to_string()),
+            })
         }
     };
     let response = response.expect("a proposal is always decided, whether it can be appended or not");

@@ -124,6 +124,12 @@ fn one_controller_serves_three_brokers() {
     nodes.wait_for("the refusal", || {
         nodes.log(4).contains("weir cluster drain 4").then_some(())
     });
+
+    nodes.kill(1);
+    nodes.wait_for("the reason why no topic can be created", || {
+        let refused = nodes.say(2, &["topic", "create", "u", "--timeout", "5"]);
+        refused.err.contains("No controller is active").then_some(())
+    });
 }
 
 #[test]
