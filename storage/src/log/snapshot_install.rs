@@ -27,8 +27,10 @@ use crate::txn_index::{self, Aborted, Finder, Witness};
 pub const INSTALL: &str = "install";
 /// Bytes that are read at once.
 const READ_AT_ONCE: u64 = 256 << 10;
-/// Bytes that are synced at once: the syncs of other logs on the disk may have to wait for them.
+/// Bytes that are synced at once.
 const SYNCED_AT_ONCE: u64 = 16 << 20;
+/// Bytes that go to the device at once, ahead of their sync. The syncs of other logs on the disk wait for such a burst.
+const WRITEBACK_BYTES: u64 = 1 << 20;
 
 /// A segment as the replica that has it announces it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -398,7 +400,11 @@ impl Current {
         let lacking = self.checked.saturating_sub(self.written) as usize;
         let written = write_all_at(&*self.file, &[&batches[batches.len() - lacking..]], self.written);
         written.map_err(|error| LogError::io("write", &self.path, error))?;
+        let bursts = self.written / WRITEBACK_BYTES;
         self.written += lacking as u64;
+        if self.written / WRITEBACK_BYTES > bursts {
+            self.file.start_writeback(self.written - self.written % WRITEBACK_BYTES);
+        }
         match self.written - self.synced >= SYNCED_AT_ONCE {
             true => self.sync(),
             false => Ok(()),

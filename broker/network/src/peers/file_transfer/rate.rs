@@ -15,6 +15,10 @@ use super::PATIENCE;
 use crate::peers::Cluster;
 use crate::rate_limit::RateLimiter;
 
+/// A burst goes at full speed and delays clients, so it is a hundredth of a second's bytes. But each one costs a round trip.
+const BURSTS_PER_SECOND: f64 = 100.0;
+const MIN_BURST_BYTES: u64 = 512 << 10;
+
 /// Which end of a transfer this node is.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Side {
@@ -68,10 +72,7 @@ impl Rate {
             match waits.max() {
                 Some(wait) => cluster.pause(wait),
                 None => {
-                    return Ok(limits
-                        .iter()
-                        .map(|(_, rate)| RateLimiter::step(*rate))
-                        .fold(wanted, u64::min));
+                    return Ok(limits.iter().map(|(_, rate)| burst(*rate)).fold(wanted, u64::min));
                 }
             }
         }
@@ -118,6 +119,11 @@ impl Rate {
     }
 }
 
+/// The bytes of one request at `rate` bytes a second.
+fn burst(rate: f64) -> u64 {
+    RateLimiter::step(rate).min(MIN_BURST_BYTES.max((rate / BURSTS_PER_SECOND) as u64))
+}
+
 /// Whether a list of `PARTITION:BROKER`, or `*`, has this replica.
 fn names(list: &str, partition: i32, node_id: i32) -> bool {
     list.split(',').map(str::trim).any(|entry| match entry.split_once(':') {
@@ -129,6 +135,12 @@ fn names(list: &str, partition: i32, node_id: i32) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn throttled_transfers_go_in_small_bursts() {
+        let rates = [0.0, 1_000.0, (50 << 20) as f64, 2e8, f64::INFINITY];
+        assert_eq!(rates.map(burst), [1, 100, 512 << 10, 2_000_000, 4 << 20]);
+    }
 
     #[test]
     fn a_list_names_replicas_or_all() {
