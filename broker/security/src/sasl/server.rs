@@ -57,7 +57,7 @@ impl Server {
         })))
     }
 
-    /// Finds the errors in a listener's settings that need no request to an identity provider.
+    /// Checks a listener's mechanisms, JAAS options and key endpoint, without a request to the identity provider.
     pub fn check(properties: &Properties) -> Result<(), SaslError> {
         for mechanism in Mechanism::enabled(properties)? {
             let settings = mechanism.settings(properties);
