@@ -70,7 +70,7 @@ def read(bootstrap: str, group: str, *topics: str) -> None:
             unread -= {(message.topic(), message.partition())}
         else:
             raise KafkaException(error)
-    committed = consumer.committed([TopicPartition(*partition) for partition in partitions], SECONDS)
+    committed = _committed(consumer, [TopicPartition(*partition) for partition in partitions])
     offsets = {f"{it.topic}-{it.partition}": it.offset for it in committed if it.offset >= 0}
     print(json.dumps({"records": sorted(records), "offsets": offsets}))
     consumer.close()
@@ -107,11 +107,15 @@ def _await_coordinator(consumer: Consumer, topic: str) -> None:
 
     `send_offsets_to_transaction` retries FindCoordinator only a few times, then hangs regardless of its timeout.
     """
+    _committed(consumer, [TopicPartition(topic, 0)])
+
+
+def _committed(consumer: Consumer, partitions: list[TopicPartition]) -> list[TopicPartition]:
+    """The group's offsets. librdkafka gives up with NOT_COORDINATOR after a few retries, while the coordinator is still elected."""
     end = time.monotonic() + SECONDS
     while True:
         try:
-            consumer.committed([TopicPartition(topic, 0)], 10)
-            return
+            return consumer.committed(partitions, 10)
         except KafkaException:
             if time.monotonic() > end:
                 raise

@@ -22,7 +22,8 @@ def everything(weir: Tool) -> dict[str, Any]:
     wait_until("all are led", lambda: all(None not in (it["earliest"], it["latest"])
                                           for topic in weir.json("topic", "describe", *NAMES) for it in topic["partitions"]))
     topics = weir.json("topic", "describe", *NAMES)
-    groups = sorted(group["name"] for group in weir.json("group", "list"))
+    # The group `dead` has only the offsets of a transaction that times out. After the abort it is empty, and may be gone at any time.
+    groups = sorted(group["name"] for group in weir.json("group", "list") if group["name"] != "dead")
     read = weir.ask("read", "bank", *NAMES)
     return {
         # The cleaner may be at work: of a compacted topic the last record of each key counts.
