@@ -116,6 +116,14 @@ impl<'a> Quorum<'a> {
         self.limited_size(voters).count()
     }
 
+    /// Whether the quorum has its [size](Self::size), or lacks only nodes that were drained after the operator had added them. Those
+    /// get no vote, and neither does a substitute that would make the quorum depend on one rack.
+    pub fn has_enough(&self, voters: &[u64]) -> bool {
+        let votes = |node: i32| voters.iter().any(|member| node_of(*member) == Some(node));
+        let is_excused = |node: &&i32| matches!(self.size, Size::Exact(_)) && self.is_drained(**node) && !votes(**node);
+        voters.len() + self.listed.iter().filter(is_excused).count() >= self.size(voters)
+    }
+
     fn limited_size(&self, voters: &[u64]) -> Size {
         let votes = |node: i32| voters.iter().any(|member| node_of(*member) == Some(node));
         let nodes = self.image.brokers().filter(|it| votes(it.id) || self.may_vote(it.id));

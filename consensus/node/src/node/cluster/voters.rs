@@ -163,7 +163,7 @@ impl Node {
 /// Whether there are as many voters as configured, each of them with a data directory that the cluster knows.
 pub(super) fn is_complete(quorum: &Quorum<'_>, image: &Image, voters: &[u64]) -> bool {
     let is_known = |voter: &u64| node_of(*voter).and_then(|node| member(image.broker(node)?)) == Some(*voter);
-    voters.len() >= quorum.size(voters) && voters.iter().all(is_known)
+    quorum.has_enough(voters) && voters.iter().all(is_known)
 }
 
 #[cfg(test)]
