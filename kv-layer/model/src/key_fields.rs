@@ -174,6 +174,11 @@ impl AsStored {
             fields,
         }
     }
+
+    /// Whether [`Shape::json`] returns every value unchanged.
+    pub fn is_plain_json(&self) -> bool {
+        self.values != Values::Bytes && self.fields.paths.is_empty()
+    }
 }
 
 impl Shape for AsStored {

@@ -187,6 +187,16 @@ impl<S: Shape> Matcher<S> {
 
     /// The value of a row that meets the condition, as [`Shape::read`] takes it; else nothing.
     pub fn look<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
+        self.evaluate(key, value, false)
+    }
+
+    /// Like [`Matcher::look`], but faster, for a value that is known to be a valid JSON object.
+    pub fn look_valid<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
+        self.evaluate(key, value, true)
+    }
+
+    #[inline]
+    fn evaluate<'v>(&self, key: &[u8], value: &'v [u8], is_valid: bool) -> Result<Option<Cow<'v, [u8]>>> {
         let unfit = |error: Error| error.in_row(key);
         let Some(json) = self.shape.json(key, value)? else {
             return match self.asks {
@@ -196,6 +206,11 @@ impl<S: Shape> Matcher<S> {
                 false => Ok(Some(Cow::Borrowed(value))),
             };
         };
-        Ok(self.filter.holds(&json).map_err(unfit)?.then_some(json))
+        // The shape may have returned other bytes.
+        let holds = match is_valid && std::ptr::eq(&*json, value) {
+            true => self.filter.holds_for_valid(value),
+            false => self.filter.holds(&json),
+        };
+        Ok(holds.map_err(unfit)?.then_some(json))
     }
 }

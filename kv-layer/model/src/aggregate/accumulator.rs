@@ -33,13 +33,16 @@ impl Accumulator {
         }
     }
 
-    pub(super) fn add(&mut self, value: Value) {
-        let order = |value: &Value, kept: &Value| Found::from(value).order(&kept.into());
+    /// `value` must be a scalar.
+    #[inline]
+    pub(super) fn add(&mut self, value: &Found<'_>) {
+        let order = |kept: &Value| value.order(&kept.into());
+        let owned = || Value::scalar(value.clone()).unwrap_or(Value::Null);
         match (self, value) {
-            (_, Value::Null) => {}
-            (Accumulator::Sum(total) | Accumulator::Avg(total), Value::Number(number)) => total.add(number),
-            (Accumulator::Min(least), value) if *least == Value::Null || order(&value, least).is_lt() => *least = value,
-            (Accumulator::Max(greatest), value) if order(&value, greatest).is_gt() => *greatest = value,
+            (_, Found::Null) => {}
+            (Accumulator::Sum(total) | Accumulator::Avg(total), Found::Number(number)) => total.add(*number),
+            (Accumulator::Min(least), _) if *least == Value::Null || order(least).is_lt() => *least = owned(),
+            (Accumulator::Max(greatest), _) if order(greatest).is_gt() => *greatest = owned(),
             _ => {}
         }
     }
@@ -72,12 +75,11 @@ impl Accumulator {
 impl Total {
     fn add(&mut self, number: Number) {
         self.count += 1;
-        let number = number.to_json();
-        if let Some(whole) = number.as_i64().map(i128::from).or(number.as_u64().map(i128::from)) {
+        if let Some(whole) = number.as_integer() {
             self.whole += whole;
             return;
         }
-        let number = number.as_f64().unwrap_or_default();
+        let number = number.as_f64();
         let sum = self.others + number;
         self.lost += match self.others.abs() >= number.abs() {
             true => (self.others - sum) + number,

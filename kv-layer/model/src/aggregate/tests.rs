@@ -1,7 +1,8 @@
 use proptest::prelude::*;
 
+use super::groups::MAX_GROUPS;
 use super::*;
-use crate::{RawFields, Revision};
+use crate::{Condition, KvRow, RawFields, Result, Revision};
 
 fn row(key: usize, value: impl Into<String>) -> KvRow {
     KvRow {
@@ -108,5 +109,31 @@ proptest! {
             missing,
         });
         prop_assert_eq!(Column::parse(&Column::text(&columns)), Ok(columns.to_vec()));
+    }
+}
+
+proptest! {
+    #[test]
+    fn the_single_pass_over_valid_rows_gives_the_same_groups(
+        rows in prop::collection::vec(
+            r#"\{"z":0(,"(g|n|o|\\u0067)" ?:(null|true|-?[0-2]|1\.0|-0|0\.5|1e1|18446744073709551615|"[ab]?"|"\\u0061"|\[1\]|\{"g":[12]\})){0,5}\}"#,
+            0..30,
+        ),
+        condition in prop::sample::select(&["n > 0", "g = 'a' or o.g = 2", "n is null", "not o has 1"][..]),
+        skip_invalid: bool,
+    ) {
+        let condition = Condition::parse(condition, &[]).unwrap();
+        let mut summary = Summary { group: Column::parse("g, o.g").unwrap(), skip_invalid, ..Summary::default() };
+        for measure in Measure::ALL {
+            *summary.measured_mut(measure) = Column::parse("n").unwrap();
+        }
+        let rows: Vec<_> = rows.into_iter().enumerate().map(|(key, value)| row(key, value)).collect();
+        let (mut expected, mut found) = (Groups::new(&summary), Groups::filtered(&summary, &condition));
+        let mut matching = rows.iter().filter(|row| condition.holds(&row.value).unwrap());
+        prop_assert_eq!(
+            found.add_valid(rows.iter().map(|row| (&row.key[..], &row.value[..]))),
+            matching.try_for_each(|row| expected.add(row))
+        );
+        prop_assert_eq!(found.into_json(), expected.into_json());
     }
 }

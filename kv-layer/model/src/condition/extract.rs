@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 
 use super::{FieldPath, Number, Value};
 use crate::encode::TEXT_SORTED;
+use crate::json::{FieldFinder, Scanner};
 use crate::{Result, json};
 
 /// What a row has at a field.
@@ -95,6 +96,8 @@ impl<'v> From<&'v Value> for Found<'v> {
 pub struct Picker {
     root: Node,
     fields: usize,
+    /// For the names of `root.inner`.
+    finder: Option<FieldFinder>,
 }
 
 /// The wanted fields of one object, or of the values that lie at one field.
@@ -115,7 +118,11 @@ impl Picker {
             node.places.push(count);
             count += 1;
         }
-        Picker { root, fields: count }
+        Picker {
+            finder: FieldFinder::new(root.inner.iter().map(|(name, _)| name.as_str())),
+            root,
+            fields: count,
+        }
     }
 
     /// What a row has at the fields, in their order. The last of several fields with one name counts, as in most
@@ -128,6 +135,21 @@ impl Picker {
         picked
             .map(|()| found)
             .ok_or_else(|| json::not_an_object("the value", row))
+    }
+
+    /// Like [`Picker::pick`], but faster, for a row that is known to be a valid JSON object. It replaces the contents of `found`.
+    #[inline]
+    pub(crate) fn pick_valid<'r>(&self, row: &'r [u8], found: &mut Vec<Found<'r>>) -> Result<()> {
+        found.clear();
+        if self.fields == 0 {
+            return Ok(());
+        }
+        found.resize_with(self.fields, || Found::Null);
+        let take = |number: usize, value: Scanner<'r>| self.root.inner[number].1.take_valid(value, found);
+        if !self.finder.as_ref().is_some_and(|finder| finder.find(row, take)) {
+            *found = self.pick(row)?;
+        }
+        Ok(())
     }
 }
 
@@ -165,6 +187,27 @@ impl Node {
         if !self.inner.is_empty() {
             // A value that is not an object has no fields.
             self.pick(value, found);
+        }
+    }
+
+    /// Like [`Node::take`] for the value before `scanner`, with shortcuts for integers and for strings, which have no escapes.
+    #[inline]
+    fn take_valid<'r>(&self, mut scanner: Scanner<'r>, found: &mut [Found<'r>]) {
+        if let Some(integer) = scanner.clone().number().and_then(|number| number.int()) {
+            for place in &self.places {
+                found[*place] = Found::Number(integer.into());
+            }
+            return;
+        }
+        let Some(Ok(value)) = scanner.value().map(str::from_utf8) else {
+            return;
+        };
+        match (
+            value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')),
+            &self.places[..],
+        ) {
+            (Some(text), [place]) => found[*place] = Found::Text(text.into()),
+            _ => self.take(value, found),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use super::{Condition, Found, Picker, Test, Value};
+use super::{Condition, FieldPath, Found, Picker, Test, Value};
 use crate::Result;
 
 /// A condition that is ready to be asked of many rows.
@@ -26,9 +26,17 @@ enum Node {
 impl Filter {
     /// Makes a condition ready.
     pub fn new(condition: &Condition) -> Self {
+        Filter::with_extra_fields(condition, [])
+    }
+
+    /// A filter whose picker returns `extra` after the condition's own fields.
+    pub(crate) fn with_extra_fields<'f>(
+        condition: &'f Condition,
+        extra: impl IntoIterator<Item = &'f FieldPath>,
+    ) -> Self {
         let fields = condition.fields();
         Filter {
-            picker: Picker::new(fields.iter().copied()),
+            picker: Picker::new(fields.iter().copied().chain(extra)),
             root: node(condition, &fields),
         }
     }
@@ -38,9 +46,25 @@ impl Filter {
         let found = self.picker.pick(row)?;
         Ok(self.root.holds(&found))
     }
+
+    /// Like [`Filter::holds`], but faster, for a row that is known to be a valid JSON object.
+    pub(crate) fn holds_for_valid(&self, row: &[u8]) -> Result<bool> {
+        let mut found = Vec::new();
+        self.picker.pick_valid(row, &mut found)?;
+        Ok(self.root.holds(&found))
+    }
+
+    pub(crate) fn picker(&self) -> &Picker {
+        &self.picker
+    }
+
+    /// Whether a row matches, given what [`Filter::picker`] has extracted from it.
+    pub(crate) fn holds_for(&self, found: &[Found<'_>]) -> bool {
+        self.root.holds(found)
+    }
 }
 
-fn node(condition: &Condition, fields: &[&super::FieldPath]) -> Node {
+fn node(condition: &Condition, fields: &[&FieldPath]) -> Node {
     let nodes = |parts: &[Condition]| parts.iter().map(|part| node(part, fields)).collect();
     match condition {
         Condition::All => Node::All,

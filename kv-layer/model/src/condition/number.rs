@@ -49,6 +49,7 @@ impl Number {
     }
 
     /// `integer` is one of an `i64` or `u64`, so both conversions to `i128` are exact.
+    #[inline(never)]
     fn from_integer(integer: i128) -> Self {
         let nearest = integer as f64;
         let floor = if nearest as i128 > integer {
@@ -63,9 +64,25 @@ impl Number {
     }
 
     /// The exact integer, if it is one with fewer than 65 bits.
+    #[inline(never)]
     fn integer(self) -> Option<i128> {
         (self.floor.fract() == 0.0 && self.floor.abs() < WRITTEN_BELOW)
             .then(|| self.floor as i128 + i128::from(self.rest))
+    }
+
+    /// The value, if it fits an `i64` or a `u64`.
+    #[inline]
+    pub(crate) fn as_integer(self) -> Option<i128> {
+        if self.floor.abs() < GAPS_FROM {
+            let integer = self.floor as i64;
+            return (integer as f64 == self.floor).then_some(integer.into());
+        }
+        self.integer().filter(|integer| *integer >= i64::MIN.into())
+    }
+
+    /// Exact unless [`Number::as_integer`] has a value.
+    pub(crate) fn as_f64(self) -> f64 {
+        self.floor
     }
 
     /// Appends bytes whose order is the order of numbers. No number's bytes begin with those of another.
@@ -91,7 +108,12 @@ impl Number {
 }
 
 impl From<i64> for Number {
+    #[inline]
     fn from(number: i64) -> Self {
+        // Conversions between `i128` and `f64` are slow, and would run speculatively if they were inlined.
+        if number.unsigned_abs() < GAPS_FROM as u64 {
+            return Self::whole(number as f64);
+        }
         Self::from_integer(number.into())
     }
 }

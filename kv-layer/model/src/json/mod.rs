@@ -1,6 +1,8 @@
 //! The JSON scanner that tables, SQL and the file formats share. It validates and splits JSON in place and builds no tree, so numbers
 //! and strings keep their original text.
 
+mod finder;
+mod masks;
 mod number;
 mod scanner;
 mod text;
@@ -10,6 +12,7 @@ mod tests;
 
 use std::borrow::Cow;
 
+pub use finder::FieldFinder;
 pub use number::{DECIMAL_DIGITS, EXACT, Number, PRESERVED_DIGITS, has_digits_of};
 pub use scanner::Scanner;
 use serde_json::value::RawValue;

@@ -85,3 +85,78 @@ fn rows_may_have_control_characters_in_top_level_names_only() {
     assert!(is_object(b"{\"a\x01\":1}") && members("{\"a\x01\":1}").is_none());
     assert!(!is_object(b"{\"a\":{\"b\x01\":1}}") && !is_object(b"{\"a\":\"\x01\"}"));
 }
+
+/// Names that look like JSON syntax, or end like each other.
+const NAMES: [&str; 8] = ["a", "ba", ",", ":", ":1,", "{", "a long name", "not a long name"];
+
+/// A valid object with duplicate and nested names, and strings that look like syntax.
+fn row() -> impl Strategy<Value = String> {
+    fn object(values: impl Strategy<Value = String>) -> impl Strategy<Value = String> {
+        let field = (prop::sample::select(&NAMES[..]), "[ \n]?", values);
+        prop::collection::vec(field, 0..7).prop_map(|fields| {
+            let fields = fields
+                .iter()
+                .map(|(name, space, value)| format!("{space}\"{name}\":{space}{value}"));
+            format!("{{{}}}", fields.collect::<Vec<_>>().join(","))
+        })
+    }
+    let leaf = r#""[a:{},é\[\] ]{0,70}"|null|true|-?[1-9][0-9]{0,3}(\.[0-9])?"#;
+    object(leaf.prop_recursive(3, 12, 4, |inner| {
+        let array = prop::collection::vec(inner.clone(), 0..3).prop_map(|values| format!("[{}]", values.join(",")));
+        prop_oneof![array, object(inner)]
+    }))
+}
+
+fn by_finder(row: &[u8]) -> Option<BTreeMap<usize, &[u8]>> {
+    let mut found = BTreeMap::new();
+    let finder = FieldFinder::new(NAMES).unwrap();
+    finder
+        .find(row, |name, mut scanner| {
+            found.extend(scanner.value().map(|value| (name, value)))
+        })
+        .then_some(found)
+}
+
+fn by_scanner(row: &[u8]) -> Option<BTreeMap<usize, &[u8]>> {
+    let mut found = BTreeMap::new();
+    each_field(row, |name, value| {
+        let name = name.to_str();
+        found.extend(
+            NAMES
+                .iter()
+                .position(|it| name.as_deref() == Some(it))
+                .map(|name| (name, value)),
+        );
+    })?;
+    Some(found)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(1000))]
+
+    #[test]
+    fn the_finder_agrees_with_the_scanner(row in row()) {
+        prop_assert!(by_scanner(row.as_bytes()).is_some());
+        prop_assert_eq!(by_finder(row.as_bytes()), by_scanner(row.as_bytes()));
+    }
+
+    #[test]
+    fn the_finder_survives_any_input(document in document()) {
+        if let (Some(found), Some(expected)) = (by_finder(document.as_bytes()), by_scanner(document.as_bytes())) {
+            prop_assert_eq!(found, expected);
+        }
+    }
+}
+
+#[test]
+fn the_finder_declines_escapes_and_spaces_before_colons() {
+    for padding in 0..130 {
+        for field in [r#""\u0061":1"#, r#""a" :1"#, r#""b":"\",\"a\":1""#] {
+            let row = format!(r#"{{"x":"{}",{field}}}"#, "x".repeat(padding));
+            assert_eq!(by_finder(row.as_bytes()), None, "{row}");
+        }
+    }
+    for names in [&[r#"a":"b"#][..], &[""], &["a"; 9]] {
+        assert!(FieldFinder::new(names.iter().copied()).is_none(), "{names:?}");
+    }
+}

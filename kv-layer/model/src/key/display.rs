@@ -40,6 +40,11 @@ impl KeyFormat {
         }
     }
 
+    /// Whether [`KeyFormat::shown`] changes keys: they are stored as binary integers.
+    pub fn is_binary_number(&self) -> bool {
+        matches!(self.0, Kind::Integer | Kind::Long)
+    }
+
     /// What puts a key, as it is shown, into its order among others: by the types of its fields, 9 before 10.
     pub fn place<'k>(&self, shown: &'k [u8]) -> Cow<'k, [u8]> {
         let place = match &self.0 {

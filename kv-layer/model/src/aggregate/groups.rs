@@ -1,0 +1,203 @@
+//! Computes a [`Summary`] row by row, in a hash table of groups.
+
+use std::cmp::Ordering;
+use std::collections::HashMap;
+
+use foldhash::fast::RandomState;
+
+use super::accumulator::Accumulator;
+use super::{MAX_BYTES, Measure, Summary, json, text_len};
+use crate::{Column, Condition, Error, Filter, Found, KvRow, Result, Value};
+
+/// The most groups, and so the most distinct values.
+pub(super) const MAX_GROUPS: usize = 100_000;
+
+/// A summary in the making.
+#[derive(Debug)]
+pub struct Groups<'s> {
+    summary: &'s Summary,
+    /// The group columns, then the measured ones, each with whether it must be a number.
+    columns: Vec<(&'s Column, bool)>,
+    /// Also extracts `columns`.
+    filter: Filter,
+    /// Positions in `groups`, by [`encode`]d values.
+    positions: HashMap<Box<[u8]>, usize, RandomState>,
+    groups: Vec<Group>,
+    /// The encoded values of the current row.
+    encoded: Vec<u8>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Group {
+    values: Box<[Value]>,
+    count: u64,
+    accumulators: Box<[Accumulator]>,
+}
+
+impl<'s> Groups<'s> {
+    /// That of no rows.
+    pub fn new(summary: &'s Summary) -> Self {
+        Groups::filtered(summary, &Condition::All)
+    }
+
+    /// Like [`Groups::new`], but ignores rows that do not match `condition`. Each row is parsed once for both.
+    pub fn filtered(summary: &'s Summary, condition: &Condition) -> Self {
+        let grouped = summary.group.iter().map(|column| (column, false));
+        let measured = summary.measures();
+        let measured = measured.map(|(measure, column)| (column, matches!(measure, Measure::Sum | Measure::Avg)));
+        let columns: Vec<_> = grouped.chain(measured).collect();
+        let mut groups = Groups {
+            summary,
+            filter: Filter::with_extra_fields(condition, columns.iter().map(|(column, _)| &column.field)),
+            columns,
+            positions: HashMap::default(),
+            groups: Vec::new(),
+            encoded: Vec::new(),
+            bytes: 0,
+        };
+        if summary.group.is_empty() {
+            groups.position_of(&[]);
+        }
+        groups
+    }
+
+    /// Counts a row in.
+    pub fn add(&mut self, row: &KvRow) -> Result<()> {
+        match self.filter.picker().pick(&row.value) {
+            Ok(mut found) => self.add_fields(&row.key, &mut found),
+            Err(_) if self.summary.skip_invalid => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Adds rows, given as key and value, whose values are known to be valid JSON objects.
+    pub fn add_valid<'r>(&mut self, rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>) -> Result<()>
+    where
+        's: 'r,
+    {
+        let mut found = Vec::new();
+        for (key, value) in rows {
+            let picked = self.filter.picker().pick_valid(value, &mut found);
+            picked.map_err(|error| error.in_row(key))?;
+            self.add_fields(key, &mut found)?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn add_fields<'r>(&mut self, key: &[u8], found: &mut [Found<'r>]) -> Result<()>
+    where
+        's: 'r,
+    {
+        if !self.filter.holds_for(found) {
+            return Ok(());
+        }
+        let first = found.len() - self.columns.len();
+        let values = &mut found[first..];
+        for (value, (column, is_number)) in values.iter_mut().zip(&self.columns) {
+            if matches!(value, Found::Null) {
+                *value = Found::from(&column.missing);
+            }
+            let needed = match value {
+                Found::Null | Found::Number(_) => continue,
+                _ if *is_number => "number",
+                Found::Bool(_) | Found::Text(_) => continue,
+                Found::List(_) | Found::Other => "scalar value",
+            };
+            return match self.summary.skip_invalid {
+                true => Ok(()),
+                false => Err(wrong_type(key, column, needed)),
+            };
+        }
+
+        let (grouped, measured) = values.split_at(self.summary.group.len());
+        let position = self.position_of(grouped);
+        let group = &mut self.groups[position];
+        group.count += 1;
+        for (accumulator, value) in group.accumulators.iter_mut().zip(measured) {
+            self.bytes -= accumulator.text_len();
+            accumulator.add(value);
+            self.bytes += accumulator.text_len();
+        }
+        if self.groups.len() > MAX_GROUPS || self.bytes > MAX_BYTES {
+            bail!(
+                "the result exceeds {MAX_GROUPS} groups or distinct values, or {} MiB: narrow the condition, or page through the \
+                 rows with select",
+                MAX_BYTES >> 20
+            );
+        }
+        Ok(())
+    }
+
+    /// The position of the group with these scalar values, which is created if needed.
+    #[inline]
+    fn position_of(&mut self, values: &[Found<'_>]) -> usize {
+        self.encoded.clear();
+        values.iter().for_each(|value| encode(value, &mut self.encoded));
+        if let Some(position) = self.positions.get(&self.encoded[..]) {
+            return *position;
+        }
+        let measures = self.summary.measures();
+        let group = Group {
+            values: values.iter().flat_map(|value| Value::scalar(value.clone())).collect(),
+            count: 0,
+            accumulators: measures.map(|(measure, _)| Accumulator::new(measure)).collect(),
+        };
+        self.bytes += size_of_val(&*group.values) + size_of_val(&*group.accumulators);
+        self.bytes += group.values.iter().map(text_len).sum::<usize>();
+        self.positions.insert(self.encoded[..].into(), self.groups.len());
+        self.groups.push(group);
+        self.groups.len() - 1
+    }
+
+    /// A JSON list of the groups in their order, each a list of what [`Summary::columns`] names.
+    pub fn into_json(mut self) -> Result<String> {
+        self.groups.sort_unstable_by(|one, other| {
+            let values = one.values.iter().zip(&other.values);
+            let mut orders = values.map(|(one, other)| Found::from(one).order(&other.into()));
+            orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+        });
+        let mut text = String::from("[");
+        for (place, group) in self.groups.iter().enumerate() {
+            let mut columns: Vec<_> = group.values.iter().map(json).collect();
+            columns.push(group.count.to_string());
+            for accumulator in &group.accumulators {
+                columns.push(accumulator.json()?);
+            }
+            text += &format!("{}[{}]", if place > 0 { "," } else { "" }, columns.join(","));
+        }
+        Ok(text + "]")
+    }
+}
+
+/// Appends a scalar. Two sequences have the same bytes exactly if their values are equal, as 1 and 1.0 are.
+#[inline]
+fn encode(value: &Found<'_>, out: &mut Vec<u8>) {
+    match value {
+        Found::Null | Found::List(_) | Found::Other => out.push(0),
+        Found::Bool(bool) => out.push(1 + u8::from(*bool)),
+        Found::Number(number) => {
+            out.push(3);
+            number.encode(out);
+        }
+        Found::Text(text) => {
+            out.push(4);
+            out.extend_from_slice(text.as_bytes());
+            // Never part of UTF-8.
+            out.push(0xff);
+        }
+    }
+}
+
+#[cold]
+fn wrong_type(key: &[u8], column: &Column, needed: &str) -> Error {
+    Error::Invalid {
+        field: Some(column.field.to_string()),
+        reason: format!(
+            "row '{}' does not have a {needed} in field {}: rewrite the row, or query with skip_invalid",
+            String::from_utf8_lossy(key),
+            column.field
+        ),
+    }
+}

@@ -1,0 +1,113 @@
+//! Finds top-level fields in a row that is known to be valid, without tokenizing the rest of it.
+//!
+//! The row is classified 64 bytes at a time. Quotes tell which bytes are inside strings, braces outside them give the depth, and the
+//! name of a top-level field is what precedes a colon at depth 1. Any input is safe, but the result for invalid JSON is unspecified.
+
+use super::Scanner;
+use super::masks::{BLOCK, Masks};
+
+/// The bits of an entry in [`FieldFinder::candidates`].
+const MAX_NAMES: usize = u8::BITS as usize;
+
+/// Finds the same fields in many rows.
+#[derive(Debug, Clone)]
+pub struct FieldFinder {
+    /// With their quotes.
+    names: Vec<Vec<u8>>,
+    /// For each [`suffix_hash`], one bit per name that has it.
+    candidates: Box<[u8; 256]>,
+}
+
+impl FieldFinder {
+    /// Returns `None` for more than eight names, an empty one, or one that JSON has to escape.
+    pub fn new<'n>(names: impl IntoIterator<Item = &'n str>) -> Option<Self> {
+        let mut finder = FieldFinder {
+            names: Vec::new(),
+            candidates: Box::new([0; 256]),
+        };
+        for (number, name) in names.into_iter().enumerate() {
+            if number == MAX_NAMES || name.contains(['"', '\\']) {
+                return None;
+            }
+            let quoted = format!("\"{name}\"").into_bytes();
+            finder.candidates[suffix_hash(&quoted)?] |= 1 << number;
+            finder.names.push(quoted);
+        }
+        Some(finder)
+    }
+
+    /// Calls `visit` with the number of each name that the row has, and a scanner that stands before its value. Of duplicate fields
+    /// the last one counts.
+    ///
+    /// Returns false, without any call, if the row has an escape or white space before a colon. Use [`super::each_field`] then.
+    #[inline]
+    pub fn find<'r>(&self, row: &'r [u8], mut visit: impl FnMut(usize, Scanner<'r>)) -> bool {
+        let mut starts = [0; MAX_NAMES];
+        if !self.find_values(row, &mut starts) {
+            return false;
+        }
+        for (number, start) in starts[..self.names.len()].iter().enumerate() {
+            if *start > 0 {
+                visit(number, Scanner::new(&row[*start..]));
+            }
+        }
+        true
+    }
+
+    /// Stores for each name the position after its colon.
+    #[inline(never)]
+    fn find_values(&self, row: &[u8], starts: &mut [usize; MAX_NAMES]) -> bool {
+        // `in_string` and `after_quote` carry the state of a block's last byte into the next block.
+        let (mut depth, mut in_string, mut after_quote) = (0_isize, 0_u64, 0_u64);
+        for base in (0..row.len()).step_by(BLOCK) {
+            let masks = Masks::at(row, base);
+            let inside = prefix_xor(masks.quotes) ^ in_string;
+            let (mut colons, mut braces) = (masks.colons & !inside, masks.braces & !inside);
+            if masks.has_backslash || colons & !(masks.quotes << 1 | after_quote) != 0 {
+                return false;
+            }
+            (in_string, after_quote) = ((inside.cast_signed() >> 63).cast_unsigned(), masks.quotes >> 63);
+
+            let mut top_level = if depth == 1 { u64::MAX } else { 0 };
+            while braces != 0 {
+                let bit = braces.trailing_zeros();
+                let was_top_level = depth == 1;
+                depth += if row[base + bit as usize] == b'{' { 1 } else { -1 };
+                if was_top_level != (depth == 1) {
+                    top_level ^= u64::MAX << bit;
+                }
+                braces &= braces - 1;
+            }
+
+            colons &= top_level;
+            while colons != 0 {
+                let before = &row[..base + colons.trailing_zeros() as usize];
+                let mut candidates = suffix_hash(before).map_or(0, |hash| self.candidates[hash]);
+                while candidates != 0 {
+                    let number = candidates.trailing_zeros() as usize;
+                    if before.ends_with(&self.names[number]) {
+                        starts[number] = before.len() + 1;
+                    }
+                    candidates &= candidates - 1;
+                }
+                colons &= colons - 1;
+            }
+        }
+        true
+    }
+}
+
+/// A hash of the two bytes before a name's closing quote.
+#[inline(always)]
+fn suffix_hash(quoted: &[u8]) -> Option<usize> {
+    let [first, second, _] = *quoted.last_chunk()?;
+    Some(usize::from(first.wrapping_mul(9).wrapping_add(second)))
+}
+
+/// Sets each bit that has an odd number of set bits at or below it.
+#[inline(always)]
+fn prefix_xor(bits: u64) -> u64 {
+    [1, 2, 4, 8, 16, 32]
+        .into_iter()
+        .fold(bits, |bits, shift| bits ^ bits << shift)
+}
