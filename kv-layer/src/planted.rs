@@ -23,11 +23,24 @@ pub(crate) enum PlantedBug {
     FreedTooEarly,
     /// A transaction holds a unique value only in the partition of its row.
     ValueHeldInOnePlace,
+    /// A scan collects offsets from a keydir that is behind the compacted log.
+    ScanWithStaleKeydir,
+    /// A scan reads segments that compaction swapped in while it collected offsets.
+    ScanOfSwappedSegments,
 }
 
 #[cfg(test)]
 thread_local! {
     pub(crate) static PLANTED: std::cell::Cell<Option<PlantedBug>> = const { std::cell::Cell::new(None) };
+    pub(crate) static INTERLEAVED: std::cell::Cell<Option<Box<dyn FnOnce()>>> = const { std::cell::Cell::new(None) };
+}
+
+/// Lets a test run, once, what another thread could do at this point.
+#[cfg(test)]
+pub(crate) fn interleave() {
+    if let Some(other_thread) = INTERLEAVED.take() {
+        other_thread();
+    }
 }
 
 impl PlantedBug {

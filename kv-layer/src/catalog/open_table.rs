@@ -69,6 +69,7 @@ impl Table {
             applied: AtomicI64::new(reader.start_offset()),
             applying: Mutex::default(),
             own: AppendCache::default(),
+            cache_owner: setup.memory.batches().new_owner(),
             past: HistoryCache::new(&setup.memory),
             lists: Mutex::default(),
             cleaned: Mutex::default(),

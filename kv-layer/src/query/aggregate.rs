@@ -4,7 +4,9 @@ use std::hash::{BuildHasher, RandomState};
 
 use model::{AsStored, Find, Groups, KvRow, Matcher, Result, Sample, Summary};
 
-use crate::topic::Topic;
+use super::plan::Plan;
+use crate::runtime::yield_now;
+use crate::topic::{Blocks, Topic};
 
 /// Of the first rows of an order so many bytes are held at a time.
 const PAGE_BYTES: usize = 8 << 20;
@@ -12,6 +14,14 @@ const PAGE_BYTES: usize = 8 << 20;
 impl Topic {
     /// The groups of the rows that a search finds, as [`Groups::into_json`] writes them.
     pub async fn summary(&self, find: &Find, shape: AsStored, summary: &Summary) -> Result<String> {
+        if let Some(mut blocks) = self.blocks_for(&find.as_set(), &shape).await? {
+            let mut groups = Groups::filtered(summary, &find.condition);
+            while let Some((_, block)) = blocks.next()? {
+                groups.add_valid(block.iter().map(|row| (row.key, row.value)))?;
+                yield_now().await;
+            }
+            return groups.into_json();
+        }
         let mut groups = Groups::new(summary);
         self.each_found(find, shape, |row| groups.add(row)).await?;
         groups.into_json()
@@ -22,6 +32,15 @@ impl Topic {
         let mut sample = Sample::new(wanted, RandomState::new().hash_one(()))?;
         self.each_found(find, shape, |row| sample.add(row)).await?;
         Ok(sample.into_rows())
+    }
+
+    /// All rows, if the query has to read them all and can use their values as they are stored.
+    async fn blocks_for(&self, find: &Find, shape: &AsStored) -> Result<Option<Blocks>> {
+        let is_whole = find.limit.is_none() && find.after.is_none() && shape.is_plain_json();
+        match is_whole && matches!(self.way(find, false).await?, Plan::All) {
+            true => self.blocks(usize::MAX).await,
+            false => Ok(None),
+        }
     }
 
     async fn each_found(&self, find: &Find, shape: AsStored, mut take: impl FnMut(&KvRow) -> Result<()>) -> Result<()> {

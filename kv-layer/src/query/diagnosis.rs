@@ -28,7 +28,7 @@ impl Topic {
             return Ok(None);
         }
         let mut all = Find::all(Condition::All);
-        all.skip_invalid = true;
+        (all.skip_invalid, all.limit) = (true, Some(SAMPLE_ROWS));
         let matcher = Matcher::new(&Condition::All, AsStored::new(Values::Json, find.in_key.clone()));
         let (mut rows, mut examined) = (self.matches(&all, &matcher).await?, 0);
         while examined < SAMPLE_ROWS

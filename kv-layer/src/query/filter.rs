@@ -1,16 +1,30 @@
 //! Evaluates a condition on candidate rows, one at a time.
 
+use std::borrow::Cow;
 use std::ops::Deref;
 
+use bytes::Bytes;
 use model::{Error, Find, KvRow, Matcher, Result, Shape};
 
 use super::ROWS_AT_ONCE;
 use crate::runtime::yield_now;
-use crate::topic::Rows;
+use crate::store::{RowBlock, RowRef};
+use crate::topic::{Blocks, Rows};
+
+/// The rows that may meet a condition.
+pub(super) enum Candidates {
+    Rows(Rows),
+    /// All rows. Only those that match are copied out of their block.
+    Blocks(Blocks),
+}
 
 /// The rows that meet a condition.
 pub struct Matches<M> {
-    rows: Rows,
+    candidates: Candidates,
+    /// The current block, its partition, and the number of its next row.
+    block: RowBlock,
+    partition: i32,
+    next_row: usize,
     matcher: M,
     prefix: Vec<u8>,
     skip_invalid: bool,
@@ -20,9 +34,13 @@ pub struct Matches<M> {
 }
 
 impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
-    pub(super) fn new(rows: Rows, matcher: M, find: &Find) -> Self {
+    pub(super) fn new(candidates: Candidates, matcher: M, find: &Find) -> Self {
+        debug_assert!(matches!(candidates, Candidates::Rows(_)) || find.prefix.is_empty());
         Matches {
-            rows,
+            candidates,
+            block: RowBlock::default(),
+            partition: 0,
+            next_row: 0,
             matcher,
             prefix: find.prefix.clone(),
             skip_invalid: find.skip_invalid,
@@ -38,18 +56,55 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
 
     /// The next row. It loses nothing when it is given up, and called again.
     pub async fn next(&mut self) -> Result<Option<KvRow>> {
+        let copy = |partition: i32, row: RowRef<'_>, json: Cow<'_, [u8]>| {
+            let mut row = row.to_row().of(partition);
+            if let Cow::Owned(completed) = json {
+                row.value = Bytes::from(completed);
+            }
+            row
+        };
+        self.next_as(|row| row, copy).await
+    }
+
+    /// Counts the remaining rows, up to `limit`.
+    pub(super) async fn count(mut self, limit: u64) -> Result<u64> {
+        let mut count = 0;
+        while count < limit && self.next_as(drop, |_, _, _| ()).await?.is_some() {
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    /// The next match, converted by one of the two functions.
+    async fn next_as<T>(
+        &mut self,
+        of_row: impl Fn(KvRow) -> T,
+        of_block: impl Fn(i32, RowRef<'_>, Cow<'_, [u8]>) -> T,
+    ) -> Result<Option<T>> {
         loop {
             self.read += 1;
             if self.read.is_multiple_of(ROWS_AT_ONCE) {
                 yield_now().await;
             }
-            let Some(row) = self.rows.next() else {
-                return Ok(None);
+            let found = match (&mut self.candidates, self.block.get(self.next_row)) {
+                (Candidates::Rows(rows), _) => match rows.next() {
+                    None => return Ok(None),
+                    Some(Ok(row)) if !row.key.starts_with(&self.prefix) => continue,
+                    Some(row) => row.and_then(|row| Ok(self.matcher.complete(row)?.map(&of_row))),
+                },
+                (Candidates::Blocks(_), Some(row)) => {
+                    self.next_row += 1;
+                    let json = self.matcher.look_valid(row.key, row.value);
+                    json.map(|json| json.map(|json| of_block(self.partition, row, json)))
+                }
+                (Candidates::Blocks(blocks), None) => {
+                    let Some(next) = blocks.next()? else { return Ok(None) };
+                    ((self.partition, self.block), self.next_row) = (next, 0);
+                    yield_now().await;
+                    continue;
+                }
             };
-            if row.as_ref().is_ok_and(|row| !row.key.starts_with(&self.prefix)) {
-                continue;
-            }
-            match row.and_then(|row| self.matcher.complete(row)) {
+            match found {
                 Ok(None) => {}
                 Err(error @ Error::Decode { .. }) if self.skip_invalid => {
                     self.left_out.get_or_insert(error);

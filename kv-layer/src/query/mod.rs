@@ -118,14 +118,8 @@ impl Topic {
         if find.condition == Condition::All && find.prefix.is_empty() {
             return Ok(self.len().await?.min(limit));
         }
-        let way = self.way(find, false).await?;
         let matcher = Matcher::new(&find.condition, shape);
-        let mut matches = Matches::new(way.candidates(find, self).await?, &matcher, find);
-        let mut count = 0;
-        while count < limit && matches.next().await?.is_some() {
-            count += 1;
-        }
-        Ok(count)
+        self.matches(find, &matcher).await?.count(limit).await
     }
 
     /// Says what the search is and how it runs, without running it. `is_page`: as [`Topic::page`].

@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 use model::{Condition, Error, FieldPath, Find, Index, Lookup, Order, Result, SearchTerms};
 
+use super::filter::Candidates;
 use super::full_text::TextPlan;
 use crate::store::{UniqueState, checksum};
 use crate::topic::{Rows, Topic};
@@ -98,8 +99,8 @@ impl Plan {
         matches!(self, Plan::Keys) && is_by_keys(find)
     }
 
-    pub(super) async fn candidates(&self, find: &Find, topic: &Topic) -> Result<Rows> {
-        match self {
+    pub(super) async fn candidates(&self, find: &Find, topic: &Topic) -> Result<Candidates> {
+        let rows = match self {
             Plan::Key(key) => Ok(Rows::of(topic.get(key).await?)),
             Plan::Index(index, lookup) | Plan::InOrder(IndexOrder { index, lookup, .. }) => {
                 topic.search(index, lookup).await
@@ -111,8 +112,16 @@ impl Plan {
                 topic.walk(&find.prefix, behind.map(|(_, key)| key)).await
             }
             Plan::Words(words) => words.rows(topic).await,
-            Plan::All => topic.scan().await,
-        }
+            Plan::All => {
+                let stops_at_limit = find.condition == Condition::All && find.order.is_empty() && find.after.is_none();
+                let needed = find.limit.filter(|_| stops_at_limit).unwrap_or(usize::MAX);
+                if let Some(blocks) = topic.blocks(needed).await? {
+                    return Ok(Candidates::Blocks(blocks));
+                }
+                topic.scan_for(needed).await
+            }
+        };
+        rows.map(Candidates::Rows)
     }
 
     /// Refuses to read all rows of a large table, unless the search allows it.

@@ -9,12 +9,14 @@ pub(super) mod key_list;
 mod shard;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use model::SkipReason;
 use parking_lot::RwLock;
 use twox_hash::XxHash3_128;
 
+use super::LiveOffsets;
 use shard::Slots;
 
 /// While one of them grows, only its keys wait. A power of two, for bits of the hash name them.
@@ -330,13 +332,24 @@ impl Keydir {
         counts
     }
 
-    /// The rows of one shard, in the order of the log; `None` where there is no such shard.
-    pub(crate) fn shard_rows(&self, number: usize) -> Option<Vec<(KeyHash, Location)>> {
-        let shard = self.shards.get(number)?;
-        let place = |slot: &Slot| (slot.hash(number as u8), slot.place());
-        let mut rows: Vec<_> = shard.read().rows().map(place).collect();
+    /// The rows of these shards, in the order of the log.
+    pub(crate) fn shard_rows(&self, shards: Range<usize>) -> Vec<(KeyHash, Location)> {
+        let mut rows = Vec::new();
+        for number in shards {
+            let shard = self.shards[number].read();
+            rows.extend(shard.rows().map(|slot| (slot.hash(number as u8), slot.place())));
+        }
         rows.sort_unstable_by_key(|(_, place)| place.offset);
-        Some(rows)
+        rows
+    }
+
+    /// The offsets of all rows, each as of the moment when its shard is read. `end` is about the highest.
+    pub(crate) fn live_offsets(&self, end: i64) -> LiveOffsets {
+        let mut offsets = LiveOffsets::new(self.len(), end);
+        for shard in &self.shards {
+            shard.read().rows().for_each(|slot| offsets.insert(slot.offset()));
+        }
+        offsets.sorted()
     }
 
     /// The next keys of one shard in the order of their hashes, without `cut` low bits, and where to go on; `None` behind the last
@@ -441,9 +454,10 @@ mod tests {
             let found = keydir.find_many(&all);
             prop_assert!((0..200u16).zip(found).all(|(key, found)| found == model.get(&key).copied()));
             prop_assert_eq!(keydir.len(), model.len());
-            let all: usize = (0..SHARDS).map(|shard| keydir.shard_rows(shard).unwrap().len()).sum();
-            prop_assert_eq!(all, model.len());
-            prop_assert!(keydir.shard_rows(SHARDS).is_none());
+            let mut offsets: Vec<_> = model.values().map(|place| place.offset).collect();
+            offsets.sort_unstable();
+            prop_assert!(keydir.shard_rows(0..SHARDS).iter().map(|(_, place)| place.offset).eq(offsets.clone()));
+            prop_assert_eq!(Vec::from_iter(keydir.live_offsets(300)), offsets);
         }
     }
 }

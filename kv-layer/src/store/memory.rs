@@ -10,6 +10,8 @@ use std::sync::{Arc, OnceLock};
 
 use model::{Error, Result};
 
+use super::BatchCache;
+
 /// Half of the memory, where nobody has set a bound and the system does not say how much there is.
 const HALF_OF_UNKNOWN: usize = 2 << 30;
 /// What is made of the log may take this part more than the bound.
@@ -19,6 +21,8 @@ const SLACK: usize = 8;
 pub struct Memory {
     bound: usize,
     used: AtomicUsize,
+    /// Not part of `used`: it shrinks when keys and indexes need the memory.
+    batches: BatchCache,
     /// Is told each time that something finds no room.
     on_full: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -29,6 +33,7 @@ impl Memory {
         Memory {
             bound: bound.unwrap_or_else(half_of_all),
             used: AtomicUsize::new(0),
+            batches: BatchCache::default(),
             on_full: OnceLock::new(),
         }
     }
@@ -41,6 +46,16 @@ impl Memory {
     /// Bytes that it takes.
     pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
+    }
+
+    /// The decompressed batches of all tables.
+    pub(crate) fn batches(&self) -> &BatchCache {
+        &self.batches
+    }
+
+    /// The bytes that [`Memory::batches`] may take: half of what keys and indexes leave.
+    pub(crate) fn batch_capacity(&self) -> usize {
+        self.bound.saturating_sub(self.used()) / 2
     }
 
     /// Has somebody told each time that something finds no room. Only the first one is.
@@ -107,6 +122,7 @@ impl Reservation {
             self.memory
                 .used
                 .fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+            self.memory.batches.shrink_to(self.memory.batch_capacity());
         }
     }
 

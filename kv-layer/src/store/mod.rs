@@ -1,6 +1,7 @@
 //! The data structures and formats that a table is made of. Nothing here knows the type `Table`.
 
 mod append_cache;
+mod batch_cache;
 mod batches;
 mod blob;
 mod expiry;
@@ -9,12 +10,14 @@ mod idempotency;
 mod index_kind;
 mod keydir;
 mod layout;
+mod live_offsets;
 mod locks;
 mod memory;
 mod mutation;
 mod pending;
 mod predicate_reads;
 mod row;
+mod row_block;
 mod schema;
 mod segment_files;
 mod settings;
@@ -25,10 +28,11 @@ mod write_queue;
 use model::Error;
 
 pub(crate) use append_cache::AppendCache;
+pub(crate) use batch_cache::{BatchCache, CacheOwner, DecompressedBatch, decompress_records};
 pub use batches::says_end;
-pub(crate) use batches::{READ_BYTES, Value, each_key, expiry_of, for_each_batch, read_batches, read_log};
+pub(crate) use batches::{READ_BYTES, Value, each_key, end_of, expiry_of, for_each_batch, read_batches, read_log};
 pub(crate) use blob::Blob;
-pub(crate) use expiry::{EXPIRED, Expiries};
+pub(crate) use expiry::{EXPIRED, EXPIRES, Expiries};
 pub(crate) use hash_secret::load_secret;
 pub(crate) use idempotency::ledger::{KEPT_MS, Ledger};
 pub use idempotency::{EarlierAttempt, WriteId};
@@ -39,6 +43,7 @@ pub(crate) use keydir::key_list::{KeyListEntry, LISTED_LEN};
 pub(crate) use keydir::{FileLocation, HASH_LEN, KeyHash, Keydir, Location, RecordKind, SHARDS};
 pub(crate) use layout::{KEYS, VALUES, says_schema};
 pub use layout::{Layout, check_change};
+pub(crate) use live_offsets::LiveOffsets;
 pub(crate) use locks::{Lock, RowLocks};
 pub use memory::Memory;
 pub(crate) use memory::Reservation;
@@ -47,7 +52,8 @@ pub use mutation::{Decided, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, OnlyIf, Outcome, 
 pub(crate) use pending::{PendingRecord, PendingRecords, Replaced};
 pub(crate) use predicate_reads::{Predicate, PredicateReads};
 pub use row::Row;
-pub(crate) use row::{key_text, name_row, read_row};
+pub(crate) use row::{copy_row, key_text, name_row, read_row};
+pub(crate) use row_block::{RowBlock, RowRef};
 pub(crate) use schema::{SchemaCodec, is_framed};
 pub use schema::{SchemaError, Schemas, ValueCheck};
 pub(crate) use segment_files::SegmentFiles;

@@ -65,6 +65,11 @@ pub(crate) fn read_row(
     row(&bytes, offset, is_meant, |field| bytes.slice_ref(field))
 }
 
+/// Copies the row out of a record's bytes; `None` for a tombstone.
+pub(crate) fn copy_row(record: &[u8], offset: i64) -> Option<Row> {
+    row(record, offset, |_| true, Bytes::copy_from_slice)
+}
+
 #[inline]
 fn row(record: &[u8], offset: i64, is_meant: impl Fn(&[u8]) -> bool, keep: impl Fn(&[u8]) -> Bytes) -> Option<Row> {
     let record = LoneRecord::read(record, EXPIRES).ok()?;

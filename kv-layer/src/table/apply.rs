@@ -164,6 +164,9 @@ impl Table {
         let Some(mut cleaned) = self.cleaned.lock().pop_front() else {
             return;
         };
+        if cleaned.followed == 0 {
+            self.uncache(&cleaned.new);
+        }
         match self.follow_records(&mut cleaned) {
             Ok(true) => {
                 self.cleaned.lock().push_front(cleaned);
@@ -183,6 +186,14 @@ impl Table {
         }
         self.files.remove(&numbers);
         self.catch_up.ask();
+    }
+
+    /// Frees the decompressed batches of the segments that `new` has replaced.
+    fn uncache(&self, new: &Segment) {
+        let segments = self.reader.segments();
+        let next = segments.iter().find(|next| next.base_offset() > new.base_offset());
+        let offsets = new.base_offset()..next.map_or(i64::MAX, |next| next.base_offset());
+        self.memory().batches().remove(self.cache_owner, offsets);
     }
 
     /// Follows the records of the next piece; whether there is more.

@@ -37,8 +37,8 @@ use storage::log::LogReader;
 
 use crate::planted::PlantedBug;
 use crate::store::{
-    AppendCache, Constraints, Expiries, Keydir, Layout, Ledgers, Memory, PendingRecords, Reservation, RowLocks,
-    SegmentFiles, ValueCheck, WriteQueue,
+    AppendCache, CacheOwner, Constraints, Expiries, Keydir, Layout, Ledgers, Memory, PendingRecords, Reservation,
+    RowLocks, SegmentFiles, ValueCheck, WriteQueue,
 };
 use apply::Cleaned;
 use key_lists::KeyLists;
@@ -90,6 +90,8 @@ pub struct Table {
     pub(crate) applying: Mutex<()>,
     /// Batches that are at hand when they are committed.
     pub(crate) own: AppendCache,
+    /// Identifies its decompressed batches in the node's cache.
+    pub(crate) cache_owner: CacheOwner,
     pub(crate) past: HistoryCache,
     /// What the next start does not have to read.
     pub(crate) lists: Mutex<KeyLists>,
@@ -260,6 +262,12 @@ impl Table {
         if self.writers.load(Ordering::Acquire) == 0 {
             self.catch_up.ask();
         }
+    }
+}
+
+impl Drop for Table {
+    fn drop(&mut self) {
+        self.memory().batches().remove(self.cache_owner, 0..i64::MAX);
     }
 }
 

@@ -7,7 +7,7 @@ use model::Result;
 use storage::disk::DiskFile;
 
 use super::Table;
-use crate::store::{FileLocation, KeyHash, Location, Row, expiry_of, read_row};
+use crate::store::{FileLocation, KeyHash, Location, Row, read_row};
 
 /// Keys whose shards are held at the same time.
 pub(crate) const AT_ONCE: usize = 64;
@@ -91,10 +91,8 @@ impl Table {
             Some((file, bytes)) => read_row(&**file, *bytes, pinned.offset, |found| found == &key[..]),
             None => pinned.pending.clone().map(|value| row_of(value, pinned.ends_ms)),
         };
-        if row.is_none()
-            && let Some(record) = self.record_at(pinned.offset)?
-        {
-            row = record.value.clone().map(|value| row_of(value, expiry_of(&record)));
+        if row.is_none() {
+            row = self.row_at(pinned.offset)?;
         }
         self.decoded(row)
     }

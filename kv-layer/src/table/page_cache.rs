@@ -23,9 +23,12 @@ impl Table {
         let Some(place) = self.keydir.find(hash) else {
             return true;
         };
-        // Else the log has to look for it, or its schema may have to be waited for.
-        let Some(place) = place.bytes.filter(|_| !self.layout.by_schema) else {
+        // Its schema may have to be fetched.
+        if self.layout.by_schema {
             return false;
+        }
+        let Some(place) = place.bytes else {
+            return self.cached_batch(place.offset).is_some();
         };
         let piece = place.position >> PIECE_BITS;
         let time = self.node.clock().monotonic_ms() / KEPT_MS + 1;

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{Error, Result};
+use storage::compression::Codec;
+use storage::log::Slice;
 use storage::planted::{Bug, is_planted};
-use storage::record_batch::{BatchHeader, Record, Records, verify_crc};
+use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, Records, verify_crc};
 
 use super::Table;
-use crate::store::{KeyHash, Row, expiry_of, read_row, unavailable};
+use crate::store::{DecompressedBatch, KeyHash, Row, copy_row, read_row, unavailable};
 
 /// How often a row is looked up again whose record went elsewhere meanwhile.
 const TRIES: usize = 16;
@@ -73,17 +75,69 @@ impl Table {
         Err(self.changes_too_fast())
     }
 
-    /// The record at an offset, unless the cleaner has removed it.
-    pub(crate) fn record_at(&self, offset: i64) -> Result<Option<Record>> {
+    /// The batch that has this offset or, after compaction, a later one. Its CRC is verified.
+    fn batch_at(&self, offset: i64) -> Result<Option<(Slice, BatchHeader, Bytes)>> {
         let limit = self.reader.high_watermark();
         let read = self.reader.read(offset, limit, 1).map_err(unavailable)?;
         let Some(slice) = read else { return Ok(None) };
         let batch = Bytes::from(slice.read().map_err(unavailable)?);
-        if let Err(error) = BatchHeader::parse(&batch).and_then(|header| verify_crc(&batch, &header)) {
-            // This reports the damage, so that the segment is verified and the replica repaired.
-            self.reader.fetch_verified(offset, limit, 1).map_err(unavailable)?;
-            return Err(unavailable(format!("{} at offset {offset}: {error}", self.partition)));
+        match BatchHeader::parse(&batch).and_then(|header| verify_crc(&batch, &header).map(|()| header)) {
+            Ok(header) => Ok(Some((slice, header, batch))),
+            Err(error) => {
+                // This reports the damage, so that the segment is verified and the replica repaired.
+                self.reader.fetch_verified(offset, limit, 1).map_err(unavailable)?;
+                Err(unavailable(format!("{} at offset {offset}: {error}", self.partition)))
+            }
         }
+    }
+
+    /// The cached batch that has this offset.
+    pub(super) fn cached_batch(&self, offset: i64) -> Option<Arc<DecompressedBatch>> {
+        if offset < self.reader.start_offset() {
+            return None;
+        }
+        let segments = self.reader.segments();
+        let number = segments.partition_point(|segment| segment.base_offset() <= offset);
+        let file = segments[number.checked_sub(1)?].file();
+        self.memory().batches().get(self.cache_owner, file, offset)
+    }
+
+    /// The row at an offset, as it is stored, unless the cleaner has removed it. A compressed batch is cached for its other rows.
+    pub(crate) fn row_at(&self, offset: i64) -> Result<Option<Row>> {
+        if let Some(batch) = self.cached_batch(offset) {
+            return Ok(batch.record(offset).and_then(|record| copy_row(record, offset)));
+        }
+        let Some((slice, header, batch)) = self.batch_at(offset)? else {
+            return Ok(None);
+        };
+        if header.attributes.codec().map_err(unavailable)? != Codec::None {
+            let batch = Arc::new(DecompressedBatch::new(
+                &slice.file,
+                &header,
+                &batch,
+                self.max_decompressed,
+            )?);
+            let memory = self.memory();
+            memory
+                .batches()
+                .insert(self.cache_owner, batch.clone(), memory.batch_capacity());
+            return Ok(batch.record(offset).and_then(|record| copy_row(record, offset)));
+        }
+        let records = &batch[HEADER_LEN..];
+        for record in KeyedRecords::new(&header, records) {
+            let record = record.map_err(unavailable)?;
+            if header.base_offset + i64::from(record.offset_delta) == offset {
+                return Ok(copy_row(&records[record.start..record.end], offset));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The record at an offset, unless the cleaner has removed it.
+    pub(crate) fn record_at(&self, offset: i64) -> Result<Option<Record>> {
+        let Some((_, _, batch)) = self.batch_at(offset)? else {
+            return Ok(None);
+        };
         for record in Records::new(&batch, self.max_decompressed).map_err(unavailable)? {
             let record = record.map_err(unavailable)?;
             if record.offset == offset {
@@ -164,16 +218,8 @@ impl Table {
             {
                 return Ok(Some(row));
             }
-            if let Some(record) = self.record_at(place.offset)?
-                && let (Some(key), Some(value)) = (&record.key, &record.value)
-            {
-                // Copied, so that a small value does not hold its whole batch.
-                return Ok(Some(Row {
-                    key: Bytes::copy_from_slice(key),
-                    value: Bytes::copy_from_slice(value),
-                    offset: place.offset,
-                    ends_ms: expiry_of(&record),
-                }));
+            if let Some(row) = self.row_at(place.offset)? {
+                return Ok(Some(row));
             }
             self.go_after(hash, place.offset)?;
         }

@@ -17,6 +17,7 @@ mod memory;
 mod once;
 mod past;
 mod recreated;
+mod scans;
 mod ttl;
 mod turns;
 mod watch;

@@ -1,5 +1,6 @@
 //! The rows of a topic, in whichever partition they lie: what embedded programs and the doors of a broker ask for.
 
+mod blocks;
 mod bulk_write;
 mod command_batch;
 mod declared_indexes;
@@ -29,6 +30,7 @@ use crate::runtime::{yield_now, yield_sometimes};
 use crate::store::{UniqueState, WriteId, expiry_of};
 use crate::table::Table;
 
+pub(crate) use blocks::Blocks;
 pub use command_batch::{BatchMark, BatchPause, CommandBatch, LedPartitions, Settling};
 pub use declared_indexes::DeclaredIndexes;
 pub use distributed::Snapshot;
@@ -271,18 +273,6 @@ impl Topic {
     /// Whether there are no rows.
     pub async fn is_empty(&self) -> Result<bool> {
         self.len().await.map(|len| len == 0)
-    }
-
-    /// All rows, in no particular order: a key that stays is seen exactly once.
-    pub async fn scan(&self) -> Result<Rows> {
-        if let Some(as_of) = self.past() {
-            return Box::pin(self.past_walk(as_of, b"", None)).await;
-        }
-        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
-        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
-            partitions.push((number, Box::new(table.all_shown(table.scan()?))));
-        }
-        Ok(Rows::new(partitions, false))
     }
 
     /// The rows whose keys begin with `prefix`, in the order of their keys, from the one behind `behind` on.

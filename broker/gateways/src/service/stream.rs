@@ -24,6 +24,8 @@ use super::{Outcome, RequestContext, Result, offload, panicked};
 const CHUNK_BYTES: usize = 256 << 10;
 /// Or after this time, so that other queries get the slot and a cancellation is noticed.
 const CHUNK_TIME: Duration = Duration::from_millis(100);
+/// Reading the clock costs a tenth of reading a row.
+const ROWS_PER_CLOCK_READ: usize = 16;
 /// An idle watch sends an event this often, which keeps proxies from closing it and keeps its position fresh.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
@@ -52,7 +54,7 @@ pub(super) struct RowReader {
 }
 
 enum RowSource {
-    Matching(Matches<Arc<Matcher<AsStored>>>),
+    Matching(Box<Matches<Arc<Matcher<AsStored>>>>),
     /// Values are not parsed, so invalid ones are included.
     Unfiltered(Rows),
 }
@@ -66,16 +68,17 @@ pub(super) struct Watcher {
 }
 
 pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Result<Source> {
+    let limit = search.find.limit.unwrap_or(usize::MAX);
     let rows = if search.is_unfiltered {
-        RowSource::Unfiltered(topic.scan().await?)
+        RowSource::Unfiltered(topic.scan_for(limit).await?)
     } else {
         let matcher = Arc::new(Matcher::new(&search.find.condition, shape));
-        RowSource::Matching(topic.matches(&search.find, matcher).await?)
+        RowSource::Matching(Box::new(topic.matches(&search.find, matcher).await?))
     };
     Ok(Source::Rows(Box::new(RowReader {
         rows,
         values: topic.values(),
-        left: search.find.limit.unwrap_or(usize::MAX),
+        left: limit,
         select: search.select.clone(),
     })))
 }
@@ -195,7 +198,8 @@ impl RowReader {
     /// The next rows, and whether they are the last. An error is the last item.
     async fn read(&mut self) -> (Vec<Item>, bool) {
         let (mut items, mut bytes, started) = (Vec::new(), 0, Instant::now());
-        while self.left > 0 && bytes < CHUNK_BYTES && started.elapsed() < CHUNK_TIME {
+        let is_late = |rows: usize| rows.is_multiple_of(ROWS_PER_CLOCK_READ) && started.elapsed() >= CHUNK_TIME;
+        while self.left > 0 && bytes < CHUNK_BYTES && !is_late(items.len()) {
             // `next` is pending only to yield.
             let next = poll_fn(|cx| match pin!(self.rows.next()).poll(cx) {
                 Poll::Pending if started.elapsed() < CHUNK_TIME => Poll::Pending,

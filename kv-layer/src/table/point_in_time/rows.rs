@@ -3,7 +3,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use model::{Result, encode};
 
 use super::TableAsOf;
@@ -36,21 +35,16 @@ impl TableAsOf {
 
     pub(super) fn read(&self, history: &History, version: Version) -> Result<Row> {
         let bytes = history.bytes_of(version);
-        let (key, value) = match bytes.and_then(|(file, place)| read_row(&*file, place, version.offset, |_| true)) {
-            Some(stored) => (stored.key, stored.value),
-            None => {
-                let record = self.table.record_at(version.offset)?;
-                let fields = record.and_then(|record| record.key.zip(record.value));
-                let (key, value) = fields.ok_or_else(|| self.cleaned_meanwhile())?;
-                // Copied, so that a small value does not hold its whole batch.
-                (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value))
-            }
+        let row = match bytes.and_then(|(file, place)| read_row(&*file, place, version.offset, |_| true)) {
+            Some(stored) => stored,
+            None => self
+                .table
+                .row_at(version.offset)?
+                .ok_or_else(|| self.cleaned_meanwhile())?,
         };
         Ok(Row {
-            key,
-            value,
-            offset: version.offset,
             ends_ms: version.ends_ms(),
+            ..row
         })
     }
 }

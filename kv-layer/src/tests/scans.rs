@@ -1,0 +1,181 @@
+//! Scans and reads of compressed rows, while producers write and the cleaner replaces segments.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::panic::catch_unwind;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use storage::compression::Codec;
+use storage::disk::{SimulatedDisk, read_exact_at, write_all_at};
+use storage::record_batch::{BatchBuilder, BatchHeader, HEADER_LEN, ProducedBatch};
+
+use super::life::{KEPT_MS, Life, TestClock, clean};
+use super::run_some;
+use crate::planted::{INTERLEAVED, PLANTED, PlantedBug};
+use crate::{Memory, Row};
+
+struct World {
+    life: Life,
+    clock: Arc<TestClock>,
+    random: StdRng,
+    keys: u8,
+    /// Every version of each key, oldest first; `None` is a tombstone.
+    versions: BTreeMap<u8, Vec<Option<Vec<u8>>>>,
+    written: u32,
+}
+
+impl World {
+    fn new(seed: u64, memory: Memory) -> Self {
+        let (clock, mut random) = (Arc::new(TestClock::default()), StdRng::seed_from_u64(seed));
+        World {
+            life: Life::start_in(&SimulatedDisk::new(seed), &clock, &Arc::new(memory)).unwrap(),
+            clock,
+            keys: [2, 12, 60][random.random_range(0..3)],
+            random,
+            versions: BTreeMap::new(),
+            written: 0,
+        }
+    }
+
+    fn produce(&mut self, codec: Codec, records: impl IntoIterator<Item = (u8, bool)>) {
+        let mut batch = BatchBuilder::new(codec);
+        for (key, has_value) in records {
+            self.written += 1;
+            let value = has_value.then(|| format!("{:030}", self.written).into_bytes());
+            batch.push(node::Clock::wall_ms(&*self.clock), Some(&[key]), value.as_deref(), &[]);
+            self.versions.entry(key).or_default().push(value);
+        }
+        let bytes = batch.build();
+        let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+        self.life.node.append(&self.life.table.partition, &batch).unwrap();
+        while self.life.node.go_on() {}
+    }
+
+    /// Writes some batches, and may compact them.
+    fn change(&mut self) {
+        for _ in 0..self.random.random_range(0..8) {
+            let codec = [Codec::None, Codec::None, Codec::Lz4, Codec::Zstd][self.random.random_range(0..4)];
+            let records = 0..self.random.random_range(1..10);
+            let records = records.map(|_| (self.random.random_range(0..self.keys), self.random.random_bool(0.9)));
+            let records: Vec<_> = records.collect();
+            self.produce(codec, records);
+        }
+        if self.random.random_bool(0.5) {
+            clean(&self.life.node);
+        }
+    }
+
+    /// `first`: for each key, the number of versions when the scan was created.
+    fn check_scan(&self, rows: &[Row], first: &BTreeMap<u8, usize>) {
+        for (key, versions) in &self.versions {
+            let found: Vec<_> = rows.iter().filter(|row| row.key[..] == [*key]).collect();
+            assert!(found.len() <= 1, "key {key} was returned twice");
+            let found = found.first().map(|row| row.value.to_vec());
+            let allowed = match first.get(key) {
+                Some(count) => versions[count - 1..].contains(&found),
+                None => found.is_none() || versions.contains(&found),
+            };
+            assert!(allowed, "the scan has {found:?} for key {key}");
+        }
+    }
+
+    fn check_gets(&self) {
+        for (key, versions) in &self.versions {
+            let found = self.life.table.get(&[*key]).unwrap().map(|row| row.value.to_vec());
+            assert_eq!(Some(&found), versions.last(), "key {key}");
+        }
+    }
+}
+
+/// Returns the number of rows that were scanned.
+fn run(seed: u64, _: bool) -> u64 {
+    let world = Rc::new(RefCell::new(World::new(seed, Memory::new(None))));
+    let (table, mut scanned) = (world.borrow().life.table.clone(), 0);
+    // With a writer waiting, the table applies records only on demand, and so falls behind the log.
+    table.writers.fetch_add(seed as usize % 2, Ordering::AcqRel);
+    for _ in 0..12 {
+        world.borrow_mut().change();
+        let counts = |world: &World| world.versions.iter().map(|(key, all)| (*key, all.len())).collect();
+        let (first, scan) = (counts(&world.borrow()), table.scan().unwrap());
+        world.borrow_mut().change();
+        let other = world.clone();
+        INTERLEAVED.set(Some(Box::new(move || other.borrow_mut().change())));
+        let mut rows = Vec::new();
+        for row in scan {
+            rows.push(row.unwrap());
+            if rows.len() % 8 == 1 {
+                world.borrow_mut().change();
+            }
+        }
+        INTERLEAVED.set(None);
+        let world = world.borrow();
+        world.check_scan(&rows, &first);
+        world.check_gets();
+        world.clock.pass(KEPT_MS / 3);
+        scanned += rows.len() as u64;
+    }
+    scanned
+}
+
+#[test]
+fn a_scan_returns_each_key_once_while_the_log_is_compacted() {
+    let (runs, rows) = run_some(12, run);
+    assert!(rows > 50 * runs, "hardly any row was scanned");
+}
+
+#[test]
+fn planted_bugs_in_scans_are_found() {
+    for bug in [PlantedBug::ScanWithStaleKeydir, PlantedBug::ScanOfSwappedSegments] {
+        PLANTED.set(Some(bug));
+        let caught = (0..50).find_map(|seed| Some((seed, catch_unwind(|| run(seed, false)).err()?)));
+        PLANTED.set(None);
+        INTERLEAVED.set(None);
+        let (seed, why) = caught.unwrap_or_else(|| panic!("{bug:?} was not found"));
+        let why = why.downcast::<String>().unwrap();
+        assert!(why.contains("the scan has None"), "{bug:?}, seed {seed}: {why}");
+        println!("{bug:?} was found with seed {seed}");
+    }
+}
+
+#[test]
+fn a_scan_fails_instead_of_omitting_or_changing_corrupt_rows() {
+    // The lowest byte of the base offset, of the length and of the last offset delta, and a value.
+    for position in [7, 11, 26, HEADER_LEN as u64 + 20] {
+        let mut world = World::new(0, Memory::new(None));
+        for first in [0, 3, 6] {
+            world.produce(Codec::None, (first..first + 3).map(|key| (key, true)));
+        }
+        let table = &world.life.table;
+        assert_eq!(table.scan().unwrap().map(Result::unwrap).count(), 9);
+        let (file, mut byte) = (table.reader.segments()[0].file().clone(), [0]);
+        read_exact_at(&*file, &mut byte, position).unwrap();
+        write_all_at(&*file, &[&[byte[0] ^ 2]], position).unwrap();
+        let rows: Vec<_> = table.scan().unwrap().collect();
+        assert!(rows.last().unwrap().is_err(), "byte {position}: {rows:?}");
+    }
+}
+
+#[test]
+fn decompressed_batches_are_cached_within_the_memory_limit() {
+    let mut world = World::new(0, Memory::new(Some(16 << 10)));
+    for first in (0..200).step_by(10) {
+        world.produce(Codec::Lz4, (first..first + 10).map(|key| (key, true)));
+    }
+    let table = world.life.table.clone();
+    let (memory, cache) = (table.memory(), table.memory().batches());
+    assert!(table.get(&[0]).unwrap().is_some());
+    assert!(table.is_cached(&[9]) && !table.is_cached(&[10]));
+
+    world.check_gets();
+    assert!(cache.bytes() > 1_000 && memory.used() + cache.bytes() <= memory.bound());
+    assert!(table.is_cached(&[199]) && !table.is_cached(&[10]));
+
+    // Keys have priority.
+    world.produce(Codec::Lz4, (200..=255).map(|key| (key, true)));
+    assert_eq!(table.len(), Ok(256));
+    assert!(cache.bytes() <= (memory.bound() - memory.used()) / 2);
+}

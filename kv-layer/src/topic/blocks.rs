@@ -1,0 +1,75 @@
+//! Full scans that return rows in blocks, for queries that look at many rows and keep few.
+
+use std::collections::VecDeque;
+
+use model::{Result, Values};
+
+use super::{OfPartition, Rows, Topic};
+use crate::store::RowBlock;
+use crate::table::Scan;
+
+/// A caller that needs at most this many rows gets them by key lookups, which start sooner than a pass over the log.
+const MAX_SAMPLE_ROWS: usize = 10_000;
+
+/// All rows of a topic, one partition after the other. Every value is a valid JSON object.
+pub(crate) struct Blocks {
+    scans: VecDeque<(i32, Scan)>,
+}
+
+impl Topic {
+    /// All rows, in no particular order: a key that stays is seen exactly once.
+    pub async fn scan(&self) -> Result<Rows> {
+        self.scan_for(usize::MAX).await
+    }
+
+    /// Like [`Topic::scan`], for a caller that will read at most `rows` of them.
+    pub async fn scan_for(&self, rows: usize) -> Result<Rows> {
+        if let Some(as_of) = self.past() {
+            return Box::pin(self.past_walk(as_of, b"", None)).await;
+        }
+        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
+        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
+            let scan = table.scan()?;
+            let scan = if is_sample(rows) { scan.for_sample() } else { scan };
+            partitions.push((number, Box::new(table.all_shown(scan))));
+        }
+        Ok(Rows::new(partitions, false))
+    }
+
+    /// Like [`Topic::scan_for`]. Returns `None` for a sample, a read of the past, or values that are not stored as JSON.
+    pub(crate) async fn blocks(&self, rows: usize) -> Result<Option<Blocks>> {
+        if self.past().is_some() || is_sample(rows) {
+            return Ok(None);
+        }
+        let mut scans = VecDeque::new();
+        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
+            if table.layout.values == Values::Bytes || table.layout.by_schema {
+                return Ok(None);
+            }
+            scans.push_back((number, table.scan()?));
+        }
+        Ok(Some(Blocks { scans }))
+    }
+}
+
+fn is_sample(rows: usize) -> bool {
+    rows <= MAX_SAMPLE_ROWS
+}
+
+impl Blocks {
+    /// The next block and its partition, with keys in display form.
+    pub(crate) fn next(&mut self) -> Result<Option<(i32, RowBlock)>> {
+        while let Some((partition, scan)) = self.scans.front_mut() {
+            let Some(mut block) = scan.next_block()? else {
+                self.scans.pop_front();
+                continue;
+            };
+            let keys = &scan.table().layout.keys;
+            if keys.is_binary_number() {
+                block.map_keys(|key| keys.shown(key));
+            }
+            return Ok(Some((*partition, block)));
+        }
+        Ok(None)
+    }
+}
