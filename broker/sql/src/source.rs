@@ -48,6 +48,8 @@ pub struct Topic {
     pub partitions: i32,
     /// Whether it is a table.
     pub is_table: bool,
+    /// Whether it is a table that accepts only JSON objects as rows.
+    pub has_json_rows: bool,
     /// Those of a table.
     pub indexes: Vec<Index>,
 }

@@ -70,11 +70,13 @@ impl CallerCatalog {
 
     fn described(&self, image: &Image, topic: &image::Topic) -> Topic {
         let is_table = says_table(image.overrides(ResourceType::Topic, &topic.name));
+        let layout = tables::Layout::of(image, &topic.name);
         Topic {
             name: topic.name.to_string(),
             id: topic.id.as_u128(),
             partitions: topic.partitions.len() as i32,
             is_table,
+            has_json_rows: is_table && layout.values == model::Values::Json && !layout.by_schema,
             indexes: if is_table {
                 self.all.service.tables.indexes(&topic.name)
             } else {

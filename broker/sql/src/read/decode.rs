@@ -7,6 +7,7 @@ use datafusion::arrow::array::{
     TimestampMillisecondArray,
 };
 use datafusion::arrow::datatypes::SchemaRef;
+use model::json::{FieldFinder, Scanner};
 use serde_json::{Map, Value};
 
 use super::{Kind, RecordPart, Relation};
@@ -19,6 +20,8 @@ pub(super) struct Decoder {
     pub(super) schema: SchemaRef,
     parts: Vec<RecordPart>,
     wanted: Node,
+    /// For the names of `wanted.inner`, if the values are known to be valid.
+    finder: Option<FieldFinder>,
     /// How many of the parts are fields.
     fields: usize,
 }
@@ -43,7 +46,9 @@ impl Decoder {
                 fields += 1;
             }
         }
+        let names = wanted.inner.iter().map(|(name, _)| name.as_str());
         Decoder {
+            finder: FieldFinder::new(names).filter(|_| relation.topic.has_json_rows),
             relation,
             schema,
             parts,
@@ -56,7 +61,7 @@ impl Decoder {
         let mut found = vec!["null"; records.len() * self.fields];
         if self.fields > 0 {
             for (record, found) in records.iter().zip(found.chunks_mut(self.fields)) {
-                if !self.wanted.pick(record.json().unwrap_or_default(), found) {
+                if !self.pick_valid(record, found) && !self.wanted.pick(record.json().unwrap_or_default(), found) {
                     found.fill("null");
                 }
             }
@@ -91,6 +96,17 @@ impl Decoder {
             columns,
             &options,
         )?)
+    }
+
+    /// Takes the wanted fields without validating the rest of the value. Returns false if that is not possible.
+    fn pick_valid<'j>(&self, record: &'j Record, found: &mut [&'j str]) -> bool {
+        let take = |number: usize, mut value: Scanner<'j>| {
+            if let Some(Ok(value)) = value.value().map(str::from_utf8) {
+                self.wanted.inner[number].1.take(value, found);
+            }
+        };
+        let row = self.finder.as_ref().zip(record.value.as_deref());
+        row.is_some_and(|(finder, row)| finder.find(row, take))
     }
 
     fn field(&self, path: &[String], kind: Kind, values: &[&str]) -> Result<ArrayRef> {
@@ -141,13 +157,17 @@ impl Node {
     fn pick<'j>(&self, object: &'j str, found: &mut [&'j str]) -> bool {
         json::fields(object, |name, value| {
             if let Ok(place) = self.find(name) {
-                let node = &self.inner[place].1;
-                node.set(value, found);
-                if !node.inner.is_empty() {
-                    node.pick(value, found);
-                }
+                self.inner[place].1.take(value, found);
             }
         })
+    }
+
+    /// Takes the value of this node, and what is wanted inside it.
+    fn take<'j>(&self, value: &'j str, found: &mut [&'j str]) {
+        self.set(value, found);
+        if !self.inner.is_empty() {
+            self.pick(value, found);
+        }
     }
 
     /// Notes the value of this node, and forgets what was inside it.

@@ -33,6 +33,10 @@ impl Memory {
             id: rand::random(),
             partitions: records.iter().map(|it| it.partition + 1).max().unwrap_or(1),
             is_table: indexes.is_some(),
+            has_json_rows: indexes.is_some()
+                && records
+                    .iter()
+                    .all(|it| it.value.as_deref().is_some_and(model::json::is_object)),
             indexes: Index::list(indexes.unwrap_or_default()).unwrap(),
         };
         self.topics.push((topic, records));
