@@ -41,7 +41,9 @@ fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
             continue;
         };
         if index == TableProblem::MISPLACED_KEYS {
-            let step = "make kv.partitioner match the producers' partitioner; the broker's log has the details";
+            let step = format!(
+                "make kv.partitioner match the producers' partitioner; `weir kv skipped {topic}` lists the keys"
+            );
             warnings.push(Finding {
                 severity: Severity::Warning,
                 topic: Some(topic),
