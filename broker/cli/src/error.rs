@@ -40,6 +40,14 @@ impl ToolError {
         }
     }
 
+    /// The message, for a command that reports the error and continues.
+    pub(crate) fn reason(&self) -> &str {
+        match self {
+            ToolError::Failed(reason) | ToolError::Usage(reason) => reason,
+            ToolError::Reported | ToolError::Unread => "interrupted",
+        }
+    }
+
     /// Exit status 1 if the output, which is already printed, reports a failure.
     pub(crate) fn reported_if(has_failed: bool) -> Result<(), Self> {
         if has_failed { Err(ToolError::Reported) } else { Ok(()) }

@@ -34,6 +34,7 @@ mod serve;
 #[path = "../../../kv-layer/weir/tests/shared/mod.rs"]
 mod shared;
 mod starter;
+mod table_admin;
 mod table_service;
 mod table_settings;
 mod tables;

@@ -5,16 +5,13 @@ use std::time::Duration;
 use clap::Args;
 use model::Index;
 
-use super::TableArgs;
 use super::scan::warn;
 use super::stats::unique_state;
-use crate::cluster_args::{ClusterArgs, existing_topic};
+use super::{TableArgs, indexes};
+use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::http_client::{self, HttpClient, HttpRequest, escaped};
-use client::admin::{ConfigChange, Resource};
 
-/// The setting that lists a table's indexes.
-const INDEXES: &str = "kv.indexes";
 /// So long the broker may take to look at the rows for a warning.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -30,32 +27,14 @@ pub(super) struct AddIndexArgs {
 
 pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    existing_topic(&cluster, &args.table.table).await?;
-    let resource = Resource::topic(&args.table.table);
-    let entries = cluster.configs(&resource, false).await?;
-    let known = entries.iter().find(|entry| entry.name == INDEXES);
-    let known = known
-        .ok_or_else(|| ToolError::Failed("this cluster does not support tables: they are a Weir feature".to_owned()))?;
-    let is_table = entries
-        .iter()
-        .any(|entry| entry.name == "kv.enable" && entry.value.as_deref() == Some("true"));
-    if !is_table {
-        return Err(ToolError::Failed(format!(
-            "topic {0} is not a table\n  convert it with `weir topic alter {0} --set cleanup.policy=compact --set kv.enable=true`\n  \
-             warning: compaction then deletes all but the latest record of each key",
-            args.table.table
-        )));
-    }
-    let mut indexes = Index::list(known.value.as_deref().unwrap_or_default())
-        .map_err(|problem| ToolError::Failed(problem.to_string()))?;
+    let mut list = indexes::read(&cluster, &args.table.table).await?;
     // It is only advice: the index is added without it if HTTP is disabled, or the table is still loading.
     _ = tokio::time::timeout(WARNING_TIMEOUT, warn_if_useless(args)).await;
-    if !indexes.contains(&args.index) {
-        indexes.push(args.index.clone());
-        let change = ConfigChange::Set(INDEXES.to_owned(), Index::text(&indexes));
-        cluster.alter_configs(&resource, &[change], false).await?;
+    if !list.contains(&args.index) {
+        list.push(args.index.clone());
+        indexes::write(&cluster, &args.table.table, &list).await?;
     }
-    eprintln!("indexes of {}: {}", args.table.table, Index::text(&indexes));
+    eprintln!("{}", indexes::summary(&args.table.table, &list));
     if args.index.is_unique() {
         let name = args.index.clone().plain().to_string();
         let state = unique_state(&args.table.table, &name, &args.cluster).await?;

@@ -34,8 +34,7 @@ async fn explain(error: ToolError, table: &str, key: &str, is_missing: impl Futu
         return error;
     }
     ToolError::Failed(format!(
-        "table {table} does not exist\n  create it by writing a row with `weir kv put {table} KEY VALUE`, or with `weir topic create \
-         {table} --config cleanup.policy=compact --config kv.enable=true`"
+        "table {table} does not exist\n  create it by writing a row with `weir kv put {table} KEY VALUE`, or with `weir kv create {table}`"
     ))
 }
 
@@ -55,7 +54,7 @@ mod tests {
         let no_row = model::Error::NotFound { key: "ana".to_owned() }.to_string();
         let text = message(&no_row, async { true }).await;
         assert!(text.starts_with("table users does not exist\n"), "{text}");
-        assert!(text.contains("`weir topic create users --config cleanup.policy=compact --config kv.enable=true`"));
+        assert!(text.contains("`weir kv create users`"));
         assert_eq!(message(&no_row, async { false }).await, no_row);
     }
 

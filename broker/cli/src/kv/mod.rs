@@ -1,15 +1,21 @@
 //! `weir kv …`: rows of tables, over HTTP at the address of the brokers; whole tables to files and back, by Kafka's protocol.
 
 mod add_index;
+mod create;
 mod database;
+mod drop_index;
 mod export;
 mod find;
 mod import;
+mod indexes;
+mod list;
 pub(super) mod missing_table;
 mod read_options;
 mod restore;
 mod row;
+pub(super) mod row_rules;
 mod scan;
+mod skipped;
 pub(super) mod snapshot;
 pub(super) mod stats;
 mod transfer;
@@ -31,6 +37,10 @@ pub struct KvArgs {
 
 #[derive(Debug, Subcommand)]
 enum KvCommand {
+    /// List tables with their formats, row counts and indexes
+    List(list::ListArgs),
+    /// Create a table
+    Create(create::CreateArgs),
     /// Print the value of a row
     Get(row::GetArgs),
     /// Write a row; creates the table if needed
@@ -46,8 +56,12 @@ enum KvCommand {
     Watch(watch::WatchArgs),
     /// Show a table's row count, size and indexes
     Stats(stats::StatsArgs),
+    /// List the records that a table skips because they are not valid rows, with the cause and the fix
+    Skipped(skipped::SkippedArgs),
     /// Add a secondary index to a table
     AddIndex(add_index::AddIndexArgs),
+    /// Remove a secondary index from a table
+    DropIndex(drop_index::DropIndexArgs),
     /// Export all rows to a file or S3 (Parquet, CSV or JSON Lines), or to a SQL database
     Export(export::ExportArgs),
     /// Import rows from a file, S3 or a SQL database; creates the table if needed
@@ -70,6 +84,8 @@ pub(super) struct TableArgs {
 pub(super) fn run(args: &KvArgs) -> Result<(), ToolError> {
     block_on(async {
         match &args.command {
+            KvCommand::List(args) => list::run(args).await,
+            KvCommand::Create(args) => create::run(args).await,
             KvCommand::Get(args) => row::get(args).await,
             KvCommand::Put(args) => row::put(args).await,
             KvCommand::Del(args) => row::del(args).await,
@@ -77,7 +93,9 @@ pub(super) fn run(args: &KvArgs) -> Result<(), ToolError> {
             KvCommand::Find(args) => find::run(args).await,
             KvCommand::Watch(args) => watch::run(args).await,
             KvCommand::Stats(args) => stats::run(args).await,
+            KvCommand::Skipped(args) => skipped::run(args).await,
             KvCommand::AddIndex(args) => add_index::run(args).await,
+            KvCommand::DropIndex(args) => drop_index::run(args).await,
             KvCommand::Export(args) => export::run(args).await,
             KvCommand::Import(args) => import::run(args).await,
             KvCommand::Snapshot(args) => snapshot::run(args).await,

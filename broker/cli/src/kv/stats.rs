@@ -31,6 +31,8 @@ pub(super) struct StatsArgs {
 /// As the HTTP API says it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Stats {
+    #[serde(skip)]
+    table: String,
     pub(crate) rows: u64,
     values: String,
     indexes: Vec<String>,
@@ -42,7 +44,7 @@ pub(crate) struct Stats {
     memory: u64,
     /// Keys whose latest record is no row.
     #[serde(default)]
-    invalid: u64,
+    pub(super) invalid: u64,
     /// The same by reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     skipped: BTreeMap<String, u64>,
@@ -84,6 +86,12 @@ impl Report for Stats {
         let unique = self.unique.iter();
         rows.extend(unique.map(|(index, state)| vec![Cell::plain(format!("unique {index}")), Cell::plain(state)]));
         page.table(&["", ""], rows);
+        if self.invalid > 0 {
+            page.line(Cell::dim(format!(
+                "list the skipped records with `weir kv skipped {}`",
+                self.table
+            )));
+        }
     }
 }
 
@@ -103,8 +111,9 @@ impl Stats {
     pub(crate) async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
         let asked = HttpRequest::get(format!("{}?stats", http_client::table(table)));
         let answer = HttpClient::new(cluster)?.ask(asked).await?;
-        serde_json::from_slice(&answer.body)
-            .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
+        let stats: Stats = serde_json::from_slice(&answer.body).map_err(ToolError::undecodable)?;
+        let table = table.to_owned();
+        Ok(Stats { table, ..stats })
     }
 }
 

@@ -10,6 +10,7 @@ use files::split::{Objects, RecordLimit, Rows};
 use files::text_encoding::TextReader;
 use tokio::sync::{mpsc, oneshot};
 
+use super::key_fields::KeyFields;
 use crate::escapes::Delimiter;
 use crate::output::counted;
 use crate::record_json;
@@ -39,6 +40,7 @@ pub(super) struct InputOptions {
     pub(super) delimiter: Option<Delimiter>,
     pub(super) key_delimiter: Option<Delimiter>,
     pub(super) key: Option<Bytes>,
+    pub(super) key_fields: Option<KeyFields>,
     pub(super) headers: Vec<(String, Option<Bytes>)>,
     pub(super) null: bool,
     pub(super) partition: Option<i32>,
@@ -174,6 +176,13 @@ impl Input {
         if self.options.form == InputFormat::Json {
             return self.json(&bytes);
         }
+        if let Some(fields) = &self.options.key_fields {
+            if bytes.trim_ascii().is_empty() {
+                return Ok(None);
+            }
+            let key = self.key_from(fields, Some(&bytes[..]))?;
+            return Ok(Some(self.record(Some(key), bytes)));
+        }
         let is_text = self.options.delimiter.is_none();
         if is_text {
             self.look_at(&bytes);
@@ -200,6 +209,13 @@ impl Input {
         Ok(Some(self.record(Some(bytes.slice(..at)), value)))
     }
 
+    fn key_from(&self, fields: &KeyFields, value: Option<&[u8]>) -> Result<Bytes, String> {
+        let key = value.map_or_else(|| Err("the value is null".to_owned()), |value| fields.key_of(value));
+        let is_line = self.options.form == InputFormat::Text && self.options.delimiter.is_none();
+        let unit = if is_line { "line" } else { "record" };
+        key.map_err(|problem| format!("{unit} {} of {SOURCE} has no usable --key-field: {problem}", self.count))
+    }
+
     fn look_at(&mut self, text: &[u8]) {
         if self.not_utf_8.is_none() && std::str::from_utf8(text).is_err() {
             self.not_utf_8 = Some(self.count);
@@ -216,6 +232,9 @@ impl Input {
                 self.count
             )
         })?;
+        if let Some(fields) = &self.options.key_fields {
+            record.key = Some(self.key_from(fields, record.value.as_deref())?);
+        }
         record.headers.extend(self.options.headers.iter().cloned());
         record.partition = self.options.partition;
         Ok(Some(record))

@@ -1,6 +1,7 @@
 //! `weir produce`: records from standard input.
 
 mod input;
+mod key_fields;
 mod limit;
 mod summary;
 
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use clap_complete::ArgValueCompleter;
-use model::KeyPartitioner;
+use model::{FieldPath, KeyPartitioner};
 use storage::compression::Codec;
 use tokio::sync::mpsc;
 
@@ -25,6 +26,7 @@ use client::admin::Topic;
 use client::produce::{Acks, Producer, ProducerOptions, partition_of};
 use client::{Cluster, ErrorCode};
 use input::{Input, InputFormat, InputOptions};
+use key_fields::KeyFields;
 use summary::Report;
 
 /// Pieces of the input that wait to be taken.
@@ -52,6 +54,10 @@ pub struct ProduceArgs {
     /// Key for all records
     #[arg(short = 'k', long, value_name = "KEY", conflicts_with = "key_delimiter")]
     key: Option<String>,
+    /// Take the key from this field of each JSON value, such as id or customer.id, and encode it as a table's kv.key requires; repeat
+    /// it for a composite key
+    #[arg(long = "key-field", value_name = "PATH", conflicts_with_all = ["key", "key_delimiter"])]
+    key_fields: Vec<FieldPath>,
     /// Header for all records; without `=`, its value is null. May be repeated
     #[arg(short = 'H', long = "header", value_name = "NAME[=VALUE]")]
     headers: Vec<String>,
@@ -182,7 +188,7 @@ impl ProduceArgs {
         }
     }
 
-    fn input_options(&self) -> InputOptions {
+    fn input_options(&self, key_fields: Option<KeyFields>) -> InputOptions {
         let header = |text: &String| match text.split_once('=') {
             Some((name, value)) => (name.to_owned(), Some(value.to_owned().into())),
             None => (text.clone(), None),
@@ -192,6 +198,7 @@ impl ProduceArgs {
             delimiter: self.delimiter.clone(),
             key_delimiter: self.key_delimiter.clone(),
             key: self.key.clone().map(Into::into),
+            key_fields,
             headers: self.headers.iter().map(header).collect(),
             null: self.null,
             partition: self.partition,
@@ -206,6 +213,9 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
         return Err(ToolError::usage(
             "--input json has its own keys and nulls: omit --key, --key-delimiter and --null",
         ));
+    }
+    if args.input == InputFormat::Csv && !args.key_fields.is_empty() {
+        return Err(ToolError::usage("--input csv has its own keys: omit --key-field"));
     }
     let is_one_byte = |delimiter: &Delimiter| delimiter.0.len() == 1;
     if args.input == InputFormat::Csv
@@ -226,9 +236,10 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
             _ => partition_of,
         };
         let limit = limit::for_topic(&cluster, &args.topic, args.compression != CodecName::None).await;
+        let key_fields = KeyFields::for_topic(&cluster, &args.topic, &args.key_fields).await?;
         let mut producer = Producer::new(cluster, &topic, args.producer_options(place)).await?;
         let (sender, mut records) = mpsc::channel(INPUT_QUEUE);
-        let reader = Input::start(args.input_options(), limit, sender);
+        let reader = Input::start(args.input_options(key_fields), limit, sender);
         let progress = Progress::records(None, !args.quiet && !std::io::stdin().is_terminal());
         let sent = producer
             .run(&mut records, |sent| progress.set(sent.records, sent.bytes))

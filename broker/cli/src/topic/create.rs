@@ -9,14 +9,23 @@ use crate::config::explain_config;
 use crate::error::ToolError;
 use crate::name_value::NameValue;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
-use client::ErrorCode;
 use client::admin::{NewTopic, Resource};
+use client::{Cluster, ErrorCode};
+
+const COMPRESSION: &str = "compression.type";
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
     /// Topic names
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
+    #[command(flatten)]
+    options: CreateOptions,
+}
+
+// Shared with `weir kv create`.
+#[derive(Debug, Args)]
+pub(crate) struct CreateOptions {
     /// Number of partitions [default: the cluster's num.partitions]
     #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
@@ -25,15 +34,15 @@ pub(super) struct CreateArgs {
     replication_factor: Option<i16>,
     /// Topic setting; may be repeated
     #[arg(long = "config", short = 'c', value_name = "NAME=VALUE")]
-    configs: Vec<NameValue>,
+    pub(crate) configs: Vec<NameValue>,
     /// Succeed without changes if the topic exists
     #[arg(long)]
-    if_not_exists: bool,
+    pub(crate) if_not_exists: bool,
     /// Only validate the request
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    cluster: ClusterArgs,
+    pub(crate) cluster: ClusterArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -62,16 +71,32 @@ impl Report for Vec<CreateResult> {
 }
 
 pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
-    let cluster = args.cluster.connect().await?;
+    let cluster = args.options.cluster.connect().await?;
+    create(&cluster, &args.names, Vec::new(), &args.options).await
+}
+
+/// Creates topics with `configs` and the settings of `--config`, and prints the outcomes.
+pub(crate) async fn create(
+    cluster: &Cluster,
+    names: &[String],
+    mut configs: Vec<(String, String)>,
+    args: &CreateOptions,
+) -> Result<(), ToolError> {
+    configs.extend(args.configs.iter().map(|it| (it.name.clone(), it.value.clone())));
+    let setting = |name: &str| configs.iter().rfind(|it| it.0 == name).map(|it| it.1.as_str());
+    let is_table = setting("kv.enable").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if is_table && setting(COMPRESSION).is_none() {
+        // As for a table that is created by a write: a row can then be read without decompressing its batch.
+        configs.push((COMPRESSION.to_owned(), "uncompressed".to_owned()));
+    }
     // Why a topic was not made: each is told for itself.
     let (mut all, mut refused) = (Vec::new(), Vec::new());
-    for name in &args.names {
-        let configs = args.configs.iter().map(|it| (it.name.clone(), it.value.clone()));
+    for name in names {
         let topic = NewTopic {
             name: name.clone(),
             partitions: args.partitions,
             replication_factor: args.replication_factor,
-            configs: configs.collect(),
+            configs: configs.clone(),
         };
         let created = match cluster.create_topic(&topic, args.dry_run).await {
             Ok(created) => {
@@ -102,9 +127,9 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 }
             }
             Err(problem) => {
-                let given = args.configs.iter().map(|it| (it.name.as_str(), it.value.as_str()));
+                let given = configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
                 refused
-                    .push(explain_config(&cluster, &Resource::topic(name), &given.collect::<Vec<_>>(), problem).await);
+                    .push(explain_config(cluster, &Resource::topic(name), &given.collect::<Vec<_>>(), problem).await);
                 continue;
             }
         };

@@ -2,7 +2,7 @@
 
 mod add_partitions;
 mod alter;
-mod create;
+pub(crate) mod create;
 mod delete;
 mod describe;
 mod list;

@@ -7,19 +7,18 @@ use std::sync::Arc;
 use client::Cluster;
 use client::admin::{OffsetSpec, Topic};
 use client::consume::{Consumer, FetchOptions, Position};
-use files::{Layout, Settings, has_schemas};
+use files::Settings;
 use model::{KeyPartitioner, expiry_of_header};
 use storage::record_batch::Record;
 
 use crate::error::ToolError;
+use crate::kv::row_rules::RowRules;
 use crate::progress::Progress;
 
 /// Reading stops at this many keys, which take about 300 MB.
 const MAX_KEYS: usize = 10_000_000;
 /// A terminal shows progress from this many records on.
 const PROGRESS_FROM: u64 = 100_000;
-/// A schema serializer starts a value with a zero and a 4-byte schema id.
-const SCHEMA_PREFIX_BYTES: usize = 5;
 
 /// Counts of keys that are not deleted. A key counts once for each partition that has it.
 #[derive(Debug, Default)]
@@ -55,8 +54,7 @@ struct LatestRecord {
 
 /// The table that the records are checked against.
 struct TableRules {
-    layout: Layout,
-    has_schemas: bool,
+    rows: RowRules,
     partitions: i32,
     now_ms: i64,
     ttl_ms: Option<i64>,
@@ -72,8 +70,7 @@ impl KeyCounts {
     ) -> Result<Self, ToolError> {
         let partitions = topic.partitions.len() as i32;
         let rules = TableRules {
-            layout: Layout::of(settings, partitions)?,
-            has_schemas: has_schemas(settings),
+            rows: RowRules::of(settings, partitions)?,
             partitions,
             now_ms: jiff::Timestamp::now().as_millisecond(),
             ttl_ms,
@@ -186,11 +183,8 @@ impl TableRules {
         let is_past = |ttl_ms| (0..=self.now_ms.saturating_sub(ttl_ms)).contains(&record.timestamp);
         LatestRecord {
             misplaced: std::array::from_fn(|at| KeyPartitioner::ALL[at].partition(key, self.partitions) != partition),
-            invalid_key: !self.layout.keys.fits(key),
-            invalid_value: match self.has_schemas {
-                true => value.len() < SCHEMA_PREFIX_BYTES || value[0] != 0,
-                false => !self.layout.is_value(value),
-            },
+            invalid_key: !self.rows.layout.keys.fits(key),
+            invalid_value: !self.rows.is_value(value),
             expired: expiry.map(|expiry| expiry <= self.now_ms),
             invalid_expires: header.is_some_and(|header| !is_number(header)),
             past_ttl: expiry.is_none() && self.ttl_ms.is_some_and(is_past),

@@ -85,10 +85,7 @@ pub(super) async fn assess(cluster: &Arc<Cluster>, resource: &Resource, changes:
 
 /// The warning for a check that failed.
 pub(crate) fn unchecked(subject: &str, problem: ToolError) -> String {
-    let reason = match &problem {
-        ToolError::Failed(reason) | ToolError::Usage(reason) => reason.as_str(),
-        ToolError::Reported | ToolError::Unread => "interrupted",
-    };
+    let reason = problem.reason();
     format!("cannot check whether this change deletes or hides records of {subject}: {reason}")
 }
 

@@ -56,7 +56,10 @@ pub(super) async fn assess(
     if is_enabled {
         impact.partitioner = better_partitioner(&scan, partitioner).filter(|_| may_choose);
         partitioner = impact.partitioner.unwrap_or(partitioner);
-        impact.objections.extend(misplaced_keys(name, &scan, partitioner));
+        let misplaced = misplaced_keys(name, &scan, partitioner);
+        impact
+            .objections
+            .extend(misplaced.map(|text| text + &listing_hint(name)));
         check_records(name, &scan, after, impact);
     } else if is_repartitioned {
         impact.warnings.extend(misplaced_keys(name, &scan, partitioner));
@@ -93,6 +96,10 @@ fn misplaced_keys(name: &str, scan: &KeyCounts, partitioner: KeyPartitioner) -> 
     ))
 }
 
+fn listing_hint(name: &str) -> String {
+    format!("\n  after the change, `weir kv skipped {name}` lists them")
+}
+
 /// Adds what a new table makes of keys, values and headers.
 fn check_records(name: &str, scan: &KeyCounts, settings: &Settings, impact: &mut Impact) {
     let skips = has(settings, "kv.invalid", "skip");
@@ -107,13 +114,13 @@ fn check_records(name: &str, scan: &KeyCounts, settings: &Settings, impact: &mut
     let invalid_key = format!(
         "have no key, or one that does not match {}, and a table hides them\n  set kv.key to match, or kv.invalid=skip to accept that",
         setting("kv.key")
-    );
+    ) + &listing_hint(name);
     add(scan.invalid_keys, !skips, &invalid_key);
     let invalid_value = format!(
         "have a value that does not match {}, and a table hides them\n  set kv.value to json (objects), schema or bytes, or \
          kv.invalid=skip to accept that",
         setting("kv.value")
-    );
+    ) + &listing_hint(name);
     add(scan.invalid_values, !skips, &invalid_value);
     let expired = "have an `expires` header that is in the past, and a table deletes them at once";
     add(scan.expired, true, expired);

@@ -25,7 +25,7 @@ pub(super) use crate::time::now_ms;
 /// The name of standard input or output.
 pub(super) const STANDARD: &str = "-";
 /// From so many records on, a terminal shows how far they are.
-const MANY: u64 = 100_000;
+pub(super) const MANY: u64 = 100_000;
 
 /// The warning for a file that lacks keys of the table it was exported from.
 pub(super) fn incomplete(file: impl std::fmt::Display, missing: u64) -> Option<String> {

@@ -49,7 +49,9 @@ impl Skipped {
         self.warned = total;
         for (reason, keys) in self.counts() {
             let (keys, problem, fix) = (counted(keys, "key"), reason.problem(), reason.fix(partitioner));
-            crate::confirm::warn(&format!("skipped {keys} of {table} ({problem})\n  {fix}"));
+            crate::confirm::warn(&format!(
+                "skipped {keys} of {table} ({problem})\n  {fix}\n  list them with `weir kv skipped {table}`"
+            ));
         }
     }
 }

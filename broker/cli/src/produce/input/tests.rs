@@ -7,6 +7,7 @@ fn options() -> InputOptions {
         delimiter: None,
         key_delimiter: None,
         key: None,
+        key_fields: None,
         headers: Vec::new(),
         null: false,
         partition: None,

@@ -1,0 +1,217 @@
+//! `weir kv skipped`: the keys whose latest committed record is not a row, found by reading the table's log.
+//!
+//! A [`Spool`] finds the latest record of each key in temporary files, so only the listed records are held in memory.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use clap::Args;
+use client::Cluster;
+use client::admin::OffsetSpec;
+use client::consume::{Consumer, FetchOptions, Position};
+use files::{Row, Rows, Spool};
+use model::{KeyPartitioner, SkipReason};
+use serde::{Deserialize, Serialize};
+use storage::record_batch::Record;
+
+use super::TableArgs;
+use super::row_rules::RowRules;
+use super::transfer::MANY;
+use super::transfer::log::Log;
+use crate::cluster_args::{ClusterArgs, unknown_topic};
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report, Table, counted};
+use crate::progress::Progress;
+use crate::record_json::Text;
+
+/// The reason for a record without a key. The broker counts keys, so its statistics do not include these records.
+const MISSING_KEY: &str = "missing_key";
+/// Characters of a key in the text output.
+const MAX_KEY_CHARS: usize = 60;
+
+#[derive(Debug, Args)]
+pub(super) struct SkippedArgs {
+    #[command(flatten)]
+    table: TableArgs,
+    /// List at most this many records; the totals always cover the whole table
+    #[arg(long, short = 'n', default_value = "100", value_name = "N")]
+    limit: usize,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct SkippedReport {
+    /// The first ones by partition and offset.
+    records: Vec<SkippedRecord>,
+    /// Keys by reason, as in `weir kv stats`.
+    skipped: BTreeMap<String, u64>,
+    /// Records that have no key.
+    without_key: u64,
+    /// By reason.
+    fixes: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct SkippedRecord {
+    partition: i32,
+    offset: i64,
+    key: Option<Text>,
+    reason: String,
+    cause: String,
+}
+
+pub(super) async fn run(args: &SkippedArgs) -> Result<(), ToolError> {
+    let (name, cluster) = (&args.table.table, args.cluster.connect().await?);
+    let Some(log) = Log::find(&cluster, name).await? else {
+        return Err(unknown_topic(&cluster, name).await);
+    };
+    let rules = RowRules::of(&log.settings, log.topic.partitions.len() as i32)?;
+    let mut found = scan(&cluster, &log, &rules).await?;
+    let report = SkippedReport::of(&mut found, args.limit, rules.layout.partitioner)?;
+    args.output.show(&report)?;
+    match (report.records.len() as u64, found.count()) {
+        (_, 0) => args.output.tell(&format!("{name} has no skipped records")),
+        (listed, all) if listed < all => {
+            let records = counted(all, "record");
+            args.output
+                .tell(&format!("listed {listed} of {records}; raise --limit for more"));
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Reads the committed records. Each value of the result is a [`SkippedRecord`] as JSON.
+async fn scan(cluster: &Arc<Cluster>, log: &Log, rules: &RowRules) -> Result<Rows, ToolError> {
+    let starts = log.offsets(OffsetSpec::Earliest).await?;
+    let spans: Vec<_> = starts.into_iter().zip(log.offsets(OffsetSpec::Latest).await?).collect();
+    let total: u64 = spans.iter().map(|(start, end)| end.abs_diff(*start)).sum();
+    let positions = (0..)
+        .zip(spans)
+        .map(|(index, (next, end))| ((log.topic.name.clone(), index), Position { next, end: Some(end) }));
+    let mut consumer = Consumer::start(cluster.clone(), positions.collect(), FetchOptions::default());
+    let progress = Progress::records(Some(total), total >= MANY);
+    let mut spool = Spool::new(&std::env::temp_dir(), 0)?;
+    let (mut records, mut bytes, mut has_skipped, mut id) = (0, 0, false, Vec::new());
+    while let Some(chunk) = consumer.next().await? {
+        let partition = chunk.partition.1;
+        for (record, _) in &chunk.decoded.records {
+            bytes += record.value.as_ref().map_or(0, |value| value.len() as u64);
+            identify(partition, record, &mut id);
+            match SkippedRecord::of(partition, record, rules) {
+                Some(skipped) => {
+                    let value = serde_json::to_vec(&skipped).map_err(ToolError::failed)?;
+                    spool.put(Row {
+                        key: &id,
+                        value: &value,
+                        expires: None,
+                    })?;
+                    has_skipped = true;
+                }
+                None if has_skipped => spool.delete(&id)?,
+                // A table without skipped records needs no disk space.
+                None => {}
+            }
+        }
+        records += chunk.decoded.records.len() as u64;
+        progress.set(records, bytes);
+    }
+    progress.finish();
+    Ok(spool.finish()?)
+}
+
+/// Sets `id` to bytes that two records share if the later one replaces the earlier: same partition and same key.
+fn identify(partition: i32, record: &Record, id: &mut Vec<u8>) {
+    id.clear();
+    id.extend(partition.to_le_bytes());
+    id.push(u8::from(record.key.is_some()));
+    match &record.key {
+        Some(key) => id.extend_from_slice(key),
+        None => id.extend(record.offset.to_le_bytes()),
+    }
+}
+
+impl SkippedRecord {
+    /// `None` for a row or a tombstone.
+    fn of(partition: i32, record: &Record, rules: &RowRules) -> Option<Self> {
+        let value = record.value.as_deref()?;
+        let (key, reason, cause) = match &record.key {
+            Some(key) => {
+                let (reason, cause) = rules.problem(partition, key, value)?;
+                let shown = rules.layout.keys.shown(key.clone());
+                (Some(Text::of(&shown)), reason.name(), cause)
+            }
+            None => (None, MISSING_KEY, "the record has no key".to_owned()),
+        };
+        Some(SkippedRecord {
+            partition,
+            offset: record.offset,
+            key,
+            reason: reason.to_owned(),
+            cause,
+        })
+    }
+
+    fn key_text(&self) -> Option<String> {
+        let mut text = match self.key.as_ref()? {
+            Text::Plain(text) => text.clone(),
+            Text::Encoded { base64 } => format!("base64:{base64}"),
+        };
+        if let Some((end, _)) = text.char_indices().nth(MAX_KEY_CHARS) {
+            text.replace_range(end.., "…");
+        }
+        Some(text)
+    }
+}
+
+impl SkippedReport {
+    fn of(found: &mut Rows, limit: usize, partitioner: KeyPartitioner) -> Result<Self, ToolError> {
+        let (mut report, mut first) = (SkippedReport::default(), BTreeMap::new());
+        found.each(|row| {
+            let record: SkippedRecord = serde_json::from_slice(row.value).map_err(io::Error::from)?;
+            match record.key {
+                Some(_) => *report.skipped.entry(record.reason.clone()).or_default() += 1,
+                None => report.without_key += 1,
+            }
+            first.insert((record.partition, record.offset), record);
+            if first.len() > limit {
+                first.pop_last();
+            }
+            Ok(())
+        })?;
+        report.records = first.into_values().collect();
+        for reason in report.skipped.keys() {
+            let fix = SkipReason::named(reason).fix(partitioner);
+            report.fixes.insert(reason.clone(), fix);
+        }
+        if report.without_key > 0 {
+            let fix = "compaction deletes these records: write them again with a key, for example with `weir produce --key-field`";
+            report.fixes.insert(MISSING_KEY.to_owned(), fix.to_owned());
+        }
+        Ok(report)
+    }
+}
+
+impl Report for SkippedReport {
+    fn draw(&self, page: &mut Page) {
+        Table::of(&self.records)
+            .column(">partition", |it| Cell::plain(it.partition))
+            .column(">offset", |it| Cell::plain(it.offset))
+            .column("key", |it| Cell::some(it.key_text()))
+            .column("reason", |it| Cell::bad(&it.reason))
+            .column("cause", |it| Cell::plain(&it.cause))
+            .draw(page);
+        for (reason, fix) in &self.fixes {
+            let count = match self.skipped.get(reason) {
+                Some(keys) => counted(*keys, "key"),
+                None => counted(self.without_key, "record") + ", which `weir kv stats` does not count",
+            };
+            page.heading(&format!("{reason}: {count}"));
+            page.line(Cell::plain(format!("  {fix}")));
+        }
+    }
+}
