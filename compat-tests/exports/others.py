@@ -136,4 +136,31 @@ def s3() -> str:
     return "export, import, 3 snapshots, restore"
 
 
-CHECKS: list[tool.Check] = [read_by_others, written_by_duckdb, written_by_pyarrow, s3]
+def folders() -> str:
+    """Partitioned folders of pyarrow and DuckDB, on disk and on S3."""
+    some = [{"customer": {"id": f"c{number}"}, "year": 2024 + number % 2, "city": city}
+            for number, city in enumerate(["Oslo", "S\u00e3o Paulo/x+y=1%", None, "NULL"])]
+    pyarrow.parquet.write_table(pyarrow.Table.from_pylist(some), "whole.parquet")
+    DUCK.execute("copy (from 'whole.parquet') to 'by-duckdb' (format parquet, partition_by (year, city))")
+    store = pyarrow.fs.S3FileSystem(access_key=os.environ["AWS_ACCESS_KEY_ID"], secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
+                                    region=os.environ["AWS_REGION"], endpoint_override=os.environ["AWS_ENDPOINT_URL"])
+    for path, filesystem in (("by-pyarrow", None), ("tables/sales", store)):
+        pyarrow.parquet.write_to_dataset(pyarrow.Table.from_pylist(some), path, ["year", "city"], filesystem=filesystem)
+    sources = ["by-duckdb", "by-pyarrow", "s3://tables/sales", "s3://tables/sales/"]
+    for number, source in enumerate(sources):
+        call("kv", "import", f"folder-{number}", source, "--key", "customer.id")
+        same(rows(f"folder-{number}"), {f"c{at}": row for at, row in enumerate(some)})
+    return f"{len(sources)} folders"
+
+
+def plain_topic() -> str:
+    """DuckDB reads the export of a topic that is not a table."""
+    call("topic", "create", "events", "--partitions=1")
+    call("produce", "events", "-K", "=", "--null", given='a={"n":1}\n=text\na=\n')
+    call("kv", "export", "events", "events.parquet")
+    same(_ask("select _key, _offset, n, _value, _tombstone, epoch(_timestamp) > 1e9 from 'events.parquet' order by _offset"),
+         [("a", 0, 1, None, None, True), (None, 1, None, "text", None, True), ("a", 2, None, None, True, True)])
+    return "3 records"
+
+
+CHECKS: list[tool.Check] = [read_by_others, written_by_duckdb, written_by_pyarrow, s3, folders, plain_topic]

@@ -1,6 +1,31 @@
 //! `weir kv import` into a table that has rows, or that does not fit in memory.
 
+mod encodings;
+mod folders;
+mod keys;
+mod topics;
+
 use crate::starter::{Weir, said};
+
+/// The rows of a table as JSON Lines with `_key` first, sorted.
+fn rows(weir: &Weir, table: &str) -> Vec<String> {
+    let export = weir.ok(&["kv", "export", table, "-"], "");
+    let mut rows: Vec<_> = export.lines().map(str::to_owned).collect();
+    rows.sort();
+    rows
+}
+
+/// The messages of `weir kv import TABLE SOURCE …`, which has to end with this status.
+fn import(weir: &Weir, args: &[&str], input: impl AsRef<[u8]>, status: i32) -> String {
+    let said = said(weir.run(&[&["kv", "import"], args].concat(), input.as_ref()));
+    assert_eq!(said.code, Some(status), "{args:?}: {}", said.err);
+    said.err
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no {part:?} in {text}");
+}
 
 fn csv(keys: std::ops::Range<u32>) -> String {
     keys.fold("id,n\n".to_owned(), |text, key| text + &key.to_string() + ",1\n")

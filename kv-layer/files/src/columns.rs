@@ -16,12 +16,23 @@ pub const EXPIRES: &str = "_expires";
 /// A JSON object of the fields that have no column, or that theirs would not give back as they are.
 pub const REST: &str = "_rest";
 
+/// In the export of a topic: the record's partition.
+pub(crate) const PARTITION: &str = "_partition";
+/// Its offset.
+pub(crate) const OFFSET: &str = "_offset";
+/// Its timestamp.
+pub(crate) const TIMESTAMP: &str = "_timestamp";
+/// Its headers, as a list.
+pub(crate) const HEADERS: &str = "_headers";
+/// `true` if its value is null.
+pub(crate) const TOMBSTONE: &str = "_tombstone";
+
 /// The most columns that fields get.
 pub(crate) const MAX: usize = 1000;
 /// The most bytes of a column's name.
 const LONGEST_NAME: usize = 256;
 
-/// Whether a name is one of the above.
+/// Whether a name is reserved in the export of a table.
 pub fn is_own(name: &str) -> bool {
     name.starts_with('_') && [KEY, KEY_BASE64, VALUE, VALUE_BASE64, EXPIRES, REST].contains(&name)
 }

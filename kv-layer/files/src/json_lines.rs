@@ -1,6 +1,5 @@
 //! JSON Lines: one object per row, with the key as its first field.
 
-use std::fs::File;
 use std::io::{BufWriter, Write};
 
 use model::Values;
@@ -9,6 +8,7 @@ use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
 use crate::error::SOURCE;
 use crate::json::{self, Object, push_text};
 use crate::split::{self, Objects, RecordLimit};
+use crate::text_file::TextFile;
 use crate::{At, Error, Result, Rows};
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -27,16 +27,29 @@ pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<
         if let Some(end) = row.expires {
             write!(line.named(EXPIRES), "{end}")?;
         }
-        let text = line.close();
-        // Ends of lines stand between the parts of JSON alone, never in a text.
-        for byte in text.iter_mut() {
-            *byte = if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
-        }
-        out.write_all(text)?;
-        out.write_all(b"\n")?;
+        write_line(line.close(), &mut out)?;
         Ok(true)
     })?;
     Ok(out.flush()?)
+}
+
+/// Writes the rows of a [`crate::RecordSpool`].
+pub(crate) fn write_records(rows: &mut Rows, out: impl Write) -> Result<()> {
+    let (mut out, mut line) = (BufWriter::with_capacity(BUFFER_BYTES, out), Vec::new());
+    rows.each(|row| {
+        row.value.clone_into(&mut line);
+        write_line(&mut line, &mut out)
+    })?;
+    Ok(out.flush()?)
+}
+
+fn write_line(text: &mut [u8], out: &mut impl Write) -> Result<()> {
+    // Ends of lines stand between the parts of JSON alone, never in a text.
+    for byte in text.iter_mut() {
+        *byte = if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
+    }
+    out.write_all(text)?;
+    Ok(out.write_all(b"\n")?)
 }
 
 fn push_bytes(line: &mut Object, [as_text, as_base64]: [&str; 2], bytes: &[u8]) {
@@ -71,9 +84,13 @@ fn push_fields(line: &mut Object, rest: &mut Object, object: &[u8]) -> Option<()
 }
 
 /// Shows what should be the objects of a file, however they are laid out.
-pub(crate) fn read(file: &File, limit: RecordLimit, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
+pub(crate) fn read(
+    file: &TextFile<'_>,
+    limit: RecordLimit,
+    mut take: impl FnMut(At, &[u8]) -> Result<()>,
+) -> Result<()> {
     let mut objects = Objects::new(SOURCE).with_limit(limit);
-    split::each(file, |chunk| {
+    split::each_of(file.text()?, |chunk| {
         let whole = objects.push(chunk).map_err(Error::File)?;
         whole
             .iter()

@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+mod charset;
 pub mod columns;
 mod csv;
 mod dedup;
@@ -20,25 +21,31 @@ mod json_lines;
 mod layout;
 mod parquet;
 pub mod parquet_writer;
+mod records;
 mod scratch;
 pub mod snapshots;
 pub mod split;
 mod spool;
 mod table_metadata;
 pub mod text_encoding;
+mod text_file;
 
 #[cfg(test)]
 mod tests;
 
 use std::io::Write;
 
+pub use charset::Charset;
 pub use csv::{Decimal, needs_guard};
 pub use error::{At, Error, Result, listed, quoted};
 pub use field::Field;
 pub use field_types::FieldTypes;
 pub use format::Format;
-pub use import::{Destination, ImportOptions, Importer, Read, copy_stream, read, read_with_types, untyped_columns};
+pub use import::{
+    Destination, FileImport, ImportOptions, Importer, Read, copy_stream, read, read_with_types, untyped_columns,
+};
 pub use layout::{Layout, Settings, has_schemas};
+pub use records::{RecordSpool, TopicRecord};
 pub use spool::{Row, Rows, Spool};
 pub use table_metadata::Origin;
 

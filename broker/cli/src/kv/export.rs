@@ -14,7 +14,7 @@ use model::SkipReason;
 use super::stats::Stats;
 use super::transfer::log::{self, Log};
 use super::transfer::target::Target;
-use super::transfer::{self, FormatName, STANDARD, counted, now_ms, schema_rows};
+use super::transfer::{self, FormatName, STANDARD, counted, now_ms, schema_rows, topic_export};
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::error::{ToolError, did_you_mean};
@@ -33,7 +33,7 @@ pub(super) struct ExportArgs {
     /// File format [default: by file extension; jsonl for standard output]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
-    /// Succeed even if records are skipped because they are not valid rows
+    /// Succeed even if records are skipped because they are not valid rows, or are deleted during the export
     #[arg(long)]
     allow_skipped: bool,
     #[command(flatten)]
@@ -69,24 +69,32 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
     let place = (args.file != STANDARD)
         .then(|| transfer::place(&args.file))
         .transpose()?;
-    let log = table(&args.cluster.connect().await?, &args.table.table).await?;
+    let (cluster, name) = (args.cluster.connect().await?, &args.table.table);
+    let Some(log) = Log::find_topic(&cluster, name).await? else {
+        return Err(not_found(&cluster, name).await);
+    };
     let target = match &place {
         Some(place) => Target::open(place).await?,
         None => Target::standard_output(),
     };
     let is_stream = target.is_stream();
     let export = async {
-        TableCopy::of_rows(&log, &args.cluster, &target.folder())
-            .await?
-            .write(&log, format, target)
-            .await
+        match log.is_table {
+            true => export_table(args, &log, format, target).await,
+            false => topic_export::run(&log, format, target, args.allow_skipped).await,
+        }
     };
-    let exported = tokio::select! {
+    tokio::select! {
         biased;
         // Who waits for a stream's reader hears no signal: there it ends the process, as ever.
-        () = signals::stopped(), if !is_stream => return Err(ToolError::Failed(format!("interrupted: {} was not written", args.file))),
-        exported = export => exported?,
-    };
+        () = signals::stopped(), if !is_stream => Err(ToolError::Failed(format!("interrupted: {} was not written", args.file))),
+        exported = export => exported,
+    }
+}
+
+async fn export_table(args: &ExportArgs, log: &Log, format: Format, target: Target) -> Result<(), ToolError> {
+    let copy = TableCopy::of_rows(log, &args.cluster, &target.folder()).await?;
+    let exported = copy.write(log, format, target).await?;
     match has_schemas(&log.settings) {
         true => eprintln!(
             "exported {} of {} ({}), decoded with their schemas",
@@ -96,7 +104,7 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
         ),
         false => eprintln!("exported {exported}"),
     }
-    check_complete(&log, args.allow_skipped)
+    check_complete(log, args.allow_skipped)
 }
 
 /// Fails if rows were left out of an export.
@@ -124,14 +132,18 @@ impl ExportArgs {
 
 /// The log of a table that has to be there.
 pub(super) async fn table(cluster: &Arc<Cluster>, name: &str) -> Result<Log, ToolError> {
-    if let Some(log) = Log::find(cluster, name).await? {
-        return Ok(log);
+    match Log::find(cluster, name).await? {
+        Some(log) => Ok(log),
+        None => Err(not_found(cluster, name).await),
     }
+}
+
+async fn not_found(cluster: &Cluster, name: &str) -> ToolError {
     let topics = cluster.topics().await.unwrap_or_default();
     let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
-    Err(ToolError::Failed(format!(
+    ToolError::Failed(format!(
         "table {name} does not exist{near}\n  list the topics with `weir topic list`"
-    )))
+    ))
 }
 
 impl TableCopy {

@@ -1,9 +1,14 @@
-//! `weir kv import`: a file is read and checked to its end, then its rows are written.
+//! `weir kv import`: a file or folder is read and checked to its end, then its rows are written.
+
+use std::fs::File;
 
 use clap::{Args, ValueHint};
-use files::{Decimal, Destination, FieldTypes, Format, ImportOptions, Layout, Origin, has_schemas};
+use files::{
+    Charset, Decimal, Destination, FieldTypes, FileImport, Format, ImportOptions, Layout, Origin, has_schemas,
+};
 use model::Values;
 
+use super::transfer::folder::Folder;
 use super::transfer::log::Log;
 use super::transfer::{
     self, FormatName, STANDARD, and, beside, counted, field_types, memory, now_ms, schema_rows, source, table_writer,
@@ -18,16 +23,23 @@ use crate::http_client::HttpClient;
 pub(super) struct ImportArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Source: a file, s3://BUCKET/PATH, or - for standard input. Or a database: postgres://…, mysql://…, sqlite:FILE
-    #[arg(value_hint = ValueHint::FilePath)]
+    /// Source: a file, a folder of Parquet files, s3://BUCKET/PATH, or - for standard input. Or a database: postgres://…, mysql://…,
+    /// sqlite:FILE
+    #[arg(value_hint = ValueHint::AnyPath)]
     file: String,
-    /// Comma-separated key columns [default: _key, as in an export; otherwise the primary key in a database]
+    /// Comma-separated key columns; customer.id is a nested field [default: _key, as in an export; otherwise the primary key in a database]
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     key: Vec<String>,
+    /// Generate keys from a hash of the file and the row number; importing the same file again overwrites its rows
+    #[arg(long, conflicts_with = "key")]
+    generate_key: bool,
+    /// Character encoding of CSV or JSON, such as windows-1252, shift_jis or utf-16 [default: UTF-8, or by byte-order mark]
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<Charset>,
     /// File format [default: detected from the content]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
-    /// CSV columns to import as text, regardless of their content
+    /// CSV columns or partition folders to import as text, regardless of their content
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     text: Vec<String>,
     /// CSV field separator [default: comma, semicolon, tab or |, detected from the first lines]
@@ -51,9 +63,15 @@ pub(super) struct ImportArgs {
     cluster: ClusterArgs,
 }
 
+enum Input {
+    File(File),
+    Folder(Folder),
+}
+
 pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let name = &args.table.table;
-    let of_files = args.format.is_some() || args.separator.is_some() || args.decimal.is_some() || !args.text.is_empty();
+    let of_csv = args.separator.is_some() || args.decimal.is_some() || !args.text.is_empty();
+    let of_files = of_csv || args.format.is_some() || args.encoding.is_some() || args.generate_key;
     if let Some(theirs) = args.database.theirs(name, &args.file, of_files)? {
         let import = database::import::Import {
             cluster: &args.cluster,
@@ -70,24 +88,39 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         .transpose()?;
     let cluster = args.cluster.connect().await?;
     let existing = Log::find(&cluster, name).await?;
-    let reading = args.reading(existing.as_ref())?;
-    let (file, called) = match &place {
-        Some(place) => (source::open(place, &reading).await?, args.file.as_str()),
-        None => (source::standard_input(&reading)?, "standard input"),
+    let mut import = FileImport::new(args.reading(existing.as_ref())?);
+    (import.decimal, import.charset, import.generates_keys) = (args.decimal, args.encoding, args.generate_key);
+    let called = if place.is_some() {
+        args.file.as_str()
+    } else {
+        "standard input"
     };
-    let (Destination::Existing(wanted) | Destination::New(wanted)) = reading.destination.clone();
+    let input = match &place {
+        Some(place) => match Folder::list(place).await? {
+            Some(folder) => Input::Folder(folder),
+            None => Input::File(source::open(place, &import).await?),
+        },
+        None => Input::File(source::standard_input(&import)?),
+    };
+    let (Destination::Existing(wanted) | Destination::New(wanted)) = import.options.destination.clone();
     let unread = |problem: files::Error| ToolError::Failed(format!("{called}: {problem}\n  nothing was written"));
-    let in_table = match &existing {
-        Some(log) => {
-            args.field_types(log, files::untyped_columns(&file, &reading).map_err(unread)?)
+    let in_table = match (&existing, &input) {
+        (Some(log), Input::File(file)) => {
+            args.field_types(log, import.untyped_columns(file).map_err(unread)?)
                 .await?
         }
-        None => FieldTypes::default(),
+        (Some(log), Input::Folder(_)) => args.field_types(log, Vec::new()).await?,
+        (None, _) => FieldTypes::default(),
     };
-    let decimal = args.decimal;
-    let read = beside(move || files::read_with_types(file, &reading, in_table, decimal))
-        .await
-        .map_err(unread)?;
+    let read = match input {
+        Input::File(file) => beside(move || import.read(file, in_table)).await,
+        Input::Folder(folder) => {
+            // A folder's name says nothing about its files, even if it ends in `.csv`.
+            import.options.format = args.format.map(Format::from);
+            folder.read(import, in_table).await
+        }
+    };
+    let read = read.map_err(unread)?;
     let rows = read.spool.finish().map_err(unread)?;
     let replaced = (read.count > rows.count()).then(|| {
         format!(

@@ -62,7 +62,7 @@ enum KvCommand {
     AddIndex(add_index::AddIndexArgs),
     /// Remove a secondary index from a table
     DropIndex(drop_index::DropIndexArgs),
-    /// Export all rows to a file or S3 (Parquet, CSV or JSON Lines), or to a SQL database
+    /// Export a table or topic to a file or S3 (Parquet, CSV or JSON Lines), or a table to a SQL database
     Export(export::ExportArgs),
     /// Import rows from a file, S3 or a SQL database; creates the table if needed
     Import(import::ImportArgs),

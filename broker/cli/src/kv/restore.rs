@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clap::{Args, ValueHint};
 use client::Cluster;
 use client::admin::OffsetSpec;
-use files::{Destination, Format, ImportOptions, Layout, Origin, Settings, Spool, has_schemas, snapshots};
+use files::{Destination, FileImport, Format, ImportOptions, Layout, Origin, Settings, Spool, has_schemas, snapshots};
 use objects::Location;
 
 use super::snapshot;
@@ -64,7 +64,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         folder: std::env::temp_dir(),
         now_ms: now_ms(),
     };
-    let file = source::open(&place, &reading).await?;
+    let file = source::open(&place, &FileImport::new(reading.clone())).await?;
     let unread =
         |problem: &dyn std::fmt::Display| ToolError::Failed(format!("{place}: {problem}\n  nothing was written"));
     let mut read = beside(move || files::read(file, &reading))

@@ -1,8 +1,8 @@
-//! Detects the separator and the header of a CSV file. The header is the first line that names the key columns.
+//! Detects the separator and the header of a CSV file. The header is the first line that names the key columns, or with
+//! generated keys the first line that is not empty.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
-use std::fs::File;
 use std::io::Read;
 
 use bytes::Bytes;
@@ -11,8 +11,9 @@ use super::AS_TEXT;
 use super::cell::{decoded, unguarded};
 use crate::columns::{KEY, KEY_BASE64, is_own};
 use crate::error::{SOURCE, listed, quoted};
-use crate::split::{self, Rows};
-use crate::{At, Error, ImportOptions, Result};
+use crate::split::Rows;
+use crate::text_file::TextFile;
+use crate::{At, Error, FileImport, Result};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The names are looked for in so many rows.
@@ -47,15 +48,15 @@ pub(super) struct Column {
 
 impl Header {
     /// Reads the header of a file. Nothing if it is empty.
-    pub(crate) fn read(file: &File, reading: &ImportOptions) -> Result<Option<Self>> {
+    pub(crate) fn read(file: &TextFile<'_>, import: &FileImport) -> Result<Option<Self>> {
         let mut beginning = Vec::new();
-        split::text_of(file)?.take(HEAD_BYTES).read_to_end(&mut beginning)?;
+        file.text()?.take(HEAD_BYTES).read_to_end(&mut beginning)?;
         if beginning.len() as u64 == HEAD_BYTES && !beginning.iter().any(|byte| matches!(byte, b'\n' | b'\r')) {
             return Err(At::Line(1).wrong(format!(
                 "the line exceeds the limit of {HEAD_BYTES} bytes for a CSV header: check that the file is CSV and has line breaks"
             )));
         }
-        Header::find(&beginning, reading)
+        Header::find(&beginning, import)
     }
 
     /// The names of the columns whose type is not declared.
@@ -64,7 +65,8 @@ impl Header {
         untyped.map(|column| column.name).filter(|name| !is_own(name)).collect()
     }
 
-    fn find(beginning: &[u8], reading: &ImportOptions) -> Result<Option<Self>> {
+    fn find(beginning: &[u8], import: &FileImport) -> Result<Option<Self>> {
+        let reading = &import.options;
         let said = match beginning {
             // As Excel says it.
             [b's', b'e', b'p', b'=', separator, b'\r' | b'\n', ..] => Some(*separator),
@@ -80,6 +82,10 @@ impl Header {
             rows.retain(|(line, cells)| !(is_blank(cells) || said.is_some() && *line == 1));
             let rows = rows.into_iter().take(MAX_ROWS).enumerate();
             heads.extend(rows.map(|(above, (line, cells))| Header::of(separator, line, cells, above > 0)));
+        }
+        if import.generates_keys && !heads.is_empty() {
+            let at = Header::first(&heads)?;
+            return heads.swap_remove(at).check(&reading.texts).map(Some);
         }
         let found = heads.iter().enumerate();
         let found = found.filter_map(|(at, head)| Some((at, head, head.places(&reading.keys)?)));
@@ -99,6 +105,43 @@ impl Header {
         let keys = places.iter().take(reading.keys.len());
         head.keys = keys.map(|place| head.columns[*place].name.clone()).collect();
         head.check(&reading.texts).map(Some)
+    }
+
+    /// The index of the first line, as split by the separator that gives the most lines its number of cells. Without a key column, a
+    /// title cannot be told from a short header, so a line that looks like one is refused instead of skipped.
+    fn first(heads: &[Header]) -> Result<usize> {
+        let firsts = heads.iter().enumerate().filter(|(_, head)| !head.has_title);
+        let best = firsts.min_by_key(|(_, first)| {
+            let width = first.cells.len();
+            let alike = heads
+                .iter()
+                .filter(|head| head.separator == first.separator && head.cells.len() == width);
+            Reverse((width > 1, alike.count(), width))
+        });
+        let (at, first) = best.expect("each separator's lines have a first one");
+        if first.cells.iter().any(|cell| cell.contains(&0)) {
+            let problem = "found a zero byte, so the file is not CSV, or needs --encoding";
+            return Err(At::Line(first.line).wrong(problem));
+        }
+        let mut below = heads
+            .iter()
+            .filter(|head| first.cells.len() == 1 || head.separator == first.separator);
+        match below.find(|head| head.used_cells() >= 2 * first.used_cells().max(1)) {
+            Some(wider) => Err(Error::File(format!(
+                "{}, but line {} has {} cells: with --generate-key the header must come first, so remove any title above it, or \
+                 specify --separator",
+                first.names(),
+                wider.line,
+                wider.used_cells()
+            ))),
+            None => Ok(at),
+        }
+    }
+
+    /// The number of cells up to the last one that is not blank.
+    pub(super) fn used_cells(&self) -> usize {
+        let last = self.cells.iter().rposition(|cell| !cell.trim_ascii().is_empty());
+        last.map_or(0, |last| last + 1)
     }
 
     fn of(separator: u8, line: u64, cells: Vec<Bytes>, has_title: bool) -> Self {
@@ -159,17 +202,26 @@ impl Header {
     }
 
     fn without_key(&self, keys: &[String]) -> Error {
+        let is_utf_8 = self.cells.iter().all(|cell| str::from_utf8(cell).is_ok());
         Error::File(match keys {
-            [] => format!("specify the key column with --key COLUMN; {}", self.names()),
+            [] => format!(
+                "specify the key column with --key COLUMN, or use --generate-key; {}",
+                self.names()
+            ),
+            _ if !is_utf_8 => format!(
+                "no header line has the --key column {}; {}, which is not UTF-8: specify the file's encoding with --encoding",
+                listed(keys),
+                self.names()
+            ),
             _ => format!(
-                "no header line has the --key column {}; {}. If the file has no header, add one",
+                "no header line has the --key column {}; {}. If the file has no header, add one; if it has no key column, use --generate-key",
                 listed(keys),
                 self.names()
             ),
         })
     }
 
-    fn names(&self) -> String {
+    pub(super) fn names(&self) -> String {
         let names = listed(self.columns.iter().map(|column| &column.name));
         format!("line {} has {names}", self.line)
     }

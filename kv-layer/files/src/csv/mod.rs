@@ -14,7 +14,7 @@ pub use cell::needs_guard;
 pub use decimal::Decimal;
 pub(crate) use header::Header;
 pub(crate) use read::CsvReader;
-pub(crate) use write::write;
+pub(crate) use write::{write, write_records};
 
 /// Behind the name of a column whose cells are text, whatever they look like.
 const AS_TEXT: &str = ":text";

@@ -1,23 +1,22 @@
 //! A file is read twice: for what its columns are, and for its rows.
 
-use std::fs::File;
-
 use bytes::Bytes;
 
 use super::cell::{Kind, decoded, unguarded};
 use super::column::{ColumnProfile, Dialect};
 use super::decimal::Decimal;
 use super::header::{Column, Header, is_blank};
-use crate::columns::{KEY, KEY_BASE64, VALUE, VALUE_BASE64, is_own};
+use crate::columns::{KEY, KEY_BASE64, OFFSET, VALUE, VALUE_BASE64, is_own};
 use crate::error::SOURCE;
 use crate::json::{Object, push_text};
 use crate::split::{self, RecordLimit, Rows};
-use crate::{At, Error, FieldTypes, ImportOptions, Result};
+use crate::text_file::TextFile;
+use crate::{At, Error, FieldTypes, FileImport, Result};
 
 /// A CSV file whose column types are known.
 #[derive(Debug)]
 pub(crate) struct CsvReader<'f> {
-    file: &'f File,
+    file: &'f TextFile<'f>,
     head: Header,
     kinds: Vec<Kind>,
     decimal: Option<Decimal>,
@@ -27,14 +26,13 @@ pub(crate) struct CsvReader<'f> {
 impl<'f> CsvReader<'f> {
     /// Reads a file through. Nothing if it is empty. What its user should know is added to `notes`.
     pub(crate) fn survey(
-        file: &'f File,
-        reading: &ImportOptions,
+        file: &'f TextFile<'f>,
+        import: &FileImport,
         in_table: &FieldTypes,
-        decimal: Option<Decimal>,
         notes: &mut Vec<String>,
     ) -> Result<Option<Self>> {
-        let limit = reading.limit(None)?;
-        let Some(head) = Header::read(file, reading)? else {
+        let (limit, decimal) = (import.options.limit(None)?, import.decimal);
+        let Some(head) = Header::read(file, import)? else {
             return Ok(None);
         };
         if head.has_title {
@@ -42,6 +40,10 @@ impl<'f> CsvReader<'f> {
                 "line {} is the header; the lines above it were skipped",
                 head.line
             ));
+        }
+        // No key column confirms this line, so a file without a header would lose its first row unnoticed.
+        if import.generates_keys {
+            notes.push(format!("the header on {}", head.names()));
         }
         let mut profile = vec![ColumnProfile::default(); head.columns.len()];
         let (mut in_utf_8, mut in_other) = (None, None);
@@ -64,10 +66,10 @@ impl<'f> CsvReader<'f> {
         })?;
         match (in_other, in_utf_8) {
             (Some(at), Some(utf_8)) => {
-                return Err(at.wrong(format!("invalid UTF-8, although {utf_8} is UTF-8: save the whole file as UTF-8")));
+                return Err(at.wrong(format!("invalid UTF-8, although {utf_8} is UTF-8: save the whole file as UTF-8, or specify its encoding with --encoding")));
             }
             (Some(at), None) => notes.push(format!(
-                "{at} is not UTF-8, so the file was read as Windows-1252; convert any other encoding first, for example with iconv"
+                "{at} is not UTF-8, so the file was read as Windows-1252; specify any other encoding with --encoding"
             )),
             (None, _) => {}
         }
@@ -90,13 +92,15 @@ impl<'f> CsvReader<'f> {
     /// Shows each row as an object. An empty cell is no field.
     pub(crate) fn read(&self, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
         let (head, mut object) = (&self.head, Object::default());
+        // In the export of a topic, `_value` is empty for every JSON object.
+        let has_byte_values = head.is_export && head.columns.iter().all(|column| column.name != OFFSET);
         each_row(self.file, head, self.limit, |at, cells| {
             object.clear();
             for ((cell, column), kind) in cells.iter().zip(&head.columns).zip(&self.kinds) {
                 let is_trimmed = head.is_padded || *kind != Kind::Text;
                 let cell = decoded(if is_trimmed { cell.trim_ascii() } else { &cell[..] });
                 // A value of no bytes is one.
-                if cell.is_empty() && !(head.is_export && column.name == VALUE) {
+                if cell.is_empty() && !(has_byte_values && column.name == VALUE) {
                     continue;
                 }
                 let out = object.named(&column.name);
@@ -153,7 +157,7 @@ fn is_of_sums(cells: &[Bytes]) -> bool {
 
 /// Shows the rows below the names, each with a cell for every column.
 fn each_row(
-    file: &File,
+    file: &TextFile<'_>,
     head: &Header,
     limit: RecordLimit,
     mut take: impl FnMut(At, &[Bytes]) -> Result<()>,
@@ -161,9 +165,8 @@ fn each_row(
     let rows = Rows::new(head.separator, SOURCE).with_limit(limit);
     let (mut rows, mut whole) = (rows.with_unchecked_lines(head.line), Vec::new());
     // Separators behind the last name stand for no cells that a row must have.
-    let needed = head.cells.iter().rposition(|cell| !cell.trim_ascii().is_empty());
-    let (needed, count) = (needed.map_or(0, |last| last + 1), head.columns.len());
-    split::each(file, |chunk| {
+    let (needed, count) = (head.used_cells(), head.columns.len());
+    split::each_of(file.text()?, |chunk| {
         let outcome = rows.push(chunk, &mut whole);
         for (line, cells) in whole.drain(..) {
             let is_empty = match head.is_export {

@@ -8,6 +8,7 @@ use super::AS_TEXT;
 use super::cell::{Guess, Kind, needs_guard};
 use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
 use crate::json::{Named, Names, Object, Scanner, Text, is_utf_8};
+use crate::records::LEADING_COLUMNS;
 use crate::{Result, Row, Rows};
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -22,7 +23,20 @@ const IS_SPECIAL: [bool; 256] = {
 };
 
 pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<()> {
-    let mut writer = CsvWriter::default();
+    write_with(CsvWriter::default(), rows, values, out)
+}
+
+/// Writes the rows of a [`crate::RecordSpool`].
+pub(crate) fn write_records(rows: &mut Rows, out: impl Write) -> Result<()> {
+    let mut writer = CsvWriter {
+        is_of_records: true,
+        ..CsvWriter::default()
+    };
+    writer.split(LEADING_COLUMNS, true);
+    write_with(writer, rows, Values::Json, out)
+}
+
+fn write_with(mut writer: CsvWriter, rows: &mut Rows, values: Values, out: impl Write) -> Result<()> {
     rows.retain(|row| Ok(writer.note(row, values).is_some()))?;
     writer.settle();
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
@@ -40,6 +54,8 @@ pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<
 /// The columns of an export, and buffers for one row.
 #[derive(Default)]
 struct CsvWriter {
+    /// The rows have all columns as fields, including those with reserved names, and their keys are not written.
+    is_of_records: bool,
     names: Names,
     columns: Vec<Column>,
     has_binary_keys: bool,
@@ -157,7 +173,8 @@ impl CsvWriter {
     }
 
     fn add<'a>(&mut self, name: Text<'a>) -> Named<'a> {
-        let comes_back = |name: &str| !columns::is_own(name) && name.trim_ascii() == name && !name.ends_with(AS_TEXT);
+        let is_free = |name: &str| self.is_of_records || !columns::is_own(name);
+        let comes_back = |name: &str| is_free(name) && name.trim_ascii() == name && !name.ends_with(AS_TEXT);
         match name.to_str() {
             Some(name) if self.columns.len() < columns::MAX && columns::is_usable(&name) && comes_back(&name) => {
                 self.columns.push(Column::default());
@@ -182,12 +199,14 @@ impl CsvWriter {
 
     fn head(&self, values: Values, line: &mut Vec<u8>) {
         let own = |name: &str| name.to_owned();
-        let mut names = vec![own(if self.has_binary_keys { KEY_BASE64 } else { KEY })];
+        let key = if self.has_binary_keys { KEY_BASE64 } else { KEY };
+        let mut names = Vec::from_iter((!self.is_of_records).then(|| own(key)));
         names.extend((values == Values::Bytes).then(|| own(if self.has_binary_values { VALUE_BASE64 } else { VALUE })));
         names.extend(self.columns.iter().enumerate().map(|(number, column)| {
             // Also where a sheet would save it with semicolons, and its commas would be for decimals then.
-            let is_misread = column.has_texts && column.guess.kind(b';') != Kind::Text;
-            [self.names.get(number), if is_misread { AS_TEXT } else { "" }].concat()
+            let name = self.names.get(number);
+            let is_misread = column.has_texts && column.guess.kind(b';') != Kind::Text && !columns::is_own(name);
+            [name, if is_misread { AS_TEXT } else { "" }].concat()
         }));
         names.extend(self.has_ends.then(|| own(EXPIRES)));
         names.extend(self.has_rest.then(|| own(REST)));
@@ -200,7 +219,9 @@ impl CsvWriter {
     }
 
     fn line(&mut self, row: Row<'_>, values: Values, line: &mut Vec<u8>) -> Result<()> {
-        push_bytes(row.key, self.has_binary_keys, line);
+        if !self.is_of_records {
+            push_bytes(row.key, self.has_binary_keys, line);
+        }
         match values {
             Values::Json => self.split(row.value, false).expect("it was read when it was noted"),
             Values::Bytes => {
@@ -209,7 +230,9 @@ impl CsvWriter {
             }
         }
         for (number, column) in self.columns.iter().enumerate() {
-            line.push(b',');
+            if number > 0 || !self.is_of_records {
+                line.push(b',');
+            }
             let value = &row.value[column.span.clone()];
             if value.is_empty() {
                 continue;

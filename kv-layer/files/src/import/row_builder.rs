@@ -53,16 +53,24 @@ impl RowBuilder {
     }
 
     /// The row, or what is wrong and what to do.
-    pub(super) fn row(&mut self, object: &[u8]) -> Result<Row<'_>, String> {
-        let parts = self.parts(object)?;
-        self.key = match self.keys.is_empty() {
-            true => parts.bytes([KEY, KEY_BASE64])?.ok_or_else(|| parts.without_key())?,
-            false => self.joined(&parts)?,
+    pub(super) fn row(&mut self, object: &[u8], generated_key: Option<String>) -> Result<Row<'_>, String> {
+        let is_generated = generated_key.is_some();
+        let parts = self.parts(object, self.keys.is_empty() && !is_generated)?;
+        self.key = match generated_key {
+            Some(key) => key.into_bytes(),
+            None if self.keys.is_empty() => parts.bytes([KEY, KEY_BASE64])?.ok_or_else(|| parts.without_key())?,
+            None => self.joined(&parts)?,
         };
         self.layout
             .keys
             .stored(&self.key)
-            .map_err(|problem| problem.to_string())?;
+            .map_err(|problem| match is_generated {
+                true => format!(
+                    "--generate-key needs a table with kv.key=string, not {}",
+                    self.layout.keys
+                ),
+                false => problem.to_string(),
+            })?;
         if self.key.len() > KEY_LIMIT {
             return Err(format!(
                 "the key exceeds {KEY_LIMIT} bytes: choose another column with --key"
@@ -92,10 +100,11 @@ impl RowBuilder {
         })
     }
 
-    fn parts<'a>(&self, object: &'a [u8]) -> Result<Parts<'a>, String> {
-        let text = str::from_utf8(object).map_err(|_| "invalid UTF-8: convert the file, for example with iconv")?;
+    fn parts<'a>(&self, object: &'a [u8], uses_key_column: bool) -> Result<Parts<'a>, String> {
+        let text = str::from_utf8(object)
+            .map_err(|_| "invalid UTF-8: specify the file's encoding with --encoding, such as windows-1252")?;
         let is_own = |name: &str| match name {
-            KEY | KEY_BASE64 => self.keys.is_empty(),
+            KEY | KEY_BASE64 => uses_key_column,
             VALUE | VALUE_BASE64 => self.layout.values == Values::Bytes,
             _ => columns::is_own(name),
         };
@@ -111,14 +120,13 @@ impl RowBuilder {
     fn joined(&self, parts: &Parts<'_>) -> Result<Vec<u8>, String> {
         let mut fields = Vec::new();
         for key in &self.keys {
-            let mut named = parts
-                .fields
-                .iter()
-                .filter(|(name, _)| name.to_str().as_deref() == Some(key));
-            let field = named.next_back().and_then(|(_, value)| plain(value));
+            let field = find(&parts.fields, key).and_then(plain);
             let field = field.filter(|field| !field.is_empty()).ok_or_else(|| {
                 let (key, names) = (quoted(key), parts.names());
-                format!("key column {key} has no string or number: add one, or remove the row; the row has {names}")
+                format!(
+                    "key column {key} has no string or number: add one, or remove the row; the row has {names}. Name a nested \
+                     field as PARENT.FIELD, or use --generate-key for a file without keys"
+                )
             })?;
             fields.push(match self.keys.len() {
                 1 => field.into_owned(),
@@ -199,7 +207,7 @@ impl<'a> Parts<'a> {
 
     fn without_key(&self) -> String {
         format!(
-            "missing {KEY}: specify the key column with --key COLUMN; the row has {}",
+            "missing {KEY}: specify the key column with --key COLUMN, or use --generate-key; the row has {}",
             self.names()
         )
     }
@@ -214,6 +222,23 @@ impl<'a> Parts<'a> {
             ),
         }
     }
+}
+
+/// The value of the field with this name, or else of the nested field with this dotted path.
+fn find<'a>(fields: &[Field<'a>], path: &str) -> Option<&'a [u8]> {
+    let named = |wanted: &str| {
+        let field = fields
+            .iter()
+            .rfind(|(name, _)| name.to_str().as_deref() == Some(wanted));
+        field.map(|(_, value)| *value)
+    };
+    named(path).or_else(|| {
+        path.rmatch_indices('.').find_map(|(dot, _)| {
+            let mut inner = Vec::new();
+            json::each_field(named(&path[..dot])?, |name, value| inner.push((name, value)))?;
+            find(&inner, &path[dot + 1..])
+        })
+    })
 }
 
 /// What a text or a number says.

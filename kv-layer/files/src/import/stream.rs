@@ -3,11 +3,11 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 
-use super::{ImportOptions, format_of};
+use super::{FileImport, ImportOptions, format_of};
 use crate::csv::Header;
 use crate::error::SOURCE;
 use crate::split::{self, Objects, Rows};
-use crate::text_encoding::TextReader;
+use crate::text_file::TextFile;
 use crate::{Error, Format, Result, scratch};
 
 /// This many bytes contain the header of a CSV file in any encoding.
@@ -15,34 +15,45 @@ const PREFIX_BYTES: u64 = 2 << 20;
 
 /// Returns a copy of the stream. An oversized record of CSV or JSON ends the copying, so it cannot fill the temporary folder.
 pub fn copy_stream(source: impl Read, reading: &ImportOptions) -> Result<File> {
-    let mut copy = scratch::temporary_file(&reading.folder)?;
-    let (mut rest, mut prefix) = (Tee(source, copy.try_clone()?), Vec::new());
-    if (rest.by_ref().take(PREFIX_BYTES).read_to_end(&mut prefix)? as u64) < PREFIX_BYTES {
-        return Ok(copy);
+    FileImport::new(reading.clone()).copy_stream(source)
+}
+
+impl FileImport {
+    /// See [`copy_stream`]. The copy has the stream's bytes, in their original encoding.
+    pub fn copy_stream(&self, source: impl Read) -> Result<File> {
+        let copy = scratch::temporary_file(&self.options.folder)?;
+        let (mut rest, mut prefix) = (Tee(source, copy.try_clone()?), Vec::new());
+        if (rest.by_ref().take(PREFIX_BYTES).read_to_end(&mut prefix)? as u64) < PREFIX_BYTES {
+            return Ok(copy);
+        }
+        let format = format_of(&copy, &self.options)?;
+        let text = (format != Format::Parquet).then(|| TextFile::open(&copy, self.charset));
+        let text = text.transpose()?;
+        let head = match &text {
+            Some(text) if format == Format::Csv => Header::read(text, self)?,
+            _ => None,
+        };
+        // Both handles share one position, which reading the prefix has moved.
+        (&copy).seek(io::SeekFrom::End(0))?;
+        let (mut all, limit) = (prefix.as_slice().chain(rest), self.options.limit(None)?);
+        match (text, head) {
+            (Some(text), Some(head)) => {
+                let rows = Rows::new(head.separator, SOURCE).with_limit(limit);
+                let mut rows = rows.with_unchecked_lines(u64::MAX);
+                split::each_of(text.decode(all), |chunk| {
+                    rows.push(chunk, &mut Vec::new()).map_err(Error::File)
+                })?;
+            }
+            (Some(text), None) if format == Format::JsonLines => {
+                let mut objects = Objects::new(SOURCE).with_limit(limit);
+                split::each_of(text.decode(all), |chunk| {
+                    objects.push(chunk).map(drop).map_err(Error::File)
+                })?;
+            }
+            _ => _ = io::copy(&mut all, &mut io::sink())?,
+        }
+        Ok(copy)
     }
-    let format = format_of(&copy, reading)?;
-    let head = match format {
-        Format::Csv => Header::read(&copy, reading)?,
-        _ => None,
-    };
-    // Both handles share one position, which reading the prefix has moved.
-    copy.seek(io::SeekFrom::End(0))?;
-    let (mut all, limit) = (prefix.as_slice().chain(rest), reading.limit(None)?);
-    if let Some(head) = head {
-        let rows = Rows::new(head.separator, SOURCE).with_limit(limit);
-        let mut rows = rows.with_unchecked_lines(u64::MAX);
-        split::each_of(TextReader::new(all), |chunk| {
-            rows.push(chunk, &mut Vec::new()).map_err(Error::File)
-        })?;
-    } else if format == Format::JsonLines {
-        let mut objects = Objects::new(SOURCE).with_limit(limit);
-        split::each_of(TextReader::new(all), |chunk| {
-            objects.push(chunk).map(drop).map_err(Error::File)
-        })?;
-    } else {
-        io::copy(&mut all, &mut io::sink())?;
-    }
-    Ok(copy)
 }
 
 /// Writes everything that is read to a file.

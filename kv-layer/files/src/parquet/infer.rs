@@ -68,6 +68,8 @@ pub(super) struct Findings {
     pub(super) stray: bool,
     /// A row that has a name twice.
     pub(super) twins: bool,
+    /// Set beforehand if fields with reserved names get columns, too.
+    pub(super) allows_reserved: bool,
     /// How many fields there are, at all depths.
     fields: usize,
     room: Vec<u8>,
@@ -118,7 +120,7 @@ impl Fields {
     fn add(&mut self, name: Text<'_>, is_row: bool, findings: &mut Findings) -> Option<usize> {
         let name = name.to_str().filter(|name| columns::is_usable(name))?;
         let has_room = match is_row {
-            true => !columns::is_own(&name),
+            true => findings.allows_reserved || !columns::is_own(&name),
             false => self.fields.len() < MAX_NAMES,
         };
         (has_room && findings.fields < columns::MAX).then(|| {

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use read::{Reader, stack_bytes};
-pub(crate) use write::write;
+pub(crate) use write::{write, write_records};
 
 /// The key in a file's metadata that has its [`crate::Origin`], as JSON.
 const ORIGIN: &str = "weir";

@@ -57,6 +57,12 @@ impl Reader {
         Ok(self.said(MISSING)?.unwrap_or(0))
     }
 
+    /// Whether the schema has a top-level column with this name.
+    pub(crate) fn has_column(&self, name: &str) -> bool {
+        let schema = self.0.metadata().file_metadata().schema();
+        schema.get_fields().iter().any(|field| field.name() == name)
+    }
+
     /// Shows each row as an object, and returns notes for the user.
     pub(crate) fn read(
         &self,

@@ -7,14 +7,16 @@ use parquet::basic::Compression;
 use parquet::file::metadata::KeyValue;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{ColumnPath, TypePtr};
+use serde::Serialize;
 
 use super::checksum::{ChecksumWriter, WRITER};
 use super::infer::Survey;
 use super::shred::{Group, Nesting, Struct, without_twins};
 use super::{MISSING, ORIGIN, SPELLING};
-use crate::columns::{EXPIRES, KEY, REST, VALUE};
+use crate::columns::{EXPIRES, KEY, REST, TIMESTAMP, VALUE};
 use crate::json::{Number, Object, Scanner, is_utf_8};
 use crate::parquet_writer::{self, ColumnBuffer, ColumnType, ROW_GROUP_BYTES};
+use crate::records::LEADING_COLUMNS;
 use crate::{Error, Layout, Origin, Result, Row, Rows};
 
 /// A row group also ends at this many rows.
@@ -24,22 +26,47 @@ const LEVEL_BYTES: usize = 4;
 
 pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl Write + Send) -> Result<()> {
     let keys = rows.count();
-    let (mut table, schema) = Table::plan(&RowProfile::of(rows, layout)?, layout)?;
-    let json = |key: &str, value: serde_json::Result<String>| KeyValue::new(key.to_owned(), value.ok());
-    let mut metadata = vec![
-        json(ORIGIN, serde_json::to_string(origin)),
-        json(SPELLING, serde_json::to_string(&table.group.spelling)),
-    ];
+    let profile = RowProfile::of(rows, layout)?;
+    let key = match layout.has_numbers() && !profile.has_other_keys_than_ints {
+        true => ColumnType::Int64,
+        false => bytes_type(profile.has_binary_keys),
+    };
+    let (table, schema) = Table::plan(&profile, Some(key), layout.values)?;
+    let mut metadata = vec![entry(ORIGIN, origin)];
     let skips_invalid = origin.settings.get("kv.invalid").is_some_and(|value| value == "skip");
     let missing = rows.missing + if skips_invalid { 0 } else { keys - rows.count() };
-    metadata.extend((missing > 0).then(|| json(MISSING, serde_json::to_string(&missing))));
+    metadata.extend((missing > 0).then(|| entry(MISSING, &missing)));
+    write_table(rows, table, schema, metadata, out)
+}
+
+/// Writes the rows of a [`crate::RecordSpool`], which have all columns as fields.
+pub(crate) fn write_records(rows: &mut Rows, out: impl Write + Send) -> Result<()> {
+    let mut profile = RowProfile::default();
+    profile.survey.findings.allows_reserved = true;
+    profile.survey.note(LEADING_COLUMNS);
+    rows.each(|row| profile.survey.note(row.value).ok_or_else(mismatch))?;
+    let (table, mut schema) = Table::plan(&profile, None, Values::Json)?;
+    // It was inferred as an integer, which has the same physical type.
+    if let Some(column) = schema.iter_mut().find(|column| column.name() == TIMESTAMP) {
+        *column = ColumnType::TimestampMillis.node(TIMESTAMP, None)?;
+    }
+    write_table(rows, table, schema, Vec::new(), out)
+}
+
+fn write_table(
+    rows: &mut Rows,
+    mut table: Table,
+    schema: Vec<TypePtr>,
+    mut metadata: Vec<KeyValue>,
+    out: impl Write + Send,
+) -> Result<()> {
+    metadata.push(entry(SPELLING, &table.group.spelling));
     let properties = parquet_writer::properties(Compression::SNAPPY)
         .set_created_by(WRITER.to_owned())
         .set_column_dictionary_enabled(ColumnPath::from(KEY), false)
         .set_key_value_metadata(Some(metadata));
     let mut file = parquet_writer::create(ChecksumWriter::new(out), "row", schema, properties)?;
     rows.each(|row| {
-        let mismatch = || Error::File("a row does not match the inferred column types".to_owned());
         table.take(row).ok_or_else(mismatch)?;
         match table.rows >= GROUP_ROWS || table.bytes + table.group.blanks * LEVEL_BYTES >= ROW_GROUP_BYTES {
             true => table.write(&mut file),
@@ -51,6 +78,21 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
     }
     file.inner_mut().hold();
     file.into_inner()?.finish()
+}
+
+fn entry(key: &str, value: &impl Serialize) -> KeyValue {
+    KeyValue::new(key.to_owned(), serde_json::to_string(value).ok())
+}
+
+fn mismatch() -> Error {
+    Error::File("a row does not match the inferred column types".to_owned())
+}
+
+fn bytes_type(is_binary: bool) -> ColumnType {
+    match is_binary {
+        true => ColumnType::Binary,
+        false => ColumnType::String,
+    }
 }
 
 /// What the first pass found in all rows.
@@ -92,7 +134,8 @@ impl RowProfile {
 /// The rows that are not written yet. The first column is the key's; those of the value follow, then the end's and the rest's.
 struct Table {
     group: Group,
-    key: ColumnType,
+    /// `None` if the rows' keys are not written.
+    key: Option<ColumnType>,
     /// Nothing in a table of bytes.
     fields: Option<Struct>,
     end: Option<usize>,
@@ -104,27 +147,20 @@ struct Table {
 }
 
 impl Table {
-    fn plan(profile: &RowProfile, layout: &Layout) -> Result<(Self, Vec<TypePtr>)> {
+    fn plan(profile: &RowProfile, key: Option<ColumnType>, values: Values) -> Result<(Self, Vec<TypePtr>)> {
         fn add(leaf: ColumnType, name: &str, group: &mut Group, schema: &mut Vec<TypePtr>) -> Result<usize> {
             schema.push(leaf.node(name, None)?);
             group.columns.push(ColumnBuffer::new(false));
             Ok(group.columns.len() - 1)
         }
-        let bytes = |is_binary: bool| {
-            if is_binary {
-                ColumnType::Binary
-            } else {
-                ColumnType::String
-            }
-        };
-        let key = match layout.has_numbers() && !profile.has_other_keys_than_ints {
-            true => ColumnType::Int64,
-            false => bytes(profile.has_binary_keys),
-        };
         let (mut group, mut schema) = (Group::default(), Vec::new());
-        add(key, KEY, &mut group, &mut schema)?;
-        let fields = match layout.values {
-            Values::Bytes => add(bytes(profile.has_binary_values), VALUE, &mut group, &mut schema).map(|_| None)?,
+        if let Some(key) = key {
+            add(key, KEY, &mut group, &mut schema)?;
+        }
+        let fields = match values {
+            Values::Bytes => {
+                add(bytes_type(profile.has_binary_values), VALUE, &mut group, &mut schema).map(|_| None)?
+            }
             Values::Json => {
                 let (fields, of_fields) = Struct::plan(&profile.survey.root, &Nesting::default(), &mut group)?;
                 schema.extend(of_fields);
@@ -152,8 +188,9 @@ impl Table {
     fn take(&mut self, row: Row<'_>) -> Option<()> {
         let group = &mut self.group;
         match self.key {
-            ColumnType::Int64 => group.columns[0].level(1, 0).ints.push(int(row.key)?),
-            _ => group.columns[0].level(1, 0).push_bytes(row.key),
+            Some(ColumnType::Int64) => group.columns[0].level(1, 0).ints.push(int(row.key)?),
+            Some(_) => group.columns[0].level(1, 0).push_bytes(row.key),
+            None => {}
         }
         group.rest.clear();
         match (&mut self.fields, &mut self.single) {

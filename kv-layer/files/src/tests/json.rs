@@ -68,7 +68,7 @@ fn what_is_wrong_is_named_with_its_line() {
         (
             "{\"id\":1}",
             &[],
-            "line 1: missing _key: specify the key column with --key COLUMN; the row has \"id\"",
+            "line 1: missing _key: specify the key column with --key COLUMN, or use --generate-key; the row has \"id\"",
         ),
         ("{\"_key\":1,\"_expires\":\"soon\"}", &[], "line 1: invalid _expires"),
         ("{\"_key\":1,\"_rest\":3}", &[], "line 1: _rest contains"),

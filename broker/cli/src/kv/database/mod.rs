@@ -46,7 +46,7 @@ impl DatabaseTableArgs {
         let password = std::env::var(PASSWORD).ok().filter(|it| !it.is_empty());
         match Address::named(place, password.as_deref()).map_err(|problem| usage(&problem))? {
             Some(_) if given.of_files => Err(usage(
-                &"--format, --text, --decimal and --separator apply only to files",
+                &"--format, --text, --decimal, --separator, --encoding and --generate-key apply only to files",
             )),
             Some(address) => {
                 let theirs = address.table(self.schema.as_deref(), self.their_table.as_deref().unwrap_or(table));

@@ -23,10 +23,12 @@ const MAX_ROUNDS: usize = 20;
 
 /// The topic of a table.
 pub(in crate::kv) struct Log {
-    cluster: Arc<Cluster>,
+    pub(super) cluster: Arc<Cluster>,
     pub(in crate::kv) topic: Topic,
     /// What is set on it, and what its rows need of the brokers' settings.
     pub(in crate::kv) settings: Settings,
+    /// False only for a topic that [`Log::find_topic`] has returned.
+    pub(in crate::kv) is_table: bool,
     /// For how long a deletion stays in it.
     deletions_ms: i64,
     /// What all reads so far have left out.
@@ -46,6 +48,18 @@ pub(in crate::kv) struct ReadProgress {
 impl Log {
     /// That of a table; nothing if there is no such topic.
     pub(in crate::kv) async fn find(cluster: &Arc<Cluster>, name: &str) -> Result<Option<Self>, ToolError> {
+        match Log::find_topic(cluster, name).await? {
+            Some(log) if !log.is_table => Err(ToolError::Failed(format!(
+                "topic {name} is not a table\n  convert it with `weir topic alter {name} --set cleanup.policy=compact --set \
+                 kv.enable=true`\n  warning: compaction then deletes all but the latest record of each key; to save every record, \
+                 use `weir kv export {name} FILE`"
+            ))),
+            log => Ok(log),
+        }
+    }
+
+    /// The same for any topic, table or not.
+    pub(in crate::kv) async fn find_topic(cluster: &Arc<Cluster>, name: &str) -> Result<Option<Self>, ToolError> {
         let topic = match cluster.topic(name).await {
             Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return Ok(None),
             topic => topic?,
@@ -55,13 +69,6 @@ impl Log {
         let needed = "the table's key and value types are topic settings, and reading them requires the DescribeConfigs permission";
         let entries = entries.map_err(|problem| super::and(problem.into(), needed))?;
         let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
-        if value("kv.enable") != Some("true") {
-            return Err(ToolError::Failed(format!(
-                "topic {name} is not a table\n  convert it with `weir topic alter {name} --set cleanup.policy=compact --set \
-                 kv.enable=true`\n  warning: compaction then deletes all but the latest record of each key; to save every record, \
-                 use `weir consume {name} --exit`"
-            )));
-        }
         let kept = entries.iter().filter(|entry| match entry.source {
             ConfigSource::TOPIC => true,
             ConfigSource::DEFAULT => false,
@@ -73,6 +80,7 @@ impl Log {
             settings: kept
                 .filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)))
                 .collect(),
+            is_table: value("kv.enable") == Some("true"),
             deletions_ms: value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
             skipped: Mutex::default(),
         }))
@@ -192,17 +200,24 @@ impl Log {
         progress.finish();
         self.skipped.lock().warn(name, layout.partitioner);
         spool.set_missing(self.missing().values().sum());
-        if self.cluster.topic(name).await?.id != self.topic.id {
-            return Err(ToolError::Failed(format!(
-                "{name} was deleted and recreated while it was being read"
-            )));
-        }
+        self.check_same_topic().await?;
         Ok(ReadProgress {
             offsets,
             taken_ms,
             records,
             has_gaps: records + consumer.unseen() < expected,
         })
+    }
+
+    /// Fails if the topic is no longer the one that was found.
+    pub(super) async fn check_same_topic(&self) -> Result<(), ToolError> {
+        let name = &self.topic.name;
+        match self.cluster.topic(name).await?.id == self.topic.id {
+            true => Ok(()),
+            false => Err(ToolError::Failed(format!(
+                "{name} was deleted and recreated while it was being read"
+            ))),
+        }
     }
 
     /// Notes keys that were left out after reading, or by the broker.

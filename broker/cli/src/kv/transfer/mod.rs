@@ -3,6 +3,7 @@
 //! They go by Kafka's protocol. A log has offsets that say which moment was read, and a broker sends it without looking at it.
 
 pub(super) mod field_types;
+pub(super) mod folder;
 pub(super) mod log;
 pub(super) mod memory;
 mod redis_order;
@@ -11,6 +12,7 @@ mod skipped;
 pub(super) mod source;
 pub(super) mod table_writer;
 pub(super) mod target;
+pub(super) mod topic_export;
 
 use std::fmt::Display;
 

@@ -1,0 +1,106 @@
+//! Exports a topic that is not a table: every committed record below the end offsets at the start.
+
+use client::admin::OffsetSpec;
+use client::consume::{Consumer, FetchOptions, Position};
+use files::{Format, RecordSpool, TopicRecord};
+
+use super::log::{self, Log};
+use super::target::Target;
+use super::{MANY, counted};
+use crate::confirm::warn;
+use crate::error::ToolError;
+use crate::output::human_bytes;
+use crate::progress::Progress;
+
+/// The offsets in the exported range that had no record, except for transaction markers and aborted records.
+struct Gaps {
+    offsets: u64,
+    /// A log start offset has passed a gap, so retention or DeleteRecords may have caused it during the export.
+    is_overtaken: bool,
+}
+
+/// Writes the file, and fails afterwards if records were deleted before they could be read.
+pub(in crate::kv) async fn run(
+    log: &Log,
+    format: Format,
+    target: Target,
+    allow_skipped: bool,
+) -> Result<(), ToolError> {
+    let name = &log.topic.name;
+    let starts = log.offsets(OffsetSpec::Earliest).await?;
+    // Asked first, so that only an open transaction can put a last stable offset below its high watermark.
+    let partitions = log.topic.partitions.iter();
+    let asked: Vec<_> = partitions
+        .map(|it| ((name.clone(), it.index), OffsetSpec::Latest))
+        .collect();
+    let high_watermarks = log.cluster.offsets(&asked, false).await?;
+    let ends = log.offsets(OffsetSpec::Latest).await?;
+
+    let mut spool = RecordSpool::new(&target.folder())?;
+    let gaps = read(log, &starts, &ends, &mut spool).await?;
+    let (records, bytes) = target.fill(move |out| spool.write(format, out)).await?;
+    let (records, size, offsets) = (counted(records, "record"), human_bytes(bytes), log::shown(&ends));
+    eprintln!("exported {records} of {name} ({size}), up to offsets {offsets}");
+
+    if high_watermarks
+        .values()
+        .zip(&ends)
+        .any(|(high, end)| *high > Some(*end))
+    {
+        warn(&format!(
+            "{name} has an open transaction; records after its start were not exported"
+        ));
+    }
+    let (removed, offsets) = (counted(gaps.offsets, "record"), counted(gaps.offsets, "offset"));
+    match (gaps.offsets, gaps.is_overtaken) {
+        (0, _) => {}
+        (_, false) => eprintln!("weir: {name} has no record at {offsets}, as after compaction"),
+        (_, true) if allow_skipped => warn(&format!("up to {removed} of {name} were deleted during the export")),
+        (_, true) => {
+            return Err(ToolError::Failed(format!(
+                "the export of {name} is incomplete: up to {removed} were deleted before they could be read\n  raise retention.ms \
+                 or retention.bytes and retry; to accept that, add --allow-skipped"
+            )));
+        }
+    }
+    Ok(())
+}
+
+async fn read(log: &Log, starts: &[i64], ends: &[i64], spool: &mut RecordSpool) -> Result<Gaps, ToolError> {
+    let ranges = || starts.iter().copied().zip(ends.iter().copied());
+    let expected: u64 = ranges().map(|(start, end)| (end - start).max(0) as u64).sum();
+    let positions = ranges()
+        .zip(0..)
+        .map(|((next, end), index)| ((log.topic.name.clone(), index), Position { next, end: Some(end) }));
+    let mut consumer = Consumer::start(log.cluster.clone(), positions.collect(), FetchOptions::default());
+    let progress = Progress::records(Some(expected), expected >= MANY);
+    let (mut records, mut bytes, mut first_gaps) = (0, 0, starts.to_vec());
+    while let Some(chunk) = consumer.next().await? {
+        let partition = chunk.partition.1;
+        for (record, _) in &chunk.decoded.records {
+            let headers = record.headers.iter();
+            let headers: Vec<_> = headers.map(|it| (&it.key[..], it.value.as_deref())).collect();
+            spool.push(TopicRecord {
+                partition,
+                offset: record.offset,
+                timestamp: record.timestamp,
+                key: record.key.as_deref(),
+                value: record.value.as_deref(),
+                headers: &headers,
+            })?;
+            let first_gap = &mut first_gaps[partition as usize];
+            *first_gap += i64::from(*first_gap == record.offset);
+            bytes += record.value.as_ref().map_or(0, |value| value.len() as u64);
+        }
+        records += chunk.decoded.records.len() as u64;
+        progress.set(records, bytes);
+    }
+    progress.finish();
+    log.check_same_topic().await?;
+    let new_starts = log.offsets(OffsetSpec::Earliest).await?;
+    let mut partitions = first_gaps.iter().zip(ends).zip(&new_starts);
+    Ok(Gaps {
+        offsets: expected.saturating_sub(records + consumer.unseen()),
+        is_overtaken: partitions.any(|((gap, end), start)| gap < end.min(start)),
+    })
+}
