@@ -87,6 +87,13 @@ fn no_disk_is_lost_while_a_partition_is_about_to_shrink() {
     run(seed, Options::of(seed)).expect("a sound run");
 }
 
+/// This seed cordons a node after the operator has added it as a voter, and before it has got its vote.
+#[test]
+fn the_quorum_settles_without_a_voter_that_was_drained_early() {
+    let seed = 10_000_003_434;
+    run(seed, Options::of(seed)).expect("a sound run");
+}
+
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in [

@@ -2,6 +2,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::decide::{GivenUp, Registration, admit, give_up, register_broker};
+use crate::image::{CORDONED, ResourceType};
 use crate::record::{BrokerEndpoint, Record};
 
 /// A cluster whose controller carries out every change at once.
@@ -94,6 +95,23 @@ impl Cluster {
         self.apply(&decision.records);
         decision.response
     }
+}
+
+#[test]
+fn an_added_voter_that_is_drained_before_it_votes_is_not_awaited() {
+    let mut cluster = Cluster::new("abcaa", &[1, 2, 3]);
+    assert_eq!(cluster.next(), [1, 2, 3]);
+    assert_eq!(cluster.change(4, true), Ok(()));
+    let has_enough = |cluster: &Cluster| Quorum::of(&cluster.image).unwrap().has_enough(&cluster.voters);
+    assert!(!has_enough(&cluster));
+    cluster.apply(&[Record::config(
+        ResourceType::Broker,
+        "4",
+        CORDONED,
+        Some(&"*".to_owned()),
+    )]);
+    assert_eq!(cluster.next(), [1, 2, 3]);
+    assert!(has_enough(&cluster));
 }
 
 #[test]
