@@ -14,6 +14,8 @@ part_lint() {
     # Packages are also built with an older Python than the tests need.
     check mypy --python-version 3.10 broker/package/*.py
     check mypy bench/two_builds.py bench/metadata_age.py bench/rebalance.py
+    # The tests do not install DuckDB for this.
+    check mypy --follow-imports=silent --disable-error-code import-not-found bench/scans.py
     MYPYPATH=compat-tests check mypy --follow-imports=silent -m harness.controllers
     MYPYPATH=tests/released check mypy tests/docs/reference.py tests/docs/run.py
     check lint_shell

@@ -136,3 +136,31 @@ fn a_search_that_cannot_match_works_or_says_why() {
     assert_eq!(get("count&where=key='k'"), json!({"count": 1}));
     assert_eq!(get("count&where=key='ana'"), json!({"count": 0}));
 }
+
+#[test]
+fn compressed_tables_give_the_same_results() {
+    let weir = start(&[]);
+    let row = |number: u32, age: u32| format!("{number}\t{{\"city\":\"c{}\",\"age\":{age}}}\n", number % 3);
+    let rows: String = (0..3_000).map(|number| row(number, number % 100)).collect();
+    // The first 300 rows are overwritten, and no longer match.
+    let updates: String = (0..300).map(|number| row(number, 0)).collect();
+    for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
+        let settings = ["--key-type=int", "-p3", "-c", "compression.type=producer"];
+        weir.ok(&[&["kv", "create", codec][..], &settings].concat(), "");
+        for lines in [&rows, &updates] {
+            weir.ok(&["produce", codec, "-K", "\t", "-z", codec], lines);
+        }
+        let get = |request: &str| ask(&weir, &format!("GET /kv/{codec}{request}"), &[], "").json();
+        let groups = json!([["c0", 9, 891], ["c1", 9, 891], ["c2", 9, 891]]);
+        assert_eq!(get("?where=age=99&group=city&sum=age")["groups"], groups, "{codec}");
+        assert_eq!(get("?where=age=0&count")["count"], 327, "{codec}");
+        assert_eq!(
+            get("?where=age=99&limit=1&order=city+desc")["rows"][0]["key"],
+            "599",
+            "{codec}"
+        );
+        assert_eq!(get("/2999"), json!({"city": "c2", "age": 99}), "{codec}");
+        weir.ok(&["kv", "add-index", codec, "age"], "");
+        assert_eq!(get("?where=age=0&count")["count"], 327, "{codec}, by index");
+    }
+}
