@@ -13,7 +13,7 @@ use storage::compression::Codec;
 use storage::disk::{SimulatedDisk, read_exact_at, write_all_at};
 use storage::record_batch::{BatchBuilder, BatchHeader, HEADER_LEN, ProducedBatch};
 
-use super::life::{KEPT_MS, Life, TestClock, clean};
+use super::life::{CLEANER, KEPT_MS, Life, TestClock, clean};
 use super::run_some;
 use crate::planted::{INTERLEAVED, PLANTED, PlantedBug};
 use crate::{Memory, Row};
@@ -26,6 +26,8 @@ struct World {
     /// Every version of each key, oldest first; `None` is a tombstone.
     versions: BTreeMap<u8, Vec<Option<Vec<u8>>>>,
     written: u32,
+    /// Takes the next step of an unfinished round of the cleaner, and returns whether there are more.
+    cleaning: Box<dyn FnMut() -> bool>,
 }
 
 impl World {
@@ -38,6 +40,7 @@ impl World {
             random,
             versions: BTreeMap::new(),
             written: 0,
+            cleaning: Box::new(|| false),
         }
     }
 
@@ -57,6 +60,7 @@ impl World {
 
     /// Writes some batches, and may compact them.
     fn change(&mut self) {
+        while (self.cleaning)() {}
         for _ in 0..self.random.random_range(0..8) {
             let codec = [Codec::None, Codec::None, Codec::Lz4, Codec::Zstd][self.random.random_range(0..4)];
             let records = 0..self.random.random_range(1..10);
@@ -64,9 +68,24 @@ impl World {
             let records: Vec<_> = records.collect();
             self.produce(codec, records);
         }
-        if self.random.random_bool(0.5) {
-            clean(&self.life.node);
+        match self.random.random_range(0..3) {
+            0 => clean(&self.life.node),
+            1 => self.clean_first_segment(),
+            _ => {}
         }
+    }
+
+    /// Runs the cleaner until it has replaced the first segment, but not yet the later ones.
+    fn clean_first_segment(&mut self) {
+        let node = self.life.node.clone();
+        let mut round = node.cleaner().begin(&CLEANER);
+        self.cleaning = Box::new(move || {
+            round = round.take().and_then(|round| node.cleaner().step(round, 100).0);
+            round.is_some()
+        });
+        let reader = &self.life.table.reader;
+        let first = reader.segments()[0].clone();
+        while Arc::ptr_eq(&first, &reader.segments()[0]) && (self.cleaning)() {}
     }
 
     /// `first`: for each key, the number of versions when the scan was created.
@@ -131,7 +150,7 @@ fn a_scan_returns_each_key_once_while_the_log_is_compacted() {
 fn planted_bugs_in_scans_are_found() {
     for bug in [PlantedBug::ScanWithStaleKeydir, PlantedBug::ScanOfSwappedSegments] {
         PLANTED.set(Some(bug));
-        let caught = (0..50).find_map(|seed| Some((seed, catch_unwind(|| run(seed, false)).err()?)));
+        let caught = (0..100).find_map(|seed| Some((seed, catch_unwind(|| run(seed, false)).err()?)));
         PLANTED.set(None);
         INTERLEAVED.set(None);
         let (seed, why) = caught.unwrap_or_else(|| panic!("{bug:?} was not found"));
