@@ -256,7 +256,9 @@ fn a_corrupt_compressed_batch_is_an_error_and_no_row() {
         "",
     );
     weir.ok(&["produce", "t", "-K", "="], "ana={\"city\":\"Oslo\"}\n");
-    assert_eq!(ask(&weir, "GET /kv/t/ana", &[], "").body, r#"{"city":"Oslo"}"#);
+    // Loads the table without caching the first batch.
+    weir.ok(&["produce", "t", "-K", "="], "bo={\"city\":\"Rome\"}\n");
+    assert_eq!(ask(&weir, "GET /kv/t/bo", &[], "").body, r#"{"city":"Rome"}"#);
     let segment = weir.data.path().join("t-0/00000000000000000000.log");
     let at = std::fs::read(&segment)
         .unwrap()
