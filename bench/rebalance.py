@@ -24,7 +24,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, Producer  # type: ignore[import-not-found]
+from confluent_kafka import Consumer, Producer  # type: ignore[import-not-found, unused-ignore]
 
 RELEASE = Path(__file__).resolve().parent.parent / "target" / "release" / "weir"
 TOPIC = "load"
