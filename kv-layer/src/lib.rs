@@ -39,12 +39,15 @@ mod topic;
 mod transaction;
 mod write;
 
-pub use catalog::{ClosedTable, Controller, Definition, Route, Setup, TableSpec, Tables, register_alone};
+pub use catalog::{
+    ClosedTable, Controller, Cover, Definition, PartitionSet, Preference, Route, Setup, TableSpec, Tables,
+    register_alone,
+};
 pub use model::{
     AsStored, Change, Commit, End, Entry, Find, From, KvRow, Matcher, Page, Precondition, RowWrite, Searched, Seen,
     Shape, Values, WatchPlace, sum,
 };
-pub use query::{Keys, Matches};
+pub use query::{Keys, Matches, merge_pages};
 pub use runtime::{Task, block_on, yield_now};
 pub use store::{
     Decided, EarlierAttempt, Layout, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, Memory, OnlyIf, Outcome, ReadSet, Row,
@@ -53,8 +56,8 @@ pub use store::{
 };
 pub use table::{Network, RpcError, Scan, Search, Table, Walk};
 pub use topic::{
-    BatchMark, BatchPause, CommandBatch, DeclaredIndexes, LedPartitions, Rows, Settling, Snapshot, Stats, Topic, Watch,
-    check_together, commit_all,
+    BatchMark, BatchPause, CommandBatch, DeclaredIndexes, GatheredPlace, LedPartitions, Rows, Settling, Snapshot,
+    Stats, Topic, Watch, check_together, commit_all,
 };
 pub use transaction::{COMMIT_HEADER, Decision, DecisionPart};
 pub use write::skip_reused_offsets;

@@ -27,6 +27,13 @@ pub(crate) enum PlantedBug {
     ScanWithStaleKeydir,
     /// A scan reads segments that compaction swapped in while it collected offsets.
     ScanOfSwappedSegments,
+    /// Pages are merged beyond the last row of one that is truncated.
+    MergePastTruncatedPage,
+    /// After a failure, the partitions that have answered are read again.
+    #[cfg(test)]
+    RetryReadsTwice,
+    /// A partition without an available replica is left out.
+    MissingPartitionIgnored,
 }
 
 #[cfg(test)]

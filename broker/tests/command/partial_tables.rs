@@ -11,6 +11,8 @@ use crate::redis::Client;
 use crate::starter::{Weir, weir};
 use crate::tables::{Answer, ask};
 
+mod scattered;
+
 const KEYS: usize = 24;
 
 /// A cluster in which each node has two log directories. `subnet` keeps the clusters of this file apart from all others.
@@ -163,31 +165,6 @@ fn a_failed_log_directory_takes_no_key_of_a_replicated_table_along() {
         count if count == json!({"count": 0}) => Ok(()),
         count => Err(format!("rows do not expire: {count}")),
     });
-}
-
-#[test]
-fn keys_are_served_without_the_only_broker_that_has_all_partitions() {
-    let mut brokers = cluster(201, 5);
-    create(&brokers[0], "3");
-    let described = brokers[0].json(&["topic", "describe", "t"]);
-    let partitions = described[0]["partitions"].as_array().unwrap();
-    let has_all = |node: &usize| {
-        partitions
-            .iter()
-            .all(|it| it["replicas"].as_array().unwrap().contains(&json!(node)))
-    };
-    let [common] = (1..=5).filter(has_all).collect::<Vec<_>>()[..] else {
-        panic!("not one common broker: {described}")
-    };
-    let other = &brokers[common % 5];
-    check_by_key(other, 0);
-    assert_eq!(served(other, "GET /kv/t?count", "").json(), json!({"count": KEYS}));
-
-    drop(brokers.remove(common - 1));
-    check_by_key(&brokers[0], 1);
-    let refused = ask(&brokers[0], "GET /kv/t?count", &[], "");
-    assert_eq!(refused.status, 503, "{}", refused.body);
-    assert!(refused.body.contains("lacks t-"), "{}", refused.body);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Queries: `where=city = 'Oslo'&order=age desc&limit=20`, or the same parameters as a JSON object.
 
-use model::{Column, Condition, Error, Find, Measure, Order, Result, Select, Summary, Values};
+use model::{Column, Condition, Cursor, Error, Find, Measure, Order, Result, Select, Summary, Values};
 use serde_json::{Map, Value, json};
 
 use crate::{Key, MAX_ROWS, PAGE_BYTES};
@@ -183,6 +183,22 @@ impl Search {
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect(),
         }
+    }
+
+    /// One page of the rows that this query selects.
+    pub fn page(&self, after: Option<&Cursor>, limit: usize) -> Result<Self> {
+        let kept = self.params.iter();
+        let kept = kept.filter(|(name, _)| ["where", "arg", "order", "key"].contains(&name.as_str()));
+        let mut params: Vec<_> = kept.cloned().collect();
+        params.push(("scan".to_owned(), self.find.scan.to_string()));
+        params.push(("limit".to_owned(), limit.min(MAX_ROWS).to_string()));
+        params.extend(after.map(|after| ("after".to_owned(), after.to_string())));
+        Search::parse(params, self.find.prefix.clone())
+    }
+
+    /// Counts all rows.
+    pub fn count_all() -> Self {
+        Search::parse(vec![("count".to_owned(), String::new())], Vec::new()).expect("the parameter is valid")
     }
 
     pub(crate) fn size(&self) -> usize {

@@ -22,6 +22,19 @@ pub enum Item {
 }
 
 impl Chunk {
+    /// The approximate encoded size.
+    pub fn size(&self) -> usize {
+        let sizes = self.0.iter().map(|item| match item {
+            Item::Row(row, _)
+            | Item::Event(WatchEvent {
+                change: Some(Change::Put(row)),
+                ..
+            }) => row.key.len() + row.value.len(),
+            _ => 0,
+        });
+        sizes.sum::<usize>() + 40 * self.0.len()
+    }
+
     pub fn into_json(self) -> Vec<u8> {
         let mut text = Vec::new();
         for item in self.0 {

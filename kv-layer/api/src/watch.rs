@@ -19,6 +19,25 @@ pub struct Watch {
 }
 
 impl Watch {
+    /// The same watch from another position, and without its group.
+    pub fn starting(&self, from: From) -> Self {
+        let mut watch = self.clone();
+        watch
+            .params
+            .retain(|(name, _)| !["current", "from", "group"].contains(&name.as_str()));
+        watch.params.extend(match &from {
+            From::Now => None,
+            From::Current => Some(("current".to_owned(), Vec::new())),
+            From::Place(place) => Some(("from".to_owned(), place.to_string().into())),
+            From::Revision(revision) => Some(("from".to_owned(), revision.to_string().into())),
+        });
+        Watch {
+            from,
+            group: None,
+            ..watch
+        }
+    }
+
     /// A later parameter overrides an earlier one.
     pub fn parse(params: Params) -> Result<Self> {
         let (mut from, mut group, mut prefix, mut in_key) = (From::Now, None, Vec::new(), KeyFields::default());

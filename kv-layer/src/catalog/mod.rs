@@ -2,6 +2,7 @@
 
 mod cluster;
 mod controller;
+mod cover;
 pub(crate) mod definition;
 mod leaderless;
 mod load_failures;
@@ -41,6 +42,7 @@ use definition::{TableAdmin, no_table, own_topic};
 use load_failures::LoadFailures;
 
 pub use controller::Controller;
+pub use cover::{Cover, PartitionSet, Preference};
 pub use definition::{Definition, TableSpec, register_alone};
 pub use load_failures::ClosedTable;
 pub use open_table::Setup;

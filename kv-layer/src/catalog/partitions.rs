@@ -13,7 +13,7 @@ use node::metadata::image::Image;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::{Tables, table_in};
+use super::{PartitionSet, Tables, table_in};
 use crate::store::Layout;
 use crate::table::{Opening, Table, when_open};
 
@@ -29,6 +29,8 @@ pub(crate) enum Needed<'k> {
     Available,
     Key(&'k [u8]),
     Keys(&'k [Bytes]),
+    /// Sorted.
+    Partitions(&'k [i32]),
 }
 
 /// A snapshot of a table's partitions on this node: for each one its open table, or the reason why there is none.
@@ -74,6 +76,21 @@ impl LocalPartitions {
         self.tables.iter().cloned().collect()
     }
 
+    /// The tables of a set of partitions, in their order; without a set, all.
+    pub(crate) fn select(&self, set: Option<&PartitionSet>) -> Result<Arc<[Arc<Table>]>> {
+        let Some(set) = set else { return self.all() };
+        self.check(set)?;
+        set.partitions().iter().map(|it| self.get(*it).cloned()).collect()
+    }
+
+    /// Fails if the set is of another topic with this name: one of the two nodes has old metadata.
+    fn check(&self, set: &PartitionSet) -> Result<()> {
+        match set.topic_id == self.topic_id && set.partitions().iter().all(|it| *it < self.layout.partitions) {
+            true => Ok(()),
+            false => Err(Error::Elsewhere(format!("table {} was just created again", self.name))),
+        }
+    }
+
     /// The tables that are open, each with its partition.
     pub(crate) fn open(&self) -> impl Iterator<Item = (i32, &Arc<Table>)> {
         let tables = (0..).zip(&self.tables);
@@ -100,8 +117,12 @@ impl LocalPartitions {
             Needed::All | Needed::Available => return false,
             Needed::Key(key) => partitions_of(&self.layout, [key]),
             Needed::Keys(keys) => partitions_of(&self.layout, keys),
+            Needed::Partitions(partitions) => partitions.to_vec(),
         };
-        !partitions.is_empty() && partitions.iter().all(|it| serves(&self.tables[*it as usize]))
+        !partitions.is_empty()
+            && partitions
+                .iter()
+                .all(|it| self.tables.get(*it as usize).is_some_and(serves))
     }
 }
 
@@ -171,6 +192,7 @@ impl Tables {
             Needed::All | Needed::Available => Vec::new(),
             Needed::Key(key) => partitions_of(&layout, [key]),
             Needed::Keys(keys) => partitions_of(&layout, keys),
+            Needed::Partitions(partitions) => partitions.to_vec(),
         };
         let start = |index: i32| {
             let partition = self.node.topics().partition_by_id(topic_id, index);
@@ -179,7 +201,7 @@ impl Tables {
             let is_needed = match needed {
                 Needed::All => true,
                 Needed::Available => has_leader(&partition),
-                Needed::Key(_) | Needed::Keys(_) => of_keys.binary_search(&index).is_ok(),
+                Needed::Key(_) | Needed::Keys(_) | Needed::Partitions(_) => of_keys.binary_search(&index).is_ok(),
             };
             Ok((self.start_opening(&partition, &image, is_needed)?, partition, is_needed))
         };
@@ -198,14 +220,15 @@ impl Tables {
         Ok(Some(local(layout, tables)))
     }
 
-    /// Waits briefly until each replica of a table on this node has a leader. Otherwise names the partitions that have none.
-    pub(crate) async fn wait_for_leaders(&self, topic: &str) -> Result<()> {
+    /// Waits briefly until each replica of a table on this node, or of a set, has a leader. Otherwise names the partitions that have none.
+    pub(crate) async fn wait_for_leaders(&self, topic: &str, set: Option<&PartitionSet>) -> Result<()> {
         let Some(cluster) = self.cluster.get() else {
             return Ok(());
         };
         let mut waited_ms = 0;
         loop {
             let partitions = self.partitions(topic)?.unwrap_or_default().into_iter();
+            let partitions = partitions.filter(|it| set.is_none_or(|set| set.contains(it.id.partition)));
             let leaderless = partitions.filter(|it| !has_leader(it) && outage(it).is_none());
             let leaderless: Vec<_> = leaderless.map(|it| it.id.partition).collect();
             if leaderless.is_empty() {

@@ -1,7 +1,7 @@
 //! Routes a request to a node of the cluster.
 //!
-//! A read goes to a node with working replicas of the partitions that it touches; a query touches all. A write goes to the leader of
-//! its partition.
+//! A read goes to a node with working replicas of the partitions that it touches; if a query finds none, it is gathered from several
+//! ([`cover`](super::cover)). A write goes to the leader of its partition.
 
 use std::collections::BTreeSet;
 
@@ -83,10 +83,7 @@ impl Tables {
                  lacks {}): restore the failed node or disk (`weir cluster health`), or read by key",
                 names(topic, &lacking)
             ),
-            _ => format!(
-                "no in-sync replica of {} is available: restore the failed node or disk (`weir cluster health`)",
-                names(topic, &lost)
-            ),
+            _ => no_replica(topic, &lost),
         }
     }
 
@@ -112,12 +109,12 @@ impl Tables {
     }
 
     /// Tells whether a node has an assigned, working replica of a partition, as far as this node knows.
-    fn can_read(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
+    pub(super) fn can_read(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
         let is_working = self.is_working(topic);
         move |node, partition| is_assigned(topic, node, partition) && is_working(node, partition)
     }
 
-    fn is_working(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
+    pub(super) fn is_working(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
         let (own, connected) = (self.node.meta().node_id, self.node.peers().connected());
         move |node, partition| {
             if node == own {
@@ -204,8 +201,15 @@ impl Route {
     }
 }
 
+pub(super) fn no_replica(topic: &str, partitions: &[i32]) -> String {
+    format!(
+        "no in-sync replica of {} is available: restore the failed node or disk (`weir cluster health`)",
+        names(topic, partitions)
+    )
+}
+
 /// The partition that has the row of a key.
-fn partition_of(image: &Image, topic: &Topic, key: &[u8]) -> Result<i32> {
+pub(super) fn partition_of(image: &Image, topic: &Topic, key: &[u8]) -> Result<i32> {
     if topic.partitions.len() == 1 {
         return Ok(0);
     }
@@ -221,12 +225,12 @@ fn touched(image: &Image, topic: &Topic, keys: Option<&[Bytes]>) -> Vec<i32> {
     }
 }
 
-fn replicas(topic: &Topic, partition: i32) -> &[i32] {
+pub(super) fn replicas(topic: &Topic, partition: i32) -> &[i32] {
     topic.partition(partition).map_or(&[], |it| &it.replicas)
 }
 
 /// A replica that is still being added does not count: it may lack nearly everything.
-fn is_assigned(topic: &Topic, node: i32, partition: i32) -> bool {
+pub(super) fn is_assigned(topic: &Topic, node: i32, partition: i32) -> bool {
     let known = topic.partition(partition);
     known.is_some_and(|it| it.replicas.contains(&node) && !it.adding_replicas.contains(&node))
 }

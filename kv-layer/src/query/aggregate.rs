@@ -14,22 +14,33 @@ const PAGE_BYTES: usize = 8 << 20;
 impl Topic {
     /// The groups of the rows that a search finds, as [`Groups::into_json`] writes them.
     pub async fn summary(&self, find: &Find, shape: AsStored, summary: &Summary) -> Result<String> {
+        self.groups(find, shape, summary).await?.into_json()
+    }
+
+    /// The same groups in a form that can be merged with those of other partitions.
+    pub async fn groups<'s>(&self, find: &Find, shape: AsStored, summary: &'s Summary) -> Result<Groups<'s>> {
         if let Some(mut blocks) = self.blocks_for(&find.as_set(), &shape).await? {
             let mut groups = Groups::filtered(summary, &find.condition);
             while let Some((_, block)) = blocks.next()? {
                 groups.add_valid(block.iter().map(|row| (row.key, row.value)))?;
                 yield_now().await;
             }
-            return groups.into_json();
+            return Ok(groups);
         }
         let mut groups = Groups::new(summary);
         self.each_found(find, shape, |row| groups.add(row)).await?;
-        groups.into_json()
+        Ok(groups)
     }
 
     /// So many of the rows that a search finds, by chance.
     pub async fn sample(&self, find: &Find, shape: AsStored, wanted: usize) -> Result<Vec<KvRow>> {
-        let mut sample = Sample::new(wanted, RandomState::new().hash_one(()))?;
+        self.sample_with_seed(find, shape, wanted, RandomState::new().hash_one(()))
+            .await
+    }
+
+    /// A sample of several samples with the same seed equals the sample of all their rows.
+    pub async fn sample_with_seed(&self, find: &Find, shape: AsStored, wanted: usize, seed: u64) -> Result<Vec<KvRow>> {
+        let mut sample = Sample::new(wanted, seed)?;
         self.each_found(find, shape, |row| sample.add(row)).await?;
         Ok(sample.into_rows())
     }

@@ -37,6 +37,7 @@ pub(super) struct Hit {
     hash: KeyHash,
     /// A bit for each of the sought that it has.
     has: u32,
+    /// An index into the partitions that were searched.
     pub(super) partition: u32,
 }
 
@@ -120,8 +121,8 @@ impl TextPlan {
         self.indexes.iter().all(Option::is_some)
     }
 
-    /// Looks for the words in all partitions. Answers what they are worth in the whole table, too.
-    pub(super) async fn look(&self, topic: &Topic) -> Result<(Vec<PartitionHits>, Vec<Weights>)> {
+    /// Looks for the words in all partitions. Also returns how frequent they are.
+    pub(super) async fn look(&self, topic: &Topic) -> Result<(Vec<PartitionHits>, Vec<TermStatistics>)> {
         let tables = topic.tables_released().await?;
         for index in self.indexes() {
             try_join_all(tables.iter().map(|table| table.await_text(index))).await?;
@@ -142,7 +143,7 @@ impl TextPlan {
                 seen: HashSet::new(),
             });
         }
-        Ok((partitions, all.iter().map(TermStatistics::weights).collect()))
+        Ok((partitions, all))
     }
 
     /// The rows of a partition, which has this number, that can meet the condition.
@@ -186,12 +187,14 @@ impl TextPlan {
 
     /// The same of all partitions, read as they come.
     pub(super) async fn rows(&self, topic: &Topic) -> Result<Rows> {
-        let (partitions, weights) = self.look(topic).await?;
+        let (partitions, statistics) = self.look(topic).await?;
+        let weights: Vec<_> = statistics.iter().map(TermStatistics::weights).collect();
         let mut all: Vec<(i32, OfPartition)> = Vec::new();
         for (number, mut of) in (0..).zip(partitions) {
             let hits = self.hits(&mut of, number, &weights).await?.into_iter();
+            let partition = of.table.number();
             let rows = hits.filter_map(move |hit| of.read(&hit).transpose());
-            all.push((number as i32, Box::new(rows)));
+            all.push((partition, Box::new(rows)));
         }
         Ok(Rows::new(all, false))
     }

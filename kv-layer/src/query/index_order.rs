@@ -31,7 +31,7 @@ impl Topic {
             Some(value) => encode::from_value(&part, &way.lookup.begin, value, way.descending),
             None => part,
         };
-        for (table, partition) in self.tables_released().await?.iter().zip(0..) {
+        for table in self.tables_released().await?.iter() {
             let part = (way.lookup.known, part.clone());
             let mut search = table.search_in_order(&way.index, part, way.descending).await?;
             let mut read = 0_usize;
@@ -45,7 +45,7 @@ impl Topic {
                     yield_now().await;
                 }
                 let is_in_place = search.is_in_place(&row);
-                let row = table.shown(row).of(partition);
+                let row = table.shown(row).of(table.number());
                 let row = match row.key.starts_with(&find.prefix) {
                     true => matcher.complete(row),
                     false => Ok(None),

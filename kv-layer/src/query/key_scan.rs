@@ -1,11 +1,12 @@
 //! Pages through the keys of a topic in hash order.
 //!
-//! Invariant: a key's position in this order never changes, so a key that exists throughout is returned exactly once.
+//! Invariant: a key that exists throughout is returned at least once, and exactly once if each partition is read on one replica.
 //!
-//! The cursor is a number, and survives a restart:
+//! The order depends on a node's hash secret. The cursor therefore names the replica, and another replica starts its partition again.
+//! It is a number, and survives a restart:
 //!
 //! ```text
-//! 12 partition │ 6 shard │ 46 high bits of the hash: from here on the next page looks
+//! 12 partition │ 6 shard │ 28 high bits of the next hash │ 6 bits that depend on the secret │ 12 low bits of the node id
 //! ```
 
 use std::sync::Arc;
@@ -18,8 +19,11 @@ use crate::table::Table;
 use crate::topic::Topic;
 
 /// Bits of a hash in a cursor, and of a shard's number.
-const HASH_BITS: u32 = 46;
+const HASH_BITS: u32 = 28;
 const SHARD_BITS: u32 = SHARDS.ilog2();
+const TAG_BITS: u32 = 18;
+const NODE_BITS: u32 = 12;
+const PARTITION_SHIFT: u32 = SHARD_BITS + HASH_BITS + TAG_BITS;
 /// To find a page one part of the table is looked through. So a page has at least this share of it.
 const LEAST_SHARE: usize = 256;
 
@@ -32,6 +36,18 @@ pub struct Keys {
     pub next: u64,
 }
 
+impl Keys {
+    /// The partition in which a cursor continues.
+    pub fn partition(cursor: u64) -> i32 {
+        (cursor >> PARTITION_SHIFT) as i32
+    }
+
+    /// Whether this node can continue at a cursor without repeating keys.
+    pub fn continues_on(cursor: u64, node: i32) -> bool {
+        low_bits(cursor, PARTITION_SHIFT) == 0 || low_bits(cursor ^ node as u64, NODE_BITS) == 0
+    }
+}
+
 impl Topic {
     /// About `count` keys from `cursor` on, which is 0 or the `next` of another page. There may be none in a page, and more to
     /// come. It may wait for the disk.
@@ -40,17 +56,37 @@ impl Topic {
     }
 }
 
+fn low_bits(number: u64, bits: u32) -> u64 {
+    number & ((1 << bits) - 1)
+}
+
+fn replica_tag(table: &Table) -> u64 {
+    let of_secret = u64::from(table.keydir.hash(b"").to_bytes()[0]);
+    low_bits(
+        of_secret << NODE_BITS | low_bits(table.node.meta().node_id as u64, NODE_BITS),
+        TAG_BITS,
+    )
+}
+
+/// `tables` may be a subset. A page ends before a missing partition, and skips it if it starts there.
 pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<Keys> {
-    let mut number = (cursor >> (HASH_BITS + SHARD_BITS)) as usize;
-    let mut shard = (cursor >> HASH_BITS) as usize % SHARDS;
-    let mut from = cursor & ((1 << HASH_BITS) - 1);
+    let tables = &tables[tables.partition_point(|table| table.number() < Keys::partition(cursor))..];
     let mut keys = Vec::new();
-    while let Some(table) = tables.get(number) {
-        if number >> (u64::BITS - HASH_BITS - SHARD_BITS) > 0 {
-            return Err(Error::invalid(
-                "the table has too many partitions for a numeric scan cursor",
-            ));
-        }
+    let Some(first) = tables.first() else {
+        return Ok(Keys { keys, next: 0 });
+    };
+    let (mut number, tag) = (first.number(), replica_tag(first));
+    let (mut shard, mut from) = match number == Keys::partition(cursor) && low_bits(cursor, TAG_BITS) == tag {
+        true => (
+            (cursor >> (HASH_BITS + TAG_BITS)) as usize % SHARDS,
+            low_bits(cursor >> TAG_BITS, HASH_BITS),
+        ),
+        false => (0, 0),
+    };
+    while let Some(table) = tables
+        .get((number - first.number()) as usize)
+        .filter(|it| it.number() == number)
+    {
         if (shard, from) == (0, 0) {
             table.apply_to(table.reader.high_watermark().offset)?;
         }
@@ -63,7 +99,7 @@ pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<K
             let row = table.unless_over(hash, table.stored(hash)?)?;
             keys.extend(row.map(|row| table.shown(row).key));
         }
-        (number, shard, from) = match next {
+        (number, shard, from) = match next.filter(|next| next >> HASH_BITS == 0) {
             Some(next) => (number, shard, next),
             None if shard + 1 < SHARDS => (number, shard + 1, 0),
             None => (number + 1, 0, 0),
@@ -72,9 +108,15 @@ pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<K
             break;
         }
     }
-    let next = match number < tables.len() {
-        true => (number as u64) << (HASH_BITS + SHARD_BITS) | (shard as u64) << HASH_BITS | from,
-        false => 0,
+    let within = ((shard as u64) << HASH_BITS | from) << TAG_BITS;
+    let next = match number {
+        _ if number >= first.layout.partitions => 0,
+        _ if number >> (u64::BITS - PARTITION_SHIFT) > 0 => {
+            return Err(Error::invalid(
+                "the table has too many partitions for a numeric scan cursor",
+            ));
+        }
+        _ => (number as u64) << PARTITION_SHIFT | if within == 0 { 0 } else { within | tag },
     };
     Ok(Keys { keys, next })
 }

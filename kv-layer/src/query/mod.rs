@@ -3,11 +3,13 @@
 //! A [`Find`] describes the query, and [`plan`] chooses an index, key order or a full scan. [`filter`] evaluates the condition,
 //! [`top_n`] keeps the first rows of an order, and [`index_order`] reads only those. [`aggregate`] computes aggregates and samples.
 //! [`full_text`] searches text indexes, and [`ranked`] returns the best matches. [`diagnosis`] explains why a condition cannot match.
+//! [`gather`] has what a query needs whose partitions are on several nodes.
 
 mod aggregate;
 mod diagnosis;
 mod filter;
 mod full_text;
+mod gather;
 mod index_order;
 pub(crate) mod key_scan;
 mod plan;
@@ -23,6 +25,7 @@ use plan::Plan;
 use top_n::TopN;
 
 pub use filter::Matches;
+pub use gather::merge_pages;
 pub use key_scan::Keys;
 
 /// Rows read between two yields to other tasks.

@@ -101,6 +101,7 @@ impl Plan {
 
     pub(super) async fn candidates(&self, find: &Find, topic: &Topic) -> Result<Candidates> {
         let rows = match self {
+            Plan::Key(key) if !topic.covers(key)? => Ok(Rows::of(None)),
             Plan::Key(key) => Ok(Rows::of(topic.get(key).await?)),
             Plan::Index(index, lookup) | Plan::InOrder(IndexOrder { index, lookup, .. }) => {
                 topic.search(index, lookup).await
@@ -124,8 +125,8 @@ impl Plan {
         rows.map(Candidates::Rows)
     }
 
-    /// Refuses to read all rows of a large table, unless the search allows it.
-    pub(super) async fn check_size(&self, find: &Find, topic: &Topic) -> Result<()> {
+    /// Whether the query may read all rows where an index could help.
+    pub(super) fn is_limited_by_size(&self, find: &Find) -> bool {
         // Who names the beginning of the keys has narrowed it himself.
         let is_narrow = match self {
             Plan::Key(_) | Plan::Index(..) | Plan::Words(_) => true,
@@ -133,10 +134,15 @@ impl Plan {
             Plan::InOrder(in_order) => in_order.lookup.fields > 0 || find.condition == Condition::All,
             Plan::Keys | Plan::All => false,
         };
-        if is_narrow || !find.prefix.is_empty() || !asks(find) {
+        !is_narrow && find.prefix.is_empty() && asks(find)
+    }
+
+    /// Refuses to read all rows of a large table, unless the search allows it.
+    pub(super) async fn check_size(&self, find: &Find, topic: &Topic) -> Result<()> {
+        if !self.is_limited_by_size(find) {
             return Ok(());
         }
-        let rows = topic.len().await?;
+        let rows = topic.table_rows().await?;
         let mut helpful = helpful_index(&find.condition, find.in_key.paths());
         helpful.retain(|_| topic.past().is_none());
         if rows > MAX_ROWS && !find.scan {
@@ -221,7 +227,7 @@ fn state(topic: &Topic, index: &Index) -> String {
 
 /// What will run, in two lines.
 pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result<String> {
-    let rows = topic.len().await?;
+    let rows = topic.table_rows().await?;
     let mut text = topic.name().to_owned();
     if find.condition != Condition::All {
         let _ = write!(text, "  where {}", find.condition);

@@ -2,7 +2,7 @@
 
 use std::collections::BinaryHeap;
 
-use model::{Error, Find, Matcher, Page, Rank, Ranking, Relevance, Result, Shape};
+use model::{Error, Find, Matcher, Page, Rank, Ranking, Relevance, Result, Shape, TermStatistics};
 
 use super::ROWS_AT_ONCE;
 use super::full_text::{TextPlan, UNKNOWN};
@@ -19,7 +19,8 @@ impl Topic {
         matcher: &Matcher<S>,
     ) -> Result<Page<S::Row>> {
         let keys = self.key_format().await?;
-        let (mut partitions, weights) = way.look(self).await?;
+        let (mut partitions, statistics) = way.look(self).await?;
+        let weights: Vec<_> = statistics.iter().map(TermStatistics::weights).collect();
         let ranking = match &find.after {
             Some(_) => Ranking::of(find, Vec::new(), keys)?,
             None => Ranking::best_first(Relevance::new(way.sought.clone(), weights.clone()), keys),
@@ -49,7 +50,7 @@ impl Topic {
                 Some(rank) if sorted.leaves_out(rank) => continue,
                 _ => {}
             }
-            let row = match matcher.complete(row.of(hit.partition as i32)) {
+            let row = match matcher.complete(row.of(partitions[hit.partition as usize].table.number())) {
                 Ok(Some(row)) => row,
                 Ok(None) => continue,
                 Err(Error::Decode { .. }) if find.skip_invalid => continue,

@@ -43,6 +43,32 @@ pub(crate) enum Request {
     Values(PartitionId, ValueQuery),
     /// Of a leader: what other tries have made of the writes of these rows.
     Earlier(PartitionId, Vec<(Blob, WriteId)>),
+    /// Of a leader: a step of the scan for duplicates in this unique index. Needs level 2 of `weir.version`.
+    Survey(PartitionId, String, SurveyStep),
+}
+
+/// What the scan for duplicates in a unique index asks of a partition.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum SurveyStep {
+    /// To catch up, and describe the rows whose values cannot be indexed.
+    Prepare,
+    /// The next index entries from this value on.
+    Entries(Blob),
+    /// Whether the row at this offset is still current and has this value.
+    Verify(Blob, i64),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum SurveyReply {
+    Prepared(Vec<String>),
+    /// Values with offsets, and where to continue.
+    Entries(Vec<(Blob, i64)>, Option<Blob>),
+    /// The row has been written since.
+    Changed,
+    /// The entry stands for a missing field.
+    NoValue,
+    /// The row's key and values, for a message.
+    Row(String, String),
 }
 
 /// A successful response.
@@ -61,6 +87,7 @@ pub(crate) enum Response {
     Row(Option<FoundRow>),
     Values(ValueStatus),
     Earlier(Vec<Option<EarlierAttempt>>),
+    Survey(SurveyReply),
 }
 
 /// What is done together.

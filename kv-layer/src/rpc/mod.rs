@@ -17,7 +17,8 @@ use crate::store::{Blob, EarlierAttempt, Priority, ValuePosition, ValueQuery, Va
 use crate::table::{Cluster, RpcError, leader_of};
 
 pub(crate) use message::{
-    FoundRow, PartRequest, PartResponse, PartitionId, Request, Response, Transaction, Vote, WriteRequest, unexpected,
+    FoundRow, PartRequest, PartResponse, PartitionId, Request, Response, SurveyReply, SurveyStep, Transaction, Vote,
+    WriteRequest, unexpected,
 };
 
 /// So long something is tried for which a leader is missing, in milliseconds. Doors wait longer.

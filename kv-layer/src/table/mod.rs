@@ -48,7 +48,6 @@ use skipped::SkipLog;
 pub(crate) use cluster::{ActiveTxn, Catalog, Cluster, DECISIONS, know_committed, leader_of, not_running};
 pub use cluster::{Network, RpcError};
 pub(crate) use handle::{Opening, TableHandle, explained, when_open};
-pub(crate) use index::duplicates::ValueEntry;
 pub use index::key_order::Walk;
 pub use index::lookup::Search;
 pub(crate) use index::text::{IS_THERE, TextMatches};

@@ -31,6 +31,11 @@ impl Table {
         });
     }
 
+    /// The index of its partition.
+    pub(crate) fn number(&self) -> i32 {
+        self.partition.id.partition
+    }
+
     /// Whether its topic has other partitions.
     pub(crate) fn is_wide(&self) -> bool {
         self.layout.partitions > 1

@@ -28,10 +28,10 @@ impl Topic {
             return Box::pin(self.past_walk(as_of, b"", None)).await;
         }
         let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
-        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
+        for table in self.tables_released().await?.iter() {
             let scan = table.scan()?;
             let scan = if is_sample(rows) { scan.for_sample() } else { scan };
-            partitions.push((number, Box::new(table.all_shown(scan))));
+            partitions.push((table.number(), Box::new(table.all_shown(scan))));
         }
         Ok(Rows::new(partitions, false))
     }
@@ -42,11 +42,11 @@ impl Topic {
             return Ok(None);
         }
         let mut scans = VecDeque::new();
-        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
+        for table in self.tables_released().await?.iter() {
             if table.layout.values == Values::Bytes || table.layout.by_schema {
                 return Ok(None);
             }
-            scans.push_back((number, table.scan()?));
+            scans.push_back((table.number(), table.scan()?));
         }
         Ok(Some(Blocks { scans }))
     }

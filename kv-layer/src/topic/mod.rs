@@ -10,6 +10,7 @@ mod read_mode;
 mod rows;
 mod schema;
 mod stats;
+mod subset;
 mod transaction;
 mod watch;
 mod watch_cursor;
@@ -25,7 +26,7 @@ use model::{
 };
 use parking_lot::Mutex;
 
-use crate::catalog::{Definition, LocalPartitions, Needed, TableSpec, Tables, partitions_of};
+use crate::catalog::{Definition, LocalPartitions, Needed, PartitionSet, TableSpec, Tables, partitions_of};
 use crate::runtime::{yield_now, yield_sometimes};
 use crate::store::{UniqueState, WriteId, expiry_of};
 use crate::table::Table;
@@ -38,9 +39,9 @@ pub(crate) use rows::OfPartition;
 pub use rows::Rows;
 pub use stats::Stats;
 pub use transaction::{check_together, commit_all};
-pub use watch::Watch;
+pub use watch::{GatheredPlace, Watch};
 
-/// The tables of all partitions of a topic.
+/// The tables of all partitions of a topic, or of its [subset](Topic::for_partitions).
 pub(crate) type Partitions = Arc<[Arc<Table>]>;
 
 /// A topic that is a table. Cheap to make and to clone; the topic itself is made at the first write.
@@ -61,6 +62,8 @@ pub struct Topic {
     reading: model::Reading,
     /// See [`Topic::for_keys`].
     scope: Option<Arc<[Bytes]>>,
+    /// See [`Topic::for_partitions`].
+    subset: Option<Arc<subset::Subset>>,
     /// The partitions that [`Topic::as_of_now`] has covered, if it had a scope.
     fresh_partitions: Option<Arc<[i32]>>,
     found: Arc<Mutex<Option<Arc<LocalPartitions>>>>,
@@ -86,6 +89,7 @@ impl Topic {
             is_distributed: false,
             reading: model::Reading::Newest,
             scope: None,
+            subset: None,
             fresh_partitions: None,
             found: Arc::default(),
             unsettled: Arc::default(),
@@ -281,9 +285,12 @@ impl Topic {
             return Box::pin(self.past_walk(as_of, prefix, behind)).await;
         }
         let (mut partitions, mut keys): (Vec<(i32, OfPartition)>, _) = (Vec::new(), KeyFormat::default());
-        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
+        for table in self.tables_released().await?.iter() {
             keys.clone_from(&table.layout.keys);
-            partitions.push((number, Box::new(table.all_shown(table.walk(prefix, behind).await?))));
+            partitions.push((
+                table.number(),
+                Box::new(table.all_shown(table.walk(prefix, behind).await?)),
+            ));
         }
         Ok(Rows::new(partitions, true).sorted_as(keys))
     }
@@ -302,14 +309,17 @@ impl Topic {
             return Ok(None);
         };
         self.all_fresh(&tables).await?;
-        Watch::new(&tables, from, prefix).map(Some)
+        Watch::open(&tables, from, prefix, self.subset.is_some()).map(Some)
     }
 
     /// The rows that an index names.
     pub(crate) async fn search(&self, index: &Index, lookup: &Lookup) -> Result<Rows> {
         let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
-        for (number, table) in (0..).zip(self.tables_released().await?.iter()) {
-            partitions.push((number, Box::new(table.all_shown(table.search(index, lookup).await?))));
+        for table in self.tables_released().await?.iter() {
+            partitions.push((
+                table.number(),
+                Box::new(table.all_shown(table.search(index, lookup).await?)),
+            ));
         }
         Ok(Rows::new(partitions, false))
     }
@@ -317,8 +327,8 @@ impl Topic {
     /// For each partition the place of the first record that may come from now on.
     pub(crate) async fn ends(&self) -> Result<Vec<Revision>> {
         let tables = self.tables().await?.unwrap_or_default();
-        let ends = tables.iter().zip(0..).map(|(table, partition)| Revision {
-            partition,
+        let ends = tables.iter().map(|table| Revision {
+            partition: table.number(),
             offset: table.stable().offset,
         });
         Ok(ends.collect())
@@ -381,7 +391,8 @@ impl Topic {
 
     /// The tables of all partitions; `None` where the topic does not exist.
     pub(crate) async fn tables(&self) -> Result<Option<Partitions>> {
-        self.local(Needed::All).await?.map(|local| local.all()).transpose()
+        let local = self.local(self.whole()).await?;
+        local.map(|local| local.select(self.set())).transpose()
     }
 
     /// The partitions on this node, after the needed ones have opened or failed; `None` if the topic does not exist.
@@ -401,7 +412,18 @@ impl Topic {
 
     /// What an operation needs that is given no keys.
     fn needed(&self) -> Needed<'_> {
-        self.scope.as_deref().map_or(Needed::Available, Needed::Keys)
+        let unscoped = self.set().map_or(Needed::Available, |_| self.whole());
+        self.scope.as_deref().map_or(unscoped, Needed::Keys)
+    }
+
+    /// What a query needs.
+    fn whole(&self) -> Needed<'_> {
+        self.set()
+            .map_or(Needed::All, |set| Needed::Partitions(set.partitions()))
+    }
+
+    fn set(&self) -> Option<&PartitionSet> {
+        self.subset.as_ref().map(|subset| &subset.set)
     }
 
     /// The same as [`Topic::tables`] for who reads many rows: no commit is about to write any that it had begun with before.
@@ -427,9 +449,9 @@ impl Topic {
     /// there is.
     pub async fn as_of_now(mut self) -> Result<Self> {
         if self.scope.is_none() && !self.is_fresh {
-            self.tables.wait_for_leaders(&self.name).await?;
+            self.tables.wait_for_leaders(&self.name, self.set()).await?;
         }
-        let needed = self.scope.as_deref().map_or(Needed::All, Needed::Keys);
+        let needed = self.scope.as_deref().map_or(self.whole(), Needed::Keys);
         let Some(local) = self.local(needed).await? else {
             return Ok(self);
         };
@@ -439,7 +461,7 @@ impl Topic {
                 .iter()
                 .map(|it| local.get(*it).cloned())
                 .collect::<Result<_>>()?,
-            None => local.all()?,
+            None => local.select(self.set())?,
         };
         if tables.iter().any(|table| table.has_company()) {
             match self.past() {
@@ -496,7 +518,7 @@ impl Topic {
 
     /// The tables of all partitions, if they are open.
     fn known(&self) -> Option<Partitions> {
-        self.cached(Needed::All)?.all().ok()
+        self.cached(self.whole())?.select(self.set()).ok()
     }
 
     fn cached(&self, needed: Needed<'_>) -> Option<Arc<LocalPartitions>> {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use model::{AsOf, Entry, KvRow, Reading, Result, time};
 
-use super::{Partitions, Rows, Topic};
+use super::{OfPartition, Partitions, Rows, Topic};
 use crate::catalog::{LocalPartitions, Needed};
 use crate::runtime::yield_sometimes;
 use crate::table::TableAsOf;
@@ -18,7 +18,7 @@ impl Topic {
     }
 
     /// The moment that is read, if it is one of the past.
-    pub(crate) fn past(&self) -> Option<AsOf> {
+    pub fn past(&self) -> Option<AsOf> {
         match self.reading {
             Reading::AsOf(as_of) => Some(as_of),
             Reading::Newest | Reading::Follower => None,
@@ -96,14 +96,12 @@ impl Topic {
     }
 
     pub(super) async fn past_walk(&self, as_of: AsOf, prefix: &[u8], behind: Option<&[u8]>) -> Result<Rows> {
-        let mut partitions = Vec::new();
+        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
         for table in self.caught_up().await?.iter() {
-            partitions.push(table.then(as_of).await?.walk(prefix, behind).await?);
+            let rows = table.then(as_of).await?.walk(prefix, behind).await?;
+            partitions.push((table.number(), Box::new(rows) as _));
         }
         let keys = self.key_format().await?;
-        let partitions = (0..)
-            .zip(partitions)
-            .map(|(number, rows)| (number, Box::new(rows) as _));
         Ok(Rows::new(partitions, true).sorted_as(keys))
     }
 }

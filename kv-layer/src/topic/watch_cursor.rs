@@ -10,7 +10,7 @@ use super::watch::cursor::{is_in, place_at};
 impl Topic {
     /// The place of who has read each partition up to an offset, at no known time; one that has none from its beginning.
     pub async fn place_at(&self, offset_of: impl Fn(i32) -> Option<i64>) -> Result<WatchPlace> {
-        place_at(&self.caught_up().await?, offset_of)
+        place_at(&self.caught_up().await?, offset_of, self.set().is_some())
     }
 
     /// How many partitions it has, as far as this node knows.

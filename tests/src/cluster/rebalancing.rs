@@ -33,7 +33,6 @@ const IDLE: (&str, u128, i32) = ("idle", 91, 3);
 const OPERATOR_WINS: &str = "a rebalance does not change a partition that an operator is reassigning";
 const GRACE: &str = "a fenced broker keeps its replicas for the grace period";
 const SOUND_TARGET: &str = "a move keeps the replication factor and the racks, and goes to an active broker";
-const TOGETHER: &str = "the partitions of a table have the same brokers";
 
 /// The state of such a run.
 pub(super) struct Rebalancing {
@@ -201,12 +200,7 @@ impl World {
                     .map_err(|it| Broken::new(it, what))?;
             }
         }
-        let table = after.topic(TABLE.0).map_or(&[][..], |it| &it.partitions);
-        let brokers: BTreeSet<BTreeSet<i32>> = table.iter().map(|it| it.target().collect()).collect();
-        match brokers.len() {
-            0 | 1 => Ok(()),
-            _ => Err(Broken::new(TOGETHER, format!("{table:?}"))),
-        }
+        Ok(())
     }
 
     /// The invariant that a move breaks, if any.
@@ -279,10 +273,10 @@ impl World {
                 .iter()
                 .map(|id| partitions().filter(|it| it.replicas.contains(id)).count())
         };
-        // A plan leaves a difference of up to the table's size, and none starts for one replica per broker.
+        // No plan starts for a small difference.
         let spread = counts().max().unwrap_or(0) - counts().min().unwrap_or(0);
         let has_racks = self.rebalancing.as_ref().is_some_and(|it| it.has_racks);
-        partitions().all(is_placed) && (has_racks || spread <= TABLE.2 as usize + 2)
+        partitions().all(is_placed) && (has_racks || spread <= 4)
     }
 }
 

@@ -56,9 +56,9 @@ impl World {
     ) -> Vec<Record> {
         let pair = |it: &Assignment| Assignment::created(&it.replicas[..2], &it.replicas[..2]);
         let pairs: Vec<Assignment> = all.iter().map(pair).collect();
-        let mut records = TieBreakerPlacer::new(image, true).create(id, false, 0, &pairs);
+        let mut records = TieBreakerPlacer::new(image, true).create(id, 0, &pairs);
         if records.len() < 2 * all.len() {
-            return TieBreakerPlacer::new(image, false).create(id, false, 0, all);
+            return TieBreakerPlacer::new(image, false).create(id, 0, all);
         }
         if self.is_strict(topic) {
             records.push(Record::config(

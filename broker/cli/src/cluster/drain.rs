@@ -14,6 +14,7 @@ use crate::output::{Cell, OutputArgs, Page, Report, Table, counted, id_list};
 use client::ClientError;
 use client::admin::{ConfigChange, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
+use node::metadata::features::WEIR_VERSION;
 use node::metadata::image::CORDONED;
 use weir_balance::{BrokerState, Goal};
 
@@ -261,7 +262,12 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         cordon(&cluster, args.node, true).await?;
     }
     let topics = after_moves(with_listed(topics, &states), &cluster.reassigned().await?);
-    let tables = tables_among(&cluster, &topics).await?;
+    let features = cluster.describe().await?.features;
+    // Below this level, a query needs one node with the whole table.
+    let tables = match features.iter().any(|it| it.name == WEIR_VERSION && it.level >= 2) {
+        true => BTreeSet::new(),
+        false => tables_among(&cluster, &topics).await?,
+    };
     let open = uncordoned(&cluster, nodes).await?;
     let (moved, stay) = plan(args.node, &topics, &open, &tables);
     let mut targets: Vec<(TopicPartition, Vec<i32>)> = moved

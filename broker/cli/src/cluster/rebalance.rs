@@ -300,7 +300,7 @@ impl Report for CancelReport {
         });
         if self.continuing > 0 {
             page.line(Cell::plain(format!(
-                "{} will finish: a move cannot return to a broker that is down, or split a table",
+                "{} will finish: a move cannot return to a broker that is down",
                 counted(self.continuing, "move")
             )));
         }

@@ -1,6 +1,7 @@
 //! Forwards commands to other nodes of the cluster, over the Redis protocol.
 //!
-//! Four commands are internal. `WEIR.PUBLISH` delivers a message. `WEIR.FOR` sets the database and protocol version of the forwarded
+//! Five commands are internal. `WEIR.PART` runs a command on some partitions.
+//! `WEIR.PUBLISH` delivers a message. `WEIR.FOR` sets the database and protocol version of the forwarded
 //! commands that follow. `WEIR.OFFSET` returns the state of a key that a client is about to watch, and `WEIR.AT` passes on the watched
 //! state. A node that cannot serve a command replies with [`ELSEWHERE`] without executing it and closes the connection, so no later
 //! command is executed either.
@@ -25,6 +26,8 @@ pub(super) const FOR: &[u8] = b"WEIR.FOR";
 pub(super) const OFFSET: &[u8] = b"WEIR.OFFSET";
 /// Says which state of a key was watched.
 pub(super) const AT: &[u8] = b"WEIR.AT";
+/// Runs `SCAN`, `KEYS` or `DBSIZE` on a set of partitions. Needs level 2 of `weir.version`.
+pub(super) const PART: &[u8] = b"WEIR.PART";
 /// Has a message sent to those that listen on that node.
 pub(super) const PUBLISH: &[u8] = b"WEIR.PUBLISH";
 /// Begins the answer of a node that another one is to be asked in place of.

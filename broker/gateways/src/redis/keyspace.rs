@@ -13,40 +13,63 @@ use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
 
 /// The largest table whose keys `KEYS` gives.
-const MAX_KEYS: u64 = 100_000;
+pub(super) const MAX_KEYS: u64 = 100_000;
+pub(super) const TOO_MANY_KEYS: &str = "KEYS is limited to tables of up to 100000 keys; use SCAN instead";
+pub(super) const TOO_MANY_BYTES: &str = "the matching keys exceed 32 MiB; use SCAN instead";
+
+/// A command with its arguments.
+pub(super) enum Query {
+    Size,
+    Keys(Bytes),
+    Scan(Scan),
+}
+
+impl Query {
+    pub(super) fn parse(kind: KeyspaceCommand, words: &[Bytes]) -> Result<Self, Halt> {
+        Ok(match kind {
+            KeyspaceCommand::Size => Query::Size,
+            KeyspaceCommand::Keys => Query::Keys(words[1].clone()),
+            KeyspaceCommand::Scan => Query::Scan(Scan::read(&words[1..])?),
+        })
+    }
+
+    /// Appends nothing if it fails.
+    pub(super) async fn answer(self, topic: Topic, out: &mut Replies) -> Result<()> {
+        let topic = topic.as_of_now().await?;
+        let keys = match self {
+            Query::Size => {
+                out.number(blocking(async move { size(&topic).await }).await? as i64);
+                return Ok(());
+            }
+            Query::Keys(pattern) => blocking(async move { all(&topic, &pattern).await }).await?,
+            Query::Scan(asked) => {
+                let page = blocking(async move { scan(&topic, asked).await }).await?;
+                out.array(2);
+                out.bulk(page.next.to_string().as_bytes());
+                page.keys
+            }
+        };
+        out.array(keys.len());
+        keys.iter().for_each(|key| out.bulk(key));
+        Ok(())
+    }
+}
 
 pub(super) async fn run(what: KeyspaceCommand, words: &[Bytes], topic: &Topic, out: &mut Replies) -> Result<(), Halt> {
-    let topic = topic.clone().as_of_now().await;
-    let topic = &topic.map_err(|error| Halt::Error(told(&error).into()))?;
-    match what {
-        KeyspaceCommand::Size => {
-            let topic = topic.clone();
-            let size = off_thread(async move { size(&topic).await }).await?;
-            out.number(size as i64);
-        }
-        KeyspaceCommand::Keys => {
-            let (topic, pattern) = (topic.clone(), words[1].clone());
-            let keys = off_thread(async move { all(&topic, &pattern).await }).await?;
-            out.array(keys.len());
-            keys.iter().for_each(|key| out.bulk(key));
-        }
-        KeyspaceCommand::Scan => {
-            let asked = Scan::read(&words[1..])?;
-            let topic = topic.clone();
-            let page = off_thread(async move { scan(&topic, asked).await }).await?;
-            out.array(2);
-            out.bulk(page.next.to_string().as_bytes());
-            out.array(page.keys.len());
-            page.keys.iter().for_each(|key| out.bulk(key));
-        }
-    }
-    Ok(())
+    Query::parse(what, words)?
+        .answer(topic.clone(), out)
+        .await
+        .map_err(halt)
+}
+
+pub(super) fn halt(error: Error) -> Halt {
+    Halt::Error(told(&error).into())
 }
 
 /// Whether a table may have records that are no keys.
 pub(super) async fn has_collections(topic: &Topic) -> Result<bool> {
     let is_plain = topic.exists().await? && topic.key_format().await?.is_plain();
-    Ok(is_plain && topic.values() == Values::Bytes && topic.has(&MARK).await?)
+    Ok(is_plain && topic.values() == Values::Bytes && topic.covers(&MARK)? && topic.has(&MARK).await?)
 }
 
 async fn size(topic: &Topic) -> Result<u64> {
@@ -87,9 +110,8 @@ async fn scan(topic: &Topic, asked: Scan) -> Result<Keys> {
 }
 
 async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
-    let too_many = |what: &str| Err(Error::invalid(format!("{what}; use SCAN instead")));
     if topic.len().await? > MAX_KEYS && size(topic).await? > MAX_KEYS {
-        return too_many("KEYS is limited to tables of up to 100000 keys");
+        return Err(Error::invalid(TOO_MANY_KEYS));
     }
     let (mut found, mut bytes, mut cursor) = (Vec::new(), 0, 0);
     loop {
@@ -102,7 +124,7 @@ async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
         let page = scan(topic, asked).await?;
         bytes += page.keys.iter().map(|key| key.len() + 16).sum::<usize>();
         if bytes > MAX_BYTES {
-            return too_many("the matching keys exceed 32 MiB");
+            return Err(Error::invalid(TOO_MANY_BYTES));
         }
         found.extend(page.keys);
         if page.next == 0 {
@@ -115,8 +137,11 @@ async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
 pub(super) async fn off_thread<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T, Halt> {
+    blocking(work).await.map_err(halt)
+}
+
+async fn blocking<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     let done = tokio::task::spawn_blocking(move || tables::block_on(work)).await;
     let failed = || Error::Unavailable("the command failed; see the broker log".to_owned());
     done.unwrap_or_else(|_| Err(failed()))
-        .map_err(|error| Halt::Error(told(&error).into()))
 }

@@ -10,6 +10,7 @@ mod blocked;
 mod connection;
 mod cross_partition;
 mod forward;
+mod gather;
 mod inline;
 mod keyspace;
 pub mod parse;

@@ -10,7 +10,7 @@ use model::{Error, Values};
 use redis_commands::layout::stored;
 use tables::{Route, Topic};
 
-use super::commands::{Command, Handler};
+use super::commands::{Command, Handler, KeyspaceCommand};
 use super::forward::{AT, ELSEWHERE, ForwardOutcome, OFFSET, elements};
 use super::number;
 use super::parse::Commands;
@@ -206,9 +206,18 @@ impl Runner {
     }
 
     /// Has another node go through all keys, where this one lacks some. Whether it has.
-    pub(super) async fn keyspace_in_cluster(&mut self, words: &[Bytes], out: &mut Replies) -> bool {
+    pub(super) async fn keyspace_in_cluster(
+        &mut self,
+        kind: KeyspaceCommand,
+        words: &[Bytes],
+        out: &mut Replies,
+    ) -> bool {
         let mut retry = Retry::start();
         loop {
+            if self.must_gather(kind, words) {
+                self.gather(kind, words, out).await;
+                return true;
+            }
             match self.inner.tables.read_at(self.session.topic.name()) {
                 Route::Here => return false,
                 _ if self.session.is_forwarded => {
@@ -403,7 +412,13 @@ impl Runner {
         (done > 0).then_some(done)
     }
 
-    async fn ask(&mut self, node: i32, commands: &[&[Bytes]], retry: &Retry, out: &mut Replies) -> ForwardOutcome {
+    pub(super) async fn ask(
+        &mut self,
+        node: i32,
+        commands: &[&[Bytes]],
+        retry: &Retry,
+        out: &mut Replies,
+    ) -> ForwardOutcome {
         // Those before are answered first.
         self.settle(out).await;
         if self.session.quits {
@@ -436,7 +451,7 @@ impl Runner {
     }
 
     /// Tells the node that has passed a command on that it is for another one, and does nothing that comes behind it.
-    fn refuse(&mut self, out: &mut Replies) -> usize {
+    pub(super) fn refuse(&mut self, out: &mut Replies) -> usize {
         out.error(&format!("{ELSEWHERE} another node serves the key"));
         self.session.quits = true;
         1

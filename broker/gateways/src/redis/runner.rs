@@ -145,6 +145,13 @@ impl Runner {
                 Box::pin(self.tell_offset(key, out)).await;
                 return 1;
             }
+            if let [name, set, words @ ..] = words
+                && name == forward::PART
+                && self.session.is_forwarded
+            {
+                Box::pin(self.serve_part(set, words, out)).await;
+                return 1;
+            }
             if self.is_of_nodes(words, out) {
                 return 1;
             }
@@ -192,7 +199,7 @@ impl Runner {
                 if self.session.quits {
                     return 1;
                 }
-                if self.forwarder.is_some() && Box::pin(self.keyspace_in_cluster(words, out)).await {
+                if self.forwarder.is_some() && Box::pin(self.keyspace_in_cluster(kind, words, out)).await {
                     return 1;
                 }
                 Box::pin(keyspace::run(kind, words, &self.session.topic, out)).await

@@ -30,9 +30,9 @@ impl TableService {
         };
         let (topic, given) = self.open(table, operation)?;
         let reply = match operation {
-            Operation::Search(search) => return Ok((self.search(context, topic, search).await?, given)),
+            Operation::Search(search) => return Ok((self.search(context, topic, search, None).await?, given)),
             Operation::Watch(watch) => {
-                let from = self.in_time(self.groups.resume(&topic, watch)).await?;
+                let from = self.in_time(self.groups.resume(&topic, None, watch)).await?;
                 let source = self.in_time(stream::watch(&topic, watch, &from)).await?;
                 return Ok((stream::outcome(source, context, self.slots.clone()), None));
             }
@@ -71,7 +71,10 @@ impl TableService {
                 )
                 .await?
             }
-            Operation::Group(group, place) => self.in_time(self.groups.position(&topic, group, place.clone())).await?,
+            Operation::Group(group, place) => {
+                self.in_time(self.groups.position(&topic, None, group, place.clone()))
+                    .await?
+            }
             Operation::Define => {
                 self.check_writable(&topic).await?;
                 self.in_time(topic.make()).await?;
@@ -93,7 +96,7 @@ impl TableService {
     }
 
     /// The table, limited to the partitions of the keys that the operation uses.
-    fn open(&self, table: &Table, operation: &Operation) -> Result<(Topic, Option<Arc<DeclaredIndexes>>)> {
+    pub(super) fn open(&self, table: &Table, operation: &Operation) -> Result<(Topic, Option<Arc<DeclaredIndexes>>)> {
         let indexes = Index::list(&table.indexes)?;
         let mut topic = Topic::new(self.tables.clone(), &table.name, table.values, indexes).reading(table.reading);
         if let Some(keys) = &table.keys {

@@ -18,6 +18,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore};
 use weir_network::internal_client::InternalClient;
 
+use super::gather::Gather;
+
 /// How long to look for the coordinator; less than the request timeout.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_CONCURRENT: usize = 64;
@@ -27,6 +29,13 @@ pub(crate) struct WatchGroups {
     pub(crate) inside: OnceLock<Arc<InternalClient>>,
     kafka: OnceCell<Arc<Cluster>>,
     permits: Arc<Semaphore>,
+}
+
+/// What a group has committed.
+enum Stored {
+    Place(WatchPlace),
+    /// By partition. A tool has moved the group, or a consumer has had it before.
+    Offsets(Vec<Option<i64>>),
 }
 
 impl Default for WatchGroups {
@@ -41,19 +50,29 @@ impl Default for WatchGroups {
 
 impl WatchGroups {
     /// Where a watch starts: at its group's position, unless it names one itself.
-    pub(super) async fn resume(self: &Arc<Self>, topic: &Topic, watch: &Watch) -> Result<From, ApiError> {
+    pub(super) async fn resume(
+        self: &Arc<Self>,
+        topic: &Topic,
+        gather: Option<&Gather<'_>>,
+        watch: &Watch,
+    ) -> Result<From, ApiError> {
         let from = watch.from.clone();
         let Some(group) = &watch.group else { return Ok(from) };
         check_group(group)?;
         if !matches!(from, From::Now | From::Current) || !topic.exists().await? {
             return Ok(from);
         }
-        let mut place = self.exchange(topic, group, None).await?;
+        let mut place = self.exchange(topic, gather, group, None).await?;
         if place.is_none() && from == From::Now {
             // Otherwise a watcher that stops before its first commit would miss changes.
-            let watch = topic.watch_existing(&From::Now, b"").await?;
-            let now = watch.ok_or_else(|| ApiError::no_table(topic.name()))?.place();
-            place = self.exchange(topic, group, Some(now)).await?;
+            let now = match gather {
+                Some(gather) => gather.locate(group, None).await?,
+                None => {
+                    let watch = topic.watch_existing(&From::Now, b"").await?;
+                    watch.ok_or_else(|| ApiError::no_table(topic.name()))?.place()
+                }
+            };
+            place = self.exchange(topic, gather, group, Some(now)).await?;
         }
         Ok(place.map_or(from, From::Place))
     }
@@ -62,6 +81,7 @@ impl WatchGroups {
     pub(super) async fn position(
         self: &Arc<Self>,
         topic: &Topic,
+        gather: Option<&Gather<'_>>,
         group: &str,
         new: Option<WatchPlace>,
     ) -> Result<Reply, ApiError> {
@@ -69,7 +89,10 @@ impl WatchGroups {
         if !topic.exists().await? {
             return Err(ApiError::no_table(topic.name()));
         }
-        let place = self.exchange(topic, group, new).await?.map(|place| place.to_string());
+        let place = self
+            .exchange(topic, gather, group, new)
+            .await?
+            .map(|place| place.to_string());
         Ok(Reply::Document(json!({ "confirmed": place })))
     }
 
@@ -77,20 +100,32 @@ impl WatchGroups {
     async fn exchange(
         self: &Arc<Self>,
         topic: &Topic,
-        group: &str,
+        gather: Option<&Gather<'_>>,
+        name: &str,
         new: Option<WatchPlace>,
-    ) -> Result<Option<WatchPlace>> {
-        let permit = self.permits.clone().acquire_owned().await;
-        let (groups, topic, group, runtime) = (self.clone(), topic.clone(), group.to_owned(), Handle::current());
-        let kept = tokio::task::spawn_blocking(move || {
+    ) -> Result<Option<WatchPlace>, ApiError> {
+        let (permit, is_local) = (self.permits.clone().acquire_owned().await, gather.is_none());
+        let (groups, topic, group, runtime) = (self.clone(), topic.clone(), name.to_owned(), Handle::current());
+        let stored = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            runtime.block_on(groups.commit_or_fetch(&topic, &group, new))
+            runtime.block_on(async {
+                match groups.commit_or_fetch(&topic, &group, new).await? {
+                    Some(Stored::Offsets(offsets)) if is_local => {
+                        let place = topic.place_at(|partition| *offsets.get(partition as usize)?).await?;
+                        Ok(Some(Stored::Place(place)))
+                    }
+                    stored => Ok::<_, Error>(stored),
+                }
+            })
         });
-        let failed = || Error::Unavailable("internal error: see the broker's log".to_owned());
-        kept.await.unwrap_or_else(|_| Err(failed()))
+        match (stored.await.map_err(|_| super::panicked())??, gather) {
+            (Some(Stored::Place(place)), _) => Ok(Some(place)),
+            (Some(Stored::Offsets(offsets)), Some(gather)) => gather.locate(name, Some(offsets)).await.map(Some),
+            _ => Ok(None),
+        }
     }
 
-    async fn commit_or_fetch(&self, topic: &Topic, group: &str, new: Option<WatchPlace>) -> Result<Option<WatchPlace>> {
+    async fn commit_or_fetch(&self, topic: &Topic, group: &str, new: Option<WatchPlace>) -> Result<Option<Stored>> {
         let refused = |problem| refusal(group, problem);
         let no_way = || Error::Unavailable("this gateway does not support watch groups".to_owned());
         let inside = self.inside.get().ok_or_else(no_way)?;
@@ -101,7 +136,7 @@ impl WatchGroups {
         if let Some(place) = new {
             topic.check_place(&place)?;
             commit(kafka, group, topic.name(), &place).await.map_err(refused)?;
-            return Ok(Some(place));
+            return Ok(Some(Stored::Place(place)));
         }
         let committed = kafka.committed(group).await.map_err(refused)?;
         let of_each = (0..topic.partitions()?).map(|partition| committed.get(&(topic.name().to_owned(), partition)));
@@ -112,12 +147,8 @@ impl WatchGroups {
         let notes = of_each
             .iter()
             .map(|it| it.map_or((0, ""), |it| (it.offset, it.metadata.as_str())));
-        if let Some(place) = WatchPlace::noted(notes) {
-            return Ok(Some(place));
-        }
-        // A tool has moved it, or a consumer has had it before.
-        let offset_of = |partition: i32| Some(of_each.get(partition as usize).copied()??.offset);
-        topic.place_at(offset_of).await.map(Some)
+        let offsets = || Stored::Offsets(of_each.iter().map(|it| it.map(|it| it.offset)).collect());
+        Ok(Some(WatchPlace::noted(notes).map_or_else(offsets, Stored::Place)))
     }
 }
 

@@ -2,12 +2,14 @@
 //!
 //! A gateway decodes a typed [`Request`], passes it to [`TableService::call`] and encodes the result. In order, the service checks ACLs
 //! and the mutation quota and audits ([`authorize`]), finds the node that serves the request and retries ([`route`]), and then forwards
-//! the request ([`forward`]) or executes it ([`execute`]), at most once per key ([`idempotency`]).
+//! the request ([`forward`]) or executes it ([`execute`]), at most once per key ([`idempotency`]). A query whose partitions are on several
+//! nodes is split among them ([`gather`]).
 
 mod authorize;
 mod batch;
 mod execute;
 mod forward;
+mod gather;
 mod groups;
 pub(crate) mod idempotency;
 mod route;
@@ -58,6 +60,8 @@ pub(crate) struct TableService {
     auto_create: bool,
     /// `None` for SQL, which limits its own queries: on this node, its reads take no slot and have no timeout.
     slots: Option<Arc<SearchSlots>>,
+    /// For gathered queries. Their parts take `slots`, so sharing those could deadlock.
+    gather_slots: SearchSlots,
     pub(crate) groups: Arc<WatchGroups>,
     /// `None` outside a cluster.
     forwarder: Option<Forwarder>,
@@ -101,6 +105,7 @@ impl TableService {
             authorizer,
             auto_create,
             slots: Some(Arc::default()),
+            gather_slots: SearchSlots::default(),
             groups: Arc::default(),
         }
     }

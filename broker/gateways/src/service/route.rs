@@ -13,6 +13,7 @@ use table_api::{ApiError, ChunkBuffer, Operation, Output, Reply, Request};
 use tables::{Route, Tables};
 
 use super::forward::{Encoded, FORWARDED, ForwardError, Forwarder, HttpForm};
+use super::gather::Part;
 use super::stream::{self, Source};
 use super::{Outcome, REQUEST_TIMEOUT, RequestContext, Result, Served, TableService, offload};
 
@@ -70,6 +71,9 @@ impl TableService {
         let Some(forwarder) = &self.forwarder else {
             return self.execute(context, request, &HttpForm::default()).await;
         };
+        if let Some(part) = Part::of(context.headers)? {
+            return Ok((Box::pin(self.serve_part(context, request, part)).await?, None));
+        }
         match self.split(forwarder, context, request).await {
             Some(reply) => Ok((Outcome::Reply(reply?), None)),
             None => self.serve_on_one_node(forwarder, context, request).await,
@@ -85,6 +89,12 @@ impl TableService {
         let (mut retry, is_forwarded) = (Retry::start(), context.headers.contains_key(&FORWARDED));
         let form = HttpForm::default();
         loop {
+            if let Request::Table(table, operation) = request
+                && !is_forwarded
+                && self.must_gather(table, operation)
+            {
+                return Box::pin(self.gather(forwarder, context, table, operation)).await;
+            }
             let at = served_at(request, &self.tables)?;
             let problem = match at {
                 Route::Here => match self.execute(context, request, &form).await {
@@ -125,7 +135,7 @@ impl TableService {
     }
 
     /// The inner result is the other node's.
-    async fn forward(
+    pub(super) async fn forward(
         &self,
         forwarder: &Forwarder,
         node: i32,

@@ -8,6 +8,7 @@ use table_api::{ApiError, Output, Reply, Search, check_has_fields};
 use tables::Topic;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::gather::{PartOptions, Step};
 use super::stream::{self, Source};
 use super::{Outcome, RequestContext, Result, TableService};
 
@@ -34,7 +35,7 @@ impl SearchSlots {
         slots?.indexed.clone().acquire_owned().await.ok()
     }
 
-    async fn acquire(&self, find: &Find) -> Result<Option<OwnedSemaphorePermit>> {
+    pub(super) async fn acquire(&self, find: &Find) -> Result<Option<OwnedSemaphorePermit>> {
         let full = |_| ApiError::unavailable("too many queries are waiting: try again");
         let _queued = self.queue.try_acquire().map_err(full)?;
         let slots = if find.scan { &self.scans } else { &self.indexed };
@@ -48,6 +49,7 @@ impl TableService {
         context: RequestContext<'_>,
         topic: Topic,
         search: &Arc<Search>,
+        part: Option<PartOptions>,
     ) -> Result<Outcome> {
         // Waiting for a table to open needs no thread.
         self.in_time(topic.exists()).await?;
@@ -60,7 +62,7 @@ impl TableService {
         let (read, search) = (topic.clone(), search.clone());
         let found = self.off_thread(context, async move {
             let _slot = slot;
-            run(read, &search).await
+            run(read, &search, part.as_ref()).await
         });
         match found.await {
             Ok(Found::Reply(reply)) => Ok(Outcome::Reply(reply)),
@@ -80,7 +82,8 @@ enum Found {
     Stream(Source),
 }
 
-async fn run(topic: Topic, search: &Search) -> Result<Found> {
+/// The result of a `part` can be merged with others: groups are partial, and the rows of a page are not projected.
+async fn run(topic: Topic, search: &Search, part: Option<&PartOptions>) -> Result<Found> {
     if !topic.exists().await? {
         return Err(ApiError::no_table(topic.name()));
     }
@@ -90,31 +93,53 @@ async fn run(topic: Topic, search: &Search) -> Result<Found> {
     if search.output == Output::Summary || search.select.is_some() {
         check_has_fields(values)?;
     }
+    let (start, is_part) = (part.and_then(|part| part.start.as_deref()), part.is_some());
+    let started = start.map(str::parse).transpose()?.map(|after| Find {
+        after: Some(after),
+        ..find.clone()
+    });
+    let paged = started.as_ref().unwrap_or(find);
     let (page, seen) = match search.output {
-        _ if search.explain => return Ok(Found::Reply(explain(&topic, search).await?)),
+        _ if part.is_some_and(|part| part.step == Step::Terms) => {
+            let terms = topic.term_statistics(find).await?.into_iter();
+            let terms: Vec<_> = terms.map(|it| (it.rows, it.length, it.each)).collect();
+            return Ok(Found::Reply(Reply::Document(json!({ "terms": terms }))));
+        }
+        _ if search.explain => return Ok(Found::Reply(explain(&topic, search, is_part).await?)),
         Output::Page if search.seen => topic
-            .page_seen(find, shape)
+            .page_seen(paged, shape)
             .await
             .map(|(page, seen)| (page, Some(seen)))?,
-        Output::Page => (topic.page(find, shape).await?, None),
-        Output::Sample(rows) => (Page::new(topic.sample(find, shape, rows).await?, None), None),
+        Output::Page => (topic.page(paged, shape).await?, None),
+        Output::Sample(rows) => {
+            let rows = match part {
+                Some(part) => topic.sample_with_seed(find, shape, rows, part.seed).await?,
+                None => topic.sample(find, shape, rows).await?,
+            };
+            (Page::new(rows, None), None)
+        }
         Output::All => return Ok(Found::Stream(stream::rows(&topic, search, shape).await?)),
         Output::Summary => {
-            let groups = topic.summary(find, shape, &search.summary).await?;
+            let groups = topic.groups(find, shape, &search.summary).await?;
+            let groups = if is_part {
+                groups.into_partial()
+            } else {
+                groups.into_json()?
+            };
             return Ok(Found::Reply(Reply::Summary(search.summary.columns(), groups)));
         }
         Output::Count => {
             let count = topic.count(find, shape).await?;
             return Ok(Found::Reply(Reply::Count(
                 count,
-                warning(&topic, find, count == 0).await,
+                warning(&topic, find, count == 0, is_part).await,
             )));
         }
         Output::Stats => return Ok(Found::Reply(Reply::Document(stats(&topic).await?))),
     };
     Ok(Found::Reply(Reply::Page(table_api::Page {
-        warning: warning(&topic, find, page.rows.is_empty()).await,
-        rows: match &search.select {
+        warning: warning(&topic, find, page.rows.is_empty(), is_part).await,
+        rows: match search.select.as_ref().filter(|_| !is_part) {
             Some(select) => page
                 .rows
                 .into_iter()
@@ -133,12 +158,15 @@ async fn run(topic: Topic, search: &Search) -> Result<Found> {
     })))
 }
 
-/// A failure to diagnose the query does not fail it.
-async fn warning(topic: &Topic, find: &Find, is_empty: bool) -> Option<String> {
+/// A failure to diagnose the query does not fail it. A part without rows cannot tell, and returns an empty warning.
+async fn warning(topic: &Topic, find: &Find, is_empty: bool, is_part: bool) -> Option<String> {
+    if is_part && is_empty && find.key.is_none() && topic.past().is_none() && topic.is_empty().await == Ok(true) {
+        return Some(String::new());
+    }
     topic.diagnose(find, is_empty).await.ok().flatten()
 }
 
-async fn explain(topic: &Topic, search: &Search) -> Result<Reply> {
+async fn explain(topic: &Topic, search: &Search, is_part: bool) -> Result<Reply> {
     let find = &search.find;
     let plan = match search.output {
         Output::Summary => format!("{}\n{}", topic.explain(&find.as_set(), false).await?, search.summary),
@@ -158,7 +186,7 @@ async fn explain(topic: &Topic, search: &Search) -> Result<Reply> {
         scan: true,
         ..find.clone()
     };
-    Ok(Reply::Plan(plan, warning(topic, &scan, true).await))
+    Ok(Reply::Plan(plan, warning(topic, &scan, true, is_part).await))
 }
 
 async fn stats(topic: &Topic) -> Result<Value> {

@@ -17,6 +17,7 @@ use tables::{Matches, Rows, Topic, Watch, block_on};
 use tokio::task::spawn_blocking;
 use weir_network::connection::response_memory::ResponseReservation;
 
+use super::gather::Merged;
 use super::search::SearchSlots;
 use super::{Outcome, RequestContext, Result, offload, panicked};
 
@@ -44,6 +45,8 @@ pub(super) enum Source {
     Changes(Box<Watcher>),
     /// The body of another node's response, and whether it is a watch.
     Remote(BodyDataStream, ChunkBuffer, bool),
+    /// Those of several nodes.
+    Merged(Box<Merged>),
 }
 
 pub(super) struct RowReader {
@@ -111,7 +114,10 @@ pub(super) async fn watch(topic: &Topic, request: &table_api::Watch, from: &From
 
 pub(super) fn outcome(source: Source, context: RequestContext<'_>, slots: Option<Arc<SearchSlots>>) -> Outcome {
     Outcome::Stream(Box::new(ReplyStream {
-        is_watch: matches!(source, Source::Changes(_) | Source::Remote(.., true)),
+        is_watch: match &source {
+            Source::Merged(merged) => merged.is_watch(),
+            source => matches!(source, Source::Changes(_) | Source::Remote(.., true)),
+        },
         source: Some(source),
         memory: context.connection.map(|(memory, _)| memory.clone()),
         slots,
@@ -149,6 +155,12 @@ impl ReplyStream {
                     self.source = Some(Source::Changes(watcher));
                     wait_for_memory(self.memory.as_ref()).await;
                     break chunk;
+                }
+                Some(Source::Merged(mut merged)) => {
+                    wait_for_memory(self.memory.as_ref()).await;
+                    let Some(chunk) = merged.next().await? else { continue };
+                    self.source = Some(Source::Merged(merged));
+                    break offload(chunk.size(), move || encode(chunk)).await?;
                 }
                 Some(Source::Remote(mut body, mut buffer, is_watch)) => {
                     let text = match body.next().await {

@@ -124,8 +124,8 @@ pub fn check_together(partitions: &[Partition]) -> Result<(), Refusal> {
         true => Ok(()),
         false => Err(Refusal::new(
             RefusalKind::Config,
-            "A table (kv.enable=true) needs one node with a replica of every partition, to serve requests for any row. Reassign \
-             the partitions or recreate the table.",
+            "Until the cluster is upgraded, a table (kv.enable=true) needs one node with a replica of every partition. Run `weir \
+             cluster upgrade`, or reassign the partitions.",
         )),
     }
 }

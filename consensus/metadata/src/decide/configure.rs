@@ -1,7 +1,7 @@
 //! What is set on a topic, a broker, a group, a subscription or a link.
 
 use super::assignment::check_listed_together;
-use super::{ConfigBudget, Context, Refusal, RefusalKind, says_table};
+use super::{ConfigBudget, Context, Refusal, RefusalKind, needs_common_node, says_table};
 use crate::features::{NEEDS_LEVEL_2, SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finalize, knows_kafka_4_4, knows_security};
 use crate::image::{Overrides, ResourceType};
 use crate::record::{MAX_STRING_LEN, ProducerIdsRecord, Record};
@@ -27,7 +27,7 @@ pub fn configure<'a>(
     if kind == ResourceType::Topic {
         let topic = context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?;
         level = level_for(context, overrides, topic.partitions.len())?;
-        if says_table(overrides) && !says_table(current) {
+        if needs_common_node(context.image, overrides) && !says_table(current) {
             check_listed_together(context.image, topic.id)?;
         }
     }

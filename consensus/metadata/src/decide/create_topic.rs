@@ -7,7 +7,8 @@ use uuid::Uuid;
 use super::assignment::{check_room, check_together, manual, place, together};
 use super::configure::level_for;
 use super::{
-    ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TieBreakerPlacer, TopicIds, says_table,
+    ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TieBreakerPlacer, TopicIds,
+    needs_common_node,
 };
 use crate::image::{Overrides, Partition, ResourceType};
 use crate::record::{Record, TopicRecord};
@@ -64,7 +65,7 @@ pub fn create_topic(
     let id = ids.next()?;
     let partitions = partitions_of(context, topic, id)?;
     let level = level_for(context, overrides, partitions.len())?;
-    if says_table(overrides) {
+    if needs_common_node(context.image, overrides) {
         check_together(&partitions)?;
     }
     let limited_partitions = if is_limited { partitions.len() } else { 0 };
@@ -81,7 +82,7 @@ pub fn create_topic(
             .map(|(property, value)| Record::config(ResourceType::Topic, name, property, Some(value))),
     );
     let mut placer = TieBreakerPlacer::new(context.image, context.rules.wants_tie_breakers());
-    records.extend(placer.create(id, says_table(overrides), 0, &partitions));
+    records.extend(placer.create(id, 0, &partitions));
     records.extend(level);
     Ok(MadeTopic {
         id,
@@ -134,7 +135,7 @@ fn partitions_of(context: &Context<'_>, topic: &NewTopic, id: Uuid) -> Result<Ve
     }
     let first = 0;
     let placed = place(context.image, start_of(id), first, count, replication_factor);
-    let placed = match says_table(&topic.configs) {
+    let placed = match needs_common_node(context.image, &topic.configs) {
         true => placed.map(together),
         false => placed,
     };

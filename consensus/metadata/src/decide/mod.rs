@@ -86,7 +86,13 @@ pub fn is_table(image: &Image, topic: &str) -> bool {
     says_table(image.overrides(ResourceType::Topic, topic))
 }
 
-/// Whether a topic with these settings is one.
+/// Whether one node must have all partitions of a topic with these settings. Below level 2 of `weir.version`, nodes cannot gather a
+/// table's rows from each other.
+pub fn needs_common_node(image: &Image, overrides: &Overrides) -> bool {
+    says_table(overrides) && !crate::features::has_level_2(image)
+}
+
+/// Whether a topic with these settings is a table.
 pub fn says_table(overrides: &Overrides) -> bool {
     overrides
         .get("kv.enable")

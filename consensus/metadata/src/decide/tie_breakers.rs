@@ -9,7 +9,7 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::assignment::{Site, sites};
-use super::{is_table, move_replicas, start_of};
+use super::{move_replicas, start_of};
 use crate::Decision;
 use crate::features::has_level_2;
 use crate::image::{Image, Marking, Partition, Topic};
@@ -28,14 +28,11 @@ pub struct TieBreakerPlacer<'i> {
     excluded: Option<i32>,
     /// How many this operation has given to each broker.
     placed: BTreeMap<i32, usize>,
-    /// The last choice for each table, whose partitions stay together.
-    of_tables: BTreeMap<Uuid, i32>,
 }
 
 /// A partition that needs a tie-breaker.
 struct Wanted<'a> {
     topic_id: Uuid,
-    is_table: bool,
     listed: [i32; 2],
     /// The partition, unless it is being created.
     existing: Option<&'a Partition>,
@@ -52,7 +49,6 @@ impl<'i> TieBreakerPlacer<'i> {
             sites: sites(image),
             excluded: None,
             placed: BTreeMap::new(),
-            of_tables: BTreeMap::new(),
         }
     }
 
@@ -62,14 +58,13 @@ impl<'i> TieBreakerPlacer<'i> {
     }
 
     /// The records that create these partitions of a topic, from index `first` on. Those with two replicas get a tie-breaker.
-    pub fn create(&mut self, topic_id: Uuid, is_table: bool, first: i32, partitions: &[Partition]) -> Vec<Record> {
+    pub fn create(&mut self, topic_id: Uuid, first: i32, partitions: &[Partition]) -> Vec<Record> {
         let (mut records, mut markings) = (Vec::new(), Vec::new());
         for (partition, index) in partitions.iter().zip(first..) {
             let mut record = partition.record(topic_id, index);
             let tie_breaker = record.replicas[..].try_into().ok().and_then(|listed| {
                 self.choose(&Wanted {
                     topic_id,
-                    is_table,
                     listed,
                     existing: None,
                     current: None,
@@ -109,7 +104,6 @@ impl<'i> TieBreakerPlacer<'i> {
         let tie_breaker = image.topic_by_id(group.topic_id).and_then(|topic| {
             self.choose(&Wanted {
                 topic_id: topic.id,
-                is_table: is_table(image, &topic.name),
                 listed: listed.try_into().ok()?,
                 existing: Some(topic.partition(group.partition)?),
                 current,
@@ -127,7 +121,6 @@ impl<'i> TieBreakerPlacer<'i> {
         if !self.is_enabled {
             return None;
         }
-        let together = self.of_tables.get(&wanted.topic_id).copied();
         let racks = wanted
             .listed
             .map(|id| self.image.broker(id).and_then(|it| it.rack.as_deref()));
@@ -136,7 +129,6 @@ impl<'i> TieBreakerPlacer<'i> {
             (
                 !site.is_running,
                 racks.iter().filter(|rack| **rack == site.rack).count(),
-                together != Some(site.id),
                 wanted.current != Some(site.id),
                 !has_data,
             )
@@ -154,9 +146,6 @@ impl<'i> TieBreakerPlacer<'i> {
             _ => wanted.current.or(chosen.map(|site| site.id))?,
         };
         *self.placed.entry(chosen).or_default() += 1;
-        if wanted.is_table {
-            self.of_tables.insert(wanted.topic_id, chosen);
-        }
         Some(chosen)
     }
 

@@ -181,12 +181,9 @@ impl Executor {
 
     /// Removes the moves that have ended from the controller state.
     fn retire(&mut self, pass: &mut Pass<'_>, job: &mut Job) {
-        let copying = moves::tables_with(pass.image, &pass.moving, |_, progress| progress == Progress::Copying);
-        let ended = pass.moving.extract_if(.., |(group, _, progress)| match progress {
-            Progress::Copying => false,
-            Progress::Done => !copying.contains(&group.topic_id),
-            Progress::Superseded => true,
-        });
+        let ended = pass
+            .moving
+            .extract_if(.., |(.., progress)| *progress != Progress::Copying);
         for (group, change, progress) in ended {
             pass.records.push(moves::removal(group));
             if progress == Progress::Done {

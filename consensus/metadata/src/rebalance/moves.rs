@@ -2,17 +2,14 @@
 //! `rebalance/moves`.
 //!
 //! An entry is written in the batch that starts its reassignment. It tells the move from an operator's, has what a cancellation
-//! restores, and makes brokers throttle the transfer, so no setting has to be removed afterwards. The entries of a table stay
-//! until all its moves have ended.
-
-use std::collections::BTreeSet;
+//! restores, and makes brokers throttle the transfer, so no setting has to be removed afterwards.
 
 use serde::{Deserialize, Serialize};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::{Amount, Job};
-use crate::decide::{is_table, move_replicas};
+use crate::decide::move_replicas;
 use crate::image::Image;
 use crate::record::Record;
 
@@ -114,33 +111,17 @@ pub(super) fn all(image: &Image) -> Vec<(GroupId, Move, Progress)> {
     image.state_entries(SECTION).filter_map(parse).collect()
 }
 
-/// The tables with a move for which `is_meant` holds.
-pub(super) fn tables_with(
-    image: &Image,
-    all: &[(GroupId, Move, Progress)],
-    is_meant: impl Fn(&Move, Progress) -> bool,
-) -> BTreeSet<Uuid> {
-    let meant = all.iter().filter(|(_, entry, progress)| is_meant(entry, *progress));
-    let mut topics: BTreeSet<Uuid> = meant.map(|(group, ..)| group.topic_id).collect();
-    topics.retain(|id| image.topic_by_id(*id).is_some_and(|topic| is_table(image, &topic.name)));
-    topics
-}
-
-/// Reverts the moves in progress for which `is_meant` holds, with all others of their tables. A move goes on instead if it would
-/// return to a broker that is down, where it could never end, or if a table's partitions would be separated.
+/// Reverts the moves in progress for which `is_meant` holds. A move goes on instead if it would return to a broker that is down, where
+/// it could never end.
 pub(super) fn revert(image: &Image, is_meant: impl Fn(&Move) -> bool) -> Vec<Record> {
     let is_up = |id: &i32| image.broker(*id).is_some_and(|broker| !broker.fenced);
     let can_revert = |entry: &Move, progress| {
         let mut removed = entry.from.nodes.iter().filter(|id| !entry.to.nodes.contains(id));
         progress == Progress::Copying && removed.all(is_up)
     };
-    let all = all(image);
-    let continuing = tables_with(image, &all, |entry, progress| !can_revert(entry, progress));
-    let meant = tables_with(image, &all, |entry, _| is_meant(entry));
     let mut records = Vec::new();
-    for (group, entry, progress) in &all {
-        let is_meant = is_meant(entry) || meant.contains(&group.topic_id);
-        if is_meant && can_revert(entry, *progress) && !continuing.contains(&group.topic_id) {
+    for (group, entry, progress) in &all(image) {
+        if is_meant(entry) && can_revert(entry, *progress) {
             records.extend(entry.from.assign(image, *group));
             records.push(removal(*group));
         }

@@ -8,31 +8,24 @@ use super::Facts;
 use super::brokers::Brokers;
 use super::disks::Disks;
 use super::moves::{Move, Replicas, is_moving};
-use crate::decide::is_table;
 use crate::image::Image;
 
 /// A plan in the metadata's terms.
 #[derive(Debug)]
 pub(super) struct Planned {
     pub(super) plan: Plan,
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<PlannedMove>,
     /// The partitions that keep a replica on a leaving broker.
     pub(super) stuck: Vec<GroupId>,
     /// The brokers that are down or silent but not dead. If there is one, the plan only empties leaving brokers.
     pub(super) awaited: Vec<i32>,
 }
 
-/// Moves that start in one batch: that of a partition, or all of a table.
-#[derive(Debug)]
-pub(super) struct Step(pub(super) Vec<PlannedMove>);
-
 #[derive(Debug)]
 pub(super) struct PlannedMove {
     pub(super) group: GroupId,
     /// The partition epoch at which it was planned.
     pub(super) epoch: i32,
-    /// Whether its topic was a table then.
-    pub(super) is_table: bool,
     pub(super) change: Move,
 }
 
@@ -53,7 +46,6 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
         PlannedMove {
             group: group_of(it.topic, it.partition),
             epoch: topics[it.topic].partitions[it.partition].partition_epoch,
-            is_table: cluster.topics[it.topic].together,
             change: Move {
                 from: replicas(&before.replicas, before.has_tie_breaker),
                 to: replicas(&it.replicas, before.has_tie_breaker),
@@ -61,13 +53,9 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
             },
         }
     };
-    let steps = plan
-        .moves
-        .chunk_by(|a, b| a.topic == b.topic && cluster.topics[a.topic].together)
-        .map(|moves| Step(moves.iter().map(planned).collect()));
-    let mut steps: Vec<Step> = steps.collect();
+    let mut steps: Vec<_> = plan.moves.iter().map(planned).collect();
     // Lost replicas are restored first.
-    steps.sort_by_key(|step| !brokers.any_down(&step.0[0].change.from.nodes));
+    steps.sort_by_key(|step| !brokers.any_down(&step.change.from.nodes));
     let stuck = plan.stuck.iter().map(|(topic, index)| group_of(*topic, *index));
     Planned {
         stuck: stuck.collect(),
@@ -109,7 +97,7 @@ fn describe(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks) 
         let partitions = topic.partitions.iter().zip(0..);
         let partitions = partitions.map(|(known, index)| partition(GroupId::new(topic.id, index), known));
         Topic {
-            together: is_table(image, &topic.name),
+            together: false,
             partitions: partitions.collect(),
         }
     });

@@ -7,19 +7,18 @@ use storage::journal::GroupId;
 use super::brokers::Brokers;
 use super::disks::Disks;
 use super::moves::{Move, Progress, Replicas};
-use super::planning::{PlannedMove, Step};
+use super::planning::PlannedMove;
 use super::{Amount, Facts, Job};
 use crate::config::FILES_FROM_BYTES;
-use crate::decide::is_table;
 use crate::image::Image;
 use crate::record::Record;
 
-/// The most partitions that one pass moves or gives another leader, unless a single table has more.
+/// The most partitions that one pass moves or gives another leader.
 pub(super) const MAX_PER_PASS: usize = 50;
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    steps: Vec<Step>,
+    steps: Vec<PlannedMove>,
     /// The moves that were dropped because their partition had changed since the plan.
     pub(super) dropped: u64,
     /// When each broker may take part in its next move. Small logs are sent as Raft entries, which brokers do not throttle, so
@@ -42,7 +41,7 @@ pub(super) struct Pass<'a> {
 }
 
 impl Queue {
-    pub(super) fn replace(&mut self, steps: Vec<Step>) {
+    pub(super) fn replace(&mut self, steps: Vec<PlannedMove>) {
         (self.steps, self.dropped) = (steps, 0);
     }
 
@@ -51,11 +50,11 @@ impl Queue {
     }
 
     pub(super) fn partitions(&self) -> u64 {
-        self.steps.iter().map(|step| step.0.len() as u64).sum()
+        self.steps.len() as u64
     }
 
     pub(super) fn amount(&self) -> Amount {
-        let moves = self.steps.iter().flat_map(|step| &step.0);
+        let moves = self.steps.iter();
         moves.fold(Amount::default(), |sum, it| sum.plus(it.change.amount()))
     }
 
@@ -81,34 +80,31 @@ impl Queue {
             }
         }
         let mut started = 0;
-        self.steps.retain(|Step(moves)| {
+        self.steps.retain(|planned| {
             let is_free = |id: i32| {
                 busy.get(&id).is_none_or(|count| *count < settings.moves_per_broker)
                     && self.next_start_ms.get(&id).is_none_or(|ms| *ms <= now_ms)
             };
-            let are_free = |it: &PlannedMove| participants(pass.facts, it.group, &it.change).all(is_free);
-            if started >= MAX_PER_PASS || !moves.iter().all(are_free) {
+            if started >= MAX_PER_PASS || !participants(pass.facts, planned.group, &planned.change).all(is_free) {
                 return true;
             }
-            if !moves.iter().all(|it| is_current(pass.image, it)) {
-                self.dropped += moves.len() as u64;
+            if !is_current(pass.image, planned) {
+                self.dropped += 1;
                 return false;
             }
-            if !moves.iter().all(|it| is_healthy(pass, it)) || !have_room(disks, moves) {
+            let bytes = disks.size(planned.group);
+            if !is_healthy(pass, planned) || !planned.change.added().all(|id| disks.has_room(id, bytes)) {
                 return true;
             }
-            for planned in moves {
-                let bytes = disks.size(planned.group);
-                planned.change.added().for_each(|id| disks.take(id, bytes));
-                let unthrottled = if bytes < FILES_FROM_BYTES { bytes } else { 0 };
-                for id in participants(pass.facts, planned.group, &planned.change) {
-                    *busy.entry(id).or_default() += 1;
-                    let next_ms = self.next_start_ms.entry(id).or_default();
-                    *next_ms = now_ms.max(*next_ms) + unthrottled * 1_000 / rate;
-                }
-                begin(pass, planned, bytes);
+            planned.change.added().for_each(|id| disks.take(id, bytes));
+            let unthrottled = if bytes < FILES_FROM_BYTES { bytes } else { 0 };
+            for id in participants(pass.facts, planned.group, &planned.change) {
+                *busy.entry(id).or_default() += 1;
+                let next_ms = self.next_start_ms.entry(id).or_default();
+                *next_ms = now_ms.max(*next_ms) + unthrottled * 1_000 / rate;
             }
-            started += moves.len();
+            begin(pass, planned, bytes);
+            started += 1;
             false
         });
         started > 0
@@ -122,12 +118,9 @@ fn participants<'a>(facts: &'a Facts<'a>, group: GroupId, change: &'a Move) -> i
 }
 
 fn is_current(image: &Image, planned: &PlannedMove) -> bool {
-    let (topic, partition) = (
-        image.topic_by_id(planned.group.topic_id),
-        image.partition(planned.group),
-    );
-    partition.is_some_and(|it| it.partition_epoch == planned.epoch)
-        && topic.is_some_and(|it| is_table(image, &it.name) == planned.is_table)
+    image
+        .partition(planned.group)
+        .is_some_and(|it| it.partition_epoch == planned.epoch)
         && Replicas::of(image, planned.group).as_ref() == Some(&planned.change.from)
 }
 
@@ -141,17 +134,6 @@ fn is_healthy(pass: &Pass<'_>, planned: &PlannedMove) -> bool {
     };
     let leadership = (pass.facts.leader_of)(planned.group);
     leadership.is_some_and(|(_, in_sync)| from.nodes.iter().all(|id| in_sync.contains(id) || is_excused(id)))
-}
-
-fn have_room(disks: &Disks, moves: &[PlannedMove]) -> bool {
-    let mut needed: BTreeMap<i32, u64> = BTreeMap::new();
-    for planned in moves {
-        for id in planned.change.added() {
-            let bytes = needed.entry(id).or_default();
-            *bytes = bytes.saturating_add(disks.size(planned.group));
-        }
-    }
-    needed.into_iter().all(|(id, bytes)| disks.has_room(id, bytes))
 }
 
 fn begin(pass: &mut Pass<'_>, PlannedMove { group, change, .. }: &PlannedMove, bytes: u64) {

@@ -147,7 +147,7 @@ pub fn preview(image: &Image, facts: &Facts<'_>, source: UsageSource<'_>, lists_
     let brokers = Brokers::of(image, facts);
     let disks = Disks::collect(image, facts.settings, source);
     let planned = plan(image, facts, &brokers, &disks, Goal::Balance);
-    let moves = || planned.steps.iter().flat_map(|step| &step.0);
+    let moves = || planned.steps.iter();
     let name = |group: GroupId| image.topic_by_id(group.topic_id).map_or("", |topic| &topic.name);
 
     let preferred: BTreeMap<GroupId, i32> = moves().map(|it| (it.group, it.change.to.nodes[0])).collect();

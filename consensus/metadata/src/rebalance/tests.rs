@@ -1,6 +1,6 @@
 //! The executor against an image, with the partitions' leaders played by the test.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use storage::journal::GroupId;
 use uuid::Uuid;
@@ -26,8 +26,6 @@ struct Rig {
     /// Free bytes by broker, of 1,000 GiB. The others have all.
     free: BTreeMap<i32, u64>,
     lagging: Option<i32>,
-    /// Whether passes stop after planning.
-    only_plans: bool,
 }
 
 impl Rig {
@@ -46,7 +44,6 @@ impl Rig {
             bytes: GIB,
             free: BTreeMap::new(),
             lagging: None,
-            only_plans: false,
         };
         (1..=brokers).for_each(|id| rig.register(id));
         rig.apply(vec![WEIR.at_max()]);
@@ -168,7 +165,7 @@ impl Rig {
             leader_of: &|group| leaderships.get(&group).cloned(),
         };
         let source = |ids: &[i32]| ids.iter().map(|id| (*id, usage(id))).collect();
-        if self.executor.prepare(&self.image, &facts, &source) && !self.only_plans {
+        if self.executor.prepare(&self.image, &facts, &source) {
             let decision = self.executor.advance(&self.image, &facts);
             self.leaders.extend(decision.response);
             self.apply(decision.records);
@@ -242,27 +239,6 @@ fn a_cancellation_restores_the_replicas_and_leaves_no_throttle() {
     rig.run(5_000);
     assert_eq!((rig.targets(), rig.job().state), (before, JobState::Cancelled));
     assert!(!moves::any(&rig.image) && throttle(&rig.image, moving[0], || 7).is_none());
-}
-
-#[test]
-fn a_table_moves_in_one_batch_and_is_not_split_by_a_cancellation() {
-    let mut rig = Rig::new(2);
-    let first = rig.create("users", 6, &[1]);
-    rig.apply(vec![Record::config(
-        ResourceType::Topic,
-        "users",
-        "kv.enable",
-        Some(&"true".to_owned()),
-    )]);
-    rig.cordon(1);
-    rig.start();
-    rig.pass();
-    assert_eq!(rig.changing().len(), 6);
-    rig.complete(first);
-    rig.pass();
-    rig.command(Command::Cancel);
-    rig.run(1_000);
-    assert_eq!((rig.counts(), moves::any(&rig.image)), (vec![0, 6], false));
 }
 
 #[test]
@@ -402,13 +378,9 @@ fn a_move_gets_a_new_target_if_its_broker_is_cordoned() {
 }
 
 #[test]
-fn a_topic_that_becomes_a_table_is_not_split_by_the_earlier_plan() {
+fn a_table_is_spread_like_any_topic() {
     let mut rig = Rig::new(3);
     rig.create("users", 12, &[1]);
-    rig.cordon(1);
-    rig.start();
-    rig.only_plans = true;
-    rig.pass();
     let enabled = "true".to_owned();
     rig.apply(vec![Record::config(
         ResourceType::Topic,
@@ -416,10 +388,9 @@ fn a_topic_that_becomes_a_table_is_not_split_by_the_earlier_plan() {
         "kv.enable",
         Some(&enabled),
     )]);
-    rig.only_plans = false;
+    rig.start();
     rig.run(10_000);
-    assert_eq!(BTreeSet::from_iter(rig.counts()), BTreeSet::from([0, 12]));
-    assert_eq!((rig.counts()[0], rig.job().state), (0, JobState::Done));
+    assert_eq!((rig.counts(), rig.job().state), (vec![4, 4, 4], JobState::Done));
 }
 
 #[test]

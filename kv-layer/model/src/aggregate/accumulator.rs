@@ -1,5 +1,7 @@
 //! The running state of one aggregate function in one group. Null values are ignored.
 
+use serde::{Deserialize, Serialize};
+
 use super::{Measure, json, text_len};
 use crate::{Error, Found, Number, Result, Value};
 
@@ -21,6 +23,13 @@ pub(super) struct Total {
     lost: f64,
     has_others: bool,
     count: u64,
+}
+
+/// An accumulator as nodes send it to each other. Floats are sent as bits, because a sum may be infinite.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Partial {
+    Total(i128, Option<(u64, u64)>, u64),
+    Extreme(serde_json::Value),
 }
 
 impl Accumulator {
@@ -45,6 +54,35 @@ impl Accumulator {
             (Accumulator::Max(greatest), _) if order(greatest).is_gt() => *greatest = owned(),
             _ => {}
         }
+    }
+
+    pub(super) fn partial(&self) -> Partial {
+        match self {
+            Accumulator::Sum(total) | Accumulator::Avg(total) => {
+                let others = total.has_others.then(|| (total.others.to_bits(), total.lost.to_bits()));
+                Partial::Total(total.whole, others, total.count)
+            }
+            Accumulator::Min(value) | Accumulator::Max(value) => Partial::Extreme(value.into()),
+        }
+    }
+
+    /// Adds the state of the same function over other rows. Returns `None` if it is that of another function.
+    pub(super) fn merge(&mut self, partial: &Partial) -> Option<()> {
+        match (&mut *self, partial) {
+            (Accumulator::Sum(total) | Accumulator::Avg(total), Partial::Total(whole, others, count)) => {
+                total.whole = total.whole.checked_add(*whole)?;
+                total.count = total.count.checked_add(*count)?;
+                if let Some((others, lost)) = others {
+                    total.add_float(f64::from_bits(*others));
+                    total.lost += f64::from_bits(*lost);
+                }
+            }
+            (Accumulator::Min(_) | Accumulator::Max(_), Partial::Extreme(value)) => {
+                self.add(&Found::from(&Value::try_from(value).ok()?));
+            }
+            _ => return None,
+        }
+        Some(())
     }
 
     /// Bytes of the text that it keeps.
@@ -79,7 +117,10 @@ impl Total {
             self.whole += whole;
             return;
         }
-        let number = number.as_f64();
+        self.add_float(number.as_f64());
+    }
+
+    fn add_float(&mut self, number: f64) {
         let sum = self.others + number;
         self.lost += match self.others.abs() >= number.abs() {
             true => (self.others - sum) + number,

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
 
-use super::accumulator::Accumulator;
+use super::accumulator::{Accumulator, Partial};
 use super::{MAX_BYTES, Measure, Summary, json, text_len};
 use crate::{Column, Condition, Error, Filter, Found, KvRow, Result, Value};
 
@@ -34,6 +34,9 @@ struct Group {
     count: u64,
     accumulators: Box<[Accumulator]>,
 }
+
+/// A group as nodes send it to each other: its values, its count and its accumulators.
+type PartialGroup = (Vec<serde_json::Value>, u64, Vec<Partial>);
 
 impl<'s> Groups<'s> {
     /// That of no rows.
@@ -120,6 +123,11 @@ impl<'s> Groups<'s> {
             accumulator.add(value);
             self.bytes += accumulator.text_len();
         }
+        self.check_size()
+    }
+
+    #[inline]
+    fn check_size(&self) -> Result<()> {
         if self.groups.len() > MAX_GROUPS || self.bytes > MAX_BYTES {
             bail!(
                 "the result exceeds {MAX_GROUPS} groups or distinct values, or {} MiB: narrow the condition, or page through the \
@@ -149,6 +157,41 @@ impl<'s> Groups<'s> {
         self.positions.insert(self.encoded[..].into(), self.groups.len());
         self.groups.push(group);
         self.groups.len() - 1
+    }
+
+    /// The exact state as a JSON list, for [`Groups::merge`]. Results cannot be merged: averages lack their weights.
+    pub fn into_partial(self) -> String {
+        let groups = self.groups.iter().map(|group| -> PartialGroup {
+            let accumulators = group.accumulators.iter().map(Accumulator::partial);
+            (
+                group.values.iter().map(Into::into).collect(),
+                group.count,
+                accumulators.collect(),
+            )
+        });
+        serde_json::to_string(&groups.collect::<Vec<_>>()).expect("it contains no map")
+    }
+
+    /// Adds the [state](Groups::into_partial) of the same summary over other rows.
+    pub fn merge(&mut self, partial: &str) -> Result<()> {
+        let malformed = || Error::Unavailable("another node's groups do not match the query".to_owned());
+        let groups: Vec<PartialGroup> = serde_json::from_str(partial).map_err(|_| malformed())?;
+        for (values, count, partials) in groups {
+            if values.len() != self.summary.group.len() || values.len() + partials.len() != self.columns.len() {
+                return Err(malformed());
+            }
+            let values = values.iter().map(Value::try_from).collect::<Result<Vec<_>>>()?;
+            let position = self.position_of(&values.iter().map(Found::from).collect::<Vec<_>>());
+            let group = &mut self.groups[position];
+            group.count += count;
+            for (accumulator, partial) in group.accumulators.iter_mut().zip(&partials) {
+                self.bytes -= accumulator.text_len();
+                accumulator.merge(partial).ok_or_else(malformed)?;
+                self.bytes += accumulator.text_len();
+            }
+            self.check_size()?;
+        }
+        Ok(())
     }
 
     /// A JSON list of the groups in their order, each a list of what [`Summary::columns`] names.

@@ -137,3 +137,29 @@ proptest! {
         prop_assert_eq!(found.into_json(), expected.into_json());
     }
 }
+
+proptest! {
+    /// Quarters are exact in floating point, so the order of additions does not matter.
+    #[test]
+    fn merged_groups_equal_those_of_all_rows(
+        rows in prop::collection::vec((0..3_usize, 0..6_usize, prop::option::of(any::<i64>()), any::<bool>()), 0..60),
+    ) {
+        let mut summary = Summary { group: Column::parse("g").unwrap(), ..Summary::default() };
+        for measure in Measure::ALL {
+            *summary.measured_mut(measure) = Column::parse("n").unwrap();
+        }
+        let (mut whole, mut parts) = (Groups::new(&summary), [(); 3].map(|()| Groups::new(&summary)));
+        for (key, (part, group, number, is_whole)) in rows.into_iter().enumerate() {
+            let group = ["1", "1.0", "null", "\"1\"", "18446744073709551615", "0.1"][group];
+            let number = number.map(|n| if is_whole { n.to_string() } else { ((n % 1000) as f64 / 4.0).to_string() });
+            let row = row(key, format!(r#"{{"g":{group},"n":{}}}"#, number.as_deref().unwrap_or("null")));
+            whole.add(&row).unwrap();
+            parts[part].add(&row).unwrap();
+        }
+        let mut merged = Groups::new(&summary);
+        for part in parts {
+            merged.merge(&part.into_partial()).unwrap();
+        }
+        prop_assert_eq!(merged.into_json(), whole.into_json());
+    }
+}

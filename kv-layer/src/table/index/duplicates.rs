@@ -16,7 +16,6 @@ pub(crate) struct SharedEntry {
 /// A row and one of its values in an index.
 pub(crate) struct ValueEntry {
     pub(crate) value: Vec<u8>,
-    pub(crate) hash: KeyHash,
     pub(crate) offset: i64,
 }
 
@@ -31,9 +30,9 @@ impl Table {
             return (found, next);
         };
         index.blocks.each(from, &[u8::MAX], |entry, offset| {
-            let Some(hash) = is_live(&self.keydir, entry, offset).filter(|hash| !has_ended(*hash, offset)) else {
+            if is_live(&self.keydir, entry, offset).is_none_or(|hash| has_ended(hash, offset)) {
                 return true;
-            };
+            }
             let value = entry[..entry.len() - HASH_LEN].to_vec();
             if found.last().is_some_and(|last| last.value == value) {
                 next = Some(encode::beginning_with(value.clone()).end);
@@ -41,7 +40,7 @@ impl Table {
                 next = Some(value);
                 return false;
             }
-            found.push(ValueEntry { value, hash, offset });
+            found.push(ValueEntry { value, offset });
             next.is_none()
         });
         (found, next)

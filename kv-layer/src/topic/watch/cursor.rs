@@ -11,14 +11,22 @@ use std::sync::Arc;
 
 use model::{Error, Result, Revision, WatchPlace};
 use node::Partition;
+use storage::journal::GroupId;
 use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
 use twox_hash::XxHash3_128;
 
-use super::now_ms;
+use super::{gathered, now_ms};
 use crate::table::Table;
 
 /// The place in these tables, of which each was read up to an offset.
-pub(super) fn reached<'t>(read: impl Iterator<Item = (&'t Arc<Table>, i64)> + Clone, at_ms: i64) -> WatchPlace {
+pub(super) fn reached<'t>(
+    read: impl Iterator<Item = (&'t Arc<Table>, i64)> + Clone,
+    at_ms: i64,
+    is_part: bool,
+) -> WatchPlace {
+    if is_part {
+        return gathered::part_place(read, at_ms);
+    }
     let is_clustered = read.clone().take(1).any(|(table, _)| table.node.meta().place.is_some());
     let min_epoch = if is_clustered { FIRST_RECOVERY_EPOCH } else { 0 };
     WatchPlace {
@@ -41,17 +49,20 @@ pub(crate) fn is_in<'p>(place: &WatchPlace, partitions: impl ExactSizeIterator<I
     partitions.len() == place.offsets.len() && (matches(0) || matches(FIRST_RECOVERY_EPOCH))
 }
 
-/// The last bits of the topic id, changed by the epochs from `min_epoch` on.
 fn tag<'p>(read: impl Iterator<Item = (&'p Partition, i64)>, min_epoch: i32) -> u16 {
+    tag_of_epochs(
+        read.map(|(partition, next)| (partition.id, partition.reader().epoch_of(next - 1))),
+        min_epoch,
+    )
+}
+
+/// The last bits of the topic id, changed by the epochs from `min_epoch` on.
+pub(super) fn tag_of_epochs(epochs: impl Iterator<Item = (GroupId, Option<i32>)>, min_epoch: i32) -> u16 {
     let (mut topic, mut digest) = (0, None);
-    for (partition, next) in read {
-        topic = partition.id.topic_id.as_u128() as u16;
-        if let Some(epoch) = partition
-            .reader()
-            .epoch_of(next - 1)
-            .filter(|epoch| *epoch >= min_epoch)
-        {
-            let bytes = (i64::from(partition.id.partition) << 32 | i64::from(epoch)).to_be_bytes();
+    for (id, epoch) in epochs {
+        topic = id.topic_id.as_u128() as u16;
+        if let Some(epoch) = epoch.filter(|epoch| *epoch >= min_epoch) {
+            let bytes = (i64::from(id.partition) << 32 | i64::from(epoch)).to_be_bytes();
             digest = Some(XxHash3_128::oneshot_with_seed(digest.unwrap_or(0), &bytes) as u64);
         }
     }
@@ -61,10 +72,10 @@ fn tag<'p>(read: impl Iterator<Item = (&'p Partition, i64)>, min_epoch: i32) -> 
 
 /// The place behind a state of a row, and the time at which that was written, if it is still known.
 pub(super) fn behind(revision: Revision, tables: &[Arc<Table>]) -> Result<(Vec<i64>, Option<i64>)> {
-    let ([table], 0) = (tables, revision.partition) else {
+    let partitions = tables.first().map_or(0, |table| table.layout.partitions);
+    let ([table], 1, 0) = (tables, partitions, revision.partition) else {
         return Err(Error::invalid(format!(
-            "revision {revision} covers one partition, but the table has {}: resume from a watch cursor",
-            tables.len()
+            "revision {revision} covers one partition, but the table has {partitions}: resume from a watch cursor"
         )));
     };
     let reader = &table.reader;
@@ -78,15 +89,19 @@ pub(super) fn behind(revision: Revision, tables: &[Arc<Table>]) -> Result<(Vec<i
 
 /// The place at offsets that come without a time. A deletion behind it stays in the log for its time from its writing on, so the oldest of
 /// the next records says how old the place is; one that is gone makes it as old as any.
-pub(crate) fn place_at(tables: &[Arc<Table>], offset_of: impl Fn(i32) -> Option<i64>) -> Result<WatchPlace> {
+pub(crate) fn place_at(
+    tables: &[Arc<Table>],
+    offset_of: impl Fn(i32) -> Option<i64>,
+    is_part: bool,
+) -> Result<WatchPlace> {
     let (mut read, mut at_ms) = (Vec::new(), now_ms(tables));
-    for (number, table) in (0..).zip(tables) {
+    for table in tables {
         let start = table.reader.start_offset();
-        let offset = offset_of(number).unwrap_or(start);
+        let offset = offset_of(table.number()).unwrap_or(start);
         if (start..table.stable().offset).contains(&offset) {
             at_ms = at_ms.min(table.record_at(offset)?.map_or(0, |record| record.timestamp.max(0)));
         }
         read.push((table, offset));
     }
-    Ok(reached(read.into_iter(), at_ms))
+    Ok(reached(read.into_iter(), at_ms, is_part))
 }

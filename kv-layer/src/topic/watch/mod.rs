@@ -4,6 +4,7 @@
 //! a watcher goes on, or the log has lost records that it saw, it is told to begin anew ([`Change::Restart`]), and gets all rows.
 
 pub(super) mod cursor;
+mod gathered;
 mod schema;
 
 use std::collections::VecDeque;
@@ -18,12 +19,16 @@ use tokio::sync::Notify;
 use crate::store::{EXPIRED, expiry_of, unavailable};
 use crate::table::Table;
 
+pub use gathered::GatheredPlace;
+
 /// Bytes of the log that are read at once, unless one batch has more.
 const READ_BYTES: u64 = 64 << 10;
 
 /// Watches a table: [`Watch::wait`], [`Watch::read`], then [`Watch::take`] until there is nothing more, and again.
 pub struct Watch {
     partitions: Vec<WatchedPartition>,
+    /// Whether it is one of several that make up a [`GatheredPlace`].
+    is_part: bool,
     prefix: Bytes,
     /// What was read and not taken yet.
     changes: VecDeque<Change>,
@@ -53,11 +58,15 @@ struct WatchedPartition {
 impl Watch {
     /// Watches the rows whose keys begin with `prefix`.
     pub(crate) fn new(tables: &[Arc<Table>], from: &From, prefix: &[u8]) -> Result<Self> {
-        let watched = |(number, table): (i32, &Arc<Table>)| {
+        Watch::open(tables, from, prefix, false)
+    }
+
+    pub(super) fn open(tables: &[Arc<Table>], from: &From, prefix: &[u8], is_part: bool) -> Result<Self> {
+        let watched = |table: &Arc<Table>| {
             let end = table.stable().offset;
             WatchedPartition {
                 table: table.clone(),
-                number,
+                number: table.number(),
                 next: end,
                 taken: end,
                 current_until: end,
@@ -65,7 +74,8 @@ impl Watch {
             }
         };
         let mut watch = Watch {
-            partitions: (0..).zip(tables).map(watched).collect(),
+            partitions: tables.iter().map(watched).collect(),
+            is_part,
             prefix: Bytes::copy_from_slice(prefix),
             changes: VecDeque::new(),
             turn: 0,
@@ -76,6 +86,7 @@ impl Watch {
         match from {
             From::Now => {}
             From::Current => watch.begin_anew(),
+            From::Place(place) if is_part => watch.go_on(gathered::offsets(place, tables), Some(place.at_ms)),
             From::Place(place) => watch.go_on(cursor::offsets(place, tables), Some(place.at_ms)),
             From::Revision(revision) => {
                 let (offsets, at_ms) = cursor::behind(*revision, tables)?;
@@ -224,7 +235,7 @@ impl Watch {
             let taken = if all_taken { watched.next } else { watched.taken };
             (&watched.table, taken)
         });
-        cursor::reached(taken, known_ms)
+        cursor::reached(taken, known_ms, self.is_part)
     }
 
     /// The next change of those that were read.
@@ -235,7 +246,10 @@ impl Watch {
             Change::Delete { revision, .. } => *revision,
             Change::Restart => return Some(change),
         };
-        self.partitions[revision.partition as usize].taken = revision.offset + 1;
+        let index = self
+            .partitions
+            .partition_point(|watched| watched.number < revision.partition);
+        self.partitions[index].taken = revision.offset + 1;
         Some(change)
     }
 

@@ -55,6 +55,10 @@ impl Cluster {
                 Request::Get(id, key) => self.get_here(id.into(), &key).await.map(Response::Row),
                 Request::Values(id, sought) => self.look_here(id.into(), &sought).await.map(Response::Values),
                 Request::Earlier(id, writes) => self.earlier_here(id.into(), writes).await.map(Response::Earlier),
+                Request::Survey(id, index, step) => {
+                    let table = self.table(&self.partition(id.into())?).await?;
+                    table.survey_as_leader(&index, step).await.map(Response::Survey)
+                }
             }
         })
     }

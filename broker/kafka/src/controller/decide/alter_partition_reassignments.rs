@@ -17,7 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 use storage::journal::GroupId;
 
 use super::{ApiError, Decision};
-use node::metadata::decide::{MAX_RECORDS_PER_OPERATION, TieBreakerPlacer, assignment, cancel_move, is_table};
+use node::metadata::decide::{MAX_RECORDS_PER_OPERATION, TieBreakerPlacer, assignment, cancel_move, needs_common_node};
 use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
 use node::metadata::image::Image;
 use node::metadata::record::Record;
@@ -90,12 +90,14 @@ pub fn reassign_partitions(
     Decision { records, response }
 }
 
-/// Refuses moves after which no node has all of a table.
+/// Refuses moves after which no node has all of a table, if the cluster needs that.
 fn check_table(image: &Image, topic: &str, moves: &Moves) -> Result<(), ApiError> {
-    let Some(topic) = image
-        .topic(topic)
-        .filter(|_| is_table(image, topic) && !moves.is_empty())
-    else {
+    let Some(topic) = image.topic(topic).filter(|_| {
+        needs_common_node(
+            image,
+            image.overrides(node::metadata::image::ResourceType::Topic, topic),
+        ) && !moves.is_empty()
+    }) else {
         return Ok(());
     };
     let after = image.after(moves.values().flatten(), image.offset(), image.epoch());

@@ -118,7 +118,7 @@ fn add_partitions(
         }
     };
     let mut placer = TieBreakerPlacer::new(context.image, context.plain().rules.wants_tie_breakers());
-    records.extend(placer.create(existing.id, false, present as i32, &partitions));
+    records.extend(placer.create(existing.id, present as i32, &partitions));
     Ok(())
 }
 

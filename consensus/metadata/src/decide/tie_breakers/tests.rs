@@ -2,7 +2,7 @@ use proptest::prelude::*;
 use proptest::sample::subsequence;
 
 use super::*;
-use crate::decide::assignment::{place, together};
+use crate::decide::assignment::place;
 use crate::decide::{Registration, cancel_move, grow_internal_topics, register_broker, renew, set_fenced, settle};
 use crate::features::WEIR;
 use crate::image::{CORDONED, ListedChange, Placement, ResourceType, Roles};
@@ -39,7 +39,7 @@ impl Cluster {
     fn with_partition(brokers: usize, nodes: &[i32]) -> Self {
         let mut cluster = Cluster::with_racks(&vec![None; brokers]);
         let placer = &mut TieBreakerPlacer::new(&cluster.0, false);
-        cluster.add_topic(ID, placer.create(ID, false, 0, &[Partition::created(nodes, nodes)]));
+        cluster.add_topic(ID, placer.create(ID, 0, &[Partition::created(nodes, nodes)]));
         cluster.apply(move_replicas(&cluster.0, GROUP, nodes, nodes.get(2).copied()));
         cluster
     }
@@ -64,7 +64,7 @@ impl Cluster {
     /// Creates a topic with replication factor 2, and returns its placements.
     fn create(&mut self, id: Uuid, count: usize) -> Vec<Placement> {
         let partitions = place(&self.0, start_of(id), 0, count, 2).unwrap();
-        self.add_topic(id, self.placer().create(id, false, 0, &partitions));
+        self.add_topic(id, self.placer().create(id, 0, &partitions));
         let placement = |index| self.0.placement(GroupId::new(id, index)).unwrap();
         (0..count as i32).map(placement).collect()
     }
@@ -312,12 +312,11 @@ fn a_tie_breaker_leaves_an_emptied_broker_and_one_that_fails_while_it_copies() {
 }
 
 #[test]
-fn a_table_has_all_its_tie_breakers_on_one_broker() {
+fn tie_breakers_are_removed_with_their_topic() {
     let mut cluster = Cluster::with_racks(&[None; 6]);
-    let partitions = together(place(&cluster.0, 0, 0, 8, 2).unwrap());
-    cluster.add_topic(ID, cluster.placer().create(ID, true, 0, &partitions));
+    let partitions = place(&cluster.0, 0, 0, 8, 2).unwrap();
+    cluster.add_topic(ID, cluster.placer().create(ID, 0, &partitions));
     assert!(cluster.tie_breaker().is_some());
-    assert!((0..8).all(|index| cluster.0.tie_breaker(GroupId::new(ID, index)) == cluster.tie_breaker()));
     cluster.apply(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id: ID })]);
     assert!(!cluster.0.has_any_tie_breakers());
 }
@@ -335,7 +334,7 @@ fn a_tie_breaker_shares_a_rack_only_if_the_listed_replicas_have_two() {
     for (racks, shares) in [([0, 1, 2], false), ([0, 1, 0], true), ([0, 0, 0], false)] {
         let mut cluster = Cluster::with_racks(&racks.map(Some));
         let partition = Partition::created(&[1, 2], &[1, 2]);
-        cluster.add_topic(ID, cluster.placer().create(ID, false, 0, &[partition]));
+        cluster.add_topic(ID, cluster.placer().create(ID, 0, &[partition]));
         assert_eq!(cluster.0.tie_breaker_shares_rack(GROUP), shares, "{racks:?}");
     }
 }

@@ -149,7 +149,9 @@ impl Node {
             let leader = self.living_leader(GroupId::new(topic_id, index));
             leader.is_none_or(|it| it.in_sync.contains(&node))
         };
-        let table = image.topic_by_id(topic_id).filter(|it| is_table(image, &it.name));
+        let table = image
+            .topic_by_id(topic_id)
+            .filter(|it| is_table(image, &it.name) && !has_level_2(image));
         table.is_some_and(|it| awaits_whole_table(&it.partitions, has_caught_up))
     }
 

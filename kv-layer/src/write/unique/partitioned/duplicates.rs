@@ -1,21 +1,29 @@
-//! Scans for duplicates that predate a unique index. The leader of the first partition does it, on its replicas of all partitions.
+//! Scans for duplicates that predate a unique index. The leader of the first partition does it, on its own replicas and on the leaders
+//! of the other partitions.
 //!
 //! Order: every partition checks its writes; the replicas catch up with all earlier writes; their indexes are merged. No check of a
 //! write waits for this scan or depends on its result.
 
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
 use model::Result;
 
+use super::survey_source::SurveySource;
+use crate::rpc::{SurveyReply, SurveyStep, unexpected};
 use crate::runtime::yield_now;
-use crate::store::{Constraint, UniqueState, ValueQuery, key_text, unavailable};
-use crate::table::{Table, ValueEntry, value_range};
+use crate::store::{Blob, Constraint, UniqueState, ValueQuery, unavailable};
+use crate::table::{Table, value_range};
 use crate::write::unique::build::{Duplicates, LONG_PAUSE_MS, MAX_NAMED, PAUSE_MS};
 
 const LOG_TARGET: &str = "tables::unique::wide::survey";
 
-/// Two rows that have had the same value, each with the place of its table.
-type Pair<'v> = [&'v (ValueEntry, usize); 2];
+/// An index entry.
+struct Entry {
+    value: Blob,
+    partition: usize,
+    offset: i64,
+}
 
 impl Table {
     /// How a rule stands; in the first of several partitions for all of them.
@@ -34,11 +42,23 @@ impl Table {
             if std::mem::replace(&mut rule.survey.turn.lock().is_busy, true) {
                 continue;
             }
-            if matches!(*rule.survey.state.borrow(), UniqueState::Shared(_)) {
+            let has_failed = matches!(*rule.survey.state.borrow(), UniqueState::Shared(_));
+            let must_recheck = has_failed && self.surveys_remotely();
+            if has_failed && !must_recheck {
                 rule.survey.state.send_replace(UniqueState::Checked);
             }
             let (table, surveyed) = (self.clone(), rule.clone());
-            let survey = async move { table.note_surveyed(&surveyed, table.survey(&surveyed).await) };
+            let survey = async move {
+                if must_recheck {
+                    // `is_survey_due` has seen only the partitions on this node.
+                    if table.has_known_duplicate(&surveyed).await != Ok(false) {
+                        surveyed.survey.turn.lock().is_busy = false;
+                        return;
+                    }
+                    surveyed.survey.state.send_replace(UniqueState::Checked);
+                }
+                table.note_surveyed(&surveyed, table.survey(&surveyed).await);
+            };
             if let Err(error) = self.on_own_thread("weir-unique", Box::pin(survey)) {
                 self.note_surveyed(rule, Err(unavailable(error)));
             }
@@ -112,27 +132,28 @@ impl Table {
     async fn survey(&self, rule: &Constraint) -> Result<Duplicates> {
         let sought = ValueQuery(vec![(rule.name.to_string(), Vec::new())]);
         self.ask_others(&sought, None).await?;
-        let (mut tables, mut shared) = (Vec::new(), Duplicates::default());
+        let (mut sources, mut shared) = (Vec::new(), Duplicates::default());
         for id in self.partition_ids() {
-            let table = self.sibling(id).await?;
-            table.build_index(&rule.over).await?;
-            table.have_all().await?;
-            table.name_untold(rule, &mut shared).await?;
-            tables.push(table);
+            let source = self.survey_source(id).await?;
+            let SurveyReply::Prepared(untold) = source.ask(rule, SurveyStep::Prepare).await? else {
+                return Err(unexpected());
+            };
+            shared.said.extend(untold);
+            sources.push(source);
         }
         let mut rest = Some(value_range().start);
         while let Some(from) = rest.take()
             && shared.said.len() < MAX_NAMED
         {
-            let rows;
-            (rows, rest) = next_of_all(&tables, rule, &from);
-            let of_values: Vec<_> = rows.chunk_by(|(one, _), (other, _)| one.value == other.value).collect();
+            let entries;
+            (entries, rest) = next_of_all(&sources, rule, &from).await?;
+            let of_values: Vec<_> = entries.chunk_by(|one, other| *one.value == *other.value).collect();
             for same in of_values {
                 if let [one, other, ..] = same
                     && shared.said.len() < MAX_NAMED
-                    && !name_pair(&tables, rule, [one, other], &mut shared).await?
+                    && !name_pair(&sources, rule, [one, other], &mut shared).await?
                 {
-                    rest = Some(one.0.value.clone());
+                    rest = Some(one.value.to_vec());
                     break;
                 }
             }
@@ -141,56 +162,67 @@ impl Table {
         Ok(shared)
     }
 
-    /// Has all in this replica that anybody can have been told of, and the other rows of its transactions.
-    async fn have_all(&self) -> Result<()> {
-        self.current(None).await?;
-        self.all_released().await?;
-        self.apply_to(self.reader.high_watermark().offset)
+    /// Whether two rows still have a value that the last scan has reported.
+    async fn has_known_duplicate(&self, rule: &Constraint) -> Result<bool> {
+        let sources = try_join_all(self.partition_ids().map(|id| self.survey_source(id))).await?;
+        let values = rule.survey.turn.lock().shared.clone();
+        for value in values {
+            let (entries, _) = next_of_all(&sources, rule, &value).await?;
+            if entries.iter().filter(|entry| *entry.value == *value).count() > 1 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
-/// The next rows of all tables by their values, as far as each has told of them, and where to go on.
-fn next_of_all(tables: &[Arc<Table>], rule: &Constraint, from: &[u8]) -> (Vec<(ValueEntry, usize)>, Option<Vec<u8>>) {
-    let (mut rows, mut rest) = (Vec::<(ValueEntry, usize)>::new(), None::<Vec<u8>>);
-    for (place, table) in tables.iter().enumerate() {
-        let (found, next) = table.next_valued(&rule.over, from);
-        rows.extend(found.into_iter().map(|row| (row, place)));
-        rest = rest.into_iter().chain(next).min();
+/// The next entries of all partitions by their values, as far as each has returned them, and where to continue.
+async fn next_of_all(
+    sources: &[SurveySource],
+    rule: &Constraint,
+    from: &[u8],
+) -> Result<(Vec<Entry>, Option<Vec<u8>>)> {
+    let (mut entries, mut rest) = (Vec::new(), None::<Vec<u8>>);
+    let pages = sources
+        .iter()
+        .map(|source| source.ask(rule, SurveyStep::Entries(Blob::of(from))));
+    for (partition, page) in try_join_all(pages).await?.into_iter().enumerate() {
+        let SurveyReply::Entries(found, next) = page else {
+            return Err(unexpected());
+        };
+        entries.extend(found.into_iter().map(|(value, offset)| Entry {
+            value,
+            partition,
+            offset,
+        }));
+        rest = rest.into_iter().chain(next.map(|next| next.to_vec())).min();
     }
-    rows.retain(|(row, _)| rest.as_ref().is_none_or(|rest| row.value < *rest));
-    rows.sort_by(|(one, _), (other, _)| one.value.cmp(&other.value));
-    (rows, rest)
+    entries.retain(|entry| rest.as_ref().is_none_or(|rest| *entry.value < **rest));
+    entries.sort_by(|one, other| one.value.0.cmp(&other.value.0));
+    Ok((entries, rest))
 }
 
 /// Names two rows if they share a value. `false`: they were written meanwhile, and it may only have moved.
-async fn name_pair(tables: &[Arc<Table>], rule: &Constraint, pair: Pair<'_>, shared: &mut Duplicates) -> Result<bool> {
-    let (value, mut rows) = (&pair[0].0.value, Vec::new());
-    for (found, place) in pair {
-        let table = &tables[*place];
-        let unchanged = || {
-            table
-                .stored(found.hash)
-                .map(|row| row.filter(|row| row.offset == found.offset))
-        };
-        let Some(row) = unchanged()? else { return Ok(false) };
-        if !rule.values(&row.value).is_some_and(|values| values.contains(value)) {
-            // The index has that a field is missing.
-            return Ok(true);
+async fn name_pair(
+    sources: &[SurveySource],
+    rule: &Constraint,
+    pair: [&Entry; 2],
+    shared: &mut Duplicates,
+) -> Result<bool> {
+    let mut rows = Vec::new();
+    for entry in pair {
+        let step = SurveyStep::Verify(entry.value.clone(), entry.offset);
+        match sources[entry.partition].ask(rule, step).await? {
+            SurveyReply::Changed => return Ok(false),
+            SurveyReply::NoValue => return Ok(true),
+            SurveyReply::Row(key, values) => rows.push((key, values)),
+            _ => return Err(unexpected()),
         }
-        table.have_all().await?;
-        if unchanged()?.is_none() {
-            return Ok(false);
-        }
-        rows.push(table.shown(row));
     }
-    let (one, other, both) = (
-        key_text(&rows[0].key),
-        key_text(&rows[1].key),
-        rule.index.show(&rows[0].value),
-    );
+    let ((one, both), (other, _)) = (&rows[0], &rows[1]);
     shared
         .said
         .push(format!("rows '{one}' and '{other}' have the same {both}"));
-    shared.values.push(value.clone());
+    shared.values.push(pair[0].value.to_vec());
     Ok(true)
 }

@@ -16,3 +16,4 @@ mod duplicates;
 mod intent;
 mod lookup;
 mod produce;
+mod survey_source;

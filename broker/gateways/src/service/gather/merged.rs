@@ -1,0 +1,175 @@
+//! Interleaves the streams of all parts.
+//!
+//! If a part fails, a stream of rows fails, because it cannot be resumed. A watch ends, and its client resumes at the last cursor,
+//! which covers only what was delivered.
+
+use std::collections::VecDeque;
+use std::convert::identity;
+use std::sync::Arc;
+
+use model::Change;
+use node::Node;
+use table_api::{ApiError, Chunk, Item};
+use tables::{GatheredPlace, PartitionSet};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::watch::OpenWatch;
+use super::{Answer, until_silent};
+use crate::service::{Outcome, Result, panicked, unexpected_reply};
+
+pub(in crate::service) struct Merged {
+    parts: Parts,
+    kind: Kind,
+    has_ended: bool,
+}
+
+enum Kind {
+    Rows {
+        left: usize,
+    },
+    Watch {
+        first: Option<Chunk>,
+        position: GatheredPlace,
+        received: VecDeque<(usize, Chunk)>,
+    },
+}
+
+/// Each part is read by a task, so that none holds a query slot while the client is slow. It is at most one chunk ahead.
+struct Parts {
+    sets: Vec<PartitionSet>,
+    chunks: mpsc::Receiver<(usize, Result<Option<Chunk>>)>,
+    /// Those that have not ended.
+    open: usize,
+    _tasks: JoinSet<()>,
+}
+
+impl Parts {
+    fn start(own: &Arc<Node>, answers: Vec<Answer>) -> Result<Self> {
+        let ((sender, chunks), mut tasks, mut sets) = (mpsc::channel(1), JoinSet::new(), Vec::new());
+        for (index, Answer { node, set, outcome }) in answers.into_iter().enumerate() {
+            let Outcome::Stream(mut stream) = outcome else {
+                return Err(unexpected_reply());
+            };
+            let (own, sender) = (own.clone(), sender.clone());
+            sets.push(set);
+            tasks.spawn(async move {
+                loop {
+                    let chunk = tokio::select! {
+                        biased;
+                        chunk = stream.next(identity) => chunk,
+                        reason = until_silent(&own, node) => Err(ApiError::unavailable(reason)),
+                    };
+                    let is_last = !matches!(chunk, Ok(Some(_)));
+                    if sender.send((index, chunk)).await.is_err() || is_last {
+                        return;
+                    }
+                }
+            });
+        }
+        Ok(Parts {
+            open: sets.len(),
+            sets,
+            chunks,
+            _tasks: tasks,
+        })
+    }
+}
+
+impl Merged {
+    pub(super) fn rows(own: &Arc<Node>, answers: Vec<Answer>, limit: usize) -> Result<Self> {
+        Ok(Merged {
+            parts: Parts::start(own, answers)?,
+            kind: Kind::Rows { left: limit },
+            has_ended: limit == 0,
+        })
+    }
+
+    pub(super) fn watch(
+        own: &Arc<Node>,
+        OpenWatch {
+            answers,
+            position,
+            received,
+        }: OpenWatch,
+        first: Chunk,
+    ) -> Result<Self> {
+        let kind = Kind::Watch {
+            first: Some(first),
+            position,
+            received,
+        };
+        Ok(Merged {
+            parts: Parts::start(own, answers)?,
+            kind,
+            has_ended: false,
+        })
+    }
+
+    pub(in crate::service) fn is_watch(&self) -> bool {
+        matches!(self.kind, Kind::Watch { .. })
+    }
+
+    /// `None` at the end.
+    pub(in crate::service) async fn next(&mut self) -> Result<Option<Chunk>> {
+        while !self.has_ended {
+            let received = match &mut self.kind {
+                Kind::Watch {
+                    first: first @ Some(_), ..
+                } => return Ok(first.take()),
+                Kind::Watch { received, .. } => received.pop_front(),
+                Kind::Rows { .. } => None,
+            };
+            let (index, chunk) = match received {
+                Some((index, chunk)) => (index, Ok(Some(chunk))),
+                None => self.parts.chunks.recv().await.ok_or_else(panicked)?,
+            };
+            match chunk {
+                Ok(Some(chunk)) => {
+                    let items = self.deliver(index, chunk)?;
+                    if !items.is_empty() {
+                        return Ok(Some(Chunk(items)));
+                    }
+                }
+                _ if self.is_watch() => self.has_ended = true,
+                Ok(None) => {
+                    self.parts.open -= 1;
+                    self.has_ended = self.parts.open == 0;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// What the client gets of a part's chunk.
+    fn deliver(&mut self, index: usize, chunk: Chunk) -> Result<Vec<Item>> {
+        let mut items = Vec::with_capacity(chunk.0.len());
+        for mut item in chunk.0 {
+            match (&mut item, &mut self.kind) {
+                _ if self.has_ended => break,
+                (Item::Error(_), _) => self.has_ended = true,
+                (Item::Row(..), Kind::Rows { left }) => {
+                    *left -= 1;
+                    self.has_ended = *left == 0;
+                }
+                // All parts have to restart. The last cursor is too old, so they do when the client resumes.
+                (Item::Event(event), _) if event.change == Some(Change::Restart) => {
+                    self.has_ended = true;
+                    break;
+                }
+                (Item::Event(event), Kind::Watch { position, .. }) => {
+                    position.update(&self.parts.sets[index], &event.place)?;
+                    // One part's heartbeats are enough.
+                    if event.change.is_none() && index > 0 {
+                        continue;
+                    }
+                    event.place = position.place();
+                }
+                _ => return Err(unexpected_reply()),
+            }
+            items.push(item);
+        }
+        Ok(items)
+    }
+}

@@ -1,0 +1,202 @@
+//! Queries and watches of a table whose partitions no single node has.
+//!
+//! This node divides the partitions among their replicas, sends each node the request with a [`part`] header, and merges the results
+//! ([`query`], [`merged`]). Each replica does its own read barrier, so consistency is the same as on one node.
+//!
+//! Invariant: a result covers every partition once. If a part fails, its partitions are read elsewhere, or the request fails.
+
+mod merged;
+mod part;
+mod query;
+mod watch;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use node::Node;
+use table_api::{ApiError, Operation, Output, Request, Table};
+use tables::{PartitionSet, Preference, Topic};
+
+use super::forward::{ForwardError, Forwarder, HttpForm};
+use super::{Outcome, RequestContext, Result, Retry, Served, TableService};
+pub(super) use merged::Merged;
+pub(super) use part::{Part, PartOptions, Step};
+
+/// How often to check whether a node that serves a part still sends heartbeats.
+const LIVENESS_POLL: Duration = Duration::from_millis(200);
+
+/// One request that is being gathered.
+pub(super) struct Gather<'a> {
+    service: &'a TableService,
+    forwarder: &'a Forwarder,
+    context: RequestContext<'a>,
+    table: Table,
+    /// For the table's definition. It waits for no partition.
+    topic: Topic,
+}
+
+/// A node's result for some partitions.
+struct Answer {
+    node: i32,
+    set: PartitionSet,
+    outcome: Outcome,
+}
+
+impl TableService {
+    /// Whether this node has to gather the request.
+    pub(super) fn must_gather(&self, table: &Table, operation: &Operation) -> bool {
+        let (tables, name) = (&self.tables, &table.name);
+        match operation {
+            // Only the leader of the first partition knows the state of unique indexes.
+            Operation::Search(search) if search.output == Output::Stats => {
+                tables.is_scattered(name) || (tables.can_gather() && tables.stats_at(name) != tables.led_at_first(name))
+            }
+            Operation::Search(_) | Operation::Watch(_) | Operation::Group(..) => tables.is_scattered(name),
+            _ => false,
+        }
+    }
+
+    pub(super) async fn gather(
+        &self,
+        forwarder: &Forwarder,
+        context: RequestContext<'_>,
+        table: &Table,
+        operation: &Operation,
+    ) -> Result<Served> {
+        let (topic, given) = self.open(table, operation)?;
+        let topic = topic.for_keys([]);
+        // This also adds the request's indexes, so the parts need not.
+        if !self.in_time(topic.exists()).await? {
+            return Err(ApiError::no_table(&table.name));
+        }
+        let gather = Gather {
+            service: self,
+            forwarder,
+            context: RequestContext {
+                original: None,
+                ..context
+            },
+            table: Table {
+                reading: table.reading,
+                ..Table::named(&table.name)
+            },
+            topic,
+        };
+        let outcome = match operation {
+            Operation::Search(search) => gather.search(search).await?,
+            Operation::Watch(watch) => return Ok((self.in_time(gather.watch(watch)).await?, None)),
+            Operation::Group(group, place) => {
+                let position = self.groups.position(&gather.topic, Some(&gather), group, place.clone());
+                Outcome::Reply(self.in_time(position).await?)
+            }
+            _ => unreachable!("see `must_gather`"),
+        };
+        Ok((outcome, given))
+    }
+}
+
+impl Gather<'_> {
+    fn node(&self) -> &Arc<Node> {
+        &self.service.authorizer.node
+    }
+
+    fn nearest(&self) -> Preference {
+        Preference::Node(self.node().meta().node_id)
+    }
+
+    /// Runs an operation on every partition, or on that of `key`. The answers are sorted by their first partitions.
+    async fn ask_all(
+        &self,
+        operation: Operation,
+        options: &PartOptions,
+        preference: Preference,
+        key: Option<&[u8]>,
+    ) -> Result<Vec<Answer>> {
+        let (tables, name) = (&self.service.tables, &self.table.name);
+        let mut cover = tables
+            .cover(name, key, preference)
+            .ok_or_else(|| ApiError::no_table(name))?;
+        let (request, form) = (Request::Table(self.table.clone(), operation), HttpForm::default());
+        let (mut answers, mut retry, mut refusal) = (Vec::new(), Retry::start(), None);
+        loop {
+            let shares = match tables.assign(&mut cover) {
+                Ok(shares) => shares,
+                Err(_) if refusal.is_none() && retry.again(true).await => continue,
+                Err(reason) => return Err(refusal.unwrap_or_else(|| ApiError::unavailable(reason))),
+            };
+            let mut asked = Vec::new();
+            for (node, set) in &shares {
+                let part = Part {
+                    set: set.clone(),
+                    options: options.clone(),
+                };
+                asked.push(self.ask(*node, part, &request, &form, retry.time_left()));
+            }
+            let mut problem = String::new();
+            for (result, (node, set)) in join_all(asked).await.into_iter().zip(shares) {
+                match result {
+                    Ok(Ok(outcome)) => {
+                        cover.succeeded(&set);
+                        answers.push(Answer { node, set, outcome });
+                    }
+                    Ok(Err(error)) if error.field("error") == "unavailable" => {
+                        cover.failed(node, &set, error.is_misdirected());
+                        problem = error.reason().to_owned();
+                        refusal = refusal.or((!error.is_misdirected()).then_some(error));
+                    }
+                    Ok(Err(error)) => return Err(error),
+                    Err(error) => {
+                        cover.failed(node, &set, true);
+                        problem = error.reason;
+                    }
+                }
+            }
+            if cover.is_complete() {
+                answers.sort_by_key(|answer| answer.set.partitions()[0]);
+                return Ok(answers);
+            }
+            if !retry.again(false).await {
+                return Err(ApiError::unavailable(problem));
+            }
+        }
+    }
+
+    /// The inner result is that of the node.
+    async fn ask(
+        &self,
+        node: i32,
+        part: Part,
+        request: &Request,
+        form: &HttpForm,
+        timeout: Duration,
+    ) -> Result<Result<Outcome>, ForwardError> {
+        if node == self.node().meta().node_id {
+            return Ok(self.service.serve_part(self.context, request, part).await);
+        }
+        let headers = part.headers();
+        let context = RequestContext {
+            headers: &headers,
+            ..self.context
+        };
+        let encoded = match form.get(context, request).await {
+            Ok(encoded) => encoded,
+            Err(error) => return Ok(Err(error)),
+        };
+        tokio::select! {
+            biased;
+            result = self.service.forward(self.forwarder, node, context, request, encoded, timeout) => result,
+            reason = until_silent(self.node(), node) => Err(ForwardError { was_sent: true, reason }),
+        }
+    }
+}
+
+/// Waits until another node's heartbeats stop. A frozen node keeps its connections open.
+async fn until_silent(own: &Node, node: i32) -> String {
+    loop {
+        tokio::time::sleep(LIVENESS_POLL).await;
+        if node != own.meta().node_id && !own.is_known_to_run(node) {
+            return format!("node {node} has stopped responding");
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! One node's part of a gathered request: the request itself, and two headers that limit it to some partitions.
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use model::{Error, From};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use table_api::{ApiError, Operation, Reply, Request};
+use tables::PartitionSet;
+
+use crate::service::{Outcome, RequestContext, Result, TableService, stream};
+
+const PARTITIONS: HeaderName = HeaderName::from_static("weir-partitions");
+/// [`PartOptions`] as JSON.
+const OPTIONS: HeaderName = HeaderName::from_static("weir-part");
+
+pub(in crate::service) struct Part {
+    pub(super) set: PartitionSet,
+    pub(super) options: PartOptions,
+}
+
+/// What all parts must agree on. The names are the wire format.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::service) struct PartOptions {
+    pub(in crate::service) step: Step,
+    /// The rows of the whole table, if the query depends on that.
+    pub(super) table_rows: Option<u64>,
+    /// For a sample.
+    pub(in crate::service) seed: u64,
+    /// The cursor before the first row of a full-text query. It has the weights of the whole table.
+    pub(in crate::service) start: Option<String>,
+}
+
+/// What a part returns.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::service) enum Step {
+    /// The result of the request, in a form that can be merged.
+    #[default]
+    Result,
+    /// The frequencies of a full-text query's words.
+    Terms,
+    /// The position of a watch that starts now.
+    Now,
+    /// The position of a watch at these offsets, by partition.
+    At(Vec<Option<i64>>),
+}
+
+impl Part {
+    /// `None` for a whole request.
+    pub(in crate::service) fn of(headers: &HeaderMap) -> Result<Option<Self>> {
+        let Some(set) = headers.get(PARTITIONS) else {
+            return Ok(None);
+        };
+        let options = headers.get(OPTIONS).map_or(&b"{}"[..], HeaderValue::as_bytes);
+        Ok(Some(Part {
+            set: set.to_str().unwrap_or_default().parse()?,
+            options: serde_json::from_slice(options).map_err(|error| Error::invalid(format!("{OPTIONS}: {error}")))?,
+        }))
+    }
+
+    pub(super) fn headers(&self) -> HeaderMap {
+        let value = |text: String| HeaderValue::try_from(text).expect("numbers and cursors are ASCII");
+        HeaderMap::from_iter([
+            (PARTITIONS, value(self.set.to_string())),
+            (OPTIONS, value(json!(self.options).to_string())),
+        ])
+    }
+}
+
+impl TableService {
+    /// Fails with 421 if this node lacks a replica.
+    pub(in crate::service) async fn serve_part(
+        &self,
+        context: RequestContext<'_>,
+        request: &Request,
+        Part { set, options }: Part,
+    ) -> Result<Outcome> {
+        let not_a_query = || Error::invalid(format!("{PARTITIONS} applies only to queries and watches"));
+        let Request::Table(table, operation) = request else {
+            return Err(not_a_query().into());
+        };
+        let topic = self.open(table, operation)?.0.for_partitions(set, options.table_rows);
+        let no_table = ApiError::no_table(&table.name);
+        let position = match (operation, &options.step) {
+            (Operation::Search(search), _) => return self.search(context, topic, search, Some(options)).await,
+            (Operation::Watch(watch), _) => {
+                let source = self.in_time(stream::watch(&topic, watch, &watch.from)).await?;
+                return Ok(stream::outcome(source, context, self.slots.clone()));
+            }
+            (Operation::Group(..), Step::Now) => {
+                let watch = self.in_time(topic.watch_existing(&From::Now, b"")).await?;
+                watch.ok_or(no_table)?.place()
+            }
+            (Operation::Group(..), Step::At(offsets)) => {
+                let offsets = offsets.clone();
+                let place = async move { Ok(topic.place_at(|partition| *offsets.get(partition as usize)?).await?) };
+                self.off_thread(context, place).await?
+            }
+            _ => return Err(not_a_query().into()),
+        };
+        Ok(Outcome::Reply(Reply::Document(
+            json!({ "position": position.to_string() }),
+        )))
+    }
+}

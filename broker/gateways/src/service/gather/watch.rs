@@ -1,0 +1,107 @@
+//! Starts a watch from one stream per node. Only this node sees all positions, so it decides whether the watch can resume.
+
+use std::collections::VecDeque;
+use std::convert::identity;
+
+use model::{Change, From, WatchEvent, WatchPlace};
+use table_api::{ApiError, Chunk, Item, Operation, Reply, Watch};
+use tables::GatheredPlace;
+
+use super::{Answer, Gather, Merged, PartOptions, Step, until_silent};
+use crate::service::stream::{self, Source};
+use crate::service::{Outcome, Result, unexpected_reply};
+
+/// The streams of all parts after their first event, which is a heartbeat.
+pub(super) struct OpenWatch {
+    pub(super) answers: Vec<Answer>,
+    pub(super) position: GatheredPlace,
+    /// Events that arrived together with the heartbeats, by part.
+    pub(super) received: VecDeque<(usize, Chunk)>,
+}
+
+impl Gather<'_> {
+    pub(super) async fn watch(&self, watch: &Watch) -> Result<Outcome> {
+        let from = self.service.groups.resume(&self.topic, Some(self), watch).await?;
+        let mut open = self.open_watch(watch, from.clone()).await?;
+        let restarts = matches!(&from, From::Place(cursor) if !open.position.resumes(cursor));
+        if restarts {
+            drop(open);
+            open = self.open_watch(watch, From::Current).await?;
+        }
+        let (place, values) = (open.position.place(), self.topic.values());
+        let event = |change, place| Item::Event(WatchEvent { change, place, values });
+        let first = match restarts {
+            false => vec![event(None, place)],
+            // The time 0 makes a watcher restart that reconnects between the two.
+            true => vec![
+                event(
+                    None,
+                    WatchPlace {
+                        at_ms: 0,
+                        ..place.clone()
+                    },
+                ),
+                event(Some(Change::Restart), place),
+            ],
+        };
+        let merged = Merged::watch(self.node(), open, Chunk(first))?;
+        Ok(stream::outcome(Source::Merged(Box::new(merged)), self.context, None))
+    }
+
+    async fn open_watch(&self, watch: &Watch, from: From) -> Result<OpenWatch> {
+        let operation = Operation::Watch(Box::new(watch.starting(from)));
+        let mut answers = self
+            .ask_all(operation, &PartOptions::default(), self.nearest(), None)
+            .await?;
+        let (mut position, mut received) = (GatheredPlace::default(), VecDeque::new());
+        for (index, Answer { node, set, outcome }) in answers.iter_mut().enumerate() {
+            let Outcome::Stream(stream) = outcome else {
+                return Err(unexpected_reply());
+            };
+            let chunk = tokio::select! {
+                biased;
+                chunk = stream.next(identity) => chunk?,
+                reason = until_silent(self.node(), *node) => return Err(ApiError::unavailable(reason)),
+            };
+            let mut items = chunk.unwrap_or_default().0.into_iter();
+            let Some(Item::Event(WatchEvent {
+                change: None, place, ..
+            })) = items.next()
+            else {
+                return Err(ApiError::unavailable(format!(
+                    "the watch on node {node} has ended: retry"
+                )));
+            };
+            position.update(set, &place)?;
+            received.push_back((index, Chunk(items.collect())));
+        }
+        Ok(OpenWatch {
+            answers,
+            position,
+            received,
+        })
+    }
+
+    /// The cursor for a group's offsets, by partition; without offsets, that of the present.
+    pub(in crate::service) async fn locate(
+        &self,
+        group: &str,
+        offsets: Option<Vec<Option<i64>>>,
+    ) -> Result<WatchPlace> {
+        let options = PartOptions {
+            step: offsets.map_or(Step::Now, Step::At),
+            ..PartOptions::default()
+        };
+        let (operation, mut position) = (Operation::Group(group.to_owned(), None), GatheredPlace::default());
+        for answer in self.ask_all(operation, &options, self.nearest(), None).await? {
+            let Reply::Document(document) = answer.outcome.into_reply()? else {
+                return Err(unexpected_reply());
+            };
+            position.update(
+                &answer.set,
+                &document["position"].as_str().ok_or_else(unexpected_reply)?.parse()?,
+            )?;
+        }
+        Ok(position.place())
+    }
+}

@@ -1,0 +1,93 @@
+//! The position of a watch that is gathered from several nodes.
+//!
+//! Invariant: its cursors equal those of a watch on one node, so a watcher can resume whatever the placement is.
+//!
+//! A cursor's tag depends on an epoch in each partition ([`cursor`](super::cursor)), so a part can neither compute nor check it. In a
+//! part's places, the offsets of its partitions are followed by their epochs plus one, or 0 if there is none.
+
+use std::sync::Arc;
+
+use model::{Result, WatchPlace};
+use storage::journal::GroupId;
+use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
+
+use super::cursor::tag_of_epochs;
+use crate::catalog::PartitionSet;
+use crate::rpc::unexpected;
+use crate::table::Table;
+
+/// What has been delivered from each partition.
+#[derive(Debug, Default)]
+pub struct GatheredPlace(Vec<Position>);
+
+#[derive(Debug, Clone, Copy)]
+struct Position {
+    id: GroupId,
+    next: i64,
+    epoch: Option<i32>,
+    at_ms: i64,
+}
+
+impl GatheredPlace {
+    /// Takes over the place that a part has reported.
+    pub fn update(&mut self, set: &PartitionSet, place: &WatchPlace) -> Result<()> {
+        let count = set.partitions().len();
+        if place.offsets.len() != 2 * count {
+            return Err(unexpected());
+        }
+        for (index, partition) in set.partitions().iter().enumerate() {
+            let position = Position {
+                id: GroupId::new(set.topic_id, *partition),
+                next: place.offsets[index],
+                epoch: i32::try_from(place.offsets[count + index] - 1)
+                    .ok()
+                    .filter(|epoch| *epoch >= 0),
+                at_ms: place.at_ms,
+            };
+            match self.0.binary_search_by_key(partition, |it| it.id.partition) {
+                Ok(index) => self.0[index] = position,
+                Err(index) => self.0.insert(index, position),
+            }
+        }
+        Ok(())
+    }
+
+    /// The cursor for the client, after every part has reported. It is as old as the oldest part.
+    pub fn place(&self) -> WatchPlace {
+        debug_assert!(self.0.iter().map(|it| it.id.partition).eq(0..self.0.len() as i32));
+        WatchPlace {
+            topic: self.tag(FIRST_RECOVERY_EPOCH),
+            offsets: self.0.iter().map(|it| it.next).collect(),
+            at_ms: self.0.iter().map(|it| it.at_ms).min().unwrap_or(0),
+        }
+    }
+
+    /// Whether every part has resumed at this cursor, after the same records. Otherwise the whole watch has to restart.
+    pub fn resumes(&self, cursor: &WatchPlace) -> bool {
+        let place = self.place();
+        place.at_ms > 0 && place.offsets == cursor.offsets && [place.topic, self.tag(0)].contains(&cursor.topic)
+    }
+
+    fn tag(&self, min_epoch: i32) -> u16 {
+        tag_of_epochs(self.0.iter().map(|it| (it.id, it.epoch)), min_epoch)
+    }
+}
+
+pub(super) fn part_place<'t>(read: impl Iterator<Item = (&'t Arc<Table>, i64)> + Clone, at_ms: i64) -> WatchPlace {
+    let epochs = read.clone().map(|(table, next)| table.reader.epoch_of(next - 1));
+    let epochs = epochs.map(|epoch| epoch.map_or(0, |epoch| i64::from(epoch) + 1));
+    WatchPlace {
+        topic: 0,
+        offsets: read.map(|(_, next)| next).chain(epochs).collect(),
+        at_ms,
+    }
+}
+
+/// A part's offsets in the cursor of a whole table. The tag is left to [`GatheredPlace::resumes`].
+pub(super) fn offsets(cursor: &WatchPlace, tables: &[Arc<Table>]) -> Option<Vec<i64>> {
+    let offset = |table: &Arc<Table>| {
+        let fits = cursor.at_ms > 0 && cursor.offsets.len() == table.layout.partitions as usize;
+        fits.then(|| cursor.offsets[table.number() as usize])
+    };
+    tables.iter().map(offset).collect()
+}
