@@ -207,7 +207,7 @@ fn check_watches(brokers: &[Weir]) {
     let position = |cursor: &str| cursor.rsplit_once('-').unwrap().0.to_owned();
     let (_, now, _) = watch(&brokers[0], "group=g").next().unwrap();
     assert_eq!(position(&now), position(&follow(&brokers[0], &start, ROWS).1));
-    succeed(&brokers[0], "group reset g --topic p --to earliest");
+    succeed(&brokers[0], "group reset g --topic p --to-earliest --execute");
     let reset = served(&brokers[1], "POST /kv/p", r#"{"group":"g"}"#).json();
     assert_eq!(position(reset["confirmed"].as_str().unwrap()), position(&start));
 }
