@@ -17,6 +17,8 @@ const QUIET = [
   '--disable-sync',
 ]
 
+const SCREENSHOTS = process.env.WEIR_CONSOLE_SCREENSHOTS
+
 let launching
 
 export const browser = () => (launching ??= chromium.launch({ executablePath: process.env.WEIR_CHROMIUM, args: QUIET }))
@@ -50,6 +52,8 @@ export async function visit(broker, { refused = [], ...options }, body) {
     /** Goes to a view. Within the console it waits until the view before is gone, which `goto` does not. */
     open: (address) =>
       page.url().startsWith(broker.origin) ? page.evaluate(change, `#/${address}`) : page.goto(`${broker.origin}/console/#/${address}`),
+    /** Saves a screenshot, if WEIR_CONSOLE_SCREENSHOTS names a directory. */
+    shoot: (name) => SCREENSHOTS && page.screenshot({ path: `${SCREENSHOTS}/${name}.png`, fullPage: true }),
     texts: (selector) => page.locator(selector).allTextContents(),
     /** Waits until something in sight has a text. */
     sees: (words, selector = 'main') => page.locator(selector).filter({ hasText: words, visible: true }).first().waitFor(),
@@ -70,9 +74,12 @@ export async function visit(broker, { refused = [], ...options }, body) {
 }
 
 /** Asks without a browser, which would not send every header. The certificates of the checks vouch for themselves. */
-export async function get(broker, path, options = {}) {
+export async function get(broker, path, options = {}, sent = undefined) {
   const protocol = broker.origin.startsWith('https') ? https : http
-  const [response] = await once(protocol.get(broker.origin + path, { rejectUnauthorized: false, agent: false, ...options }), 'response')
+  const [response] = await once(
+    protocol.request(broker.origin + path, { rejectUnauthorized: false, agent: false, ...options }).end(sent),
+    'response',
+  )
   const body = await text(response)
   const json = response.headers['content-type'] === 'application/json' ? JSON.parse(body) : null
   return { status: response.statusCode, headers: response.headers, body, json }

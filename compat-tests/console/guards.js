@@ -8,9 +8,8 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { Broker, DIRECTORY, WEIR, run, until, using } from './brokers.js'
 import { api, get, visit } from './browser.js'
-import { KEYS, ROW, range, shared } from './views.js'
+import { KEYS, MARKUP, ROW, range, shared } from './views.js'
 
-const MARKUP = '<img src=x onerror=alert(1)></script><script>alert(2)</script>"\'&amp;'
 const RULES = { 'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer' }
 /** Each kind of question, about what `secured` has. */
 const QUESTIONS = {
@@ -22,6 +21,8 @@ const QUESTIONS = {
   records: { name: 'secret' },
   record: { name: 'secret', partition: 0, offset: 0 },
   rows: { name: 'secret' },
+  subjects: {},
+  subject: { name: 'secret-value' },
 }
 
 /** A broker with TLS and logins, whose admin listener has them, too. */
@@ -197,8 +198,15 @@ export const checks = {
 
       await assertRefused(broker, 401)
       await assertRefused(broker, 401, { auth: 'alice:wrong' }, ['topics'])
-      await assertRefused(broker, 403, alice, ['cluster', 'topic', 'group', 'records', 'record', 'rows'])
-      await assertRefused(broker, 403, scraper, ['topic', 'group', 'records', 'record', 'rows'])
+      await assertRefused(broker, 403, alice, ['cluster', 'topic', 'group', 'records', 'record', 'rows', 'subject'])
+      await assertRefused(broker, 403, scraper, ['topic', 'group', 'records', 'record', 'rows', 'subject'])
+      assert.equal((await api(broker, 'rows', { name: 'secret', key: 'spy-1' }, alice)).status, 403)
+      for (const subject of ['secret-value', 'open-value']) {
+        const options = { auth: 'admin:admins-password', method: 'POST', headers: { 'content-type': 'application/json' } }
+        assert.equal((await get(broker, `/subjects/${subject}/versions`, options, '{"schema":"\\"string\\""}')).status, 200)
+      }
+      assert.deepEqual((await api(broker, 'subjects', {}, alice)).json.rows, [{ name: 'open-value' }])
+      assert.deepEqual((await api(broker, 'subject', { name: 'open-value' }, alice)).json.versions, [1])
       assert.equal((await api(broker, 'topic', { name: 'open', settings: 1 }, alice)).status, 403)
       assert.deepEqual([(await get(broker, '/metrics', alice)).status, (await get(broker, '/metrics', scraper)).status], [403, 200])
       assert.equal((await api(broker, 'groups', { filter: 'both' }, { auth: 'admin:admins-password' })).json.rows[0].lag, 8)

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { Broker, DIRECTORY, run, until, using } from './brokers.js'
 import * as browser from './browser.js'
+import * as data from './data.js'
 import * as guards from './guards.js'
 import * as views from './views.js'
 
@@ -83,7 +84,7 @@ async function scripts() {
   }
 }
 
-const all = Object.entries({ cluster, scripts, ...guards.checks, ...views.checks }).map(([name, check]) => [`console.${name}`, check])
+const all = Object.entries({ cluster, scripts, ...guards.checks, ...views.checks, ...data.checks }).map(([name, check]) => [`console.${name}`, check])
 const left = all.filter(([name]) => chosen.length === 0 || chosen.some((text) => name.includes(text)))
 for (const [name] of left) console.log(`PLAN\t${name}`)
 

@@ -11,6 +11,7 @@ const ORDERS = 3000
 /** The time of the first order. Each further one is a second younger. */
 const BEGIN = Date.now() - 86_400_000
 
+export const MARKUP = '<img src=x onerror=alert(1)></script><script>alert(2)</script>"\'&amp;'
 export const ROW = '[data-row]'
 export const KEYS = 'summary > :nth-child(4)'
 
@@ -326,7 +327,7 @@ export const checks = {
       await lists(ROW, ['users'])
       await press('Escape', 'j', 'Enter')
       await sees('Rows 120')
-      await press('Tab', 'Tab', ...'age = 5', 'Enter')
+      await press('/', ...'age = 5', 'Enter')
       await lists('td', ['user-005', 'Rome', '5'])
       const ground = () => page.evaluate(() => getComputedStyle(document.documentElement).backgroundColor)
       const light = await ground()

@@ -49,7 +49,7 @@ pub use runtime::{Task, block_on, yield_now};
 pub use store::{
     Decided, EarlierAttempt, Layout, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, Memory, OnlyIf, Outcome, ReadSet, Row,
     SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,
-    check_partitions, check_settings, says_end,
+    check_list_indexes, check_partitions, check_settings, says_end,
 };
 pub use table::{Network, RpcError, Scan, Search, Table, Walk};
 pub use topic::{

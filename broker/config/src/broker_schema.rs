@@ -33,7 +33,9 @@ impl BrokerSchema<'_> {
         };
         checked.map_err(|error| Refusal::new(refusal_kind(kind, &error), message(kind, &error)))?;
         match kind {
-            ResourceType::Topic => tables::check_settings(overrides),
+            ResourceType::Topic => {
+                tables::check_settings(overrides).and_then(|()| tables::check_list_indexes(self.image, overrides))
+            }
             _ => Ok(()),
         }
     }

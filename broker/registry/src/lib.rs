@@ -101,6 +101,13 @@ impl Registry {
         })
     }
 
+    /// The response body of a `GET` of one of the API's paths, under the caller's ACLs.
+    pub async fn get(self: &Arc<Self>, path: &str, caller: Caller) -> Result<String, ApiError> {
+        self.clone()
+            .answer(Request::new("GET", path, Vec::new())?, Some(caller))
+            .await
+    }
+
     /// The body of the answer. No visitor: the port asks nobody who he is, and nothing is refused to anybody.
     async fn answer(self: Arc<Self>, request: Request, visitor: Option<Caller>) -> Result<String, ApiError> {
         let request = Arc::new(request);

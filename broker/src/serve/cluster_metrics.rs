@@ -6,8 +6,20 @@ use std::sync::Arc;
 use node::peers::PartitionStatus;
 use node::{Node, Partition};
 use weir_metrics::{Collector, Kind, TextWriter};
+use weir_network::peers::Cluster;
 
 use super::node_metrics::MAX_SERIES;
+
+/// Reads the load of the thread that coordinates table commits.
+pub(super) struct CommitThreadCollector(pub(super) Arc<Cluster>);
+
+impl Collector for CommitThreadCollector {
+    fn collect(&self, out: &mut TextWriter) {
+        let help = "Busy time of the thread that runs multi-partition table commits and table RPCs; its rate is the utilization.";
+        let seconds = self.0.table_thread_busy().as_secs_f64();
+        out.counter("weir_tables_commit_thread_busy_seconds_total", help, seconds);
+    }
+}
 
 /// Reads how a node stands with the others.
 pub(super) struct ClusterCollector(pub(super) Arc<Node>);

@@ -220,8 +220,9 @@ async fn serve(
     )));
     metrics.register(Arc::new(node_metrics::TablesCollector(tables.clone())));
     metrics.register(context.rejected_records.clone());
-    if cluster.is_some() {
+    if let Some(cluster) = &cluster {
         metrics.register(Arc::new(cluster_metrics::ClusterCollector(node.clone())));
+        metrics.register(Arc::new(cluster_metrics::CommitThreadCollector(cluster.clone())));
     }
     if let Some(traces) = traces {
         metrics.register(traces.clone());

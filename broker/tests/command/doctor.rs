@@ -59,6 +59,8 @@ fn the_doctor_finds_what_was_planted_in_settings_topics_and_the_process() {
     );
 
     weir.ok(&["topic", "create", "orders", "--config", "min.insync.replicas=2"], "");
+    weir.ok(&["kv", "create", "plain"], "");
+    weir.ok(&["kv", "create", "packed", "--config", "compression.type=producer"], "");
     let limit = Rlimit {
         current: Some(1 << 20),
         maximum: Some(1 << 20),
@@ -70,6 +72,9 @@ fn the_doctor_finds_what_was_planted_in_settings_topics_and_the_process() {
         let is_found = |found| kinds(found, "problem").contains(&planted);
         assert!(is_found(&after) && !is_found(&before), "{planted}: {after}");
     }
+    let mut findings = after["findings"].as_array().unwrap().iter();
+    let compressed = findings.find(|it| it["kind"] == "table_compressed");
+    assert_eq!(compressed.unwrap()["subject"], "packed");
     assert_eq!((said.code, &after["healthy"]), (Some(1), &Value::Bool(false)));
     assert!(weir.say(&["doctor"]).out.starts_with("problem  "));
 }

@@ -5,6 +5,7 @@ mod access;
 mod adopted;
 mod broken;
 mod clusters;
+mod conditions;
 mod config_impact;
 mod damage;
 mod doctor;

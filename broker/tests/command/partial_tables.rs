@@ -196,24 +196,12 @@ fn a_table_that_cannot_be_loaded_is_reported() {
         tempfile::tempdir().unwrap(),
         &["--set", "weir.tables.memory.bytes=100000"],
     );
-    weir.ok(
-        &[
-            "topic",
-            "create",
-            "t",
-            "-p",
-            "2",
-            "-c",
-            "cleanup.policy=compact",
-            "-c",
-            "kv.enable=true",
-        ],
-        "",
-    );
-    // Nobody has opened the table yet, so nothing limits the producer.
+    weir.ok(&["topic", "create", "t", "-p", "2", "-c", "cleanup.policy=compact"], "");
     let rows: String = (0..20_000).map(|number| format!("row{number}:{{}}\n")).collect();
     weir.ok(&["produce", "t", "-K", ":"], &rows);
+    weir.ok(&["config", "set", "kv.enable=true", "--topic", "t", "--yes"], "");
     assert_eq!(ask(&weir, "GET /kv/t?count", &[], "").status, 503);
+    weir.ok(&["produce", "t", "-K", ":"], "kafka:{}\n");
 
     let health = weir.say(&["cluster", "health", "--output", "json"]);
     assert_eq!(health.code, Some(1), "{}", health.out);

@@ -15,6 +15,7 @@ use crate::starter::{Said, said, weir};
 /// Without what is waited for after so long it will not come.
 const PATIENCE: Duration = Duration::from_secs(90);
 const QUOTA: [&str; 4] = ["quota", "set", "producer_byte_rate=1MB", "--default-user"];
+const LIST_INDEX: [&str; 4] = ["kv", "add-index", "users", "items[].sku"];
 
 struct Cluster {
     data: tempfile::TempDir,
@@ -112,10 +113,16 @@ fn a_cluster_of_each_release_goes_on_and_is_finalized() {
         assert_eq!(offsets.map(|it| it["committed"].as_i64().unwrap()).sum::<i64>(), 100);
         assert!(done(&["kv", "get", "users", "ana"]).contains("Oslo"));
 
-        until(&QUOTA, |said| {
-            assert_ne!(said.code, Some(0));
-            said.err.contains("run `weir cluster upgrade`")
-        });
+        for command in [
+            QUOTA,
+            LIST_INDEX,
+            ["config", "set", "kv.indexes=items[].sku", "--topic=users"],
+        ] {
+            until(&command, |said| {
+                assert_ne!(said.code, Some(0));
+                said.err.contains("run `weir cluster upgrade`")
+            });
+        }
         for node in 1..=3 {
             let removal = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(3);
             let response = Wire::plain(&address(node, 0)).ask(0, &removal).unwrap();
@@ -124,6 +131,7 @@ fn a_cluster_of_each_release_goes_on_and_is_finalized() {
         assert!((1..=3).all(|node| cluster.has_format(node, 2)), "it can still go back");
         done(&["cluster", "upgrade"]);
         done(&QUOTA);
+        done(&LIST_INDEX);
         until(&["quota", "list"], |said| {
             said.out.contains("1000000") && (1..=3).all(|node| cluster.has_format(node, 6))
         });

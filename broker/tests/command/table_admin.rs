@@ -92,9 +92,14 @@ fn a_table_that_cannot_be_loaded_does_not_hide_the_others() {
         "TABLE  PARTITIONS  KEY  VALUE  ROWS  SKIPPED  INDEXES\nusers           2  int  json      2        1  city\n"
     );
 
-    ok(&weir, "kv create huge --value-format bytes", "");
+    ok(
+        &weir,
+        "topic create huge -c cleanup.policy=compact -c kv.value=bytes",
+        "",
+    );
     let rows: String = (0..20_000).map(|number| format!("row{number}:x\n")).collect();
     ok(&weir, "produce huge -K :", &rows);
+    ok(&weir, "config set kv.enable=true --topic huge --yes", "");
     let listed = weir.say(&words("kv list --output json"));
     assert_eq!(listed.code, Some(1), "{}", listed.err);
     assert!(listed.err.contains("cannot count the rows of huge"), "{}", listed.err);

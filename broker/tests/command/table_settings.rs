@@ -35,6 +35,30 @@ async fn new_keys_are_refused_while_the_memory_is_full() {
     weir.stop();
 }
 
+#[test]
+fn producers_cannot_fill_an_unloaded_table_beyond_the_memory_limit() {
+    // Room for 1,818 keys.
+    let limit = ["--set", "weir.tables.memory.bytes=100000"];
+    let mut weir = Weir::open(tempfile::tempdir().unwrap(), &limit);
+    create(&weir, "t", "1", &[]);
+    let rows = |keys: std::ops::Range<u32>| keys.map(|key| format!("{key}:{{}}\n")).collect::<String>();
+    weir.ok(&["produce", "t", "-K", ":"], &rows(0..1000));
+    assert!(weir.metrics().contains("\nweir_tables_memory_bytes 0\n"));
+    // More offsets than would fit as keys.
+    weir.ok(&["produce", "t", "-K", ":"], &rows(0..1000));
+    assert!(weir.metrics().contains("\nweir_tables_memory_bytes 55000\n"));
+    let refused = weir.run(
+        &["produce", "t", "-K", ":", "--timeout", "2"],
+        rows(1000..6000).as_bytes(),
+    );
+    assert!(!refused.status.success());
+
+    weir.stop();
+    let weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &limit);
+    let count = weir.json(&["kv", "stats", "t"])["rows"].as_u64().unwrap();
+    assert!((1000..=2045).contains(&count), "{count}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_lie_where_the_partitioner_puts_them() {
     let mut weir = Weir::start_as(tempfile::tempdir().unwrap(), |_| {});

@@ -18,7 +18,8 @@ use std::ops::Range;
 
 use twox_hash::XxHash3_128;
 
-use crate::{Found, Test, Value};
+use crate::index::in_both;
+use crate::{ExtendedTest, Found, Test, Value};
 
 /// So many bytes of a text decide its place in an index.
 pub const TEXT_SORTED: usize = 256;
@@ -96,8 +97,12 @@ pub fn entries(field: &Found<'_>) -> Vec<Vec<u8>> {
         bytes
     };
     match field {
-        Found::List(elements) if !elements.is_empty() => {
-            let mut entries: Vec<_> = elements.iter().map(one).collect();
+        Found::List(elements) => {
+            let mut entries = Vec::with_capacity(elements.len());
+            field.each_leaf(&mut |leaf| entries.push(one(leaf)));
+            if entries.is_empty() {
+                entries.push(one(field));
+            }
             entries.sort_unstable();
             entries.dedup();
             entries
@@ -120,17 +125,23 @@ pub fn ranges(test: &Test) -> Vec<Range<Vec<u8>>> {
             values.into_iter().map(beginning_with).collect()
         }
         Test::IsNull => vec![beginning_with(vec![NULL])],
-        Test::StartsWith(begin) => {
-            let mut bytes = Vec::new();
-            text_begin(begin.as_bytes(), &mut bytes);
-            vec![beginning_with(bytes)]
-        }
-        Test::Contains(_) | Test::Matches(_) => vec![beginning_with(vec![TEXT])],
+        Test::StartsWith(prefix) => with_prefix(prefix),
+        Test::Contains(_) | Test::Matches(_) => match test.extended() {
+            None => with_prefix(""),
+            Some(ExtendedTest::Like(pattern)) => with_prefix(pattern.prefix()),
+            Some(ExtendedTest::Between(low, high)) => in_both(&compared(low, false, true), &compared(high, true, true)),
+        },
         Test::Lt(value) => compared(value, true, false),
         Test::Lte(value) => compared(value, true, true),
         Test::Gt(value) => compared(value, false, false),
         Test::Gte(value) => compared(value, false, true),
     }
+}
+
+fn with_prefix(prefix: &str) -> Vec<Range<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    text_begin(prefix.as_bytes(), &mut bytes);
+    vec![beginning_with(bytes)]
 }
 
 fn whole(value: &Value) -> Vec<u8> {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::str::FromStr;
 
 use crate::condition::Lexer;
-use crate::{Condition, Error, FieldPath, Found, Picker, Result, Test, Value, encode};
+use crate::{Condition, Error, ExtendedTest, FieldPath, Found, Picker, Result, Test, Value, encode};
 
 /// A row with more entries than this, for it has long lists, is to be looked at in every search.
 const MAX_ENTRIES: usize = 1_000;
@@ -101,9 +101,9 @@ impl Index {
     }
 
     fn read(lexer: &mut Lexer<'_>) -> Result<Self> {
-        let mut fields = vec![lexer.field()?];
+        let mut fields = vec![lexer.field_with_lists()?];
         while lexer.symbol("+") {
-            fields.push(lexer.field()?);
+            fields.push(lexer.field_with_lists()?);
         }
         let is_unique = lexer.symbol(":");
         if is_unique && lexer.keyword("text") {
@@ -142,9 +142,10 @@ impl Index {
     /// compared. So a row that lacks a field keeps nothing. `None` where [`Index::entries`] gives none.
     pub fn values(&self, found: &[Found<'_>]) -> Option<Vec<Vec<u8>>> {
         let is_value = |found: &Found<'_>| !matches!(found, Found::Null | Found::Other);
-        let has_values = |found: &Found<'_>| match found {
-            Found::List(elements) => elements.iter().any(is_value),
-            single => is_value(single),
+        let has_values = |found: &Found<'_>| {
+            let mut has_values = false;
+            found.each_leaf(&mut |leaf| has_values |= is_value(leaf));
+            has_values
         };
         if !found.iter().all(has_values) {
             return Some(Vec::new());
@@ -154,11 +155,10 @@ impl Index {
         if !lists {
             return Some(all);
         }
-        combined(found.iter().map(|found| match found {
-            Found::List(elements) => encode::entries(&Found::List(
-                elements.iter().filter(|it| is_value(it)).cloned().collect(),
-            )),
-            single => encode::entries(single),
+        combined(found.iter().map(|found| {
+            let mut values = Vec::new();
+            found.each_leaf(&mut |leaf| values.extend(is_value(leaf).then(|| leaf.clone())));
+            encode::entries(&Found::List(values))
         }))
     }
 
@@ -218,10 +218,9 @@ impl Index {
                 known += 1;
                 continue;
             }
-            // To look for a part of a text is to look at all texts.
-            let ranges = of_field()
-                .filter(|test| !matches!(test, Test::Contains(_) | Test::Matches(_)))
-                .map(encode::ranges);
+            // Different elements of a list can pass different tests, so their ranges must not be intersected.
+            let usable = if field.has_lists() { 1 } else { usize::MAX };
+            let ranges = of_field().filter(|test| narrows(test)).take(usable).map(encode::ranges);
             let Some(ranges) = ranges.reduce(|one, other| in_both(&one, &other)) else {
                 break;
             };
@@ -291,8 +290,17 @@ fn collect<'c>(condition: &'c Condition, tests: &mut Vec<(&'c FieldPath, &'c Tes
     }
 }
 
+/// Whether an index helps with a test. A search inside strings has to read all of them.
+fn narrows(test: &Test) -> bool {
+    match test.extended() {
+        Some(ExtendedTest::Like(pattern)) => !pattern.prefix().is_empty(),
+        Some(ExtendedTest::Between(..)) => true,
+        None => !matches!(test, Test::Contains(_) | Test::Matches(_)),
+    }
+}
+
 /// What lies in one of each. Both are in order.
-fn in_both(one: &[Range<Vec<u8>>], other: &[Range<Vec<u8>>]) -> Vec<Range<Vec<u8>>> {
+pub(crate) fn in_both(one: &[Range<Vec<u8>>], other: &[Range<Vec<u8>>]) -> Vec<Range<Vec<u8>>> {
     let mut both = Vec::new();
     let (mut a, mut b) = (0, 0);
     while let (Some(one), Some(other)) = (one.get(a), other.get(b)) {

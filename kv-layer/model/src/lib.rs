@@ -36,7 +36,7 @@ mod watch_filter;
 mod watch_group;
 
 pub use aggregate::{Groups, Measure, Sample, Summary};
-pub use condition::{Condition, FieldPath, Filter, Found, Number, Picker, Test, Value};
+pub use condition::{Condition, ExtendedTest, FieldPath, Filter, Found, Number, Pattern, Picker, Test, Value};
 pub use cursor::Cursor;
 pub use error::{Error, Result};
 pub use full_text::{Counts, Relevance, SearchTerms, TermStatistics, WORDS_VERSION, Weights, Words, each_word};

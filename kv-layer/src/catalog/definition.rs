@@ -16,7 +16,8 @@ use node::{Committed, Node};
 use uuid::Uuid;
 
 use crate::store::{
-    INDEXES, KEYS, MAX_BYTES_TOGETHER, VALUES, check_change, check_partitions, check_settings, indexes_of, unavailable,
+    INDEXES, KEYS, MAX_BYTES_TOGETHER, VALUES, check_change, check_list_indexes, check_partitions, check_settings,
+    indexes_of, unavailable,
 };
 use crate::table::{DECISIONS, IS_THERE};
 
@@ -235,6 +236,7 @@ fn alter<'a>(
     if is_internal_topic(topic) {
         return Err(own_topic(topic));
     }
+    check_list_indexes(context.image, overrides)?;
     let mut room = ConfigBudget::new(context);
     decide::configure(context, &mut room, ResourceType::Topic, topic, overrides, changed)
 }
@@ -253,6 +255,7 @@ fn create(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: 
     if topic == TABLE_COMMITS_TOPIC {
         configs.insert("max.message.bytes".to_owned(), DECISION_BYTES.to_string());
     }
+    check_list_indexes(context.image, &configs)?;
     let new = NewTopic {
         name: topic.to_owned(),
         partitions: Some(1),

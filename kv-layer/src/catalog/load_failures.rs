@@ -39,6 +39,13 @@ impl LoadFailures {
         }
     }
 
+    /// Whether the last attempt for this replica failed.
+    pub(super) fn has(&self, partition: &Arc<Partition>) -> bool {
+        let failures = self.0.lock();
+        let failed = failures.get(&partition.id);
+        failed.is_some_and(|(replica, _)| std::ptr::eq(replica.as_ptr(), Arc::as_ptr(partition)))
+    }
+
     /// Forgets the topics that are no longer tables.
     pub(super) fn retain(&self, is_table: impl Fn(&str) -> bool) {
         let mut failures = self.0.lock();

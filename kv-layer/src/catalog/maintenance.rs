@@ -28,6 +28,7 @@ impl Tables {
     /// changed much. To be called about once a second.
     pub fn housekeep(&self) {
         self.open_ending();
+        self.count_unloaded();
         self.prepare(LISTING_TIME, Table::time_some);
         self.end_rows();
         self.keep_commits();

@@ -11,9 +11,10 @@ mod partitions;
 mod routing;
 mod transactions;
 mod unique;
+mod unloaded;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::thread::Builder;
 use std::time::Instant;
@@ -54,6 +55,8 @@ pub struct Tables {
     memory: Arc<Memory>,
     pub(crate) opened: Arc<RwLock<HashMap<GroupId, TableHandle>>>,
     failures: Arc<LoadFailures>,
+    /// An upper bound on the keys of the tables that are not loaded.
+    unloaded_offsets: AtomicUsize,
     secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
     /// Those over several partitions, from the first one on.
     commits: tokio::sync::Mutex<Option<Arc<LocalCoordinator>>>,
@@ -93,6 +96,7 @@ impl Tables {
             memory: Arc::new(Memory::new(bound.and_then(|bytes| usize::try_from(bytes).ok()))),
             opened: Arc::default(),
             failures: Arc::default(),
+            unloaded_offsets: AtomicUsize::new(0),
             secret: Arc::default(),
             commits: tokio::sync::Mutex::default(),
             open_commits: Arc::default(),

@@ -3,7 +3,7 @@
 //! That is a warning and no error. Rows have no schema, so a correct query can meet the same data: an optional field that no row has
 //! yet, or an enum that is a string in some rows and an object in others.
 
-use model::{AsStored, Condition, FieldPath, Find, Found, Matcher, Picker, Result, Test, Value, Values};
+use model::{AsStored, Condition, ExtendedTest, FieldPath, Find, Found, Matcher, Picker, Result, Test, Value, Values};
 
 use super::plan::MAX_ROWS;
 use crate::topic::Topic;
@@ -47,7 +47,7 @@ struct Probe<'f> {
     field: &'f FieldPath,
     /// `None` for an order.
     test: Option<&'f Test>,
-    /// The fields that it lies in, outermost first, and then itself.
+    /// The fields that it lies in, outermost first, and then itself. Only itself if it has `[]`.
     paths: Vec<FieldPath>,
     picker: Picker,
     /// What a row has instead of a value that fits, and at which of the paths.
@@ -86,6 +86,9 @@ impl<'f> Probe<'f> {
             let inner = paths.last().map(|outer| outer.clone().child(name));
             paths.push(inner.unwrap_or_else(|| FieldPath::named(name)));
         }
+        if field.has_lists() {
+            paths = vec![field.clone()];
+        }
         Probe {
             field,
             test,
@@ -97,10 +100,17 @@ impl<'f> Probe<'f> {
 
     /// Whether a row has a value of a type that can pass. If not, notes what it has.
     fn fits(&mut self, row: &[u8]) -> bool {
-        let Ok(found) = self.picker.pick(row) else {
+        let Ok(mut found) = self.picker.pick(row) else {
             return false;
         };
         let last = found.len() - 1;
+        if self.field.has_lists()
+            && let Found::List(elements) = &found[last]
+        {
+            let fitting = elements.iter().find(|element| can_pass(self.test, element));
+            let element = fitting.or_else(|| elements.iter().find(|element| **element != Found::Null));
+            found[last] = element.cloned().unwrap_or(Found::Null);
+        }
         if can_pass(self.test, &found[last]) {
             return true;
         }
@@ -132,11 +142,17 @@ impl<'f> Probe<'f> {
                     "it does not refer to the row's key. Get the row by key, search by prefix, or name the key over HTTP: key=id&where=id = 'a'"
                 }
                 [name, ..] if name == "value" => "name the fields of a value directly, as in city, not value.city",
+                _ if field.has_lists() => "check its spelling and case, and that [] follows the name of a list",
                 _ => "check its spelling and case",
             };
             return format!("no row has the field `{field}` ({rows}): {advice}");
         };
         let advice = match (found, self.test) {
+            (Found::List(_), _) if depth + 1 < self.paths.len() => {
+                let list = self.paths[*depth].clone().elements();
+                let path = field.names()[depth + 1..].iter().fold(list, FieldPath::child);
+                format!("write `{path}` to test its elements")
+            }
             _ if depth + 1 < self.paths.len() => format!("a path such as `{field}` can only traverse objects"),
             (
                 _,
@@ -147,8 +163,10 @@ impl<'f> Probe<'f> {
             }
             (Found::Other, _) => format!("name a field inside it, as in {field}.name"),
             (Found::List(elements), _) if elements == &[Found::Other] => {
-                "conditions and indexes cannot reach into these elements: store the values in a separate list"
-                    .to_owned()
+                format!("name a field of its elements, as in {field}[].name")
+            }
+            (Found::List(_), Some(test)) if test.extended().is_some() => {
+                format!("write `{field}[]` to test its elements")
             }
             (Found::List(_), _) => format!("use `{field} has VALUE`, with a value of the elements' type"),
             (_, Some(Test::Has(_))) => "`has` is for lists: use `=`, or `contains` for a substring".to_owned(),
@@ -176,7 +194,12 @@ fn can_pass(test: Option<&Test>, found: &Found<'_>) -> bool {
             values.is_empty() || values.iter().any(|it| *it == Value::Null || is_like(found, it))
         }
         Some(Test::StartsWith(_)) => is_text(found),
-        Some(Test::Contains(_) | Test::Matches(_)) => is_text(found) || has(&is_text),
+        Some(test @ (Test::Contains(_) | Test::Matches(_))) => match test.extended() {
+            None => is_text(found) || has(&is_text),
+            Some(ExtendedTest::Like(_)) => is_text(found),
+            Some(ExtendedTest::Between(low, high)) => is_single(found) && is_like(found, low) && is_like(found, high),
+            Some(_) => true,
+        },
         Some(Test::Has(value)) => has(&|element| is_like(element, value)),
     }
 }
@@ -223,12 +246,17 @@ mod tests {
             ("tags starts with 'v'", "`tags` is a list of strings", "tags has VALUE"),
             ("ids > 3", "`ids` is a list of numbers", "ids has VALUE"),
             ("ids contains '7'", "`ids` is a list of numbers", "elements' type"),
-            ("items has 'a'", "`items` is a list of objects", "separate list"),
+            ("items has 'a'", "`items` is a list of objects", "items[].name"),
+            ("items.sku = 'a'", "`items` is a list of objects", "write `items[].sku`"),
+            ("age.years = 1", "`age` is a number", "only traverse objects"),
+            ("items[].sku = 1", "`items[].sku` is text", "quote only text"),
             (
-                "items.sku = 'a'",
-                "`items` is a list of objects",
-                "only traverse objects",
+                "home[].zip = 'x'",
+                "no row has the field `home[].zip`",
+                "name of a list",
             ),
+            ("tags like 'v%'", "`tags` is a list of strings", "write `tags[]`"),
+            ("age between '1' and '2'", "`age` is a number", "quote only text"),
             ("home = 'x'", "`home` is an object", "home.name"),
             ("name has 'Ana'", "`name` is text", "`has` is for lists"),
             ("age = '31'", "`age` is a number", "quote only text"),
@@ -250,6 +278,7 @@ mod tests {
         for condition in [
             "name = 'Bo' and age > 99 and on = false and home.zip starts with '9'",
             "tags has 'x' and tags contains 'x' and tags matches 'x' and ids has 8 and none has 1",
+            "items[].sku like 'x' and tags[] = 'x' and age between 1 and 2",
             "age is null and age != null and gone != null",
             "gone is null and gone = null and gone in (1, null) and gone in () and age in ('x', 1)",
         ] {

@@ -278,7 +278,12 @@ impl Keydir {
 
     /// The memory that it may take, in bytes.
     pub(crate) fn size(&self) -> usize {
-        self.rows.load(Ordering::Relaxed) * ROW_BYTES
+        Self::size_of(self.rows.load(Ordering::Relaxed))
+    }
+
+    /// The memory that so many keys take, in bytes.
+    pub(crate) fn size_of(keys: usize) -> usize {
+        keys.saturating_mul(ROW_BYTES)
     }
 
     /// The same record lies somewhere else now, if it is still the key's latest.

@@ -88,6 +88,25 @@ impl Layout {
         self.has_key(partition, key) && is_value()
     }
 
+    /// Why a table skips a record that has a value, and the specific cause. `None` for a row.
+    pub fn skip_cause(&self, partition: i32, key: Option<&[u8]>, value: &[u8]) -> Option<(SkipReason, String)> {
+        let Some(key) = key else {
+            return Some((SkipReason::InvalidKey, "the record has no key".to_owned()));
+        };
+        let reason = (!self.is_row(partition, key, value)).then(|| self.skip_reason(partition, key))?;
+        let cause = match reason {
+            SkipReason::WrongPartition => Some(format!(
+                "the key belongs in partition {} under kv.partitioner={}",
+                self.partition(key),
+                self.partitioner
+            )),
+            SkipReason::InvalidKey => self.keys.check(key).err().map(|error| error.to_string()),
+            _ if self.by_schema => None,
+            _ => Picker::new([]).pick(value).err().map(|error| error.to_string()),
+        };
+        Some((reason, cause.unwrap_or_else(|| reason.problem().to_owned())))
+    }
+
     /// Why a record with this key, which is known not to be a row, is skipped.
     pub(crate) fn skip_reason(&self, partition: i32, key: &[u8]) -> SkipReason {
         if self.partition(key) != partition {

@@ -58,7 +58,7 @@ pub(crate) use schema::{SchemaCodec, is_framed};
 pub use schema::{SchemaError, Schemas, ValueCheck};
 pub(crate) use segment_files::SegmentFiles;
 pub(crate) use settings::{INDEXES, TTL, checks_producers, indexes_of, says_checked};
-pub use settings::{check_partitions, check_settings};
+pub use settings::{check_list_indexes, check_partitions, check_settings};
 pub(crate) use sidecar::{LastBatch, checksum, finish_file};
 pub use unique::UniqueState;
 pub use unique::digests::UniqueValues;

@@ -113,6 +113,11 @@ impl PendingRecords {
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
+
+    /// The number of keys that have a pending record.
+    pub(crate) fn keys(&self) -> usize {
+        self.newest.len()
+    }
 }
 
 #[cfg(test)]

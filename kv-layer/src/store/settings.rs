@@ -1,7 +1,8 @@
 //! The `kv.*` topic settings: how they are read and validated.
 
-use model::{Index, KeyFormat, Result, Values};
+use model::{FieldPath, Index, KeyFormat, Result, Values};
 use node::metadata::decide::{Refusal, RefusalKind, says_table};
+use node::metadata::features::{NEEDS_LEVEL_2, knows_kafka_4_4};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
 use super::VALUES;
@@ -69,6 +70,18 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
             ))),
             _ => Ok(()),
         },
+    }
+}
+
+/// Refuses an index with `[]` while a node may run an earlier release, which would ignore all indexes of the table, unique ones included.
+pub fn check_list_indexes(image: &Image, overrides: &Overrides) -> Result<(), Refusal> {
+    let has_lists = |index: &Index| index.fields().iter().any(FieldPath::has_lists);
+    match said_indexes(overrides).into_iter().find(has_lists) {
+        Some(index) if !knows_kafka_4_4(image) => {
+            let message = format!("Invalid value for {INDEXES}: {index} has [], and {NEEDS_LEVEL_2}");
+            Err(Refusal::new(RefusalKind::Config, message))
+        }
+        _ => Ok(()),
     }
 }
 

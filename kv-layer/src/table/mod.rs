@@ -231,14 +231,26 @@ impl Table {
         if !self.memory.of().is_full() {
             return None;
         }
-        let is_new = |key: &Bytes| {
-            let hash = self.keydir.hash(key);
-            match self.pending.lock().newest(hash) {
-                Some(pending) => pending.value.is_none(),
-                None => self.keydir.find(hash).is_none(),
-            }
-        };
-        keys.into_iter().any(is_new).then(|| self.memory.of().refusal())
+        let has_new = keys.into_iter().any(|key| self.is_new_key(key));
+        has_new.then(|| self.memory.of().refusal())
+    }
+
+    /// Like [`Table::refuse_new`] for a producer's batch, which can have so many new keys that the table could not be loaded again.
+    pub(crate) fn refuse_batch<'k>(&self, keys: impl Iterator<Item = &'k Bytes> + Clone) -> Option<Error> {
+        let pending = self.pending.lock().keys();
+        let fits = |new: usize| new == 0 || self.memory.of().has_room(Keydir::size_of(pending + new));
+        match fits(keys.clone().count()) || fits(keys.clone().filter(|key| self.is_new_key(key)).count()) {
+            true => self.refuse_new(keys),
+            false => Some(self.memory.of().refusal()),
+        }
+    }
+
+    fn is_new_key(&self, key: &Bytes) -> bool {
+        let hash = self.keydir.hash(key);
+        match self.pending.lock().newest(hash) {
+            Some(pending) => pending.value.is_none(),
+            None => self.keydir.find(hash).is_none(),
+        }
     }
 
     /// All below is in the keydir.

@@ -140,7 +140,7 @@ impl Table {
             }
         }
         let written = rows().filter(|record| record.value.is_some());
-        match self.refuse_new(written.filter_map(|record| record.key.as_ref())) {
+        match self.refuse_batch(written.filter_map(|record| record.key.as_ref())) {
             Some(full) => Err(AppendError::Full(full.to_string())),
             None => Ok(()),
         }

@@ -62,6 +62,8 @@ pub(crate) struct Topic {
     pub(crate) min_in_sync: Option<usize>,
     /// `write.caching`.
     pub(crate) caches: bool,
+    /// It is a table whose `compression.type` is not `uncompressed`.
+    pub(crate) is_compressed_table: bool,
 }
 
 /// A data directory on this machine, and what lies below and around it.

@@ -9,7 +9,7 @@ use super::transfer::log::Log;
 use crate::error::ToolError;
 use crate::topic::create::{CreateOptions, create};
 
-/// The settings of a table that is created by its first write. [`create`] adds `compression.type`.
+/// The settings of a table that is created by its first write. The broker adds `compression.type`.
 const DEFAULTS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
 
 #[derive(Debug, Args)]

@@ -12,8 +12,6 @@ use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use client::admin::{NewTopic, Resource};
 use client::{Cluster, ErrorCode};
 
-const COMPRESSION: &str = "compression.type";
-
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
     /// Topic names
@@ -83,12 +81,6 @@ pub(crate) async fn create(
     args: &CreateOptions,
 ) -> Result<(), ToolError> {
     configs.extend(args.configs.iter().map(|it| (it.name.clone(), it.value.clone())));
-    let setting = |name: &str| configs.iter().rfind(|it| it.0 == name).map(|it| it.1.as_str());
-    let is_table = setting("kv.enable").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    if is_table && setting(COMPRESSION).is_none() {
-        // As for a table that is created by a write: a row can then be read without decompressing its batch.
-        configs.push((COMPRESSION.to_owned(), "uncompressed".to_owned()));
-    }
     // Why a topic was not made: each is told for itself.
     let (mut all, mut refused) = (Vec::new(), Vec::new());
     for name in names {

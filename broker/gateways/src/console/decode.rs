@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
+use super::envelope;
 use super::request::ConsoleRequest;
 
 /// Bytes of text that are shown of one value, at most.
@@ -39,6 +40,8 @@ pub(super) struct Rendered {
     bytes: usize,
     /// The text goes on.
     is_cut: bool,
+    /// The data in a Connect or Debezium envelope.
+    unwrapped: Option<Box<Rendered>>,
 }
 
 /// The one place where bytes get their meaning: for lists, searches and tables' rows alike.
@@ -85,6 +88,24 @@ fn hex(bytes: &[u8]) -> String {
 impl Decoded<'_> {
     /// A copy of its first `most` bytes; it was made of so many `bytes`.
     pub(super) fn shown(&self, bytes: usize, most: usize) -> Rendered {
+        let data = (self.form == Form::Json)
+            .then(|| envelope::unwrap(&self.text))
+            .flatten();
+        let unwrapped = data.map(|(json, label)| {
+            let data = Decoded {
+                form: Form::Json,
+                text: json.into(),
+                label: Some(label.to_owned()),
+            };
+            Box::new(data.truncated(json.len(), most))
+        });
+        Rendered {
+            unwrapped,
+            ..self.truncated(bytes, most)
+        }
+    }
+
+    fn truncated(&self, bytes: usize, most: usize) -> Rendered {
         let text = &self.text[..self.text.floor_char_boundary(most)];
         Rendered {
             form: self.form,
@@ -92,6 +113,7 @@ impl Decoded<'_> {
             label: self.label.clone(),
             bytes,
             is_cut: text.len() < self.text.len(),
+            unwrapped: None,
         }
     }
 }

@@ -3,12 +3,13 @@
 //! Invariants: only the static [`pages`] are served until [`exposure`] allows data, and then only what the caller of a [`ConsoleRequest`]
 //! may see. Until then the console has no thread and no connection; afterwards it runs in its own [`WorkerPool`], so that it delays no probe.
 //!
-//! [`snapshot`] and [`lag`] collect the cluster's state for all callers. [`topics`], [`groups`], [`cluster`], [`records`] and [`tables`] serve
-//! one caller. [`decode`] renders bytes as text.
+//! [`snapshot`] and [`lag`] collect the cluster's state for all callers. [`topics`], [`groups`], [`cluster`], [`records`], [`tables`] and
+//! [`subjects`] serve one caller. [`decode`] renders bytes as text, and [`envelope`] unwraps Connect and Debezium records.
 
 mod cache;
 mod cluster;
 mod decode;
+mod envelope;
 mod error;
 mod exposure;
 mod groups;
@@ -19,6 +20,7 @@ mod params;
 mod records;
 mod request;
 mod snapshot;
+mod subjects;
 mod tables;
 mod topics;
 mod worker_pool;
@@ -209,6 +211,8 @@ async fn dispatch(request: &ConsoleRequest, what: &str, params: &Params) -> Resu
         "group" => groups::get(request, params).await,
         "records" => records::page(request, params).await,
         "record" => records::one(request, params).await,
+        "subjects" => subjects::list(request, params).await,
+        "subject" => subjects::get(request, params).await,
         "rows" => tables::rows(request, params).await,
         _ => Err(ConsoleError::new(StatusCode::NOT_FOUND, "unknown console API path")),
     }

@@ -41,10 +41,12 @@ const FILES: &[(&str, &str)] = files![
     "parts.js",
     "record.js",
     "records.js",
+    "schemas.js",
     "table.js",
     "topic.js",
     "topics.js",
     "value.js",
+    "views.js",
 ];
 
 /// The file of this name; without one the first.

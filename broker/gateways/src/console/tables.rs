@@ -2,9 +2,10 @@
 
 use std::time::UNIX_EPOCH;
 
+use bytes::Bytes;
 use model::Values;
 use serde_json::{Value, json};
-use table_api::{ApiError, Reply, Search, Table};
+use table_api::{ApiError, Operation as TableOperation, Reply, Request, Search, Table};
 use weir_network::authorization::{Operation, ResourceType};
 
 use super::decode::{MAX_SHOWN, show};
@@ -27,24 +28,19 @@ pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Va
         )));
     };
     request.allowance()?;
-    let query = PARAMS
-        .iter()
-        .filter_map(|name| Some((name.to_string(), params.text(name)?.to_owned())));
-    let query = query.chain((!params.has("count")).then(|| ("limit".to_owned(), ROWS.to_string())));
-    let search = Search::parse(query.collect(), Vec::new()).and_then(|search| Table::named(name).search(search));
-    let reply = service
-        .read(&request.caller, &search.map_err(ApiError::from)?)
-        .await?
-        .into_reply()?;
+    let query = query(Table::named(name), params).map_err(ApiError::from)?;
+    let reply = service.read(&request.caller, &query).await?.into_reply()?;
     request.has_read(reply.size());
     // The permission may have been revoked during a long query.
     request.needs(Operation::Read, ResourceType::Topic, name)?;
-    let Reply::Page(page) = reply else {
-        return Ok(serde_json::from_slice(&reply.into_json()).unwrap_or_default());
+    let (found, values, next) = match reply {
+        Reply::Page(page) => (page.rows, page.values, page.next),
+        Reply::Rows(rows, values) => (rows.into_iter().flatten().map(|(row, _)| row).collect(), values, None),
+        other => return Ok(serde_json::from_slice(&other.into_json()).unwrap_or_default()),
     };
-    let mut rows = Vec::with_capacity(page.rows.len());
-    for row in page.rows {
-        let value = if page.values == Values::Json {
+    let mut rows = Vec::with_capacity(found.len());
+    for row in found {
+        let value = if values == Values::Json {
             row.value.trim_ascii()
         } else {
             &row.value
@@ -57,5 +53,18 @@ pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Va
         let expires = expires.map(|time| time.as_millis() as u64);
         rows.push(json!({ "key": key, "value": value, "revision": row.revision.to_string(), "expires": expires }));
     }
-    Ok(json!({ "rows": rows, "next": page.next }))
+    Ok(json!({ "rows": rows, "next": next }))
+}
+
+/// A lookup if there is a `key`, and otherwise a search.
+fn query(table: Table, params: &Params) -> model::Result<Request> {
+    if let Some(key) = params.text("key") {
+        let keys = vec![Bytes::from(key.to_owned())];
+        return Ok(Request::Table(table, TableOperation::Get { keys, written: false }));
+    }
+    let query = PARAMS
+        .iter()
+        .filter_map(|name| Some((name.to_string(), params.text(name)?.to_owned())));
+    let query = query.chain((!params.has("count")).then(|| ("limit".to_owned(), ROWS.to_string())));
+    table.search(Search::parse(query.collect(), Vec::new())?)
 }

@@ -16,7 +16,7 @@ mod transactional;
 mod validation_pool;
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use consensus::{Append, AppendError};
@@ -495,6 +495,11 @@ impl Work {
             schema_validation::check(&self.context, partition, &batch, now_ms, place, Demand::Rows)?;
         }
         let append = || {
+            if settings.log.compact
+                && let Some(tables) = self.context.tables.get().and_then(Weak::upgrade)
+            {
+                tables.admit_producer(partition, &batch.header)?;
+            }
             if settings.row_check != node::RowCheck::None {
                 tables::skip_reused_offsets(node, partition)?;
             }

@@ -75,6 +75,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// How long the thread for table RPCs and commits has been working or waiting for the disk, since the start.
+    pub fn table_thread_busy(&self) -> Duration {
+        let busy = |rpc: &Arc<TableRpc>| rpc.runtime.metrics().worker_total_busy_duration(0);
+        self.served.between.get().map(busy).unwrap_or_default()
+    }
+
     /// Answers what the tables of other nodes have asked: their clients would not learn what has become of their transactions.
     pub async fn drain_tables(&self) {
         if let Some(between) = self.served.between.get() {

@@ -70,7 +70,7 @@ impl IndexScan {
         for field in index.fields() {
             let found = relation.columns.iter().find_map(|column| match &column.part {
                 RecordPart::Field(path, kind @ (Kind::Bool | Kind::Int | Kind::Float | Kind::Text))
-                    if path == field.names() =>
+                    if path == field.names() && !field.has_lists() =>
                 {
                     Some((column, *kind))
                 }

@@ -4,7 +4,7 @@
 
 use std::fmt::{self, Write};
 
-use super::{Condition, FieldPath, Test, Value};
+use super::{Condition, ExtendedTest, FieldPath, Test, Value};
 
 /// How closely a condition holds together. One with a lower number than its place asks for gets brackets.
 const OR: u8 = 0;
@@ -99,7 +99,14 @@ impl Writer<'_> {
                 self.values(values)
             }
             Test::StartsWith(text) => self.searched(format_args!("{field} {not}starts with"), text),
-            Test::Matches(words) => self.searched(format_args!("{field} {not}matches"), words.text()),
+            Test::Matches(words) => match words.extended() {
+                None => self.searched(format_args!("{field} {not}matches"), words.text()),
+                Some(ExtendedTest::Like(pattern)) => self.searched(format_args!("{field} {not}like"), pattern.text()),
+                Some(ExtendedTest::Between(low, high)) => {
+                    self.compared(format_args!("{field} {not}between"), low)?;
+                    self.compared(format_args!(" and"), high)
+                }
+            },
             Test::Contains(text) => self.searched(format_args!("{field} {not}contains"), text),
         }
     }

@@ -21,7 +21,8 @@ pub enum Found<'r> {
     Number(Number),
     /// A text.
     Text(Cow<'r, str>),
-    /// A list. Its elements are single values or `Other`.
+    /// A list. Its elements are single values or `Other`. For a path with `[]` it has each value that the path reaches, which can be
+    /// such a list.
     List(Vec<Found<'r>>),
     /// An object; or, within a list, another list.
     Other,
@@ -60,6 +61,14 @@ impl Found<'_> {
             Found::Text(text) => text.as_ref().into(),
             Found::List(elements) => elements.iter().map(Found::to_json).collect(),
             Found::Other => serde_json::json!({}),
+        }
+    }
+
+    /// Calls `visit` with this value, or with each element of a list and of the lists in it.
+    pub(crate) fn each_leaf(&self, visit: &mut impl FnMut(&Self)) {
+        match self {
+            Found::List(elements) => elements.iter().for_each(|element| element.each_leaf(visit)),
+            single => visit(single),
         }
     }
 
@@ -107,6 +116,19 @@ struct Node {
     places: Vec<usize>,
     /// The wanted fields inside it, sorted by name.
     inner: Vec<(String, Node)>,
+    /// The paths that have `[]` here.
+    lists: Vec<ListPath>,
+}
+
+/// The rest of a path after a `[]`.
+#[derive(Debug, Clone)]
+struct ListPath {
+    /// Where the list of its values goes.
+    place: usize,
+    /// Extracts it from one element, to place 0.
+    rest: Node,
+    /// Whether it has another `[]`, so that each element contributes any number of values.
+    is_nested: bool,
 }
 
 impl Picker {
@@ -114,8 +136,7 @@ impl Picker {
     pub fn new<'f>(fields: impl IntoIterator<Item = &'f FieldPath>) -> Self {
         let (mut root, mut count) = (Node::default(), 0);
         for field in fields {
-            let node = field.names().iter().fold(&mut root, |node, name| node.child(name));
-            node.places.push(count);
+            root.add(field, 0, count);
             count += 1;
         }
         Picker {
@@ -154,6 +175,20 @@ impl Picker {
 }
 
 impl Node {
+    /// Adds a path without its first `skipped` names.
+    fn add(&mut self, field: &FieldPath, skipped: usize, place: usize) {
+        let list = field.next_list(skipped);
+        let names = &field.names()[skipped..list.unwrap_or(field.names().len())];
+        let node = names.iter().fold(self, |node, name| node.child(name));
+        let Some(list) = list else {
+            return node.places.push(place);
+        };
+        let mut rest = Node::default();
+        rest.add(field, list, 0);
+        let is_nested = field.next_list(list).is_some();
+        node.lists.push(ListPath { place, rest, is_nested });
+    }
+
     fn child(&mut self, name: &str) -> &mut Node {
         let place = self.find(name.as_bytes()).unwrap_or_else(|place| {
             self.inner.insert(place, (name.to_owned(), Node::default()));
@@ -188,6 +223,9 @@ impl Node {
             // A value that is not an object has no fields.
             self.pick(value, found);
         }
+        for list in &self.lists {
+            found[list.place] = list.values(value);
+        }
     }
 
     /// Like [`Node::take`] for the value before `scanner`, with shortcuts for integers and for strings, which have no escapes.
@@ -215,8 +253,29 @@ impl Node {
     fn clear(&self, found: &mut [Found<'_>]) {
         for (_, node) in &self.inner {
             node.places.iter().for_each(|place| found[*place] = Found::Null);
+            node.lists.iter().for_each(|list| found[list.place] = Found::Null);
             node.clear(found);
         }
+    }
+}
+
+impl ListPath {
+    /// The values that it reaches in the elements of `array`, or `Null` if that is not an array.
+    fn values<'r>(&self, array: &'r str) -> Found<'r> {
+        let Some(elements) = json::elements(array) else {
+            return Found::Null;
+        };
+        let mut values = Vec::with_capacity(elements.len());
+        for element in elements {
+            let mut found = [Found::Null];
+            self.rest.take(element, &mut found);
+            match found {
+                [value] if !self.is_nested => values.push(value),
+                [Found::List(inner)] => values.extend(inner),
+                _ => {}
+            }
+        }
+        Found::List(values)
     }
 }
 

@@ -13,25 +13,50 @@ pub(super) const DEEPEST: usize = 32;
 const RESERVED: [&str; 6] = ["and", "false", "not", "null", "or", "true"];
 
 /// A field of a row, perhaps inside others: `address.zip`. A name that is no plain word stands in double quotes, with a
-/// quote inside it doubled.
+/// quote inside it doubled. In conditions and indexes, `[]` after a name stands for each element of that list: `items[].sku`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct FieldPath(Vec<String>);
+pub struct FieldPath {
+    names: Vec<String>,
+    /// For each `[]`, the number of names before it. Strictly ascending.
+    lists: Vec<usize>,
+}
 
 impl FieldPath {
     /// The row's own field of this name. Dots in the name belong to it.
     pub fn named(name: impl Into<String>) -> Self {
-        FieldPath(vec![name.into()])
+        FieldPath {
+            names: vec![name.into()],
+            lists: Vec::new(),
+        }
     }
 
     /// The field of this name inside this one.
     pub fn child(mut self, name: impl Into<String>) -> Self {
-        self.0.push(name.into());
+        self.names.push(name.into());
         self
     }
 
-    /// The names, outer ones first; one at least.
+    /// Each element of the list at this field, written `[]`. A second call in a row has no effect.
+    pub fn elements(mut self) -> Self {
+        if self.lists.last() != Some(&self.names.len()) {
+            self.lists.push(self.names.len());
+        }
+        self
+    }
+
+    /// The names, outer ones first; one at least. They do not show where the path has `[]`.
     pub fn names(&self) -> &[String] {
-        &self.0
+        &self.names
+    }
+
+    /// Whether the path has a `[]`.
+    pub fn has_lists(&self) -> bool {
+        !self.lists.is_empty()
+    }
+
+    /// The number of names before the first `[]` that follows more than `after` names.
+    pub(super) fn next_list(&self, after: usize) -> Option<usize> {
+        self.lists.iter().copied().find(|names| *names > after)
     }
 }
 
@@ -53,7 +78,7 @@ fn is_plain(name: &str) -> bool {
 
 impl fmt::Display for FieldPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, name) in self.0.iter().enumerate() {
+        for (place, name) in self.names.iter().enumerate() {
             if place > 0 {
                 f.write_str(".")?;
             }
@@ -62,11 +87,15 @@ impl fmt::Display for FieldPath {
             } else {
                 write!(f, "\"{}\"", name.replace('"', "\"\""))?;
             }
+            if self.lists.contains(&(place + 1)) {
+                f.write_str("[]")?;
+            }
         }
         Ok(())
     }
 }
 
+/// Rejects a path with `[]`, which names no single value.
 impl FromStr for FieldPath {
     type Err = Error;
 
@@ -108,7 +137,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_path_is_read_as_it_is_written(names in prop::collection::vec(any::<String>(), 1..5)) {
-            let path = FieldPath(names);
+            let path = FieldPath { names, lists: Vec::new() };
             prop_assert_eq!(path.to_string().parse(), Ok(path));
         }
     }

@@ -18,6 +18,8 @@ pub struct Filter {
 enum Node {
     All,
     Test(usize, Test),
+    /// A test of a path with `[]`.
+    AnyElement(usize, Test),
     And(Vec<Node>),
     Or(Vec<Node>),
     Not(Box<Node>),
@@ -74,7 +76,10 @@ fn node(condition: &Condition, fields: &[&FieldPath]) -> Node {
             if let Test::OneOf(values) = &mut test {
                 values.sort_by(|one, other| Found::from(one).order(&Found::from(other)));
             }
-            Node::Test(place, test)
+            match field.has_lists() && !test.is_full_text() {
+                true => Node::AnyElement(place, test),
+                false => Node::Test(place, test),
+            }
         }
         Condition::And(parts) => Node::And(nodes(parts)),
         Condition::Or(parts) => Node::Or(nodes(parts)),
@@ -87,6 +92,9 @@ impl Node {
         match self {
             Node::All => true,
             Node::Test(place, test) => passes(test, &found[*place]),
+            Node::AnyElement(place, test) => {
+                matches!(&found[*place], Found::List(elements) if elements.iter().any(|one| passes(test, one)))
+            }
             Node::And(parts) => parts.iter().all(|part| part.holds(found)),
             Node::Or(parts) => parts.iter().any(|part| part.holds(found)),
             Node::Not(inner) => !inner.holds(found),
@@ -111,7 +119,10 @@ fn passes(test: &Test, found: &Found<'_>) -> bool {
             Found::List(elements) => elements.contains(&Found::Text(part.into())),
             _ => false,
         },
-        Test::Matches(words) => words.are_in(found),
+        Test::Matches(words) => match words.extended() {
+            Some(test) => test.passes(found),
+            None => words.are_in(found),
+        },
         Test::Has(value) => matches!(found, Found::List(elements) if elements.iter().any(|one| equal(one, value))),
     }
 }

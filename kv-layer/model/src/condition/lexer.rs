@@ -125,12 +125,22 @@ impl<'t> Lexer<'t> {
         Ok(Some(number))
     }
 
-    /// A field, which must be next.
+    /// A field without `[]`, which must be next.
     pub(crate) fn field(&mut self) -> Result<FieldPath> {
+        let path = self.field_with_lists()?;
+        if path.has_lists() {
+            bail!("{path} has several values: [] is allowed only in conditions and indexes");
+        }
+        Ok(path)
+    }
+
+    /// A field that may have `[]`, which must be next.
+    pub(crate) fn field_with_lists(&mut self) -> Result<FieldPath> {
         if is_reserved(word(self.rest())) {
             return Err(self.expected(A_FIELD));
         }
-        let mut path = FieldPath::named(self.name()?);
+        let outermost = FieldPath::named(self.name()?);
+        let mut path = self.brackets(outermost)?;
         while self.text[self.at..].starts_with('.') {
             if path.names().len() == DEEPEST {
                 return Err(self.expected(&format!("a field path of at most {DEEPEST} names")));
@@ -140,8 +150,20 @@ impl<'t> Lexer<'t> {
                 return Err(self.expected(A_FIELD));
             }
             path = path.child(self.name()?);
+            path = self.brackets(path)?;
         }
         Ok(path)
+    }
+
+    /// Adds `[]` to a path, if that follows immediately.
+    fn brackets(&mut self, path: FieldPath) -> Result<FieldPath> {
+        if !self.text[self.at..].starts_with('[') {
+            return Ok(path);
+        }
+        match self.symbol("[]") {
+            true => Ok(path.elements()),
+            false => Err(self.expected("[] for any element (positions are not supported)")),
+        }
     }
 
     fn name(&mut self) -> Result<String> {

@@ -9,27 +9,34 @@
 //! - `<`, `<=`, `>` and `>=` are true only between two numbers, two texts or two booleans. With `null`, or a value of
 //!   another kind, they are false, as they find no row in SQL either.
 //! - `not` finds exactly the rows that the condition behind it does not find.
+//! - A test of a path with `[]`, such as `items[].sku`, is true if any one element passes it. `matches` takes them all as one text.
 
 mod display;
+mod extended;
 mod extract;
 mod field;
 mod filter;
 mod lexer;
 mod number;
 mod parse;
+mod pattern;
 mod value;
 
+#[cfg(test)]
+mod list_tests;
 #[cfg(test)]
 mod tests;
 
 use std::ops::{BitAnd, BitOr, Not};
 
+pub use extended::ExtendedTest;
 pub(crate) use extract::read;
 pub use extract::{Found, Picker};
 pub use field::FieldPath;
 pub use filter::Filter;
 pub(crate) use lexer::Lexer;
 pub use number::Number;
+pub use pattern::Pattern;
 pub use value::Value;
 
 use crate::{Result, Words};
@@ -80,7 +87,8 @@ pub enum Test {
     Contains(String),
     /// It is a list that has the value as an element.
     Has(Value),
-    /// It is a text, or a list of texts, that has all of these words.
+    /// It is a text, or a list of texts, that has all of these words. This variant also stores each [`ExtendedTest`]: see
+    /// [`Test::extended`].
     Matches(Words),
 }
 
@@ -98,7 +106,7 @@ impl Condition {
     /// Whether it has a `matches` that stands under no `not`.
     pub(crate) fn seeks_words(&self) -> bool {
         match self {
-            Condition::Test { test, .. } => matches!(test, Test::Matches(_)),
+            Condition::Test { test, .. } => test.is_full_text(),
             Condition::And(parts) | Condition::Or(parts) => parts.iter().any(Condition::seeks_words),
             Condition::All | Condition::Not(_) => false,
         }

@@ -7,7 +7,8 @@
 //!       | ( "and" | "or" ) "(" [ any ] ")"                         a list of none or of one
 //! test  = ( "=" | "!=" | "<>" | "<" | "<=" | ">" | ">=" ) value | "is" [ "not" ] "null"
 //!       | [ "not" ] ( "in" "(" [ value { "," value } ] ")" | "in" "$1" | "has" value
-//!                   | "starts with" text | "contains" text | "matches" text )
+//!                   | "starts with" text | "contains" text | "matches" text
+//!                   | "like" text | "between" value "and" value )
 //! value = 'text' | number | "true" | "false" | "null" | "$1"
 //! ```
 //!
@@ -16,7 +17,7 @@
 
 use std::str::FromStr;
 
-use super::{Condition, Lexer, Test, Value};
+use super::{Condition, ExtendedTest, Lexer, Pattern, Test, Value};
 use crate::full_text::{MAX_MATCHES, MAX_SOUGHT_BYTES};
 use crate::{Error, Result, Words};
 
@@ -26,6 +27,8 @@ const DEEPEST: usize = 100;
 const MAX_VALUES: usize = 10_000;
 /// The most bytes of text that its arguments can bring, each as often as it is named.
 const MAX_GIVEN_BYTES: usize = 32 << 20;
+/// The most bytes of all `like` patterns together. Matching can take pattern × text steps.
+const MAX_PATTERN_BYTES: usize = 8 << 10;
 
 const A_VALUE: &str = "a value, such as 18, 'Oslo', true, null or $1,";
 
@@ -43,6 +46,7 @@ impl Condition {
             matches: 0,
             sought_bytes: 0,
             given_bytes: 0,
+            pattern_bytes: 0,
         };
         if parser.lexer.at_end() {
             return Ok(Condition::All);
@@ -71,6 +75,7 @@ struct Parser<'t> {
     /// Of the texts of all `matches`.
     sought_bytes: usize,
     given_bytes: usize,
+    pattern_bytes: usize,
 }
 
 impl<'t> Parser<'t> {
@@ -118,7 +123,7 @@ impl<'t> Parser<'t> {
         if self.lexer.keyword("or") {
             return Ok(Condition::Or(self.short_list()?));
         }
-        let field = self.lexer.field()?;
+        let field = self.lexer.field_with_lists()?;
         let (test, negated) = self.test()?;
         let condition = Condition::Test { field, test };
         Ok(if negated { !condition } else { condition })
@@ -192,6 +197,16 @@ impl<'t> Parser<'t> {
         if self.lexer.keyword("matches") {
             return Ok((Test::Matches(self.words()?), negated));
         }
+        if self.lexer.keyword("like") {
+            return Ok((ExtendedTest::Like(self.pattern()?).into(), negated));
+        }
+        if self.lexer.keyword("between") {
+            let low = self.value()?;
+            if self.lexer.keyword("and") {
+                return Ok((ExtendedTest::Between(low, self.value()?).into(), negated));
+            }
+            return Err(self.lexer.expected("'and' and an upper bound"));
+        }
         if self.lexer.keyword("starts") {
             if self.lexer.keyword("with") {
                 return Ok((Test::StartsWith(self.text()?), negated));
@@ -200,7 +215,7 @@ impl<'t> Parser<'t> {
         }
         Err(self
             .lexer
-            .expected("one of = != < <= > >= in has contains matches 'starts with' 'is null'"))
+            .expected("one of = != < <= > >= in between like has contains matches 'starts with' 'is null'"))
     }
 
     fn values(&mut self) -> Result<Vec<Value>> {
@@ -256,6 +271,15 @@ impl<'t> Parser<'t> {
             Some(text) => self.count().map(|()| text),
             None => Err(self.lexer.expected("a string in single quotes")),
         }
+    }
+
+    fn pattern(&mut self) -> Result<Pattern> {
+        let text = self.text()?;
+        self.pattern_bytes += text.len();
+        if self.pattern_bytes > MAX_PATTERN_BYTES {
+            bail!("the patterns after 'like' exceed {MAX_PATTERN_BYTES} bytes in total");
+        }
+        Pattern::new(&text)
     }
 
     /// What a `matches` looks for.

@@ -248,7 +248,7 @@ fn errors_name_the_place_and_what_is_expected() {
         ),
         (
             "active",
-            "expected one of = != < <= > >= in has contains matches 'starts with' 'is null' at the end of the condition",
+            "expected one of = != < <= > >= in between like has contains matches 'starts with' 'is null' at the end of the condition",
         ),
         (
             "a in 1",
@@ -316,13 +316,15 @@ fn value() -> impl Strategy<Value = Value> {
 fn condition() -> impl Strategy<Value = Condition> {
     let name = prop_oneof![
         "[a-c]",
-        "(?i)and|or|not|in|is|null|true|false|starts|has",
+        "(?i)and|or|not|in|is|null|true|false|starts|has|like|between",
         any::<String>()
     ];
-    let path = prop::collection::vec(name, 1..3).prop_map(|names| {
-        let mut names = names.into_iter();
-        let first = FieldPath::named(names.next().unwrap_or_default());
-        names.fold(first, FieldPath::child)
+    let path = prop::collection::vec((name, any::<bool>()), 1..3).prop_map(|names| {
+        let step = |outer: Option<FieldPath>, (name, is_list): (String, bool)| {
+            let path = outer.map_or(FieldPath::named(&name), |outer| outer.child(&name));
+            Some(if is_list { path.elements() } else { path })
+        };
+        names.into_iter().fold(None, step).unwrap()
     });
     let test = prop_oneof![
         value().prop_map(Test::Eq),
@@ -335,6 +337,8 @@ fn condition() -> impl Strategy<Value = Condition> {
         Just(Test::IsNull),
         any::<String>().prop_map(Test::StartsWith),
         any::<String>().prop_map(Test::Contains),
+        r"([a'%_]|\\.)*".prop_map(|text| Test::from(ExtendedTest::Like(Pattern::new(&text).unwrap()))),
+        (value(), value()).prop_map(|(low, high)| Test::from(ExtendedTest::Between(low, high))),
     ];
     let test = (path, test).prop_map(|(field, test)| Condition::Test { field, test });
     let leaf = prop_oneof![1 => Just(Condition::All), 9 => test];
@@ -363,7 +367,7 @@ proptest! {
         parts in prop::collection::vec(prop::sample::select(vec![
             "a", ".", "\"", "'", "(", ")", ",", "and", "or", "not", "in", "is", "null", "=", "<", "!=", "$1", "$",
             "-", "1", "e", "ä", " ",
-            "starts", "with", "true",
+            "starts", "with", "true", "like", "between", "[", "[]",
         ]), 0..20),
     ) {
         for text in [any, parts.concat(), parts.join(" ")] {

@@ -7,7 +7,7 @@ mod tokenize;
 
 use std::collections::HashMap;
 
-use crate::Found;
+use crate::{ExtendedTest, Found};
 
 pub use relevance::{Counts, Relevance, SearchTerms, TermStatistics, Weights};
 pub use tokenize::{WORDS_VERSION, each_word};
@@ -23,6 +23,8 @@ pub struct Words {
     text: String,
     /// Each word once, with its place among them.
     places: HashMap<Box<str>, usize>,
+    /// If set, this is not a full-text search, and has no words.
+    extended: Option<Box<ExtendedTest>>,
 }
 
 impl Words {
@@ -36,7 +38,19 @@ impl Words {
         Words {
             text: text.to_owned(),
             places,
+            extended: None,
         }
+    }
+
+    pub(crate) fn carrying(test: ExtendedTest) -> Self {
+        Words {
+            extended: Some(Box::new(test)),
+            ..Words::new("")
+        }
+    }
+
+    pub(crate) fn extended(&self) -> Option<&ExtendedTest> {
+        self.extended.as_deref()
     }
 
     /// The text as it was given.

@@ -88,7 +88,7 @@ impl SearchTerms {
             Condition::Test {
                 field,
                 test: Test::Matches(words),
-            } => Some(SearchTerms {
+            } if words.extended().is_none() => Some(SearchTerms {
                 field: field.clone(),
                 words: words.first(RANKED_WORDS),
             }),

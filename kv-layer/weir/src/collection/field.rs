@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use model::{Column, Condition, Error, FieldPath, Result, Test, Value, Words};
+use model::{Column, Condition, Error, ExtendedTest, FieldPath, Pattern, Result, Test, Value, Words};
 use serde::Serialize;
 
 use super::Where;
@@ -215,6 +215,12 @@ impl<R> Field<R, str> {
     /// Matches if the text contains the substring `part`.
     pub fn contains(self, part: &str) -> Where<R> {
         self.test(Ok(Test::Contains(part.to_owned())))
+    }
+
+    /// Matches if the whole text matches `pattern`, as in SQL: `%` matches any characters, `_` matches one, and a backslash escapes the
+    /// next character.
+    pub fn like(self, pattern: &str) -> Where<R> {
+        self.test(Pattern::new(pattern).map(|pattern| ExtendedTest::Like(pattern).into()))
     }
 
     /// Full-text search: matches if the text has all words of `words`, in any order and case. There is no query syntax, so any input is

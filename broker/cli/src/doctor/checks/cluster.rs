@@ -83,6 +83,13 @@ pub(super) fn of_topics(facts: &Facts, notes: &mut Findings) {
         "with write.caching and one replica, a power failure loses acknowledged records",
         "unless this is intended, run `weir topic alter NAME --set write.caching=false`",
     );
+    of_those(
+        &|topic| topic.is_compressed_table,
+        Advice,
+        "table_compressed",
+        "the table can store compressed batches, so a read by key or index that misses the cache decompresses a whole batch",
+        "if reads matter more than disk space, run `weir topic alter NAME --set compression.type=uncompressed`; it applies to new writes",
+    );
 }
 
 /// The brokers beside each other.

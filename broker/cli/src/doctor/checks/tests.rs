@@ -62,6 +62,7 @@ fn sound() -> Facts {
         has_tie_breakers: false,
         min_in_sync: Some(2),
         caches: true,
+        is_compressed_table: false,
     };
     Facts {
         brokers: (0..3).map(broker).collect(),

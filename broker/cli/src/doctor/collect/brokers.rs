@@ -73,6 +73,11 @@ async fn of_topics(cluster: &Cluster, topics: &[admin::Topic], unseen: &mut Vec<
             "the settings of {count} topics: the broker did not return them"
         ));
     }
+    let tables = cluster.setting_of_topics(&names, "kv.enable").await.unwrap_or_default();
+    let codecs = cluster
+        .setting_of_topics(&names, "compression.type")
+        .await
+        .unwrap_or_default();
     let tie_breakers = cluster.tie_breakers().await.unwrap_or_default();
     let topic = |topic: &admin::Topic| Topic {
         has_tie_breakers: topic
@@ -83,6 +88,8 @@ async fn of_topics(cluster: &Cluster, topics: &[admin::Topic], unseen: &mut Vec<
         replicas: topic.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0),
         min_in_sync: least.get(&topic.name).and_then(|value| value.parse().ok()),
         caches: caching.get(&topic.name).is_some_and(|value| value == "true"),
+        is_compressed_table: tables.get(&topic.name).is_some_and(|value| value == "true")
+            && codecs.get(&topic.name).is_some_and(|codec| codec != "uncompressed"),
     };
     topics.iter().map(topic).collect()
 }

@@ -20,7 +20,7 @@ use crate::http_client::{self, HttpClient, HttpRequest};
 const SETTING: &str = "weir.tables.memory.bytes";
 /// A lower bound for the memory that a broker charges per row.
 const ROW_BYTES: u64 = 50;
-/// A broker admits a whole batch while any memory is left, and reopens tables that exceed the limit by up to an eighth. A tiny row takes
+/// A broker admits a whole batch, and reopens tables, only up to an eighth above the limit. A tiny row takes
 /// five times its size in memory, so a batch of a fortieth of the limit stays within that margin.
 const BATCHES_PER_LIMIT: u64 = 40;
 /// An unreachable broker delays an import by no more than this.

@@ -37,6 +37,13 @@ export function time(milliseconds) {
   return Number.isNaN(local.getTime()) ? String(milliseconds) : local.toISOString().replace('T', ' ').slice(0, -1)
 }
 
+/** @param {number | null | undefined} seconds */
+export function duration(seconds) {
+  if (seconds == null) return UNKNOWN
+  const [size, unit] = seconds < 60 ? [1, 's'] : seconds < 3600 ? [60, 'min'] : seconds < 86_400 ? [3600, 'h'] : [86_400, 'd']
+  return `${(seconds / size).toFixed(1)} ${unit}`
+}
+
 /** @param {number} milliseconds */
 export const clock = (milliseconds) => time(milliseconds).slice(11, 19)
 

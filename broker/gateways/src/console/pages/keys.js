@@ -3,7 +3,7 @@
 import { byId } from './dom.js'
 
 /** @type {Record<string, string | undefined>} */
-const AFTER_G = { c: '#/cluster', t: '#/topics', g: '#/groups', b: '#/tables' }
+const AFTER_G = { c: '#/cluster', t: '#/topics', g: '#/groups', b: '#/tables', v: '#/views', s: '#/schemas' }
 
 /**
  * Moves the focus by so many rows, or to the first.

@@ -7,9 +7,11 @@ import { byId, fill, h, update } from './dom.js'
 import * as groups from './groups.js'
 import * as keys from './keys.js'
 import { empty, failure, said, state, title } from './parts.js'
+import * as schemas from './schemas.js'
 import * as table from './table.js'
 import * as topic from './topic.js'
 import * as topics from './topics.js'
+import * as views from './views.js'
 
 /** @typedef {{ node: number, user: string | null, sees_cluster: boolean, closed: { why: string, how: string } | null }} Session */
 
@@ -28,7 +30,9 @@ function view(list, name, signal) {
   if (list === 'topics') return name ? topic.view(name, signal) : topics.list(false, signal)
   if (list === 'groups') return name ? groups.view(name, signal) : groups.list(signal)
   if (list === 'tables') return name ? table.view(name, signal) : topics.list(true, signal)
-  return [title('Not found'), empty('This page does not exist', 'Choose one of the views above.')]
+  if (list === 'views') return views.list(signal)
+  if (list === 'schemas') return name ? schemas.view(name, signal) : schemas.list(signal)
+  return [title('Not found'), empty('This page does not exist', 'Choose one of the pages above.')]
 }
 
 /** @param {Session} session */

@@ -4,11 +4,12 @@ import { to } from './address.js'
 import { ask } from './api.js'
 import { fill, h } from './dom.js'
 import { number, time } from './format.js'
-import { failure } from './parts.js'
+import { failure, said } from './parts.js'
 import { line, whole } from './value.js'
 
 /** @typedef {import('./value.js').Shown} Shown */
-/** @typedef {{ partition: number, offset: number, timestamp: number, key: Shown | null, value: Shown | null, header_count: number, headers: [Shown, Shown | null][] }} Found */
+/** @typedef {{ reason: string, cause: string, fix: string }} Skipped */
+/** @typedef {{ partition: number, offset: number, timestamp: number, key: Shown | null, value: Shown | null, header_count: number, headers: [Shown, Shown | null][], skipped: Skipped | null }} Found */
 
 /** The titles above rows. */
 export const heads = () =>
@@ -24,7 +25,7 @@ export const heads = () =>
  * @param {string} sought
  */
 function all(name, record, sought) {
-  const { partition, offset, timestamp, headers, header_count } = record
+  const { partition, offset, timestamp, headers, header_count, skipped } = record
   const link = h('a', { href: to(['topics', name, 'records', partition, offset]) }, `Partition ${partition}, offset ${offset}`)
   const around = h('a', { class: 'end', href: to(['topics', name], { from: 'offset', at: offset, partition }) }, 'Browse from this offset')
   const text = (/** @type {Shown | null} */ it) => (it?.form === 'hex' || !it?.text ? line(it) : h('bdi', {}, it.text, it.is_cut && '…'))
@@ -32,6 +33,7 @@ function all(name, record, sought) {
   const cut = header_count > headers.length && `the first ${headers.length} of ${number(header_count)}`
   return [
     h('div', { class: 'note' }, link, timestamp >= 0 && h('span', {}, `${time(timestamp)} (${timestamp})`), around),
+    skipped && h('div', { class: 'panel finding' }, h('b', {}, 'Skipped: '), h('bdi', {}, skipped.cause), h('p', {}, said(skipped.fix))),
     record.key && whole('Key', record.key, sought),
     whole('Value', record.value, sought),
     rows.length > 0 &&
@@ -67,7 +69,7 @@ async function load(element, words, sought, signal) {
  * @param {AbortSignal} signal
  */
 export function row(name, record, sought, signal) {
-  const { partition, offset, timestamp, key, value } = record
+  const { partition, offset, timestamp, key, value, skipped } = record
   const summary = h(
     'summary',
     { 'data-row': true },
@@ -75,7 +77,7 @@ export function row(name, record, sought, signal) {
     h('span', { class: 'dim right' }, partition),
     h('span', { class: 'dim right', title: offset }, offset),
     h('span', { class: !key && 'minor' }, line(key, sought)),
-    h('span', {}, line(value, sought)),
+    h('span', {}, skipped && h('span', { class: 'tag bad', title: skipped.cause }, skipped.reason), line(value, sought)),
   )
   const body = h('div', { class: 'whole' })
   const toggle = () => {

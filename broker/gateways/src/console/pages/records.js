@@ -75,11 +75,13 @@ function controls(name) {
 /**
  * @param {string} name
  * @param {AbortSignal} signal
+ * @param {boolean} onlySkipped whether to search for the records that a table skips
  */
-export function view(name, signal) {
+export function view(name, signal, onlySkipped = false) {
   const { search = '', from, at, partition, live } = here().words
   const start = live ? {} : from === 'time' ? { time: at ?? 0 } : from === 'offset' || from === 'oldest' ? { offset: at ?? 0 } : {}
-  const words = { name, search, partition, ...start }
+  const words = { name, search, partition, skipped: onlySkipped, ...start }
+  const isSearch = !!search || onlySkipped
   const [problems, rows, nothing, status] = [h('div'), h('div'), h('div'), h('span', { role: live ? null : 'status' })]
   const list = h('div', { class: 'panel', hidden: true }, heads(), rows)
   const more = h('button', { id: 'more', type: 'button', hidden: true })
@@ -137,10 +139,11 @@ export function view(name, signal) {
   let looking = null
   const progress = () => {
     const shown = rows.childElementCount < found ? ` (showing the last ${number(rows.childElementCount)})` : ''
-    if (!search) return counted(found, 'record') + shown + (left > 0 ? `; up to ${number(left)} more` : '')
+    if (!isSearch) return counted(found, 'record') + shown + (left > 0 ? `; up to ${number(left)} more` : '')
     return `${number(found)} found in ${left > 0 ? `${number(passed)} of ${number(passed + left)}` : `all ${number(passed)}`} offsets${shown}`
   }
   const none = () => {
+    if (onlySkipped) return empty('No skipped records', 'Every record in the log is a row or a tombstone.')
     if (search) return empty(`No records contain “${search}”`, 'The search is literal and case-insensitive.')
     if (from === 'time' || from === 'offset' || partition) return empty('No records here', 'Start earlier or select all partitions.')
     return empty(
@@ -153,8 +156,8 @@ export function view(name, signal) {
     looking = new AbortController()
     const [own, enough, until] = [AbortSignal.any([signal, looking.signal]), found + PAGE, Date.now() + SEARCHES_FOR]
     fill(more, 'Stop')
-    more.hidden = !search && !cursor
-    if (!cursor) update(status, search ? 'Searching…' : 'Loading…')
+    more.hidden = !isSearch && !cursor
+    if (!cursor) update(status, isSearch ? 'Searching…' : 'Loading…')
     while (!own.aborted && left > 0 && found < enough && Date.now() < until) {
       try {
         const page = await read({ cursor }, own)
@@ -171,10 +174,10 @@ export function view(name, signal) {
       }
     }
     looking = null
-    if (!cursor || (found === 0 && !search)) update(status)
+    if (!cursor || (found === 0 && !isSearch)) update(status)
     fill(
       more,
-      !cursor ? 'Try again' : search ? 'Continue search' : 'offset' in start || 'time' in start ? 'Newer records' : 'Older records',
+      !cursor ? 'Try again' : isSearch ? 'Continue search' : 'offset' in start || 'time' in start ? 'Newer records' : 'Older records',
     )
     more.hidden = left === 0
   }
@@ -183,5 +186,5 @@ export function view(name, signal) {
   if (live) follow()
   else turnPage()
   const note = h('div', { class: 'note' }, more, status)
-  return h('div', {}, controls(name), problems, live && note, list, nothing, !live && note)
+  return h('div', {}, !onlySkipped && controls(name), problems, live && note, list, nothing, !live && note)
 }

@@ -1,4 +1,4 @@
-// One table: a box for a condition, and the rows that meet it.
+// One table: the rows that match a condition, a row by its key, and the skipped records.
 
 import { changed, go, here, to } from './address.js'
 import { Refusal, ask } from './api.js'
@@ -6,6 +6,7 @@ import { fill, h } from './dom.js'
 import { bytes, counted, number, time } from './format.js'
 import { fields } from './json.js'
 import { empty, fact, failure, inCommand, said, title } from './parts.js'
+import * as records from './records.js'
 import { json, line, whole } from './value.js'
 
 /** @typedef {{ key: import('./value.js').Shown, value: import('./value.js').Shown, revision: string, expires: number | null }} Row */
@@ -16,7 +17,11 @@ const MOST_COLUMNS = 24
 const CELL = 120
 
 const HINT =
-  "Operators: `= != < <= > >= in`, `starts with`, `contains`, `has`, `is null`, `and`, `or`, `not`. Put strings in 'single quotes'"
+  "Operators: `= != < <= > >= in`, `between`, `like`, `starts with`, `contains`, `has`, `is null`, `and`, `or`, `not`. Put strings in 'single quotes'. `items[].sku` means any element of a list"
+const SKIPPED =
+  'Records in the log that are not rows, newest first. One stays listed until compaction removes it, even if its key was written again'
+
+const TABS = { '': 'Query', key: 'Row by key', skipped: 'Skipped records' }
 
 /** @param {string} name */
 function controls(name) {
@@ -57,22 +62,24 @@ function head(field) {
   return h('th', { scope: 'col', 'aria-sort': sort }, /^[a-z_]\w*$/i.test(field) ? h('a', link, field) : h('bdi', {}, field.slice(0, CELL)))
 }
 
+/** @param {Row} row */
+const details = ({ key, value, revision, expires }) => [
+  h('div', { class: 'note' }, h('span', {}, `Revision ${revision}`), expires != null && h('span', {}, `Expires ${time(expires)}`)),
+  whole('Key', key),
+  whole('Value', value),
+]
+
 /** @param {Row[]} rows */
 function grid(rows) {
   const each = rows.map(({ value }) => (value.form === 'json' && !value.is_cut && /^\s*\{/.test(value.text) ? fields(value.text) : null))
   const names = each.includes(null) ? [] : [...new Set(each.flatMap((it) => [...(it?.keys() ?? [])]))].slice(0, MOST_COLUMNS)
-  const draw = (/** @type {Row} */ { key, value, revision, expires }, /** @type {number} */ place) => {
+  const draw = (/** @type {Row} */ row, /** @type {number} */ place) => {
+    const { key, value } = row
     const toggle = () => {
       const opens = button.ariaExpanded !== 'true'
       button.ariaExpanded = String(opens)
       if (!opens) return element.nextSibling?.remove()
-      const about = h(
-        'div',
-        { class: 'note' },
-        h('span', {}, `Revision ${revision}`),
-        expires != null && h('span', {}, `Expires ${time(expires)}`),
-      )
-      const all = h('div', { class: 'whole' }, about, whole('Key', key), whole('Value', value))
+      const all = h('div', { class: 'whole' }, details(row))
       element.after(h('tr', { class: 'detail' }, h('td', { colspan: Math.max(names.length, 1) + 1 }, all)))
     }
     const button = h('button', { class: 'link', type: 'button', 'data-row': true, 'aria-expanded': 'false', click: toggle }, line(key))
@@ -141,14 +148,55 @@ function refused(problem) {
  * @param {string} name
  * @param {AbortSignal} signal
  */
-export function view(name, signal) {
+function query(name, signal) {
   const { where, order, scan, explain } = here().words
-  const [heading, summary, plan, content] = [
-    title(name, 'Tables'),
-    h('div', { class: 'facts' }),
-    h('div'),
-    h('div', {}, h('p', { class: 'note' }, 'Loading…')),
-  ]
+  const [plan, content] = [h('div'), h('div', {}, h('p', { class: 'note' }, 'Loading…'))]
+  if (explain)
+    ask('rows', { name, where, order, scan, explain }, signal).then(
+      (it) => fill(plan, h('pre', { class: 'panel plan' }, it.explain)),
+      () => {},
+    )
+  result(name, signal)
+    .catch(refused)
+    .then((it) => fill(content, it))
+  return [controls(name), h('p', { class: 'note minor' }, h('span', {}, said(HINT))), plan, content]
+}
+
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+function lookup(name, signal) {
+  const { key } = here().words
+  const input = h('input', { id: 'find', class: 'mono', autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', value: key })
+  const submit = (/** @type {Event} */ event) => {
+    event.preventDefault()
+    go(to(['tables', name, 'key'], { key: input.value }))
+  }
+  const content = h(
+    'div',
+    {},
+    h('p', { class: 'note' }, key ? 'Loading…' : 'Enter the whole key. Join the parts of a composite key with /.'),
+  )
+  const draw = (/** @type {{ rows: Row[] }} */ { rows: [row] }) =>
+    row
+      ? h('div', { class: 'whole panel' }, details(row))
+      : empty(`No row has the key “${key}”`, 'Keys must match exactly, including case and spaces.')
+  if (key)
+    ask('rows', { name, key }, signal)
+      .then(draw, failure)
+      .then((it) => fill(content, it))
+  const button = h('button', { id: 'run', class: 'main' }, 'Look up')
+  return [h('form', { class: 'bar', submit }, h('label', { class: 'grow' }, 'Key', input), button), content]
+}
+
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+export function view(name, signal) {
+  const [, , tab = ''] = here().path
+  const [heading, summary] = [title(name, 'Tables'), h('div', { class: 'facts' })]
   heading.append(h('a', { class: 'button', href: to(['topics', name]) }, 'View topic records'))
   const describe = (/** @type {any} */ { rows, invalid, bytes: size, indexes }) =>
     fill(
@@ -160,13 +208,10 @@ export function view(name, signal) {
     )
   // What goes wrong with these goes wrong with the rows, too, and is told there.
   ask('rows', { name, stats: true }, signal).then(describe, () => {})
-  if (explain)
-    ask('rows', { name, where, order, scan, explain }, signal).then(
-      (it) => fill(plan, h('pre', { class: 'panel plan' }, it.explain)),
-      () => {},
-    )
-  result(name, signal)
-    .catch(refused)
-    .then((it) => fill(content, it))
-  return [heading, summary, controls(name), h('p', { class: 'note minor' }, h('span', {}, said(HINT))), plan, content]
+  const tabs = Object.entries(TABS).map(([own, text]) =>
+    h('a', { id: `tab-${own}`, href: to(own ? ['tables', name, own] : ['tables', name]), 'aria-current': own === tab && 'page' }, text),
+  )
+  const skipped = () => [h('p', { class: 'note' }, said(SKIPPED)), records.view(name, signal, true)]
+  const content = tab === 'key' ? lookup(name, signal) : tab === 'skipped' ? skipped() : query(name, signal)
+  return [heading, summary, h('nav', { class: 'tabs', 'aria-label': 'Table views' }, tabs), ...content]
 }

@@ -1,10 +1,10 @@
 // Shows a key, a value or a header: in a line, or whole.
 
-import { h } from './dom.js'
+import { fill, h } from './dom.js'
 import { bytes } from './format.js'
 import { spaced, tokens } from './json.js'
 
-/** @typedef {{ form: 'text' | 'json' | 'hex', text: string, label: string | null, bytes: number, is_cut: boolean }} Shown */
+/** @typedef {{ form: 'text' | 'json' | 'hex', text: string, label: string | null, bytes: number, is_cut: boolean, unwrapped?: Shown | null }} Shown */
 
 /** Characters of which a line is made. */
 const LINE = 300
@@ -69,6 +69,7 @@ function beginning({ form, text }, sought) {
  * @param {Shown | null} shown
  */
 export function line(shown, sought = '') {
+  shown = shown?.unwrapped ?? shown
   if (!shown) return h('i', { class: 'dim' }, 'null')
   if (shown.bytes === 0) return h('i', { class: 'dim' }, 'empty')
   const from = beginning(shown, sought)
@@ -86,11 +87,36 @@ export function line(shown, sought = '') {
 }
 
 /**
- * All of it, under a title.
+ * All of it, under a title. An envelope is shown unwrapped, with a button for the raw form.
  * @param {string} title
  * @param {Shown | null} shown
  */
 export function whole(title, shown, sought = '') {
+  if (!shown?.unwrapped) return titled(title, shown, sought)
+  const [element, unwrapped] = [h('div'), shown.unwrapped]
+  let isRaw = false
+  const draw = () => {
+    const part = titled(title, isRaw ? shown : unwrapped, sought)
+    fill(button, isRaw ? 'Show unwrapped' : 'Show raw')
+    part.firstElementChild?.append(button)
+    fill(element, part)
+  }
+  const toggle = () => {
+    isRaw = !isRaw
+    draw()
+    button.focus()
+  }
+  const button = h('button', { class: 'link', type: 'button', click: toggle })
+  draw()
+  return element
+}
+
+/**
+ * @param {string} title
+ * @param {Shown | null} shown
+ * @param {string} sought
+ */
+function titled(title, shown, sought) {
   const head = h('div', { class: 'note' }, h('b', {}, title))
   if (!shown) return h('div', {}, head, h('pre', { class: 'panel dim' }, 'null'))
   head.append(h('span', { class: 'tag' }, shown.label ?? shown.form), bytes(shown.bytes) + (shown.is_cut ? ' (truncated)' : ''))

@@ -6,9 +6,11 @@ use bytes::Bytes;
 use regex::bytes::{Regex, RegexBuilder};
 use serde::Serialize;
 use storage::record_batch::Record;
+use tables::Layout;
 
 use crate::console::decode::{Decoded, MAX_SHOWN, Rendered, decode, show};
 use crate::console::error::ConsoleError;
+use crate::console::params::Params;
 use crate::console::request::ConsoleRequest;
 
 /// Bytes of text that a list has of a key or a value.
@@ -33,12 +35,24 @@ pub(super) struct MatchedRecord {
     header_count: usize,
     /// A list has none.
     headers: Vec<(Rendered, Option<Rendered>)>,
+    skipped: Option<Skipped>,
+}
+
+/// Why a record of a table is not a row.
+#[derive(Debug, Serialize)]
+struct Skipped {
+    reason: &'static str,
+    cause: String,
+    fix: String,
 }
 
 /// Lets records through.
 pub(super) struct RecordFilter {
     sought: Option<Regex>,
     is_whole: bool,
+    /// Set if the topic is a table.
+    layout: Option<Layout>,
+    only_skipped: bool,
 }
 
 impl RecordFilter {
@@ -59,6 +73,7 @@ impl RecordFilter {
         Ok(RecordFilter {
             sought: sought.map(read).transpose()?,
             is_whole: false,
+            ..RecordFilter::for_one()
         })
     }
 
@@ -67,12 +82,36 @@ impl RecordFilter {
         RecordFilter {
             sought: None,
             is_whole: true,
+            layout: None,
+            only_skipped: false,
         }
+    }
+
+    /// If the topic is a table, marks the records that it skips. With the parameter `skipped`, selects only those.
+    pub(super) fn marking_skipped(mut self, request: &ConsoleRequest, params: &Params) -> Result<Self, ConsoleError> {
+        let name = params.name()?;
+        let layout = || Layout::of(&request.console.context.node().image(), name);
+        (self.layout, self.only_skipped) = (request.is_table(name).then(layout), params.has("skipped"));
+        match self.only_skipped && self.layout.is_none() {
+            true => Err(ConsoleError::invalid(format!("topic '{name}' is not a table"))),
+            false => Ok(self),
+        }
+    }
+
+    fn skipped(&self, partition: i32, record: &Record) -> Option<Skipped> {
+        let layout = self.layout.as_ref()?;
+        let (reason, cause) = layout.skip_cause(partition, record.key.as_deref(), record.value.as_deref()?)?;
+        let fix = match record.key {
+            Some(_) => reason.fix(layout.key_partitioner()),
+            None => "write the record again with a key".to_owned(),
+        };
+        let reason = reason.name();
+        Some(Skipped { reason, cause, fix })
     }
 
     /// Whether it may let few records through.
     pub(super) fn is_search(&self) -> bool {
-        self.sought.is_some()
+        self.sought.is_some() || self.only_skipped
     }
 
     /// A search looks at key and value as they are shown, and at all bytes as they are: words within binary values are found, too.
@@ -82,6 +121,9 @@ impl RecordFilter {
         partition: i32,
         record: &Record,
     ) -> Option<MatchedRecord> {
+        if self.only_skipped {
+            self.skipped(partition, record)?;
+        }
         let (key, value) = (
             decoded(request, &record.key).await,
             decoded(request, &record.value).await,
@@ -113,6 +155,7 @@ impl RecordFilter {
             value: value.map(|(it, bytes)| it.shown(bytes, most)),
             header_count: record.headers.len(),
             headers,
+            skipped: self.skipped(partition, record),
         })
     }
 }

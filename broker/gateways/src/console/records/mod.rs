@@ -50,7 +50,7 @@ impl Cursor {
 pub(super) async fn page(request: &ConsoleRequest, params: &Params) -> Result<Value, ConsoleError> {
     let name = params.name()?;
     let partitions = partitions(request, params).await?;
-    let filter = RecordFilter::for_list(params.text("search"))?;
+    let filter = RecordFilter::for_list(params.text("search"))?.marking_skipped(request, params)?;
     let most = request.allowance()?.min(MAX_READ);
     let (begins, mut ends) = bounds(request, name, &partitions).await?;
     let (cursor, above) = (Cursor::read(params.text("cursor")), Cursor::read(params.text("above")));
@@ -127,7 +127,8 @@ pub(super) async fn one(request: &ConsoleRequest, params: &Params) -> Result<Val
     let mut reader = PartitionReader::new(partition, offset.max(begin)..offset.saturating_add(1).min(end), true);
     if reader.wants_more() {
         let mut budget = Budget::new(Instant::now() + READS_FOR, MAX_READ);
-        reader.read(request, &RecordFilter::for_one(), &mut budget).await?;
+        let filter = RecordFilter::for_one().marking_skipped(request, params)?;
+        reader.read(request, &filter, &mut budget).await?;
     }
     let gone = || {
         ConsoleError::missing(format!(

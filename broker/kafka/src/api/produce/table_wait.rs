@@ -1,5 +1,5 @@
-//! Waits while a table blocks a batch: a transaction is about to write one of its rows, or its unique values are being checked in
-//! the other partitions.
+//! Waits while a table blocks a batch: it is loading, a transaction is about to write one of its rows, or its unique values are being
+//! checked in the other partitions.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};

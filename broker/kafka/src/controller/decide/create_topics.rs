@@ -13,7 +13,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicN
 use node::metadata::decide::assignment::limited_partitions;
 use node::metadata::decide::{
     ConfigBudget, MAX_PARTITIONS_PER_OPERATION, MAX_RECORDS_PER_OPERATION, MadeTopic, NewTopic, TopicIds,
-    check_lengths, check_name, counted_records, create_topic, too_many_partitions,
+    check_lengths, check_name, counted_records, create_topic, says_table, too_many_partitions,
 };
 use node::metadata::image::Overrides;
 use uuid::Uuid;
@@ -97,7 +97,7 @@ fn create(
         partitions: Some(topic.num_partitions).filter(|count| *count != -1),
         replicas: Some(topic.replication_factor).filter(|factor| *factor != -1),
         assignments: assignments.collect(),
-        configs: overrides_of(&topic.configs)?,
+        configs: with_table_defaults(overrides_of(&topic.configs)?),
     };
     let made = create_topic(&context.plain(), &new, existing, room, ids)?;
     let result = CreatableTopicResult::default()
@@ -108,6 +108,15 @@ fn create(
         .with_replication_factor(made.replicas as i16)
         .with_configs(Some(context.configs.effective_topic_configs(&new.configs)));
     Ok((made, result))
+}
+
+/// A table is uncompressed by default, so that reading a row does not decompress its batch. A link's mirror keeps its source's settings.
+fn with_table_defaults(mut overrides: Overrides) -> Overrides {
+    if says_table(&overrides) && !overrides.contains_key("weir.link") {
+        let compression = overrides.entry("compression.type".to_owned());
+        compression.or_insert_with(|| "uncompressed".to_owned());
+    }
+    overrides
 }
 
 fn overrides_of(configs: &[CreatableTopicConfig]) -> Result<Overrides, ApiError> {

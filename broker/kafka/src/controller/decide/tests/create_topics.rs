@@ -254,3 +254,20 @@ fn topics_are_created_on_demand() {
     assert_eq!((again[0].result.clone(), cluster.image.offset()), (Ok(()), offset));
     assert_eq!(cluster.image.topic("a").unwrap().name.as_ref(), name("a").as_str());
 }
+
+#[test]
+fn a_table_defaults_to_uncompressed_unless_it_is_a_mirror() {
+    let (compact, table) = (("cleanup.policy", "compact"), ("kv.enable", "true"));
+    for (settings, expected) in [
+        (&[compact, table][..], Some("uncompressed")),
+        (&[compact, table, ("compression.type", "producer")], Some("producer")),
+        (&[compact, table, ("weir.link", "prod")], None),
+        (&[compact, ("kv.enable", "false")], None),
+    ] {
+        let mut cluster = Cluster::of(1);
+        let configs = settings.iter().map(|(name, value)| config(name, Some(value)));
+        assert_eq!(code(&mut cluster, topic("t", 1, 1).with_configs(configs.collect())), 0);
+        let overrides = cluster.image.overrides(ResourceType::Topic, "t");
+        assert_eq!(overrides.get("compression.type").map(String::as_str), expected);
+    }
+}

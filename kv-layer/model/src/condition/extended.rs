@@ -1,0 +1,51 @@
+//! The tests that have no variant of their own, because [`Test`] was released as an exhaustive enum.
+//!
+//! They are stored in the opaque [`Words`] of [`Test::Matches`]. Code that handles that variant must ask [`Test::extended`] first.
+
+use std::cmp::Ordering;
+
+use super::{Found, Pattern, Test, Value};
+use crate::Words;
+
+/// A further test of one field. Convert it with `Test::from`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ExtendedTest {
+    /// It is a string that matches the pattern.
+    Like(Pattern),
+    /// It is at least the first value and at most the second.
+    Between(Value, Value),
+}
+
+impl ExtendedTest {
+    pub(super) fn passes(&self, found: &Found<'_>) -> bool {
+        match self {
+            ExtendedTest::Like(pattern) => matches!(found, Found::Text(text) if pattern.matches(text)),
+            ExtendedTest::Between(low, high) => {
+                found.compare(&low.into()).is_some_and(Ordering::is_ge)
+                    && found.compare(&high.into()).is_some_and(Ordering::is_le)
+            }
+        }
+    }
+}
+
+impl From<ExtendedTest> for Test {
+    fn from(test: ExtendedTest) -> Self {
+        Test::Matches(Words::carrying(test))
+    }
+}
+
+impl Test {
+    /// The `like` or `between` that this is, if any.
+    pub fn extended(&self) -> Option<&ExtendedTest> {
+        match self {
+            Test::Matches(words) => words.extended(),
+            _ => None,
+        }
+    }
+
+    /// Whether it is a full-text `matches`.
+    pub fn is_full_text(&self) -> bool {
+        matches!(self, Test::Matches(words) if words.extended().is_none())
+    }
+}

@@ -1,0 +1,65 @@
+//! Applies the memory budget to tables that Kafka producers write and that are not loaded.
+//!
+//! Such a table has at most one key per offset. It stays unloaded while that many keys of all such tables would fit. Otherwise it is
+//! loaded before the next batch, and then rejects new keys like any other table.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use consensus::AppendError;
+use node::Partition;
+use node::metadata::decide::{is_table, says_table};
+use node::metadata::image::ResourceType;
+use storage::record_batch::BatchHeader;
+
+use super::Tables;
+use crate::store::Keydir;
+
+impl Tables {
+    /// To be called before a producer's batch is appended. Returns [`AppendError::Held`] while its table has to load first.
+    pub fn admit_producer(&self, partition: &Arc<Partition>, batch: &BatchHeader) -> Result<(), AppendError> {
+        if self.is_loaded(partition) || !is_table(&self.node.image(), &partition.topic) {
+            return Ok(());
+        }
+        // Kafka clients can use a topic whose table cannot be loaded. That is how its rows are deleted.
+        if partition.leader_epoch().is_none() || self.failures.has(partition) {
+            return Ok(());
+        }
+        let records = batch.next_offset().abs_diff(batch.base_offset) as usize;
+        // The sum lags after a start, and on a new leader.
+        let keys = self.unloaded_offsets.load(Relaxed).max(offsets(partition)) + records;
+        if self.memory.used().saturating_add(Keydir::size_of(keys)) <= self.memory.bound() {
+            self.unloaded_offsets.fetch_add(records, Relaxed);
+            return Ok(());
+        }
+        let image = self.node.image().clone();
+        match self.open(partition, &image) {
+            Ok(_) => Err(AppendError::Held),
+            Err(error) => Err(AppendError::NotChecked(error.to_string())),
+        }
+    }
+
+    /// Recounts the offsets of the table partitions on this node that are not loaded.
+    pub(super) fn count_unloaded(&self) {
+        let (image, here) = (self.node.image().clone(), self.node.topics().load_full());
+        let topics = image.resources(ResourceType::Topic);
+        let topics = topics.filter(|(_, overrides)| says_table(overrides));
+        let topics = topics.filter_map(|(topic, _)| here.by_id(image.topic(topic)?.id));
+        let partitions = topics.flat_map(|topic| topic.partitions.values());
+        let unloaded = partitions.filter(|partition| !self.is_loaded(partition));
+        self.unloaded_offsets
+            .store(unloaded.map(|it| offsets(it)).sum(), Relaxed);
+    }
+
+    fn is_loaded(&self, partition: &Arc<Partition>) -> bool {
+        let opened = self.opened.read();
+        opened.get(&partition.id).is_some_and(|known| {
+            Arc::ptr_eq(&known.partition, partition) && matches!(&*known.table.borrow(), Some(Ok(_)))
+        })
+    }
+}
+
+fn offsets(partition: &Partition) -> usize {
+    let reader = partition.reader();
+    reader.end_offset().abs_diff(reader.start_offset()) as usize
+}
