@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { Broker, using } from './brokers.js'
 import { api, visit } from './browser.js'
-import { MARKUP, ROW, range, shared } from './views.js'
+import { KEYS, MARKUP, ROW, range, shared } from './views.js'
 
 const VALUES = 'summary > :last-child'
 
@@ -62,14 +62,13 @@ export const checks = {
       { key: 'deleted', value: null },
       { key: 'a', value: '{"city":"Oslo"}', partition: 1 },
     ])
-    await visit(broker, {}, async ({ page, open, sees, lists, shoot }) => {
+    await visit(broker, {}, async ({ page, open, sees, shoot }) => {
       await open('tables/mixed')
       await page.getByRole('link', { name: 'Skipped records' }).click()
-      await lists('summary .bad', ['wrong_partition', 'invalid_value'])
       await sees('2 found in all 203 offsets')
-      await page.locator('summary').first().click()
+      await page.locator('summary', { hasText: 'wrong_partition' }).click()
       await sees('belongs in partition 0 under kv.partitioner=murmur2', '.finding')
-      await page.locator('summary').last().click()
+      await page.locator('summary', { hasText: 'invalid_value' }).click()
       await sees('not a JSON object', '.finding')
       await assertText(page)
       await shoot('skipped')
@@ -106,6 +105,7 @@ export const checks = {
         '{"schema": "v1", "payload": 1}',
         '{"op": "c", "after": {}}',
       ])
+      await sees(/^{"id": 1}$/, KEYS)
       await assertText(page)
       await page.locator('summary').nth(1).click()
       const unwrapped = ['{\n  "id": 1\n}', '{\n  "id": 1,\n  "city": "Rome"\n}']

@@ -53,6 +53,7 @@ pub(crate) async fn conditions_find_rows_and_have_a_text(db: Weir) {
         (users.find(|u| u.home_city.is_none()), "cy"),
         (users.find(|u| u.home_city.starts_with("Ber")), "bo"),
         (users.find(|u| u.home_city.contains("sl")), "ana"),
+        (users.find(|u| u.home_city.like("B_r%")), "bo"),
         (users.find(|u| u.age.lt(31)), "bo"),
         (users.find(|u| u.age.lte(31)), "ana bo"),
         (users.find(|u| u.age.gt(31)), "cy"),

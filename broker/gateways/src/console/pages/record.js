@@ -5,7 +5,7 @@ import { ask } from './api.js'
 import { fill, h } from './dom.js'
 import { number, time } from './format.js'
 import { failure, said } from './parts.js'
-import { line, whole } from './value.js'
+import { keyLine, line, whole } from './value.js'
 
 /** @typedef {import('./value.js').Shown} Shown */
 /** @typedef {{ reason: string, cause: string, fix: string }} Skipped */
@@ -76,7 +76,7 @@ export function row(name, record, sought, signal) {
     h('span', { class: 'dim' }, time(timestamp)),
     h('span', { class: 'dim right' }, partition),
     h('span', { class: 'dim right', title: offset }, offset),
-    h('span', { class: !key && 'minor' }, line(key, sought)),
+    h('span', { class: !key && 'minor' }, keyLine(key, sought)),
     h('span', {}, skipped && h('span', { class: 'tag bad', title: skipped.cause }, skipped.reason), line(value, sought)),
   )
   const body = h('div', { class: 'whole' })

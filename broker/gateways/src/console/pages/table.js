@@ -7,7 +7,7 @@ import { bytes, counted, number, time } from './format.js'
 import { fields } from './json.js'
 import { empty, fact, failure, inCommand, said, title } from './parts.js'
 import * as records from './records.js'
-import { json, line, whole } from './value.js'
+import { json, keyLine, line, whole } from './value.js'
 
 /** @typedef {{ key: import('./value.js').Shown, value: import('./value.js').Shown, revision: string, expires: number | null }} Row */
 
@@ -82,7 +82,7 @@ function grid(rows) {
       const all = h('div', { class: 'whole' }, details(row))
       element.after(h('tr', { class: 'detail' }, h('td', { colspan: Math.max(names.length, 1) + 1 }, all)))
     }
-    const button = h('button', { class: 'link', type: 'button', 'data-row': true, 'aria-expanded': 'false', click: toggle }, line(key))
+    const button = h('button', { class: 'link', type: 'button', 'data-row': true, 'aria-expanded': 'false', click: toggle }, keyLine(key))
     const cells = names.length ? names.map((name) => cell(each[place]?.get(name))) : h('td', {}, line(value))
     const element = h('tr', {}, h('td', {}, button), cells)
     return element

@@ -87,6 +87,12 @@ export function line(shown, sought = '') {
 }
 
 /**
+ * The same for a key. Its column is narrow, so the envelope is not named.
+ * @param {Shown | null} key
+ */
+export const keyLine = (key, sought = '') => line(key?.unwrapped ? { ...key.unwrapped, label: null } : key, sought)
+
+/**
  * All of it, under a title. An envelope is shown unwrapped, with a button for the raw form.
  * @param {string} title
  * @param {Shown | null} shown

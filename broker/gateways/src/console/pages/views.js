@@ -3,11 +3,11 @@
 import { to } from './address.js'
 import { ask } from './api.js'
 import { h } from './dom.js'
-import { duration, number } from './format.js'
-import { empty, live, opens, paged, said, state, title } from './parts.js'
+import { duration, number, sentence } from './format.js'
+import { empty, live, opens, paged, state, title } from './parts.js'
 
 /** Any other state is a warning. @type {Record<string, 'good' | 'bad' | undefined>} */
-const TONES = { running: 'good', stopped: 'bad' }
+const TONES = { running: 'good', stopped: 'bad', unavailable: 'bad' }
 
 /** @type {import('./parts.js').Column[]} */
 const COLUMNS = [
@@ -18,7 +18,8 @@ const COLUMNS = [
     class: 'wrap narrow',
     cell: (it) => [
       state(TONES[it.state] ?? 'warn', it.state.charAt(0).toUpperCase() + it.state.slice(1)),
-      it.reason && h('div', { class: 'reason dim' }, said(it.reason)),
+      // It can quote a record, so nothing in it is shown as a command.
+      it.reason && h('div', { class: 'reason dim' }, h('bdi', {}, sentence(it.reason))),
     ],
   },
   { title: 'Lag', class: 'right', cell: (it) => number(it.lag_offsets), hint: 'Source offsets that the view has not applied' },
