@@ -24,6 +24,7 @@ impl ConfigRules for Schema {
         for (name, value) in overrides {
             let is_valid = match name.as_str() {
                 "kv.enable" => value.parse::<bool>().is_ok(),
+                "weir.link" => true,
                 "retention.ms" | "max.decompressed.message.bytes" => value.parse::<i64>().is_ok(),
                 "cleanup.policy" => value.split(',').all(|policy| ["compact", "delete"].contains(&policy)),
                 "segment.bytes" | "compression.type" | "min.insync.replicas" | "unclean.leader.election.enable" => true,
