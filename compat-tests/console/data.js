@@ -169,12 +169,12 @@ export const checks = {
       await open('views')
       await sees('weir view create')
       views = [
-        view('orders-now', 'running', null, 0, 0.04, 0),
+        view('orders-now', 'running', null, 0, 0, 0),
         view('sales', 'building', null, 1_200_000, null, 3),
         view('old', 'stopped', `retention passed ${MARKUP}: run \`weir view resume\``, 50, 7300, 0),
       ]
-      await lists('tbody tr:first-child td', ['orders-now', 'orders', 'Running', '0', '0.0 s', '0'])
-      await lists('tbody td:nth-child(5)', ['0.0 s', '–', '2.0 h'])
+      await lists('tbody tr:first-child td', ['orders-now', 'orders', 'Running', '0', '0 s', '0'])
+      await lists('tbody td:nth-child(5)', ['0 s', '–', '2.0 h'])
       await sees(MARKUP, '.reason')
       await assertText(page)
       await shoot('views')

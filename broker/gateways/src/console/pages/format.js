@@ -41,7 +41,7 @@ export function time(milliseconds) {
 export function duration(seconds) {
   if (seconds == null) return UNKNOWN
   const [size, unit] = seconds < 60 ? [1, 's'] : seconds < 3600 ? [60, 'min'] : seconds < 86_400 ? [3600, 'h'] : [86_400, 'd']
-  return `${(seconds / size).toFixed(1)} ${unit}`
+  return `${(seconds / size).toFixed(size > 1 ? 1 : 0)} ${unit}`
 }
 
 /** @param {number} milliseconds */
