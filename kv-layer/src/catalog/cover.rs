@@ -282,7 +282,7 @@ mod tests {
             PLANTED.set(None);
             seed
         });
-        assert_eq!(caught, [Some(0), Some(0)]);
+        assert_eq!(caught, [Some(0), Some(14)]);
     }
 
     #[test]

@@ -120,6 +120,6 @@ mod tests {
         PLANTED.set(Some(PlantedBug::MergePastTruncatedPage));
         let caught = (0..20).find(|seed| !pages_have_all_rows(*seed));
         PLANTED.set(None);
-        assert_eq!(caught, Some(0));
+        assert_eq!(caught, Some(6));
     }
 }

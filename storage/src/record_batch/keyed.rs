@@ -23,6 +23,8 @@ pub struct KeyedRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// Whether it is no tombstone.
     pub has_value: bool,
+    /// The value, if nothing but a header count of zero follows it.
+    pub value_without_headers: Option<&'a [u8]>,
 }
 
 /// Iterates over decompressed records. Ends after the first error.
@@ -62,7 +64,11 @@ impl<'a> KeyedRecords<'a> {
             Ok(len) => Some(source.take(len)?),
             Err(_) => None,
         };
-        let has_value = source.varint()? >= 0;
+        let value_len = usize::try_from(source.varint()?);
+        let value_without_headers = match self.bytes.get(source.position()..end) {
+            Some([value @ .., 0]) if value_len == Ok(value.len()) => Some(value),
+            _ => None,
+        };
         if source.position() > end {
             return Err(ReadError::Malformed("its declared length does not match its content"));
         }
@@ -75,7 +81,8 @@ impl<'a> KeyedRecords<'a> {
             timestamp_delta,
             offset_delta,
             key,
-            has_value,
+            has_value: value_len.is_ok(),
+            value_without_headers,
         })
     }
 }

@@ -79,8 +79,9 @@ impl<'s> Groups<'s> {
     where
         's: 'r,
     {
-        let mut found = Vec::new();
+        let mut found = vec![Found::Null; self.filter.picker().fields()];
         for (key, value) in rows {
+            found.iter_mut().for_each(|field| field.set(Found::Null));
             let picked = self.filter.picker().pick_valid(value, &mut found);
             picked.map_err(|error| error.in_row(key))?;
             self.add_fields(key, &mut found)?;

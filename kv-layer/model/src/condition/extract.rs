@@ -29,6 +29,15 @@ pub enum Found<'r> {
 }
 
 impl Found<'_> {
+    /// Assigns a value. For most old values this saves a call to the destructor, which is recursive and therefore not inlined.
+    #[inline(always)]
+    pub(crate) fn set(&mut self, value: Self) {
+        let old = std::mem::replace(self, value);
+        if !matches!(old, Found::List(_) | Found::Text(Cow::Owned(_))) {
+            std::mem::forget(old);
+        }
+    }
+
     /// The order of rows that are sorted by a field: nothing, false, true, numbers, texts, then lists and objects,
     /// which are all alike.
     pub fn order(&self, other: &Found<'_>) -> Ordering {
@@ -158,17 +167,19 @@ impl Picker {
             .ok_or_else(|| json::not_an_object("the value", row))
     }
 
-    /// Like [`Picker::pick`], but faster, for a row that is known to be a valid JSON object. It replaces the contents of `found`.
+    pub(crate) fn fields(&self) -> usize {
+        self.fields
+    }
+
+    /// Like [`Picker::pick`], but faster, for a row that is known to be a valid JSON object. `found` must have one `Null` per field.
     #[inline]
-    pub(crate) fn pick_valid<'r>(&self, row: &'r [u8], found: &mut Vec<Found<'r>>) -> Result<()> {
-        found.clear();
+    pub(crate) fn pick_valid<'r>(&self, row: &'r [u8], found: &mut [Found<'r>]) -> Result<()> {
         if self.fields == 0 {
             return Ok(());
         }
-        found.resize_with(self.fields, || Found::Null);
         let take = |number: usize, value: Scanner<'r>| self.root.inner[number].1.take_valid(value, found);
         if !self.finder.as_ref().is_some_and(|finder| finder.find(row, take)) {
-            *found = self.pick(row)?;
+            found.swap_with_slice(&mut self.pick(row)?);
         }
         Ok(())
     }
@@ -233,7 +244,7 @@ impl Node {
     fn take_valid<'r>(&self, mut scanner: Scanner<'r>, found: &mut [Found<'r>]) {
         if let Some(integer) = scanner.clone().number().and_then(|number| number.int()) {
             for place in &self.places {
-                found[*place] = Found::Number(integer.into());
+                found[*place].set(Found::Number(integer.into()));
             }
             return;
         }
@@ -244,7 +255,7 @@ impl Node {
             value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')),
             &self.places[..],
         ) {
-            (Some(text), [place]) => found[*place] = Found::Text(text.into()),
+            (Some(text), [place]) => found[*place].set(Found::Text(text.into())),
             _ => self.take(value, found),
         }
     }

@@ -50,10 +50,13 @@ impl Filter {
     }
 
     /// Like [`Filter::holds`], but faster, for a row that is known to be a valid JSON object.
-    pub(crate) fn holds_for_valid(&self, row: &[u8]) -> Result<bool> {
-        let mut found = Vec::new();
-        self.picker.pick_valid(row, &mut found)?;
-        Ok(self.root.holds(&found))
+    pub(crate) fn holds_for_valid<'r>(&self, row: &'r [u8]) -> Result<bool> {
+        let holds = |found: &mut [Found<'r>]| self.picker.pick_valid(row, found).map(|()| self.root.holds(found));
+        match self.picker.fields() {
+            1 => holds(&mut [Found::Null]),
+            2 => holds(&mut [Found::Null, Found::Null]),
+            fields => holds(&mut vec![Found::Null; fields]),
+        }
     }
 
     pub(crate) fn picker(&self) -> &Picker {
@@ -104,7 +107,10 @@ impl Node {
 
 /// Whether a field passes a test. The values of `OneOf` are sorted.
 fn passes(test: &Test, found: &Found<'_>) -> bool {
-    let compared = |value: &Value| found.compare(&value.into());
+    let compared = |value: &Value| match (found, value) {
+        (Found::Number(number), Value::Number(other)) => Some(number.cmp(other)),
+        _ => found.compare(&value.into()),
+    };
     match test {
         Test::Eq(value) => equal(found, value),
         Test::Lt(value) => compared(value).is_some_and(Ordering::is_lt),

@@ -2,12 +2,18 @@
 //!
 //! The row is classified 64 bytes at a time. Quotes tell which bytes are inside strings, braces outside them give the depth, and the
 //! name of a top-level field is what precedes a colon at depth 1. Any input is safe, but the result for invalid JSON is unspecified.
+//!
+//! A few names in a row without nested objects are found faster by a substring search.
+
+use memchr::memmem;
 
 use super::Scanner;
 use super::masks::{BLOCK, Masks};
 
 /// The bits of an entry in [`FieldFinder::candidates`].
 const MAX_NAMES: usize = u8::BITS as usize;
+/// Each name takes one substring search, so masks are faster for more.
+const MAX_SEARCHED_NAMES: usize = 3;
 
 /// Finds the same fields in many rows.
 #[derive(Debug, Clone)]
@@ -16,6 +22,8 @@ pub struct FieldFinder {
     names: Vec<Vec<u8>>,
     /// For each [`suffix_hash`], one bit per name that has it.
     candidates: Box<[u8; 256]>,
+    /// One per name, or none.
+    searches: Vec<memmem::Finder<'static>>,
 }
 
 impl FieldFinder {
@@ -24,6 +32,7 @@ impl FieldFinder {
         let mut finder = FieldFinder {
             names: Vec::new(),
             candidates: Box::new([0; 256]),
+            searches: Vec::new(),
         };
         for (number, name) in names.into_iter().enumerate() {
             if number == MAX_NAMES || name.contains(['"', '\\']) {
@@ -33,22 +42,47 @@ impl FieldFinder {
             finder.candidates[suffix_hash(&quoted)?] |= 1 << number;
             finder.names.push(quoted);
         }
+        // No such byte can follow a string, so the quote before it opens one.
+        let starts_a_string = |quoted: &Vec<u8>| !b" \t\r\n,:]}".contains(&quoted[1]);
+        if finder.names.len() <= MAX_SEARCHED_NAMES && finder.names.iter().all(starts_a_string) {
+            finder.searches = Vec::from_iter(finder.names.iter().map(|name| memmem::Finder::new(name).into_owned()));
+        }
         Some(finder)
     }
 
     /// Calls `visit` with the number of each name that the row has, and a scanner that stands before its value. Of duplicate fields
     /// the last one counts.
     ///
-    /// Returns false, without any call, if the row has an escape or white space before a colon. Use [`super::each_field`] then.
+    /// Returns false, without any call, if the row has an escape, and possibly if it has white space before a colon. Use [`super::each_field`] then.
     #[inline]
     pub fn find<'r>(&self, row: &'r [u8], mut visit: impl FnMut(usize, Scanner<'r>)) -> bool {
         let mut starts = [0; MAX_NAMES];
-        if !self.find_values(row, &mut starts) {
+        if !self.search_flat(row, &mut starts) && !self.find_values(row, &mut starts) {
             return false;
         }
         for (number, start) in starts[..self.names.len()].iter().enumerate() {
             if *start > 0 {
                 visit(number, Scanner::new(&row[*start..]));
+            }
+        }
+        true
+    }
+
+    /// Like [`FieldFinder::find_values`], which has to follow if this returns false: it then finds the same fields, or fails.
+    #[inline]
+    fn search_flat(&self, row: &[u8], starts: &mut [usize; MAX_NAMES]) -> bool {
+        if self.searches.is_empty() || memchr::memchr2(b'{', b'\\', row.get(1..).unwrap_or_default()).is_some() {
+            return false;
+        }
+        for (search, start) in self.searches.iter().zip(starts) {
+            let mut end = 0;
+            while let Some(found) = search.find(&row[end..]) {
+                end += found + search.needle().len();
+                match row.get(end) {
+                    Some(b':') => *start = end + 1,
+                    Some(b',' | b']' | b'}') => {}
+                    _ => return false,
+                }
             }
         }
         true

@@ -141,6 +141,20 @@ proptest! {
     }
 
     #[test]
+    fn a_substring_search_agrees_with_the_scanner(
+        fields in prop::collection::vec((prop::sample::select(&NAMES[..]), r#""(a|ba|[a:, ]{0,40})"|\["a","ba"\]|7|\{"a":1\}"#), 0..6),
+        space in "[ ]?",
+    ) {
+        let fields: Vec<_> = fields.iter().map(|(name, value)| format!("\"{name}\":{space}{value}{space}")).collect();
+        let row = format!("{{{}}}", fields.join(","));
+        let (mut expected, mut found) = (by_scanner(row.as_bytes()).unwrap(), BTreeMap::new());
+        expected.retain(|name, _| *name < 2);
+        let finder = FieldFinder::new(NAMES[..2].iter().copied()).unwrap();
+        prop_assert!(finder.find(row.as_bytes(), |name, mut scanner| found.extend(scanner.value().map(|value| (name, value)))));
+        prop_assert_eq!(found, expected);
+    }
+
+    #[test]
     fn the_finder_survives_any_input(document in document()) {
         if let (Some(found), Some(expected)) = (by_finder(document.as_bytes()), by_scanner(document.as_bytes())) {
             prop_assert_eq!(found, expected);

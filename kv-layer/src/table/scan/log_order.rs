@@ -186,7 +186,14 @@ impl LogOrderReader {
                 continue;
             }
             self.wanted = self.later.next().unwrap_or(i64::MAX);
-            let whole = LoneRecord::read(&records[record.start..record.end], EXPIRES).map_err(unavailable)?;
+            let whole = match record.value_without_headers {
+                value @ Some(_) => LoneRecord {
+                    key: record.key,
+                    value,
+                    header: None,
+                },
+                None => LoneRecord::read(&records[record.start..record.end], EXPIRES).map_err(unavailable)?,
+            };
             let (Some(key), Some(value)) = (whole.key, whole.value) else {
                 return Err(self.corrupt(table, format!("the record at offset {offset} is not a row")));
             };
