@@ -7,6 +7,7 @@
 
 mod links;
 pub mod serve;
+mod views;
 pub mod wire;
 
 pub use weir_cli as cli;

@@ -40,6 +40,7 @@ mod transaction;
 mod write;
 
 pub use catalog::{ClosedTable, Controller, Definition, Route, Setup, TableSpec, Tables, register_alone};
+pub use catalog::{Freshness, ViewMemory, ViewProblem, ViewService};
 pub use model::{
     AsStored, Change, Commit, End, Entry, Find, From, KvRow, Matcher, Page, Precondition, RowWrite, Searched, Seen,
     Shape, Values, WatchPlace, sum,
@@ -51,6 +52,7 @@ pub use store::{
     SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,
     check_partitions, check_settings, says_end,
 };
+pub use store::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub use table::{Network, RpcError, Scan, Search, Table, Walk};
 pub use topic::{
     BatchMark, BatchPause, CommandBatch, DeclaredIndexes, LedPartitions, Rows, Settling, Snapshot, Stats, Topic, Watch,

@@ -56,6 +56,7 @@ mod time;
 mod topic;
 mod transaction;
 mod user;
+mod view;
 
 #[cfg(test)]
 mod tests;
@@ -98,6 +99,7 @@ pub use sql::SqlArgs;
 pub use topic::TopicArgs;
 pub use transaction::TransactionArgs;
 pub use user::UserArgs;
+pub use view::ViewArgs;
 
 /// Said at the end of every help.
 const EXIT_STATUS: &str = "Exit status: 0 on success, 1 on failure, 2 on a usage error.";
@@ -132,6 +134,8 @@ pub enum Command {
     Consume(ConsumeArgs),
     /// Read, write, query, import and export the rows of tables
     Kv(KvArgs),
+    /// Create and manage materialized views: tables that the brokers derive from a topic
+    View(ViewArgs),
     /// Run a SQL query on tables and topics
     Sql(SqlArgs),
     /// Start an interactive shell for tables and SQL
@@ -228,6 +232,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Kv(args) => kv::run(args),
+        Command::View(args) => block_on(view::run(args)),
         Command::Sql(args) => sql::run(args),
         Command::Shell(args) => block_on(shell::run(args)),
         Command::Iceberg(args) => iceberg::run(args),

@@ -109,6 +109,7 @@ impl ConfigRules for BrokerSchema<'_> {
         current: &Overrides,
     ) -> Result<(), Refusal> {
         if kind == ResourceType::Topic {
+            crate::view::check(self.config, self.image, resource, overrides)?;
             tables::check_change(current, overrides)?;
             let marked = link::definition::check_marks(self.image, overrides, current);
             marked.map_err(|problem| Refusal::new(RefusalKind::Config, problem))?;

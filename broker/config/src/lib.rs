@@ -45,6 +45,7 @@ mod standalone;
 mod streams_groups;
 pub mod users;
 pub mod vendor;
+mod view;
 mod warnings;
 
 #[cfg(test)]

@@ -51,6 +51,11 @@ fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
             });
             continue;
         }
+        if matches!(index, TableProblem::VIEW_STOPPED | TableProblem::VIEW_PAUSED) {
+            let finding = view_finding(broker, &topic, index == TableProblem::VIEW_STOPPED, &reason);
+            findings.entry(Some(topic)).or_insert(finding);
+            continue;
+        }
         let detail = format!("the table cannot be loaded on broker {broker}: {reason}");
         let finding = findings.entry(Some(topic.clone())).or_insert_with(|| Finding {
             topic: Some(topic),
@@ -59,4 +64,22 @@ fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
         finding.partitions.push(index);
     }
     findings.into_values().chain(warnings).collect()
+}
+
+fn view_finding(broker: i32, view: &str, is_stopped: bool, reason: &str) -> Finding {
+    let mut finding = match is_stopped {
+        true => {
+            let step = format!("recreate the view, or run `weir view resume {view} --accept-loss`");
+            broker_problem("view_stopped", broker, format!("the view is stopped: {reason}"), step)
+        }
+        false => {
+            let step = "fix the cause; the view then continues by itself";
+            Finding {
+                severity: Severity::Warning,
+                ..broker_problem("view_paused", broker, format!("the view is paused: {reason}"), step)
+            }
+        }
+    };
+    finding.topic = Some(view.to_owned());
+    finding
 }

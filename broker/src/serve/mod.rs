@@ -51,6 +51,7 @@ use self::ephemeral::Folder;
 use self::gateways::Doors;
 use self::maintenance::Maintenance;
 use crate::links;
+use crate::views::Views;
 use advertised_check::Environment;
 pub use error::ServeError;
 use node::{Node, NodeThreads, TopicObserver};
@@ -202,6 +203,8 @@ async fn serve(
         context.telemetry.clone(),
     ];
     observers.push(tables.clone());
+    let views = Views::new(&context, &tables);
+    observers.push(views.clone());
     if let Some(cluster) = &cluster {
         tables.set_controller(Arc::new(ByCluster(cluster.clone())));
         cluster.join_tables(&tables).map_err(ServeError::Threads)?;
@@ -250,6 +253,7 @@ async fn serve(
     };
     let admin_paths = doors.open();
     let links = links::Running::start(&context, doors.inside(), &metrics);
+    let views = views.start(&metrics);
     for listener in listeners {
         listener.serve(&server, &entrances);
     }
@@ -288,6 +292,7 @@ async fn serve(
         std::process::exit(1);
     });
     links.end().await;
+    views.end().await;
     if cluster.is_some() {
         hand_over(&node).await;
     }

@@ -16,7 +16,7 @@ use node::{Committed, Node};
 use uuid::Uuid;
 
 use crate::store::{
-    INDEXES, KEYS, MAX_BYTES_TOGETHER, VALUES, check_change, check_partitions, check_settings, indexes_of, unavailable,
+    INDEXES, KEYS, MAX_BYTES_TOGETHER, VALUES, check_change, check_partitions, check_settings, check_view_change, indexes_of, unavailable,
 };
 use crate::table::{DECISIONS, IS_THERE};
 
@@ -317,6 +317,7 @@ fn add_indexes(context: &Context<'_>, topic: &str, indexes: &[Index]) -> Result<
 
 impl ConfigRules for TableAdmin {
     fn validate(&self, _: ResourceType, _: &str, overrides: &Overrides, current: &Overrides) -> Result<(), Refusal> {
+        check_view_change(current, overrides)?;
         check_change(current, overrides)?;
         topic::validate(&self.settings, overrides)
             .map_err(|error| Refusal::new(RefusalKind::Config, error.to_string()))?;

@@ -11,6 +11,7 @@ mod partitions;
 mod routing;
 mod transactions;
 mod unique;
+mod views;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicBool;
@@ -46,6 +47,7 @@ pub use load_failures::ClosedTable;
 pub use open_table::Setup;
 pub(crate) use partitions::{LocalPartitions, Needed, has_leader, partitions_of};
 pub use routing::Route;
+pub use views::{Freshness, ViewMemory, ViewProblem, ViewService};
 
 /// All tables of a node.
 pub struct Tables {
@@ -63,6 +65,7 @@ pub struct Tables {
     /// Who changes the metadata where another node decides on it.
     controller: OnceLock<Arc<dyn Controller>>,
     value_check: Arc<OnceLock<Arc<dyn ValueCheck>>>,
+    views: OnceLock<std::sync::Weak<dyn ViewService>>,
     /// Nobody knows yet what was decided before the start.
     is_unsure: AtomicBool,
     /// Partitions that take nothing because of that.
@@ -99,6 +102,7 @@ impl Tables {
             cluster: OnceLock::new(),
             controller: OnceLock::new(),
             value_check: Arc::default(),
+            views: OnceLock::new(),
             is_unsure: AtomicBool::new(is_unsure),
             kept: Mutex::default(),
             worker: Arc::default(),

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::store::{
     AppendCache, Constraints, Expiries, Keydir, Layout, Ledgers, Memory, Reservation, RowLocks, SECRET_LEN,
-    SegmentFiles, ValueCheck, WriteQueue,
+    SegmentFiles, ValueCheck, WriteQueue, is_view,
 };
 use crate::table::{HistoryCache, Indexes, KafkaTransactions, NO_EPOCH, Participant, Table};
 use crate::write::PartitionGate;
@@ -90,6 +90,7 @@ impl Table {
             }),
             max_decompressed: setup.max_decompressed,
             layout: setup.layout,
+            is_view: is_view(&node.image(), &partition.topic),
             skip_log: Mutex::default(),
             value_check: setup.value_check,
             memory: Reservation::new(&setup.memory),

@@ -23,6 +23,7 @@ mod segment_files;
 mod settings;
 mod sidecar;
 mod unique;
+mod view;
 mod write_queue;
 
 use model::Error;
@@ -43,6 +44,7 @@ pub(crate) use keydir::key_list::{KeyListEntry, LISTED_LEN};
 pub(crate) use keydir::{FileLocation, HASH_LEN, KeyHash, Keydir, Location, RecordKind, SHARDS};
 pub(crate) use layout::{KEYS, VALUES, says_schema};
 pub use layout::{Layout, check_change};
+pub use view::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub(crate) use live_offsets::LiveOffsets;
 pub(crate) use locks::{Lock, RowLocks};
 pub use memory::Memory;

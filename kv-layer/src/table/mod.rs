@@ -115,6 +115,8 @@ pub struct Table {
     pub(crate) catch_up: Arc<Errand>,
     pub(crate) max_decompressed: usize,
     pub(crate) layout: Layout,
+    /// Only [`Table::append_to_view`] writes to it.
+    pub(crate) is_view: bool,
     pub(crate) skip_log: Mutex<SkipLog>,
     pub(crate) value_check: Arc<OnceLock<Arc<dyn ValueCheck>>>,
     pub(crate) memory: Reservation,

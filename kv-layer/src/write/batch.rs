@@ -15,6 +15,7 @@ use crate::store::{
     Blocked, Decided, KeyHash, Outcome, PendingRecord, QueuedWrites, ReadSet, Replaced, UniqueKeys, Violation, Write,
     WriteId,
 };
+use crate::store::view_is_read_only;
 use crate::table::{NO_EPOCH, Table};
 
 impl QueuedWrites {
@@ -187,6 +188,7 @@ impl Table {
     pub(crate) fn check_not_linked(&self, writes: &[Write]) -> Result<(), Blocked> {
         match writes {
             [] => Ok(()),
+            _ if self.is_view => Err(Blocked::Failed(Error::invalid(view_is_read_only(&self.partition.topic)))),
             _ => self.partition.check_not_linked().map_err(|linked| self.put(linked)),
         }
     }

@@ -15,6 +15,7 @@ mod predicate_reads;
 mod produce;
 mod queue;
 mod unique;
+mod view;
 
 use std::future::Future;
 use std::sync::Arc;

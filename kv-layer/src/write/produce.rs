@@ -9,7 +9,7 @@ use node::RowCheck;
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::{Admitted, BatchError, ProducedBatch, Record, Records};
 
-use crate::store::{Blocked, PendingRecord, expiry_of};
+use crate::store::{Blocked, PendingRecord, expiry_of, view_is_read_only};
 use crate::table::Table;
 
 impl Table {
@@ -22,6 +22,13 @@ impl Table {
         }
         if batch.header.attributes.is_control() {
             return self.append_marker(batch, now_ms);
+        }
+        if self.is_view {
+            return Err(AppendError::Record {
+                record: 0,
+                reason: view_is_read_only(&self.partition.topic),
+                rests_on: None,
+            });
         }
         if self.partition.settings().row_check == RowCheck::None {
             // It stays so in this life: others may have passed that check before it was changed.

@@ -6,6 +6,8 @@
 //!
 //! The transactions of tables count as far as `__table_commits` reached before the second ends, and that topic is copied as far as it
 //! reached after them: so each of their rows in the backup has its decision there.
+//!
+//! A materialized view ends where it did before the first ends, so everything that it has read counts in its source.
 
 use std::collections::HashMap;
 
@@ -14,7 +16,7 @@ use node::metadata::topic_name::TABLE_COMMITS_TOPIC;
 use storage::record_batch::{BatchHeader, Marker};
 
 use crate::batches::Batch;
-use crate::source::{ListedTopic, Offsets};
+use crate::source::{ListedTopic, Offsets, TopicSettings};
 use crate::{Error, Source};
 
 /// A client may make up a producer id. From here on none is taken for one that a broker has given.
@@ -26,6 +28,7 @@ pub(super) struct EndOffsets {
     pub(super) decided: i64,
     pub(super) taken_ms: i64,
     starts: Offsets,
+    view_ends: Offsets,
     first_ends: Offsets,
     decided_ends: Offsets,
     ends: Offsets,
@@ -57,6 +60,7 @@ pub(super) struct Producers {
 impl EndOffsets {
     pub(super) async fn of(source: &impl Source) -> Result<Self, Error> {
         let listed = source.topics().await?;
+        let view_ends = source.offsets(&listed, Latest).await?;
         let first_ends = source.offsets(&listed, Latest).await?;
         source.await_markers().await?;
         let decided = source.offsets(&decisions_of(&listed), Latest).await?;
@@ -76,6 +80,7 @@ impl EndOffsets {
             decided: decided.unwrap_or(0),
             taken_ms: source.now_ms(),
             starts,
+            view_ends,
             first_ends,
             decided_ends,
             ends,
@@ -83,14 +88,17 @@ impl EndOffsets {
     }
 
     /// `None` where the topic is gone.
-    pub(super) fn bounds(&self, topic: &str, index: i32) -> Option<Bounds> {
+    pub(super) fn bounds(&self, topic: &str, index: i32, described: &TopicSettings) -> Option<Bounds> {
         let partition = (topic.to_owned(), index);
         let of = |offsets: &Offsets| offsets.get(&partition).copied();
-        let end = of(&self.ends)?;
+        let mut end = of(&self.ends)?;
+        if described.settings.contains_key(tables::VIEW_SETTING) {
+            end = end.min(of(&self.view_ends).unwrap_or(0));
+        }
         Some(Bounds {
             start: of(&self.starts).unwrap_or(0).min(end),
             sure: of(&self.first_ends).unwrap_or(0),
-            optional_from: of(&self.decided_ends).unwrap_or(end),
+            optional_from: of(&self.decided_ends).unwrap_or(end).min(end),
             end,
         })
     }

@@ -40,7 +40,7 @@ impl<S: Source> BackupRun<'_, S> {
         copied: &mut PartitionProgress,
     ) -> Result<bool, Error> {
         // It is gone, or a broker did not know it yet.
-        let Some(bounds) = cut.bounds(&at.0.name, at.1) else {
+        let Some(bounds) = cut.bounds(&at.0.name, at.1, described) else {
             return Ok(false);
         };
         if !copied.is_checked || bounds.end != copied.chain.end {

@@ -247,7 +247,7 @@ impl<S: Source> BackupRun<'_, S> {
             };
             let chains = partitions.into_iter().zip(&listed.leader_epochs).zip(0..);
             let chains = chains.map(|((copied, leader_epoch), index)| Chain {
-                optional_from: cut.bounds(&listed.name, index).map(|bounds| bounds.optional_from),
+                optional_from: cut.bounds(&listed.name, index, &described).map(|bounds| bounds.optional_from),
                 leader_epoch: *leader_epoch,
                 replicas: listed.assignment.get(index as usize).cloned().unwrap_or_default(),
                 undone: producers.undone(&copied.doubts),

@@ -26,6 +26,12 @@ impl TableProblem {
     /// In place of a partition's index: the table serves, but hides keys that were written to the wrong partition.
     pub const MISPLACED_KEYS: i32 = -1;
 
+    /// In place of a partition's index: the table is a view that has stopped.
+    pub const VIEW_STOPPED: i32 = -2;
+
+    /// In place of a partition's index: the table is a view that cannot make progress at the moment.
+    pub const VIEW_PAUSED: i32 = -3;
+
     /// See the fields.
     pub fn new(partition: Option<TopicPartition>, reason: String) -> Self {
         TableProblem { partition, reason }

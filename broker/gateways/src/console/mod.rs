@@ -210,6 +210,7 @@ async fn dispatch(request: &ConsoleRequest, what: &str, params: &Params) -> Resu
         "records" => records::page(request, params).await,
         "record" => records::one(request, params).await,
         "rows" => tables::rows(request, params).await,
+        "views" => tables::views(request).await,
         _ => Err(ConsoleError::new(StatusCode::NOT_FOUND, "unknown console API path")),
     }
 }

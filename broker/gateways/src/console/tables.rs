@@ -59,3 +59,11 @@ pub(super) async fn rows(request: &ConsoleRequest, params: &Params) -> Result<Va
     }
     Ok(json!({ "rows": rows, "next": page.next }))
 }
+
+/// The views that the caller may describe.
+pub(super) async fn views(request: &ConsoleRequest) -> Result<Value, ConsoleError> {
+    match &request.console.service {
+        Some(service) => Ok(service.list_views(&request.caller).await?),
+        None => Ok(json!({ "views": [] })),
+    }
+}

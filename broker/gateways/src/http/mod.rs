@@ -1,4 +1,4 @@
-//! The HTTP gateway: rows at `/kv/TABLE/KEY`, queries and batches at `/kv/TABLE`, transactions at `/kv`, and `/sql` and `/cluster`.
+//! The HTTP gateway: rows at `/kv/TABLE/KEY`, queries and batches at `/kv/TABLE`, transactions at `/kv`, and `/sql`, `/views` and `/cluster`.
 //!
 //! [`login`] authenticates, [`request`] decodes, the [table service](crate::service) does the work, and [`response`] encodes.
 
@@ -225,10 +225,17 @@ impl Session {
                     format!("{}\n", status_json(&service.authorizer.node)).into(),
                 ));
             }
+            (Path::Views(name), &Method::GET | &Method::HEAD) => {
+                let json = match name {
+                    Some(name) => service.describe_view(&caller, &name, head.uri.query()).await?,
+                    None => service.list_views(&caller).await?,
+                };
+                return Ok(response::json(format!("{json}\n").into()));
+            }
             (Path::Row(..), _) => return Ok(response::wrong_method("GET, HEAD, PUT, PATCH, DELETE")),
             (Path::Table(_), _) => return Ok(response::wrong_method("GET, HEAD, POST")),
             (Path::Sql, _) => return Ok(response::wrong_method("POST")),
-            (Path::Cluster, _) => return Ok(response::wrong_method("GET")),
+            (Path::Cluster | Path::Views(_), _) => return Ok(response::wrong_method("GET")),
             (Path::Tables, _) => {
                 let message = "name a table (/kv/TABLE) or a row (/kv/TABLE/KEY), or POST a transaction to /kv";
                 return Err(ApiError::new(404, "not_found", message));

@@ -20,6 +20,8 @@ pub(super) enum Path {
     Cluster,
     /// `/sql`.
     Sql,
+    /// `/views`, or `/views/VIEW`.
+    Views(Option<String>),
     Unknown,
 }
 
@@ -28,7 +30,11 @@ impl Path {
         match path {
             "/cluster" => return Ok(Path::Cluster),
             "/sql" => return Ok(Path::Sql),
+            "/views" => return Ok(Path::Views(None)),
             _ => {}
+        }
+        if let Some(name) = path.strip_prefix("/views/") {
+            return Ok(Path::Views(Some(percent_decode_str(name).decode_utf8_lossy().into_owned())));
         }
         let Some(rest) = path.strip_prefix("/kv") else {
             return Ok(Path::Unknown);
@@ -129,6 +135,8 @@ fn reject_unknown(params: &Params, accepted: &str) -> Result<()> {
 
 /// Removes `follower` and `as_of` from the parameters.
 fn take_reading(params: &mut Params) -> Result<Reading> {
+    // The table service reads these from the URL.
+    params.retain(|(name, _)| !crate::service::VIEW_PARAMS.contains(&name.as_str()));
     let (mut follower, mut as_of) = (false, None);
     for (name, value) in params.extract_if(.., |(name, _)| name == "follower" || name == "as_of") {
         match (name.as_str(), &value[..]) {

@@ -120,7 +120,7 @@ impl TableService {
         }
     }
 
-    fn check_acls_current(&self, caller: &Caller) -> Result<()> {
+    pub(super) fn check_acls_current(&self, caller: &Caller) -> Result<()> {
         match self.authorizer.are_stale_for(caller) {
             true => Err(ApiError::unavailable(STALE_ACLS)),
             false => Ok(()),

@@ -16,6 +16,7 @@ mod search;
 mod split;
 mod stream;
 mod transaction;
+mod view;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ use groups::WatchGroups;
 pub(crate) use route::Retry;
 use search::SearchSlots;
 pub(crate) use stream::ReplyStream;
+pub(crate) use view::VIEW_PARAMS;
 
 /// The limit for routing a request, and for each step of executing it. Writes made before a timeout are kept.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -114,9 +116,11 @@ impl TableService {
     /// Serves a request on whichever node has the rows. Dropping the future cancels it.
     pub(crate) async fn call(&self, context: RequestContext<'_>, request: &Request) -> Result<Served> {
         if !self.needs_authorization(context) {
+            self.check_view(context, request).await?;
             return self.route(context, request).await;
         }
         let mut audit = self.authorize(context, request)?;
+        self.check_view(context, request).await?;
         let served = self.route(context, request).await;
         audit.status = Some(match &served {
             Ok((Outcome::Relayed(response), _)) => response.status().as_u16(),

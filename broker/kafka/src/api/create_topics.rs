@@ -28,7 +28,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return answer(&request, &response, true);
     }
     let authorizer = context.authorizer(&request);
-    let refused = authorizer.take_refused(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
+    let refused = authorizer.take_refused(&mut body.topics, authorize);
     let change = propose(context, &request, |decide| {
         let decision = create_topics(decide, &body, &mut Uuid::new_v4);
         paid(context, &request, decide.image, decision)
@@ -46,6 +46,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let failed = response.topics.iter().any(|topic| topic.error_code != 0);
         answer(&request, &response, failed)
     })
+}
+
+/// The broker reads a view's source with its own rights, so the creator needs Read on it. The controller refuses a malformed definition.
+fn authorize(authorizer: Authorizer<'_>, topic: &CreatableTopic) -> Result<(), ResponseError> {
+    authorizer.topic(&topic.name)?;
+    let definitions = topic.configs.iter().filter(|it| it.name.as_str() == weir_view::SETTING);
+    let mut views = definitions.filter_map(|it| weir_view::Definition::parse(it.value.as_deref()?).ok());
+    views.try_for_each(|view| authorizer.as_for(ApiKey::Fetch).topic(&view.source))
 }
 
 /// Tells what a new topic has only to who may see its settings, and adds the topics that were refused, each once.

@@ -82,7 +82,11 @@ fn table_problems(tables: &Tables) -> Vec<TableProblem> {
         let reason = format!("{keys} keys were written to the wrong partition and are invisible to reads");
         TableProblem::new(Some((topic.to_string(), TableProblem::MISPLACED_KEYS)), reason)
     });
-    full.into_iter().chain(closed).chain(misplaced).collect()
+    let views = tables.views().into_iter().flat_map(|views| views.problems()).map(|it| {
+        let kind = if it.is_stopped { TableProblem::VIEW_STOPPED } else { TableProblem::VIEW_PAUSED };
+        TableProblem::new(Some((it.view, kind)), it.reason)
+    });
+    full.into_iter().chain(closed).chain(misplaced).chain(views).collect()
 }
 
 /// The partitions in a directory, by the names of their topics.

@@ -478,6 +478,12 @@ impl Work {
                 ..ProduceError::from(errors::of_append(&linked))
             })?;
         }
+        if settings.row_check != node::RowCheck::None && tables::is_view(&node.image(), &partition.topic) {
+            return Err(ProduceError {
+                message: Some(tables::view_is_read_only(&partition.topic)),
+                ..ProduceError::from(ResponseError::PolicyViolation)
+            });
+        }
         let now_ms = node.clock().wall_ms();
         let admitted = admitted.transpose()?.unwrap_or_default();
         let max_record_bytes = || validation_pool::max_record_bytes(&self.context, &partition.topic);

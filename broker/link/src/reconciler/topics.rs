@@ -23,7 +23,7 @@ const DECISIVE: [&str; 11] = [
     "retention.ms",
 ];
 /// Settings with one of these in their names are about a cluster's own replicas, disks and writers.
-const OWN: [&str; 7] = [
+const OWN: [&str; 8] = [
     "min.insync.replicas",
     "unclean.leader.election",
     "replication.throttled",
@@ -31,6 +31,8 @@ const OWN: [&str; 7] = [
     "local.retention.",
     "weir.link",
     "weir.schema.registry",
+    // A view is copied as a plain table.
+    "weir.view",
 ];
 
 /// A topic of the source.

@@ -27,6 +27,7 @@ const SPEAKS_WITHIN: Duration = Duration::from_secs(30);
 pub(super) struct Served {
     pub(super) tables: OnceLock<Arc<Tables>>,
     pub(super) between: OnceLock<Arc<TableRpc>>,
+    pub(super) views: super::view_rpc::ViewRpc,
     door: OnceLock<PeerHandler>,
 }
 
@@ -62,6 +63,7 @@ impl Cluster {
                 miss_silent(&stream)?;
                 between.serve(stream, session, tables.clone());
             }
+            (Some(super::view_rpc::GREETING), ..) => self.served.views.serve(stream, session)?,
             _ => door(stream, session),
         }
         Ok(())

@@ -22,6 +22,7 @@ mod relay;
 mod secret;
 mod socket;
 mod table_rpc;
+mod view_rpc;
 
 pub use brokers::Lane;
 pub use call::RequestOrigin;

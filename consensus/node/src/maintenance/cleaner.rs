@@ -203,6 +203,7 @@ impl Cleaner {
             self.work.lock().at_work.remove(&partition.id);
             return None;
         }
+        let now_ms = now_ms.min(partition.tombstone_clock_ms());
         let options = CleanOptions {
             now_ms,
             // From now on, whichever clock is right.

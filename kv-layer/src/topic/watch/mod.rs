@@ -322,7 +322,7 @@ impl WatchedPartition {
         let layout = &self.table.layout;
         let key = record.key.clone().filter(|key| layout.has_key(self.number, key))?;
         let shown = layout.keys.shown(key.clone());
-        if !shown.starts_with(prefix) {
+        if !shown.starts_with(prefix) || (self.table.is_view && key == crate::store::VIEW_CHECKPOINT_KEY) {
             return None;
         }
         if record.offset < self.current_until {

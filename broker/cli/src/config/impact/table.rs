@@ -86,9 +86,10 @@ fn misplaced_keys(name: &str, scan: &KeyCounts, partitioner: KeyPartitioner) -> 
             "they were partitioned the way {} do it: set {PARTITIONER}={better}",
             better.clients()
         ),
-        None => "no partitioner fits all keys (producers differ or choose partitions themselves, or partitions were added): copy \
-                 the records into a new table, for example with `weir consume` and `weir produce`"
-            .to_owned(),
+        None => format!(
+            "no partitioner fits all keys (producers differ or choose partitions themselves, or partitions were added): query \
+             a view instead, `weir view create {name}-latest --from {name}`"
+        ),
     };
     Some(format!(
         "with {PARTITIONER}={partitioner}, {misplaced} of the {} keys of {name} are in the wrong partition, and a table hides them\n  {fix}",

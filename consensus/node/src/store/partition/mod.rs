@@ -98,6 +98,8 @@ pub struct Partition {
     expected: AtomicI64,
     /// The cleaner leaves all from here on as it is.
     uncleaned_from: AtomicI64,
+    /// The cleaner keeps tombstones as if the time were no later than this.
+    tombstone_clock_ms: AtomicI64,
     /// The node's observer, which may want to set `uncleaned_from`, has yet to be told that this partition is open.
     awaits_observer: AtomicBool,
     closed: AtomicBool,
@@ -156,6 +158,7 @@ impl Partition {
             unflushed: AtomicU64::new(0),
             expected: AtomicI64::new(0),
             uncleaned_from: AtomicI64::new(i64::MAX),
+            tombstone_clock_ms: AtomicI64::new(i64::MAX),
             awaits_observer: AtomicBool::new(true),
             closed: AtomicBool::new(false),
             told_failed: AtomicBool::new(false),
@@ -260,6 +263,15 @@ impl Partition {
     /// From where on the cleaner leaves the log as it is.
     pub fn uncleaned_from(&self) -> i64 {
         self.uncleaned_from.load(Ordering::Acquire)
+    }
+
+    /// Lets the cleaner drop only tombstones that it first saw `delete.retention.ms` before this wall-clock time.
+    pub fn hold_tombstone_clock(&self, wall_ms: i64) {
+        self.tombstone_clock_ms.store(wall_ms.max(0), Ordering::Release);
+    }
+
+    pub(crate) fn tombstone_clock_ms(&self) -> i64 {
+        self.tombstone_clock_ms.load(Ordering::Acquire)
     }
 
     /// The observer was told that this partition is open, or there is no observer: the cleaner may take it.

@@ -1,0 +1,225 @@
+//! `weir view create`: creates a table whose setting `weir.view` holds the definition.
+
+use clap::Args;
+use clap_complete::ArgValueCompleter;
+use client::admin::{NewTopic, Resource};
+use client::{Cluster, ErrorCode};
+use model::{Index, KeyFormat};
+use node::topic_id;
+use serde::Serialize;
+use weir_view::{Definition, Envelope, Format, OnError, SETTING};
+
+use super::milliseconds;
+use crate::cluster_args::{ClusterArgs, existing_topic, topic_setting};
+use crate::dynamic_completion;
+use crate::error::{ToolError, explain};
+use crate::name_value::NameValue;
+use crate::output::{Cell, OutputArgs, Page, Report};
+
+/// The settings of a view, unless `--config` overrides them.
+const DEFAULTS: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("compression.type", "uncompressed"),
+    ("kv.enable", "true"),
+    ("segment.bytes", "104857600"),
+];
+
+#[derive(Debug, Args)]
+pub(super) struct CreateArgs {
+    /// View name
+    #[arg(value_name = "VIEW")]
+    name: String,
+    /// Source topic
+    #[arg(long, value_name = "TOPIC", add = ArgValueCompleter::new(dynamic_completion::topics))]
+    from: String,
+    /// Format of the source's values: JSON objects, values with a registered schema, or opaque bytes [default: the source's kv.value]
+    #[arg(long, value_name = "FORMAT", value_parser = ["json", "schema", "bytes"])]
+    format: Option<String>,
+    /// Remove Kafka Connect's envelope, or apply Debezium change events
+    #[arg(long, value_name = "ENVELOPE", value_parser = ["connect", "debezium"])]
+    unwrap: Option<String>,
+    /// Key the rows by this field of the value, not by the record's key; may be repeated
+    #[arg(long, value_name = "FIELD")]
+    key: Vec<String>,
+    /// Key type: string, int, uuid, time, a composite such as string/int, integer or long (as Kafka's serializers write them), or
+    /// bytes [default: the source's kv.key if the view keeps its keys, or bytes]
+    #[arg(long, value_name = "TYPE")]
+    key_type: Option<KeyFormat>,
+    /// Only records that meet this condition; in a latest-value view, any other deletes its key's row
+    #[arg(long = "where", value_name = "CONDITION")]
+    condition: Option<String>,
+    /// Secondary index, such as city+age or body:text; may be repeated
+    #[arg(long = "index", value_name = "INDEX")]
+    indexes: Vec<Index>,
+    /// What an invalid record does: it is counted and deletes its key's row, or it stops the view
+    #[arg(long, value_name = "ACTION", default_value = "skip", value_parser = ["skip", "stop"])]
+    on_error: String,
+    /// Count records by this field; may be repeated
+    #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
+    group_by: Vec<String>,
+    /// Add up this field, as sum_FIELD; may be repeated
+    #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
+    sum: Vec<String>,
+    /// Average this field, as avg_FIELD; may be repeated
+    #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
+    avg: Vec<String>,
+    /// Keep this field's smallest value, as min_FIELD; may be repeated
+    #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
+    min: Vec<String>,
+    /// Keep this field's largest value, as max_FIELD; may be repeated
+    #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
+    max: Vec<String>,
+    /// Length of tumbling windows, such as 1m
+    #[arg(long, value_name = "TIME", value_parser = milliseconds, help_heading = "Aggregates")]
+    window: Option<i64>,
+    /// Delete a window this long after its end, such as 7d [default: never]
+    #[arg(long, value_name = "TIME", value_parser = milliseconds, help_heading = "Aggregates")]
+    retain: Option<i64>,
+    /// Field with the event time, in milliseconds or RFC 3339 [default: the record's timestamp]
+    #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
+    time_field: Option<String>,
+    /// Number of partitions [default: one per broker, at most as many as the source has]
+    #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// Number of replicas per partition [default: the source's]
+    #[arg(long, short = 'r', value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// Topic setting of the view; may be repeated
+    #[arg(long = "config", short = 'c', value_name = "NAME=VALUE")]
+    configs: Vec<NameValue>,
+    /// Succeed without changes if a view with this definition exists
+    #[arg(long)]
+    if_not_exists: bool,
+    /// Only validate the request
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Created {
+    name: String,
+    partitions: Option<i32>,
+    replication_factor: Option<i16>,
+    definition: Definition,
+    outcome: &'static str,
+}
+
+impl Report for Created {
+    fn draw(&self, page: &mut Page) {
+        page.facts([
+            ("View", Cell::strong(&self.name)),
+            ("Source", Cell::plain(&self.definition.source)),
+            ("Partitions", Cell::some(self.partitions)),
+            ("Replicas", Cell::some(self.replication_factor)),
+            ("Outcome", Cell::good(self.outcome)),
+        ]);
+    }
+}
+
+pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    let (mut topic, definition) = args.topic(&cluster).await?;
+    let outcome = match cluster.create_topic(&topic, args.dry_run).await {
+        Ok(_) if args.dry_run => "would be created",
+        Ok(_) => {
+            // The view exists; readers wait for leaders that take longer.
+            let _ = cluster.await_leaders(&args.name, topic.partitions.unwrap_or(1) as usize).await;
+            "created"
+        }
+        Err(problem) if args.if_not_exists && problem.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {
+            let existing = topic_setting(&cluster, &args.name, SETTING).await?;
+            if existing.and_then(|text| Definition::parse(&text).ok()).as_ref() != Some(&definition) {
+                let message = format!("'{}' exists, and is not a view with this definition", args.name);
+                return Err(ToolError::Failed(message));
+            }
+            (topic.partitions, topic.replication_factor) = (None, None);
+            "exists"
+        }
+        Err(problem) if problem.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
+            let needs = format!("this needs Create on '{}' and Read on '{}'", args.name, args.from);
+            return Err(ToolError::Failed(format!("{}\n  {needs}", explain(&problem))));
+        }
+        Err(problem) => return Err(problem.into()),
+    };
+    args.output.show(&Created {
+        name: topic.name,
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        definition,
+        outcome,
+    })
+}
+
+impl CreateArgs {
+    async fn topic(&self, cluster: &Cluster) -> Result<(NewTopic, Definition), ToolError> {
+        let source = existing_topic(cluster, &self.from).await?;
+        // They only supply defaults, and a user with Read alone may not see them.
+        let settings = match cluster.configs(&Resource::topic(&self.from), false).await {
+            Err(problem) if problem.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => Vec::new(),
+            settings => settings?,
+        };
+        let of_source = |name: &str| settings.iter().find(|it| it.name == name).and_then(|it| it.value.clone());
+        let format = self.format.clone().or_else(|| of_source("kv.value"));
+        let definition = self.definition(&topic_id::encode(source.id), format.as_deref());
+        definition.validate().map_err(ToolError::usage)?;
+        let keeps_keys = self.key.is_empty() && self.unwrap.is_none() && !definition.is_aggregate();
+        let inherited = [
+            ("kv.key", of_source("kv.key").filter(|_| keeps_keys)),
+            ("max.message.bytes", of_source("max.message.bytes")),
+        ];
+        let flags = [
+            (SETTING, Some(definition.to_json())),
+            ("kv.value", Some(definition.value_format().to_owned())),
+            ("kv.key", self.key_type.as_ref().map(KeyFormat::to_string)),
+            ("kv.indexes", Some(Index::text(&self.indexes)).filter(|it| !it.is_empty())),
+        ];
+        let is_flag = |name: &str| flags.iter().any(|(flag, value)| *flag == name && value.is_some());
+        if let Some(given) = self.configs.iter().find(|it| is_flag(&it.name)) {
+            return Err(ToolError::Usage(format!("`weir view create` sets {0}: omit --config {0}", given.name)));
+        }
+        // A later value replaces an earlier one.
+        let defaults = DEFAULTS.map(|(name, value)| (name, Some(value.to_owned())));
+        let given = self.configs.iter().map(|it| (it.name.as_str(), Some(it.value.clone())));
+        let all = defaults.into_iter().chain(inherited).chain(flags).chain(given);
+        let configs: std::collections::BTreeMap<_, _> = all.filter_map(|(it, value)| Some((it.to_owned(), value?))).collect();
+        let brokers = cluster.nodes().await.len().max(1);
+        let replicas = source.partitions.first().map(|it| it.replicas.len().clamp(1, brokers) as i16);
+        let topic = NewTopic {
+            name: self.name.clone(),
+            partitions: self.partitions.or(Some(source.partitions.len().clamp(1, brokers) as i32)),
+            replication_factor: self.replication_factor.or(replicas),
+            configs: configs.into_iter().collect(),
+        };
+        Ok((topic, definition))
+    }
+
+    fn definition(&self, source_id: &str, format: Option<&str>) -> Definition {
+        Definition {
+            format: match format {
+                Some("schema") => Format::Schema,
+                Some("bytes") => Format::Bytes,
+                _ => Format::Json,
+            },
+            unwrap: self.unwrap.as_deref().map(|name| match name {
+                "debezium" => Envelope::Debezium,
+                _ => Envelope::Connect,
+            }),
+            key: self.key.clone(),
+            condition: self.condition.clone(),
+            group_by: self.group_by.clone(),
+            sum: self.sum.clone(),
+            avg: self.avg.clone(),
+            min: self.min.clone(),
+            max: self.max.clone(),
+            window_ms: self.window,
+            retain_ms: self.retain,
+            time_field: self.time_field.clone(),
+            on_error: if self.on_error == "stop" { OnError::Stop } else { OnError::Skip },
+            ..Definition::new(&self.from, source_id)
+        }
+    }
+}

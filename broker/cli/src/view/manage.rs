@@ -1,0 +1,112 @@
+//! `weir view wait`, `resume` and `delete`.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use client::admin::{ConfigChange, Resource};
+use weir_view::{RESUME_SETTING, SETTING, ViewState};
+
+use super::describe::DescribeArgs;
+use super::milliseconds;
+use crate::cluster_args::{existing_topic, topic_setting};
+use crate::confirm::confirm;
+use crate::error::ToolError;
+use crate::outcomes::{Outcome, Outcomes};
+
+/// The pause between two looks at a view.
+const POLL: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Args)]
+pub(super) struct WaitArgs {
+    /// Fail after this time, such as 30s [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    max_wait: Option<i64>,
+    #[command(flatten)]
+    view: DescribeArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ResumeArgs {
+    /// Confirm that the view may differ from its source from now on
+    #[arg(long, required = true)]
+    accept_loss: bool,
+    #[command(flatten)]
+    view: DescribeArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct DeleteArgs {
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
+    view: DescribeArgs,
+}
+
+pub(super) async fn wait(WaitArgs { max_wait, view }: &WaitArgs) -> Result<(), ToolError> {
+    let (began, name) = (Instant::now(), &view.name);
+    let mut goal: Option<Vec<i64>> = None;
+    loop {
+        let described = view.fetch("").await?;
+        let reason = described.reason.as_ref().map_or(String::new(), |it| format!(": {it}"));
+        // The first known ends are the goal, because a busy source always has newer records.
+        goal = goal.or_else(|| described.source_ends.clone());
+        let has_reached = |offsets: &[i64]| {
+            let is_beyond = |(index, end): (usize, &i64)| offsets.get(index).unwrap_or(&0) >= end;
+            goal.as_ref().is_some_and(|ends| ends.iter().enumerate().all(is_beyond))
+        };
+        let mut partitions = described.partitions.iter();
+        if described.state == ViewState::Running && partitions.all(|it| has_reached(&it.source_offsets)) {
+            return view.output.show(&described);
+        }
+        let is_late = max_wait.is_some_and(|ms| began.elapsed().as_millis() >= ms as u128);
+        match described.state {
+            ViewState::Stopped => return Err(ToolError::Failed(format!("view '{name}' is stopped{reason}"))),
+            state if is_late => {
+                let state = state.name();
+                return Err(ToolError::Failed(format!("view '{name}' has not caught up; it is {state}{reason}")));
+            }
+            _ => tokio::time::sleep(POLL).await,
+        }
+    }
+}
+
+pub(super) async fn resume(ResumeArgs { view, .. }: &ResumeArgs) -> Result<(), ToolError> {
+    let (described, name) = (view.fetch("").await?, &view.name);
+    let mut outcomes = Outcomes::new("view", "resumed");
+    if described.state != ViewState::Stopped {
+        outcomes.push(Outcome::skipped(name, "is not stopped"));
+        return outcomes.show(&view.output);
+    }
+    let cluster = view.cluster.connect().await?;
+    let source = match cluster.topic(&described.source).await {
+        Ok(source) => Some(node::topic_id::encode(source.id)),
+        Err(problem) if problem.code() == Some(client::ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => None,
+        Err(problem) => return Err(problem.into()),
+    };
+    if source.as_ref() != Some(&described.definition.source_id) {
+        let message = format!("the source of view '{name}' was deleted: delete the view and create it again");
+        return Err(ToolError::Failed(message));
+    }
+    let count = topic_setting(&cluster, name, RESUME_SETTING).await?;
+    let count = count.and_then(|it| it.parse::<i64>().ok()).unwrap_or(0).saturating_add(1);
+    let change = ConfigChange::Set(RESUME_SETTING.to_owned(), count.to_string());
+    cluster.alter_configs(&Resource::topic(name), &[change], false).await?;
+    outcomes.push(Outcome::done(name));
+    outcomes.show(&view.output)
+}
+
+pub(super) async fn delete(DeleteArgs { yes, view }: &DeleteArgs) -> Result<(), ToolError> {
+    let (cluster, name) = (view.cluster.connect().await?, &view.name);
+    existing_topic(&cluster, name).await?;
+    if topic_setting(&cluster, name, SETTING).await?.is_none() {
+        return Err(ToolError::Failed(format!("'{name}' is not a view: use `weir topic delete`")));
+    }
+    confirm(*yes, &format!("Delete view {name}? A new one sees only what its source still retains."))?;
+    for outcome in cluster.delete_topics(&[name]).await? {
+        outcome?;
+    }
+    let mut outcomes = Outcomes::new("view", "deleted");
+    outcomes.push(Outcome::done(name));
+    outcomes.show(&view.output)
+}

@@ -1,0 +1,132 @@
+//! Reads of materialized views: their state, and the parameters `min_offset`, `fresh`, `stale` and `timeout_ms`.
+
+use std::time::Duration;
+
+use model::{Error, Reading, Revision};
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+use table_api::{ApiError, Operation, Output, Request};
+use tables::{Freshness, is_view};
+use weir_network::authentication::Caller;
+
+use super::forward::FORWARDED;
+use super::{REQUEST_TIMEOUT, RequestContext, Result, TableService};
+use crate::authorizer::Permission;
+
+/// The URL parameters that [`TableService::check_view`] handles.
+pub(crate) const VIEW_PARAMS: [&str; 4] = ["min_offset", "fresh", "stale", "timeout_ms"];
+
+impl TableService {
+    /// Holds back a read of a view until it is fresh enough, and fails one of a view that is building or stopped.
+    ///
+    /// Call it once, on the broker that has the client's request. That broker needs no replica of the view.
+    pub(super) async fn check_view(&self, context: RequestContext<'_>, request: &Request) -> Result<()> {
+        let Request::Table(table, operation) = request else { return Ok(()) };
+        let freshness = freshness(context.original.and_then(|(head, _)| head.uri.query()))?;
+        let is_view = || is_view(&self.authorizer.node.image(), &table.name);
+        if (freshness.is_none() && !is_view()) || context.headers.contains_key(&FORWARDED) {
+            return Ok(());
+        }
+        let keys = match operation {
+            Operation::GetRow(key) => Some(vec![key.clone()]),
+            Operation::Get { keys, .. } => Some(keys.clone()),
+            Operation::Search(search) if search.output != Output::Stats => None,
+            _ => return Ok(()),
+        };
+        if !self.knows_view(&table.name).await? {
+            let message = format!("min_offset, fresh and stale apply to views, and '{}' is not one", table.name);
+            return Err(Error::invalid(message).into());
+        }
+        let freshness = freshness.unwrap_or_default();
+        if table.reading != Reading::Newest && (freshness.fresh || !freshness.min_offsets.is_empty()) {
+            return Err(Error::invalid("min_offset and fresh cannot be combined with follower or as_of").into());
+        }
+        Ok(self.views()?.await_readable(table.name.clone(), keys, freshness).await?)
+    }
+
+    /// Describes a view, after waiting for the freshness that the URL's `query` asks for.
+    pub(crate) async fn describe_view(&self, caller: &Caller, name: &str, query: Option<&str>) -> Result<Value> {
+        self.check_acls_current(caller)?;
+        let allowed = self.authorizer.of_table(caller, Permission::Describe, name, true);
+        allowed.map_err(ApiError::forbidden)?;
+        if !self.knows_view(name).await? {
+            return Err(ApiError::new(404, "not_found", format!("view '{name}' does not exist")));
+        }
+        if let Some(freshness) = freshness(query)? {
+            self.views()?.await_readable(name.to_owned(), None, freshness).await?;
+        }
+        let json = self.views()?.describe(name.to_owned()).await?;
+        let mut view: Value = serde_json::from_slice(&json).map_err(|it| ApiError::unavailable(it.to_string()))?;
+        if self.authorizer.of_table(caller, Permission::Read, name, false).is_err() {
+            // Their reasons can quote records.
+            view["recent_skips"] = Value::Array(Vec::new());
+        }
+        Ok(view)
+    }
+
+    /// Describes the views that the caller may see, as `{"views":[...]}`.
+    pub(crate) async fn list_views(&self, caller: &Caller) -> Result<Value> {
+        self.check_acls_current(caller)?;
+        // Without a controller, this broker's metadata has to do.
+        let _ = self.tables.know_newest().await;
+        let image = self.authorizer.node.image().clone();
+        let is_visible = |name: &&str| self.authorizer.of_table(caller, Permission::Describe, name, false).is_ok();
+        let names = image.topics().map(|it| &*it.name).filter(|name| is_view(&image, name));
+        let mut names: Vec<_> = names.filter(is_visible).collect();
+        names.sort_unstable();
+        let described: Vec<_> = names.into_iter().map(|name| self.describe_view(caller, name, None)).collect();
+        let mut views = futures_util::future::join_all(described).await;
+        views.retain(|view| !view.as_ref().is_err_and(|deleted| deleted.status == 404));
+        Ok(serde_json::json!({ "views": views.into_iter().collect::<Result<Vec<_>>>()? }))
+    }
+
+    /// Whether a topic is a view. It may have just been created through another broker.
+    async fn knows_view(&self, name: &str) -> Result<bool> {
+        if !self.authorizer.exists(name) {
+            self.tables.know_newest().await?;
+        }
+        Ok(is_view(&self.authorizer.node.image(), name))
+    }
+
+    fn views(&self) -> Result<std::sync::Arc<dyn tables::ViewService>> {
+        self.tables.views().ok_or_else(|| ApiError::unavailable("this broker is not running views"))
+    }
+}
+
+/// Parses the [`VIEW_PARAMS`] of a URL. `None` if it has none.
+fn freshness(query: Option<&str>) -> Result<Option<Freshness>, Error> {
+    let params = query.unwrap_or_default().split('&');
+    let params = params.map(|param| param.split_once('=').unwrap_or((param, "")));
+    let mut found = None;
+    for (name, value) in params {
+        let name = percent_decode_str(name).decode_utf8_lossy();
+        if !VIEW_PARAMS.contains(&&*name) {
+            continue;
+        }
+        let freshness = found.get_or_insert_with(|| Freshness::within(REQUEST_TIMEOUT));
+        let value = percent_decode_str(value).decode_utf8_lossy();
+        let invalid = |expected: &str| Error::invalid(format!("'{name}' must be {expected}, not '{value}'"));
+        let flag = || match &*value {
+            "" | "true" | "1" => Ok(true),
+            "false" | "0" => Ok(false),
+            _ => Err(invalid("true or false")),
+        };
+        match &*name {
+            "fresh" => freshness.fresh = flag()?,
+            "stale" => freshness.stale = flag()?,
+            "timeout_ms" => {
+                let timeout = value.parse().ok().map(Duration::from_millis);
+                let timeout = timeout.filter(|it| *it <= REQUEST_TIMEOUT);
+                freshness.timeout = timeout.ok_or_else(|| invalid("between 0 and 30000"))?;
+            }
+            _ => {
+                for text in value.split(',') {
+                    let position = text.parse::<Revision>().ok().filter(|it| it.partition >= 0 && it.offset >= 0);
+                    let position = position.ok_or_else(|| invalid("a source partition and offset, such as 3:1041"))?;
+                    freshness.min_offsets.push((position.partition, position.offset));
+                }
+            }
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,183 @@
+//! The loop of a view partition's leader: pull from each source leader, fold, append, wait for the commit, apply.
+//!
+//! The next pulls are under way while a batch commits, but they are folded only afterwards. A fold thus sees every row in the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use node::config::topic::TopicKind;
+use node::metadata::image::{ResourceType, Topic};
+use storage::compression::Codec;
+use storage::record_batch::BatchBuilder;
+use tables::Table;
+use tokio::task::{JoinSet, block_in_place};
+use tokio::time::sleep;
+use weir_view::{Batch, FoldContext, Paused, STATE_HEADER, Share, Writer, decode_shares};
+
+use super::replica::{Replica, Task};
+use super::rpc::{Query, Request, each_or_all};
+use super::{View, Views};
+
+/// The longest time between two folds, and the pause before a failed pull is repeated.
+const TICK: Duration = Duration::from_millis(200);
+/// The size of a batch, unless `max.message.bytes` is lower.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// What a fold needs of the metadata.
+struct Metadata {
+    offset: i64,
+    source: Arc<Topic>,
+    source_tombstone_ms: Option<i64>,
+    resume: i64,
+}
+
+/// The requests to the source's leaders. Each source partition is in at most one.
+#[derive(Default)]
+struct Pulls {
+    running: JoinSet<Pulled>,
+    in_flight: BTreeSet<i32>,
+    /// Partitions whose last pull failed: when, and why.
+    failures: BTreeMap<i32, (Instant, String)>,
+    /// Rotates the partitions of a request, because a large response serves only the first ones.
+    turn: usize,
+}
+
+struct Pulled {
+    asked_ms: i64,
+    shares: Vec<(i32, Result<Share, String>)>,
+}
+
+impl Task {
+    /// Returns when the epoch ends or something fails.
+    pub(super) async fn lead(&mut self, table: &Arc<Table>, epoch: i32) -> Result<(), String> {
+        let (views, replica) = (self.views.clone(), self.replica.clone());
+        // Without its source the view stays as it is.
+        let Some(mut metadata) = Metadata::read(&views, &replica.view) else { return Ok(()) };
+        let checkpoint = self.state.checkpoint().map_err(|it| it.to_string())?;
+        let mut writer = Writer::new(checkpoint, metadata.source.partitions.len(), views.now_ms());
+        let mut pulls = Pulls::default();
+        while replica.partition.established_epoch() == Some(epoch) && table.serves() && self.is_open() {
+            if views.node.image().offset() != metadata.offset {
+                let Some(newer) = Metadata::read(&views, &replica.view) else { break };
+                metadata = newer;
+            }
+            let batch = block_in_place(|| self.fold(&mut writer, table, &metadata));
+            let batch = batch.map_err(|it| it.to_string())?;
+            pulls.start(&views, &replica, &metadata.source, &writer);
+            if let Some(batch) = batch {
+                self.append(table, epoch, &batch).await.map_err(|it| it.to_string())?;
+            }
+            self.catch_up().await?;
+            let is_stopped = !writer.has_input() && writer.wanted().next().is_none();
+            let problem = pulls.failures.first_key_value().filter(|_| !is_stopped);
+            let problem = problem.map(|(it, (_, why))| format!("cannot read {}-{it}: {why}", metadata.source.name));
+            // Readers wait only for checkpoints.
+            replica.report.send_if_modified(|report| {
+                report.lag_offsets = writer.lag_offsets();
+                report.source_problem.set(problem);
+                false
+            });
+            if !writer.has_input() {
+                pulls.receive(&replica, &mut writer).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn fold(&self, writer: &mut Writer, table: &Table, metadata: &Metadata) -> Result<Option<Batch>, Paused> {
+        let read_row = |key: &[u8]| match table.get(key) {
+            Ok(row) => Ok(row.map(|row| row.value)),
+            Err(error) => Err(Paused(error.to_string())),
+        };
+        writer.fold(FoldContext {
+            mapper: &self.replica.view.mapper,
+            state: &self.state,
+            read_row: &read_row,
+            now_ms: self.views.now_ms(),
+            source_partitions: metadata.source.partitions.len(),
+            source_tombstone_ms: metadata.source_tombstone_ms,
+            resume: metadata.resume,
+            max_bytes: table.partition().settings().rules.max_message_bytes.min(BATCH_BYTES),
+            is_awaited: self.replica.waiting.load(Ordering::Acquire) > 0,
+        })
+    }
+
+    /// Appends a batch unless the log has changed since it was folded, and waits for its commit.
+    async fn append(&self, table: &Arc<Table>, epoch: i32, batch: &Batch) -> model::Result<()> {
+        let (mut builder, now_ms) = (BatchBuilder::new(Codec::None), self.views.now_ms());
+        for record in &batch.records {
+            let header = record.header.as_deref().map(|state| (STATE_HEADER, Some(state)));
+            builder.push(now_ms, Some(&record.key), record.value.as_deref(), header.as_slice());
+        }
+        let decided = table.append_to_view(&builder.build(), epoch, self.applied, batch.grows).await?;
+        table.settled(decided).await.map(drop)
+    }
+}
+
+impl Metadata {
+    fn read(views: &Views, view: &View) -> Option<Self> {
+        let image = views.node.image();
+        let source = view.source(&image).ok()?;
+        let overrides = image.overrides(ResourceType::Topic, &source.name);
+        let config = views.context.config.load().node.topic(overrides, TopicKind::User);
+        let is_compacted = config.cleanup_policy.compact || config.kv_enable;
+        Some(Metadata {
+            offset: image.offset(),
+            source,
+            source_tombstone_ms: is_compacted.then_some(config.delete_retention_ms),
+            resume: view.resume(&image),
+        })
+    }
+}
+
+impl Pulls {
+    fn start(&mut self, views: &Arc<Views>, replica: &Replica, source: &Topic, writer: &Writer) {
+        let has_just_failed = |partition: &i32| self.failures.get(partition).is_some_and(|(at, _)| at.elapsed() < TICK);
+        let wanted = writer.wanted().filter(|(it, _)| !self.in_flight.contains(it) && !has_just_failed(it));
+        let wanted: BTreeMap<_, _> = wanted.collect();
+        self.turn = self.turn.wrapping_add(1);
+        for (leader, mut partitions) in views.by_leader(source, &Vec::from_iter(wanted.keys().copied())) {
+            let first = self.turn % partitions.len();
+            partitions.rotate_left(first);
+            let query = Query::Pull {
+                view_partition: replica.partition.id.partition,
+                positions: partitions.iter().map(|it| (*it, wanted[it])).collect(),
+                may_wait: partitions.iter().all(|it| writer.may_wait(*it)),
+            };
+            let (views, view) = (views.clone(), replica.view.id);
+            self.in_flight.extend(&partitions);
+            self.running.spawn(async move {
+                let asked_ms = views.now_ms();
+                let response = views.call(leader, &Request { view, query }).await;
+                let shares = response.and_then(|bytes| decode_shares(bytes).map_err(|it| it.to_string()));
+                let shares = each_or_all(shares, partitions.len());
+                let shares = partitions.into_iter().zip(shares).collect();
+                Pulled { asked_ms, shares }
+            });
+        }
+    }
+
+    /// Waits for a response, a reader or the next tick, and passes all responses to the writer.
+    async fn receive(&mut self, replica: &Replica, writer: &mut Writer) -> Result<(), String> {
+        let mut next = tokio::select! {
+            Some(pulled) = self.running.join_next() => Some(pulled),
+            () = replica.awaited.notified() => None,
+            () = sleep(TICK) => None,
+        };
+        while let Some(pulled) = next {
+            let Pulled { asked_ms, shares } = pulled.map_err(|it| it.to_string())?;
+            for (partition, share) in shares {
+                self.in_flight.remove(&partition);
+                self.failures.remove(&partition);
+                match share {
+                    Ok(share) => writer.receive(share, asked_ms),
+                    Err(reason) => _ = self.failures.insert(partition, (Instant::now(), reason)),
+                }
+            }
+            next = self.running.try_join_next();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,207 @@
+//! Materialized views in a broker. The crate `weir-view` decides; this module reads, waits and appends.
+//!
+//! Each local replica of a view has a task ([`replica`]) that follows its log, and that [pulls](leader) from the source's leaders while
+//! it leads. [`source`] answers those pulls, [`readers`] holds back reads until a view is fresh enough, and [`rpc`] connects the brokers.
+
+mod cache;
+mod leader;
+mod metrics;
+mod readers;
+mod replica;
+mod rpc;
+mod source;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use node::metadata::image::{Image, ResourceType, Topic};
+use node::{Node, Partition, TopicObserver, topic_id};
+use parking_lot::Mutex;
+use storage::journal::GroupId;
+use tables::{Layout, Tables, ViewService, is_view};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::sleep;
+use uuid::Uuid;
+use weir_kafka::api::Context;
+use weir_metrics::Metrics;
+use weir_view::{Definition, Mapper, RESUME_SETTING, SETTING};
+
+use cache::BatchCache;
+use replica::Replica;
+
+/// How often the replicas are matched with the node's partitions, while the cluster has a view.
+const SUPERVISE_EVERY: Duration = Duration::from_millis(500);
+/// The shortest pause between two such passes.
+const SUPERVISE_PAUSE: Duration = Duration::from_millis(20);
+
+/// The views of one broker.
+pub(crate) struct Views {
+    context: Arc<Context>,
+    node: Arc<Node>,
+    tables: Arc<Tables>,
+    /// By topic id.
+    definitions: Mutex<HashMap<Uuid, Arc<View>>>,
+    replicas: Mutex<HashMap<GroupId, Arc<Replica>>>,
+    cache: BatchCache,
+    /// Limits the threads that map source records, so that a backfill leaves cores for clients.
+    mappers: Semaphore,
+}
+
+/// What never changes about a view.
+struct View {
+    name: Arc<str>,
+    id: Uuid,
+    source_id: Uuid,
+    mapper: Mapper,
+    /// For each partition, until when reads need not ask its leader whether it is running, on the monotonic clock.
+    readable_until_ms: Vec<AtomicU64>,
+}
+
+/// The task that keeps a broker's views running.
+pub(crate) struct Running {
+    ending: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl Views {
+    pub(crate) fn new(context: &Arc<Context>, tables: &Arc<Tables>) -> Arc<Self> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Arc::new(Views {
+            context: context.clone(),
+            node: context.node.clone(),
+            tables: tables.clone(),
+            definitions: Mutex::default(),
+            replicas: Mutex::default(),
+            cache: BatchCache::default(),
+            mappers: Semaphore::new((cores / 2).max(2)),
+        })
+    }
+
+    /// Call this after the schema registry is set up.
+    pub(crate) fn start(self: &Arc<Self>, metrics: &Metrics) -> Running {
+        self.tables.set_views(&(self.clone() as Arc<dyn ViewService>));
+        metrics.register(self.clone());
+        if let Some(cluster) = &self.context.cluster {
+            let views = self.clone();
+            cluster.serve_views(move |request| Box::pin(views.clone().respond(request)));
+        }
+        let (ending, ended) = oneshot::channel();
+        let task = tokio::spawn(self.clone().supervise(ended));
+        Running { ending, task }
+    }
+
+    async fn supervise(self: Arc<Self>, mut ended: oneshot::Receiver<()>) {
+        let (mut tasks, mut applied) = (JoinSet::new(), self.node.applied());
+        let mut names = Vec::new();
+        applied.mark_changed();
+        loop {
+            tokio::select! {
+                _ = &mut ended => return tasks.shutdown().await,
+                Ok(()) = applied.changed() => {
+                    let image = self.node.image();
+                    names = image.topics().map(|it| it.name.clone()).filter(|it| is_view(&image, it)).collect();
+                    self.definitions.lock().retain(|id, _| image.topic_by_id(*id).is_some());
+                }
+                Some(_) = tasks.join_next() => {}
+                () = sleep(SUPERVISE_EVERY), if !names.is_empty() => {}
+            }
+            for view in names.iter().filter_map(|name| self.view(name).ok()) {
+                self.start_replicas(&view, &mut tasks);
+            }
+            sleep(SUPERVISE_PAUSE).await;
+        }
+    }
+
+    /// Starts a task for each local replica that has none. A task unregisters its replica when it ends.
+    fn start_replicas(self: &Arc<Self>, view: &Arc<View>, tasks: &mut JoinSet<()>) {
+        let topics = self.node.topics().load();
+        for partition in topics.by_id(view.id).iter().flat_map(|it| it.partitions.values()) {
+            self.replicas.lock().entry(partition.id).or_insert_with(|| {
+                let replica = Arc::new(Replica::new(view.clone(), partition.clone()));
+                tasks.spawn(replica::run(self.clone(), replica.clone()));
+                replica
+            });
+        }
+    }
+
+    fn view(&self, name: &str) -> Result<Arc<View>, String> {
+        let image = self.node.image();
+        let topic = image.topic(name).ok_or_else(|| format!("view '{name}' does not exist"))?;
+        self.view_of(&image, topic)
+    }
+
+    fn view_of(&self, image: &Image, topic: &Topic) -> Result<Arc<View>, String> {
+        if let Some(view) = self.definitions.lock().get(&topic.id) {
+            return Ok(view.clone());
+        }
+        let view = Arc::new(View::new(image, topic).map_err(|problem| format!("view '{}': {problem}", topic.name))?);
+        Ok(self.definitions.lock().entry(topic.id).or_insert(view).clone())
+    }
+
+    fn replica(&self, view: &View, partition: i32) -> Option<Arc<Replica>> {
+        let topic_id = view.id;
+        self.replicas.lock().get(&GroupId { topic_id, partition }).cloned()
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.node.clock().wall_ms()
+    }
+}
+
+/// Keeps the cleaner from dropping a view's tombstones before its replica has read the checkpoint.
+impl TopicObserver for Views {
+    fn opened(&self, partition: &Arc<Partition>) {
+        if is_view(&self.node.image(), &partition.topic) {
+            partition.hold_tombstone_clock(0);
+        }
+    }
+
+    fn removed(&self, _: &str, _: Uuid) {}
+
+    fn configured(&self, _: &Image) {}
+}
+
+impl View {
+    fn new(image: &Image, topic: &Topic) -> Result<Self, String> {
+        let text = image.overrides(ResourceType::Topic, &topic.name).get(SETTING);
+        let definition = Definition::parse(text.ok_or("the topic is not a view")?).map_err(|it| it.to_string())?;
+        let source_id = topic_id::decode(&definition.source_id).ok_or("the source's id is invalid")?;
+        let (keys, partitions) = (Layout::of(image, &topic.name).keys, topic.partitions.len());
+        Ok(View {
+            name: topic.name.clone(),
+            id: topic.id,
+            source_id,
+            mapper: Mapper::new(definition, keys, partitions as i32).map_err(|it| it.to_string())?,
+            readable_until_ms: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
+        })
+    }
+
+    fn partitions(&self) -> Vec<i32> {
+        (0..self.readable_until_ms.len() as i32).collect()
+    }
+
+    /// The source topic, or why the view is stopped for good.
+    fn source(&self, image: &Image) -> Result<Arc<Topic>, String> {
+        image.topic_by_id(self.source_id).cloned().ok_or_else(|| {
+            let source = &self.mapper.definition().source;
+            format!("the source topic '{source}' was deleted, so the view cannot be resumed")
+        })
+    }
+
+    /// The value of `weir.view.resume`.
+    fn resume(&self, image: &Image) -> i64 {
+        let text = image.overrides(ResourceType::Topic, &self.name).get(RESUME_SETTING);
+        text.and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+    }
+}
+
+impl Running {
+    /// After this no view appends anything.
+    pub(crate) async fn end(self) {
+        drop(self.ending);
+        let _ = self.task.await;
+    }
+}

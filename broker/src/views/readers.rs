@@ -1,0 +1,231 @@
+//! Freshness of reads, and the state of views. Both work on a broker that has no replica of the view.
+//!
+//! A read is released by a *committed* checkpoint, seen on any replica. The read itself is linearizable, so it sees that checkpoint's rows.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::{Error, Result};
+use tables::{Freshness, Task, ViewProblem, ViewService};
+use tokio::time::{sleep, timeout};
+use weir_view::{Description, PartitionStatus};
+
+use super::replica::Replica;
+use super::rpc::{Goal, MAX_WAIT, Query, to_json};
+use super::{View, Views};
+
+/// How long plain reads trust that a partition is running.
+const READABLE_MS: u64 = 1_000;
+/// The pause before a leader is asked again after a failure.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long a plain read waits for the leaders of its partitions.
+const LEADER_WAIT: Duration = Duration::from_secs(10);
+
+impl ViewService for Views {
+    fn await_readable(self: Arc<Self>, view: String, keys: Option<Vec<Bytes>>, freshness: Freshness) -> Task<Result<()>> {
+        Box::pin(async move {
+            let view = self.view(&view).map_err(Error::Unavailable)?;
+            // An invalid key is reported by the read itself.
+            let of_keys = |keys: Vec<Bytes>| keys.iter().filter_map(|key| view.mapper.partition_of(key)).collect();
+            let mut partitions: Vec<i32> = keys.map_or_else(|| view.partitions(), of_keys);
+            partitions.sort_unstable();
+            partitions.dedup();
+            if !freshness.fresh && freshness.min_offsets.is_empty() {
+                return if freshness.stale { Ok(()) } else { self.check_running(&view, partitions).await };
+            }
+            let reached = async {
+                let goal = self.goal(&view, &freshness).await?;
+                self.reach(&view, partitions, Some(&goal), &mut String::new()).await
+            };
+            timeout(freshness.timeout, reached).await.unwrap_or(Err(Error::Timeout))
+        })
+    }
+
+    fn describe(self: Arc<Self>, view: String) -> Task<Result<Bytes>> {
+        Box::pin(async move {
+            let view = self.view(&view).map_err(Error::Unavailable)?;
+            // In this order, a view that keeps up has no lag.
+            let ends = self.source_ends(&view).await.ok();
+            let statuses = self.statuses(&view, &view.partitions(), None).await;
+            let definition = view.mapper.definition();
+            let description = Description::new(&view.name, definition, &statuses, ends.as_deref(), self.now_ms());
+            Ok(to_json(&description))
+        })
+    }
+
+    fn problems(&self) -> Vec<ViewProblem> {
+        let problem = |(replica, status): (Arc<Replica>, PartitionStatus)| {
+            Some(ViewProblem {
+                view: replica.view.name.to_string(),
+                is_stopped: status.stopped.is_some(),
+                reason: status.stopped.or(status.paused)?,
+            })
+        };
+        self.led().into_iter().filter_map(problem).collect()
+    }
+}
+
+impl Views {
+    /// The view partitions that this broker leads, in order.
+    pub(super) fn led(&self) -> Vec<(Arc<Replica>, PartitionStatus)> {
+        let mut replicas: Vec<_> = self.replicas.lock().values().cloned().collect();
+        replicas.retain(|it| it.partition.leader_epoch().is_some());
+        replicas.sort_by_key(|it| (it.view.name.clone(), it.partition.id.partition));
+        replicas.into_iter().map(|it| (it.clone(), it.status(self))).collect()
+    }
+
+    /// The status of a partition that this broker leads, after waiting briefly for the goal.
+    pub(super) async fn leader_status(&self, view: &View, index: i32, goal: Option<&Goal>) -> Result<PartitionStatus, String> {
+        let replica = self.replica(view, index).filter(|it| it.partition.leader_epoch().is_some());
+        let replica = replica.ok_or_else(|| format!("broker {} is not its leader yet", self.node.meta().node_id))?;
+        let mut reports = replica.report.subscribe();
+        let settled = async {
+            loop {
+                let is_loaded = reports.borrow_and_update().is_loaded;
+                let status = replica.status(self);
+                if is_loaded && goal.is_none_or(|goal| goal.is_met(&status) || status.stopped.is_some()) {
+                    return;
+                }
+                let _waiting = Waiting::new(&replica);
+                let _ = reports.changed().await;
+            }
+        };
+        let _ = timeout(MAX_WAIT, settled).await;
+        let is_loaded = replica.report.borrow().is_loaded;
+        Some(replica.status(self))
+            .filter(|status| is_loaded || status.paused.is_some())
+            .ok_or_else(|| "its leader is loading it".to_owned())
+    }
+
+    /// Fails if a partition is building or stopped.
+    async fn check_running(self: &Arc<Self>, view: &View, mut partitions: Vec<i32>) -> Result<()> {
+        let now_ms = self.node.clock().monotonic_ms();
+        let until_ms = |partition: &i32| &view.readable_until_ms[*partition as usize];
+        partitions.retain(|it| until_ms(it).load(Ordering::Relaxed) <= now_ms);
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        let mut problem = "its leaders do not respond".to_owned();
+        let checked = timeout(LEADER_WAIT, self.reach(view, partitions.clone(), None, &mut problem)).await;
+        checked.map_err(|_| Error::Unavailable(format!("the state of view '{}' is unknown: {problem}", view.name)))??;
+        for partition in &partitions {
+            until_ms(partition).store(now_ms + READABLE_MS, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Waits until all partitions have met the goal. Without one, they must be running already. `problem` gets the last failure.
+    async fn reach(
+        self: &Arc<Self>,
+        view: &View,
+        mut partitions: Vec<i32>,
+        goal: Option<&Goal>,
+        problem: &mut String,
+    ) -> Result<()> {
+        let is_readable = |status: &PartitionStatus| match goal {
+            Some(goal) => goal.is_met(status) && (status.stopped.is_none() || !goal.needs_built),
+            None => status.is_built() && status.stopped.is_none(),
+        };
+        partitions.retain(|it| !self.replica(view, *it).is_some_and(|local| is_readable(&local.status(self))));
+        while !partitions.is_empty() {
+            let statuses = self.statuses(view, &partitions, goal).await;
+            let has_failed = statuses.iter().any(Result::is_err);
+            for (partition, status) in std::mem::take(&mut partitions).into_iter().zip(statuses) {
+                match status {
+                    Ok(status) if is_readable(&status) => continue,
+                    Ok(status) if status.stopped.is_some() || goal.is_none() => return Err(unreadable(view, &status)),
+                    Ok(_) => {}
+                    Err(reason) => *problem = reason,
+                }
+                partitions.push(partition);
+            }
+            if has_failed {
+                self.view_by_id(view.id).map_err(|_| Error::Unavailable(format!("view '{}' was deleted", view.name)))?;
+                sleep(RETRY_AFTER).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn goal(self: &Arc<Self>, view: &View, freshness: &Freshness) -> Result<Goal> {
+        let source = || view.source(&self.node.image()).map_err(Error::Unavailable);
+        let unknown = |count: usize| freshness.min_offsets.iter().find(|(it, _)| *it as usize >= count);
+        if freshness.fresh || unknown(source()?.partitions.len()).is_some() {
+            // The source may have just grown.
+            self.tables.know_newest().await?;
+        }
+        let topic = source()?;
+        if let Some((partition, _)) = unknown(topic.partitions.len()) {
+            let reason = format!("'min_offset': the source topic '{}' has no partition {partition}", topic.name);
+            return Err(Error::invalid(reason));
+        }
+        let ends = freshness.min_offsets.iter().map(|(it, offset)| (*it, offset.saturating_add(1)));
+        let mut goal = Goal {
+            ends: ends.collect(),
+            needs_built: !freshness.stale,
+        };
+        if freshness.fresh {
+            goal.ends.extend(loop {
+                match self.source_ends(view).await {
+                    Ok(ends) => break ends,
+                    Err(_) => sleep(RETRY_AFTER).await,
+                }
+            });
+        }
+        Ok(goal)
+    }
+
+    async fn source_ends(self: &Arc<Self>, view: &View) -> Result<Vec<(i32, i64)>, String> {
+        let source = view.source(&self.node.image())?;
+        let partitions: Vec<_> = (0..source.partitions.len() as i32).collect();
+        let ends = self.gather::<i64>(view, (&source, &partitions), Query::Ends).await;
+        (0..).zip(ends).map(|(partition, end)| Ok((partition, end?))).collect()
+    }
+
+    async fn statuses(
+        self: &Arc<Self>,
+        view: &View,
+        partitions: &[i32],
+        goal: Option<&Goal>,
+    ) -> Vec<Result<PartitionStatus, String>> {
+        let Some(topic) = self.node.image().topic_by_id(view.id).cloned() else {
+            return vec![Err("the view was deleted".to_owned()); partitions.len()];
+        };
+        let query = |partitions| Query::Status(partitions, goal.cloned());
+        self.gather(view, (&topic, partitions), query).await
+    }
+}
+
+impl Goal {
+    fn is_met(&self, status: &PartitionStatus) -> bool {
+        let checkpoint = status.checkpoint.as_ref();
+        checkpoint.is_some_and(|it| it.has_reached(&self.ends) && (it.is_built || !self.needs_built))
+    }
+}
+
+fn unreadable(view: &View, status: &PartitionStatus) -> Error {
+    let name = &view.name;
+    Error::Unavailable(match &status.stopped {
+        Some(reason) => format!("view '{name}' is stopped: {reason}. Add `stale` to read it anyway; see `weir view describe {name}`"),
+        None => format!("view '{name}' is still building: add `fresh` to wait, or `stale` to read what it has so far"),
+    })
+}
+
+/// Makes the leader write its progress at once.
+struct Waiting<'a>(&'a Replica);
+
+impl<'a> Waiting<'a> {
+    fn new(replica: &'a Replica) -> Self {
+        replica.waiting.fetch_add(1, Ordering::AcqRel);
+        replica.awaited.notify_one();
+        Waiting(replica)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.waiting.fetch_sub(1, Ordering::AcqRel);
+    }
+}

@@ -1,0 +1,200 @@
+//! Serves pulls on the leader of a source partition. It only reads: a view never delays or retains its source.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use node::{Isolation, Partition, Visible};
+use storage::record_batch::{BatchHeader, Records, verify_crc};
+use storage::txn_index::AbortedSet;
+use tables::{SchemaError, Schemas};
+use tokio::sync::Notify;
+use tokio::task::block_in_place;
+use tokio::time::timeout;
+use weir_view::{DecodeError, Loss, MappedBatch, Position, Share, ShareBuilder, SourceBounds, SourceRecord};
+
+use super::rpc::MAX_WAIT;
+use super::{View, Views};
+
+/// Bytes of one partition's log that a pull reads, and of the changes that it returns for it. One batch or change can be larger.
+const PARTITION_BYTES: usize = 1 << 20;
+/// After this many bytes of log and changes, the remaining partitions wait for the next pull.
+const PULL_BYTES: usize = 8 << 20;
+/// Bytes of a cache entry beyond its records.
+const ENTRY_BYTES: usize = 256;
+
+impl Views {
+    pub(super) async fn pull(
+        &self,
+        view: &View,
+        view_partition: i32,
+        positions: &[(i32, Position)],
+        may_wait: bool,
+    ) -> Vec<Result<Share, String>> {
+        if may_wait {
+            self.await_records(view, positions).await;
+        }
+        let mut sources = Vec::with_capacity(positions.len());
+        for (index, from) in positions {
+            sources.push(self.source_at(view, *index, *from).await);
+        }
+        let _mapper = self.mappers.acquire().await;
+        let mut budget = PULL_BYTES;
+        let read = |(source, (index, from)): (Result<_, String>, &(i32, Position))| {
+            let (partition, visible, bounds): (Arc<Partition>, _, _) = source?;
+            let mut share = ShareBuilder::new(*index, *from, bounds, view_partition, PARTITION_BYTES);
+            if budget > 0 {
+                budget = budget.saturating_sub(self.read(view, &partition, visible, &mut share)? + share.bytes());
+            }
+            Ok(share.finish())
+        };
+        block_in_place(|| sources.into_iter().zip(positions).map(read).collect())
+    }
+
+    /// The last stable offset, read linearizably.
+    pub(super) async fn source_end(&self, view: &View, index: i32) -> Result<i64, String> {
+        let partition = self.led_source(view, index)?;
+        confirm(&partition).await?;
+        Ok(Visible::of(partition.reader()).stable.offset)
+    }
+
+    fn led_source(&self, view: &View, index: i32) -> Result<Arc<Partition>, String> {
+        let partition = self.node.topics().partition_by_id(view.source_id, index);
+        let led = partition.filter(|it| it.established_epoch().is_some());
+        led.ok_or_else(|| format!("broker {} is not its leader", self.node.meta().node_id))
+    }
+
+    async fn await_records(&self, view: &View, positions: &[(i32, Position)]) {
+        let woken = Arc::new(Notify::new());
+        for (index, from) in positions {
+            let Ok(partition) = self.led_source(view, *index) else { return };
+            partition.watch(woken.clone());
+            if Visible::of(partition.reader()).stable.offset != from.next {
+                return;
+            }
+        }
+        let _ = timeout(MAX_WAIT, woken.notified()).await;
+    }
+
+    async fn source_at(
+        &self,
+        view: &View,
+        index: i32,
+        from: Position,
+    ) -> Result<(Arc<Partition>, Visible, SourceBounds), String> {
+        let partition = self.led_source(view, index)?;
+        if let Some((Loss::Diverged, _)) = bounds(&partition, from).1.loss(from) {
+            // A deposed leader also lacks records that the view has read. That must not stop the view.
+            confirm(&partition).await?;
+        }
+        let (visible, bounds) = bounds(&partition, from);
+        Ok((partition, visible, bounds))
+    }
+
+    /// Adds the next piece of the log to a share. Returns the bytes read.
+    fn read(&self, view: &View, partition: &Partition, visible: Visible, share: &mut ShareBuilder) -> Result<usize, String> {
+        let Some(from) = share.wanted() else { return Ok(0) };
+        let fetched = partition.fetch_isolated(from, (visible.stable, Isolation::Committed), PARTITION_BYTES as u64);
+        let Some(fetched) = fetched.map_err(|it| it.to_string())? else {
+            let damage = partition.reader().check_damage(visible.stable.offset - 1);
+            damage.map_err(|it| it.to_string())?;
+            share.skip_to_end();
+            return Ok(0);
+        };
+        let bytes = fetched.slice.read().map_err(|it| it.to_string())?;
+        let (aborted, mut rest) = (AbortedSet::new(fetched.aborted), &bytes[..]);
+        let _one_reader = self.cache.lock_source(view.id, partition.id.partition);
+        while let Some(from) = share.wanted().filter(|_| !rest.is_empty()) {
+            let corrupt = |problem: &dyn std::fmt::Display| format!("corrupt batch at offset {from}: {problem}");
+            let header = BatchHeader::parse(rest).map_err(|it| corrupt(&it))?;
+            let batch;
+            (batch, rest) = rest.split_at_checked(header.size()).ok_or_else(|| corrupt(&"it is cut off"))?;
+            if header.next_offset() <= from {
+                return Err(corrupt(&"its offsets go back"));
+            }
+            let is_hidden = header.attributes.is_control() || aborted.of(&header).is_some();
+            share.push(&*self.mapped(view, partition, (&header, batch), is_hidden)?);
+        }
+        Ok(bytes.len())
+    }
+
+    fn mapped(
+        &self,
+        view: &View,
+        partition: &Partition,
+        (header, batch): (&BatchHeader, &[u8]),
+        is_hidden: bool,
+    ) -> Result<Arc<MappedBatch>, String> {
+        let key = (view.id, partition.id.partition, header.base_offset, header.crc);
+        if let Some(cached) = self.cache.get(&key) {
+            return Ok(cached);
+        }
+        let corrupt = |error| format!("cannot read the batch at offset {}: {error}", header.base_offset);
+        verify_crc(batch, header).map_err(corrupt)?;
+        let mut mapped = MappedBatch {
+            base_offset: header.base_offset,
+            next_offset: header.next_offset(),
+            epoch: partition.reader().epoch_of(header.base_offset).unwrap_or(-1),
+            has_gaps: !is_hidden && header.record_count <= header.last_offset_delta && !header.is_skipping(),
+            changes: Vec::new(),
+        };
+        if is_hidden {
+            return Ok(Arc::new(mapped));
+        }
+        let max_decompressed = partition.settings().rules.max_decompressed_bytes;
+        // A copy, so that a cached change does not keep the whole read in memory.
+        let records = Records::new(&Bytes::copy_from_slice(batch), max_decompressed).map_err(corrupt)?;
+        let mut bytes = ENTRY_BYTES + batch.len();
+        for record in records {
+            let record = record.map_err(corrupt)?;
+            bytes += record.value.as_ref().map_or(0, Bytes::len);
+            let record = SourceRecord {
+                offset: record.offset,
+                epoch: mapped.epoch,
+                timestamp: record.timestamp,
+                key: record.key,
+                value: record.value,
+            };
+            let change = view.mapper.map(&record, &|value| self.decode(value));
+            mapped.changes.extend(change.map_err(|it| it.to_string())?);
+        }
+        bytes += mapped.changes.iter().map(|(_, change)| change.size()).sum::<usize>();
+        let mapped = Arc::new(mapped);
+        // A view of one partition reads a batch again only if its share was cut.
+        if view.readable_until_ms.len() > 1 || bytes > PARTITION_BYTES {
+            self.cache.insert(key, mapped.clone(), bytes);
+        }
+        Ok(mapped)
+    }
+
+    fn decode(&self, value: &[u8]) -> Result<Bytes, DecodeError> {
+        let registry = self.context.registry.get().cloned();
+        let registry = registry.ok_or_else(|| DecodeError::Unavailable("the schema registry is starting".to_owned()))?;
+        registry.row(value).map_err(|error| match error {
+            SchemaError::Away(reason) => DecodeError::Unavailable(reason),
+            SchemaError::NoSchema(reason) | SchemaError::Unfit(reason) => DecodeError::Invalid(reason),
+        })
+    }
+}
+
+fn bounds(partition: &Partition, from: Position) -> (Visible, SourceBounds) {
+    let reader = partition.reader();
+    let (start, visible) = (reader.start_offset(), Visible::of(reader));
+    let (_, epoch_end) = reader.end_offset_for_epoch(from.epoch);
+    let bounds = SourceBounds {
+        start,
+        last_stable: visible.stable.offset,
+        high_watermark: visible.committed.offset,
+        end: reader.end_offset(),
+        epoch_end: (epoch_end >= 0).then_some(epoch_end),
+    };
+    (visible, bounds)
+}
+
+/// Waits until the replica has everything that any leader has committed.
+async fn confirm(partition: &Arc<Partition>) -> Result<(), String> {
+    let Some(readable) = partition.readable() else { return Ok(()) };
+    match timeout(2 * MAX_WAIT, readable).await {
+        Ok(Ok(())) => Ok(()),
+        _ => Err("it has no leader with a quorum".to_owned()),
+    }
+}

@@ -1,0 +1,40 @@
+//! What the table engine knows about materialized views: which tables are views, and which of their settings are fixed.
+
+use node::metadata::decide::{Refusal, RefusalKind};
+use node::metadata::image::{Image, Overrides, ResourceType};
+
+/// The topic setting that holds a view's definition.
+pub const VIEW_SETTING: &str = "weir.view";
+/// The key of the tombstone that ends each batch of a view.
+pub const VIEW_CHECKPOINT_KEY: &[u8] = b"__weir_checkpoint";
+
+/// Whether a topic is a materialized view.
+pub fn is_view(image: &Image, topic: &str) -> bool {
+    image.overrides(ResourceType::Topic, topic).contains_key(VIEW_SETTING)
+}
+
+/// The message for a client that writes to a view.
+pub fn view_is_read_only(topic: &str) -> String {
+    format!("'{topic}' is a materialized view and is read-only: write to its source, which `weir view describe {topic}` names")
+}
+
+/// Refuses to set, change or remove the definition of an existing topic, and changes that would break a view.
+pub fn check_view_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal> {
+    const FIXED: [&str; 6] = ["kv.enable", "kv.key", "kv.value", "kv.partitioner", "kv.invalid", "kv.ttl.ms"];
+    let differs = |name: &str| current.get(name) != new.get(name);
+    let refuse = |message: &str| Err(Refusal::new(RefusalKind::Config, message));
+    if differs(VIEW_SETTING) {
+        return refuse("weir.view can only be set when a topic is created, and cannot be changed or removed: create another view");
+    }
+    if !new.contains_key(VIEW_SETTING) {
+        return Ok(());
+    }
+    if let Some(name) = FIXED.into_iter().find(|name| differs(name)) {
+        return refuse(&format!("cannot change {name} of a view: create another view"));
+    }
+    let indexes = new.get(super::INDEXES).and_then(|text| model::Index::list(text).ok());
+    match indexes.iter().flatten().any(model::Index::is_unique) {
+        true => refuse("a view cannot have a unique index, because it cannot reject its source's records"),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,24 @@
+//! The only way to write to a materialized view.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::{Error, Result};
+
+use crate::store::Decided;
+use crate::table::Table;
+
+impl Table {
+    /// Appends a batch of valid rows, if this node still leads in `epoch` and the log still ends at `end`. A batch that `grows` the view
+    /// needs free memory. Pass the result to [`Table::settled`].
+    pub async fn append_to_view(self: &Arc<Self>, batch: &Bytes, epoch: i32, end: i64, grows: bool) -> Result<Decided> {
+        assert!(self.is_view, "{} is not a view", self.partition);
+        let room = self.node.check_room(&self.partition);
+        room.map_err(|full| Error::Full(full.to_string()))?;
+        if grows && self.memory().is_full() {
+            return Err(self.memory().refusal());
+        }
+        let is_unchanged = || !self.is_retired() && self.reader.end_offset() == end;
+        self.append_held_in(batch, Some(epoch), is_unchanged).await
+    }
+}

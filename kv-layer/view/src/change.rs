@@ -1,0 +1,130 @@
+//! What one source record does to a view, and how changes travel between brokers.
+//!
+//! ```text
+//! response  length u32 | JSON: for each source partition its share without the changes, or an error | changes of each share
+//! changes   count u32 | change...
+//! change    kind u8 | offset i64 | epoch i32 | timestamp i64 | length u32 | key | length u32 | value
+//! ```
+
+use bytes::{Buf, BufMut, Bytes, TryGetError};
+
+use crate::Share;
+
+/// The effect of one source record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// What it does.
+    pub kind: ChangeKind,
+    /// The record's offset.
+    pub offset: i64,
+    /// The source's leader epoch at that offset.
+    pub epoch: i32,
+    /// The record's timestamp.
+    pub timestamp: i64,
+    /// The key of the view's row.
+    pub key: Bytes,
+    /// See [`ChangeKind`].
+    pub value: Bytes,
+}
+
+/// What a change does. The numbers are part of the wire format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChangeKind {
+    /// The value is the new row.
+    Put = 0,
+    /// The value is a row with Debezium's placeholders. It is not filtered yet.
+    PutPartial = 1,
+    /// The row is deleted.
+    Delete = 2,
+    /// The value is an event for the key's group.
+    Add = 3,
+    /// The record is invalid, and deletes its key's row. The value is the reason.
+    InvalidRow = 4,
+    /// The record is invalid, and concerns no row. The value is the reason.
+    Invalid = 5,
+    /// The source table was truncated.
+    Truncate = 6,
+}
+
+/// Bytes from the network or from a view's log that cannot be decoded.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("malformed view data: {0}")]
+pub struct FormatError(pub(crate) String);
+
+impl From<TryGetError> for FormatError {
+    fn from(error: TryGetError) -> Self {
+        FormatError(error.to_string())
+    }
+}
+
+impl From<serde_json::Error> for FormatError {
+    fn from(error: serde_json::Error) -> Self {
+        FormatError(error.to_string())
+    }
+}
+
+impl Change {
+    /// Its approximate size in memory and on the wire.
+    pub fn size(&self) -> usize {
+        size_of::<Change>() + self.key.len() + self.value.len()
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.put_u8(self.kind as u8);
+        out.put_i64(self.offset);
+        out.put_i32(self.epoch);
+        out.put_i64(self.timestamp);
+        put_bytes(out, &self.key);
+        put_bytes(out, &self.value);
+    }
+
+    fn decode(bytes: &mut Bytes) -> Result<Self, FormatError> {
+        use ChangeKind::{Add, Delete, Invalid, InvalidRow, Put, PutPartial, Truncate};
+        let code = bytes.try_get_u8()?;
+        let mut kinds = [Put, PutPartial, Delete, Add, InvalidRow, Invalid, Truncate].into_iter();
+        let kind = kinds.find(|kind| *kind as u8 == code);
+        Ok(Change {
+            kind: kind.ok_or_else(|| FormatError(format!("unknown kind of change {code}")))?,
+            offset: bytes.try_get_i64()?,
+            epoch: bytes.try_get_i32()?,
+            timestamp: bytes.try_get_i64()?,
+            key: get_bytes(bytes)?,
+            value: get_bytes(bytes)?,
+        })
+    }
+}
+
+/// Encodes a source leader's response.
+pub fn encode_shares(shares: &[Result<Share, String>]) -> Bytes {
+    let mut out = Vec::new();
+    put_bytes(&mut out, &serde_json::to_vec(shares).expect("shares have only strings and integers"));
+    for share in shares.iter().flatten() {
+        out.put_u32(share.changes.len() as u32);
+        share.changes.iter().for_each(|change| change.encode(&mut out));
+    }
+    out.into()
+}
+
+/// The inverse of [`encode_shares`].
+pub fn decode_shares(mut bytes: Bytes) -> Result<Vec<Result<Share, String>>, FormatError> {
+    let mut shares: Vec<Result<Share, String>> = serde_json::from_slice(&get_bytes(&mut bytes)?)?;
+    for share in shares.iter_mut().flatten() {
+        for _ in 0..bytes.try_get_u32()? {
+            share.changes.push_back(Change::decode(&mut bytes)?);
+        }
+    }
+    Ok(shares)
+}
+
+fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.put_u32(bytes.len() as u32);
+    out.put_slice(bytes);
+}
+
+fn get_bytes(bytes: &mut Bytes) -> Result<Bytes, FormatError> {
+    let length = bytes.try_get_u32()? as usize;
+    match length <= bytes.len() {
+        true => Ok(bytes.split_to(length)),
+        false => Err(FormatError(format!("{length} bytes expected, {} found", bytes.len()))),
+    }
+}

@@ -1,0 +1,261 @@
+//! A view's definition: the JSON value of its topic's setting `weir.view`. It never changes.
+
+use std::collections::BTreeSet;
+
+use model::{Condition, FieldPath};
+use serde::{Deserialize, Serialize};
+
+/// The topic setting that holds the definition.
+pub const SETTING: &str = "weir.view";
+/// The topic setting whose increase restarts a stopped view.
+pub const RESUME_SETTING: &str = "weir.view.resume";
+const VERSION: u32 = 1;
+/// The most fields in a key, a group or one kind of measure.
+const MAX_FIELDS: usize = 32;
+/// The longest window and retention: 100 years.
+const MAX_SPAN_MS: i64 = 100 * 365 * 86_400_000;
+
+/// What a view contains. With `group_by`, a window or a measure it is an aggregate; otherwise it has the latest value of each key.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Definition {
+    /// The version of this format.
+    pub version: u32,
+    /// The source topic.
+    pub source: String,
+    /// Its id, in base64 as Kafka shows it.
+    pub source_id: String,
+    /// The format of the source's values.
+    pub format: Format,
+    /// The envelope to remove.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unwrap: Option<Envelope>,
+    /// The fields of the value that form a row's key. If there are none, the record's key is used.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub key: Vec<String>,
+    /// The condition that a record must meet.
+    #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
+    /// The fields that form a group.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub group_by: Vec<String>,
+    /// Fields to add up.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sum: Vec<String>,
+    /// Fields to average.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub avg: Vec<String>,
+    /// Fields whose smallest value is kept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub min: Vec<String>,
+    /// Fields whose largest value is kept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub max: Vec<String>,
+    /// The length of a tumbling window.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub window_ms: Option<i64>,
+    /// How long a window is kept after its end. Without it, windows are kept forever.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retain_ms: Option<i64>,
+    /// The field with the event time. Without it, the record's timestamp is used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_field: Option<String>,
+    /// What an invalid record does.
+    pub on_error: OnError,
+}
+
+/// The format of a source's values.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Format {
+    /// JSON objects.
+    #[default]
+    Json,
+    /// The schema registry's wire format. The view stores JSON.
+    Schema,
+    /// Opaque bytes.
+    Bytes,
+}
+
+/// An envelope around each row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Envelope {
+    /// Kafka Connect's `schema` and `payload`.
+    Connect,
+    /// A Debezium change event.
+    Debezium,
+}
+
+/// What an invalid record does.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnError {
+    /// It is counted, and deletes its key's row.
+    #[default]
+    Skip,
+    /// It stops the view.
+    Stop,
+}
+
+/// An aggregate function.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Function {
+    Sum,
+    Avg,
+    Min,
+    Max,
+}
+
+/// One computed field of an aggregate's rows.
+#[derive(Debug, Clone)]
+pub(crate) struct Measure {
+    pub(crate) function: Function,
+    pub(crate) field: FieldPath,
+    pub(crate) column: String,
+}
+
+/// Why a definition is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct DefinitionError(String);
+
+fn require(holds: bool, problem: &str) -> Result<(), DefinitionError> {
+    holds.then_some(()).ok_or_else(|| DefinitionError(problem.to_owned()))
+}
+
+impl Definition {
+    /// A latest-value view of JSON records.
+    pub fn new(source: &str, source_id: &str) -> Self {
+        Definition {
+            version: VERSION,
+            source: source.to_owned(),
+            source_id: source_id.to_owned(),
+            ..Definition::default()
+        }
+    }
+
+    /// Decodes and [validates](Self::validate) the value of the setting.
+    pub fn parse(text: &str) -> Result<Self, DefinitionError> {
+        let malformed = |error| DefinitionError(format!("not a view definition: {error}"));
+        // The version comes first, because a later one has unknown fields.
+        let json: serde_json::Value = serde_json::from_str(text).map_err(malformed)?;
+        let unsupported = format!("this release supports only definitions with \"version\":{VERSION}");
+        require(json["version"] == VERSION, &unsupported)?;
+        let definition: Definition = serde_json::from_str(text).map_err(malformed)?;
+        definition.validate().map(|()| definition)
+    }
+
+    /// The value of the setting.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a definition has only strings and integers")
+    }
+
+    /// Whether the rows are groups of records.
+    pub fn is_aggregate(&self) -> bool {
+        let lists = [&self.group_by, &self.sum, &self.avg, &self.min, &self.max];
+        self.window_ms.is_some() || lists.iter().any(|list| !list.is_empty())
+    }
+
+    /// The view's `kv.value`.
+    pub fn value_format(&self) -> &'static str {
+        match self.format {
+            Format::Bytes => "bytes",
+            Format::Json | Format::Schema => "json",
+        }
+    }
+
+    /// Checks everything that does not depend on the source.
+    pub fn validate(&self) -> Result<(), DefinitionError> {
+        require(!self.source.is_empty(), "a view needs a source")?;
+        let has_own_key = self.is_aggregate() || !self.key.is_empty();
+        require(
+            self.format != Format::Bytes || !(has_own_key || self.condition.is_some() || self.unwrap.is_some()),
+            "opaque bytes have no fields: --format bytes excludes --key, --where, --unwrap and aggregates",
+        )?;
+        require(
+            self.key.is_empty() || !self.is_aggregate(),
+            "an aggregate is keyed by --group-by and --window: omit --key",
+        )?;
+        if self.unwrap == Some(Envelope::Debezium) {
+            self.check_keeps_key("Debezium events update and delete rows")?;
+        }
+        require(
+            self.window_ms.is_some() || (self.retain_ms.is_none() && self.time_field.is_none()),
+            "--retain and --time-field need --window",
+        )?;
+        let is_span = |ms: Option<i64>| ms.is_none_or(|ms| (1..=MAX_SPAN_MS).contains(&ms));
+        require(
+            is_span(self.window_ms) && is_span(self.retain_ms),
+            "--window and --retain must be between 1 ms and 100 years",
+        )?;
+        self.filter()?;
+        fields(&self.key)?;
+        fields(self.time_field.as_slice())?;
+        self.check_columns()
+    }
+
+    /// Checks that the view can be computed from a source with this cleanup policy.
+    pub fn check_source(&self, is_compacted: bool) -> Result<(), DefinitionError> {
+        match is_compacted {
+            true => self.check_keeps_key(&format!("'{}' is compacted, so its records replace each other", self.source)),
+            false => Ok(()),
+        }
+    }
+
+    fn check_keeps_key(&self, because: &str) -> Result<(), DefinitionError> {
+        let problem = format!(
+            "{because}, but aggregates and --key never retract an earlier record: create a latest-value view, and use an index \
+             or a group-by query on it"
+        );
+        require(self.key.is_empty() && !self.is_aggregate(), &problem)
+    }
+
+    fn check_columns(&self) -> Result<(), DefinitionError> {
+        let windows = self.window_ms.iter().flat_map(|_| ["window_start", "window_end"]);
+        let mut columns: BTreeSet<String> = windows.chain(["count"]).map(str::to_owned).collect();
+        let groups: Vec<_> = fields(&self.group_by)?.iter().map(column).collect();
+        for name in groups.into_iter().chain(self.measures()?.into_iter().map(|it| it.column)) {
+            let problem = format!("the view's rows would have two fields named '{name}'");
+            require(columns.insert(name), &problem)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn filter(&self) -> Result<Option<Condition>, DefinitionError> {
+        let parsed = self.condition.as_deref().map(str::parse::<Condition>).transpose();
+        parsed.map_err(|error| DefinitionError(format!("--where: {error}")))
+    }
+
+    pub(crate) fn measures(&self) -> Result<Vec<Measure>, DefinitionError> {
+        let lists = [
+            (Function::Sum, "sum", &self.sum),
+            (Function::Avg, "avg", &self.avg),
+            (Function::Min, "min", &self.min),
+            (Function::Max, "max", &self.max),
+        ];
+        let mut measures = Vec::new();
+        for (function, prefix, names) in lists {
+            measures.extend(fields(names)?.into_iter().map(|field| Measure {
+                function,
+                column: format!("{prefix}_{}", column(&field)),
+                field,
+            }));
+        }
+        Ok(measures)
+    }
+}
+
+pub(crate) fn fields(names: &[String]) -> Result<Vec<FieldPath>, DefinitionError> {
+    require(names.len() <= MAX_FIELDS, &format!("a list can have at most {MAX_FIELDS} fields"))?;
+    let parse = |name: &String| {
+        let parsed = name.parse::<FieldPath>();
+        parsed.map_err(|error| DefinitionError(format!("field '{name}': {error}")))
+    };
+    names.iter().map(parse).collect()
+}
+
+/// The name of a source field in an aggregate's rows.
+pub(crate) fn column(field: &FieldPath) -> String {
+    field.names().join("_")
+}

@@ -1,0 +1,297 @@
+//! Maps a source record to a [`Change`]: decode, unwrap, filter, key, partition. The result depends on no other record.
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use model::{FieldPath, Filter, Found, KeyFormat, KeyPartitioner, Picker};
+use serde_json::{Map, Value};
+
+use crate::definition::{Measure, column, fields};
+use crate::planted::PlantedBug;
+use crate::tally::{Amount, Event};
+use crate::unwrap::{self, Unwrap};
+use crate::{CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format};
+
+/// The longest reason for skipping a record. Checkpoints carry a few.
+const MAX_REASON_BYTES: usize = 200;
+/// The key of the only row of an aggregate without groups and windows.
+const ONLY_GROUP: &str = "all";
+
+/// A definition that is ready to be applied to records.
+#[derive(Debug)]
+pub struct Mapper {
+    definition: Definition,
+    keys: KeyFormat,
+    partitions: i32,
+    filter: Option<Filter>,
+    key_fields: Vec<FieldPath>,
+    pub(crate) measures: Vec<Measure>,
+    /// Picks the key fields, then those of the measures, then the time field.
+    picker: Picker,
+}
+
+/// A committed record of the source.
+#[derive(Debug, Clone)]
+#[expect(missing_docs, reason = "these are a Kafka record's fields")]
+pub struct SourceRecord {
+    pub offset: i64,
+    pub epoch: i32,
+    pub timestamp: i64,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+}
+
+/// The view partitions that get a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Target {
+    /// This one.
+    One(i32),
+    /// All of them.
+    All,
+}
+
+/// Why a value in the schema registry's format cannot be decoded.
+#[derive(Debug)]
+pub enum DecodeError {
+    /// It is invalid.
+    Invalid(String),
+    /// The registry is unavailable.
+    Unavailable(String),
+}
+
+/// Why a view cannot continue at the moment. Nothing is skipped.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Paused(pub String);
+
+/// Decodes the schema registry's format to JSON.
+type Decode<'a> = &'a dyn Fn(&[u8]) -> Result<Bytes, DecodeError>;
+/// A change's kind, key and value; `None` if the record has no effect.
+type Effect = Option<(ChangeKind, Bytes, Bytes)>;
+
+fn invalid(reason: impl ToString) -> DecodeError {
+    DecodeError::Invalid(reason.to_string())
+}
+
+impl Mapper {
+    /// For a view with this `kv.key` and number of partitions.
+    pub fn new(definition: Definition, keys: KeyFormat, partitions: i32) -> Result<Self, DefinitionError> {
+        assert!(partitions > 0, "a topic has a partition");
+        let key_fields = [fields(&definition.key)?, fields(&definition.group_by)?].concat();
+        let (measures, time) = (definition.measures()?, fields(definition.time_field.as_slice())?);
+        let picked = key_fields.iter().chain(measures.iter().map(|it| &it.field)).chain(&time);
+        Ok(Mapper {
+            picker: Picker::new(picked),
+            filter: definition.filter()?.as_ref().map(Filter::new),
+            definition,
+            keys,
+            partitions,
+            key_fields,
+            measures,
+        })
+    }
+
+    /// The definition.
+    pub fn definition(&self) -> &Definition {
+        &self.definition
+    }
+
+    /// The view partition of a key, given as clients write it. `None` if the key is invalid.
+    pub fn partition_of(&self, key: &[u8]) -> Option<i32> {
+        Some(self.partition(&self.keys.stored(key).ok()?))
+    }
+
+    /// The change that a record makes, if any.
+    pub fn map(&self, record: &SourceRecord, decode: Decode<'_>) -> Result<Option<(Target, Change)>, Paused> {
+        let (kind, key, value) = match self.effect(record, decode) {
+            Ok(Some(effect)) => effect,
+            Ok(None) => return Ok(None),
+            Err(DecodeError::Unavailable(reason)) => return Err(Paused(reason)),
+            Err(DecodeError::Invalid(mut reason)) => {
+                reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
+                match self.keeps_key().then(|| self.record_key(record, decode)) {
+                    Some(Ok(key)) => (ChangeKind::InvalidRow, key, reason.into()),
+                    Some(Err(DecodeError::Unavailable(reason))) => return Err(Paused(reason)),
+                    _ => (ChangeKind::Invalid, Bytes::new(), reason.into()),
+                }
+            }
+        };
+        let target = match kind {
+            ChangeKind::Truncate => Target::All,
+            // One partition counts it.
+            ChangeKind::Invalid => Target::One(0),
+            _ => Target::One(self.partition(&key)),
+        };
+        let change = Change {
+            kind,
+            offset: record.offset,
+            epoch: record.epoch,
+            timestamp: record.timestamp,
+            key,
+            value,
+        };
+        Ok(Some((target, change)))
+    }
+
+    /// Whether a row meets the condition. Fails unless it is a JSON object.
+    pub(crate) fn passes(&self, row: &[u8]) -> model::Result<bool> {
+        match &self.filter {
+            Some(filter) => filter.holds(row),
+            None => self.picker.pick(row).map(|_| true),
+        }
+    }
+
+    fn partition(&self, key: &[u8]) -> i32 {
+        KeyPartitioner::Murmur2.partition(key, self.partitions)
+    }
+
+    fn keeps_key(&self) -> bool {
+        self.key_fields.is_empty() && !self.definition.is_aggregate()
+    }
+
+    fn envelope(&self) -> Option<Unwrap> {
+        self.definition.unwrap.map(|envelope| match envelope {
+            Envelope::Connect => Unwrap::Connect,
+            Envelope::Debezium => Unwrap::Debezium,
+        })
+    }
+
+    fn effect(&self, record: &SourceRecord, decode: Decode<'_>) -> Result<Effect, DecodeError> {
+        let keyed = |kind, value| Ok(Some((kind, self.record_key(record, decode)?, value)));
+        let delete = || match self.keeps_key() {
+            true => keyed(ChangeKind::Delete, Bytes::new()),
+            false => Err(invalid("the record has no value")),
+        };
+        let json = match (&record.value, self.definition.format) {
+            (None, _) => return delete(),
+            (Some(value), Format::Bytes) => return keyed(ChangeKind::Put, value.clone()),
+            (Some(value), Format::Json) => value.clone(),
+            (Some(value), Format::Schema) => decode(value)?,
+        };
+        let row = match self.envelope().map(|it| it.value(&json)).transpose().map_err(invalid)? {
+            None => json,
+            Some(unwrap::Event::Row { json, has_unavailable }) if has_unavailable && self.keeps_key() => {
+                return keyed(ChangeKind::PutPartial, json.into());
+            }
+            Some(unwrap::Event::Row { json, .. }) => json.into(),
+            Some(unwrap::Event::Delete) => return delete(),
+            Some(unwrap::Event::Truncate) => return Ok(Some((ChangeKind::Truncate, Bytes::new(), Bytes::new()))),
+            Some(unwrap::Event::Ignore) => return Ok(None),
+        };
+        if self.definition.is_aggregate() {
+            let passes = self.filter.is_none() || self.passes(&row).map_err(invalid)?;
+            return passes.then(|| self.event(record, &row)).transpose();
+        }
+        let key = match self.keeps_key() {
+            true => self.record_key(record, decode),
+            false => self.field_key(&row),
+        };
+        match (self.passes(&row).map_err(invalid)?, key) {
+            (true, key) => Ok(Some((ChangeKind::Put, key?, row))),
+            (false, _) if PlantedBug::FilterSkips.is_planted() => Ok(None),
+            // A record that is filtered out need not have a key.
+            (false, Err(DecodeError::Invalid(_))) => Ok(None),
+            (false, key) => Ok(Some((ChangeKind::Delete, key?, Bytes::new()))),
+        }
+    }
+
+    fn record_key(&self, record: &SourceRecord, decode: Decode<'_>) -> Result<Bytes, DecodeError> {
+        let key = record.key.clone().ok_or_else(|| invalid("the record has no key"))?;
+        let Some(envelope) = self.envelope() else {
+            return self.checked(key);
+        };
+        let is_framed = self.definition.format == Format::Schema && key.first() == Some(&0);
+        let json = if is_framed { decode(&key)? } else { key };
+        self.stored(&envelope.key(&json).map_err(invalid)?)
+    }
+
+    fn field_key(&self, row: &[u8]) -> Result<Bytes, DecodeError> {
+        let found = self.picker.pick(row).map_err(invalid)?;
+        let part = |(field, found): (&FieldPath, &Found<'_>)| match scalar(field, found)? {
+            Value::Null => Err(invalid(format!("the key field {field} is missing or null"))),
+            value => Ok(key_text(&value)),
+        };
+        let parts: Result<Vec<_>, _> = self.key_fields.iter().zip(&found).map(part).collect();
+        self.stored(join(&parts?).as_bytes())
+    }
+
+    fn stored(&self, key: &[u8]) -> Result<Bytes, DecodeError> {
+        self.checked(self.keys.stored(key).map_err(invalid)?.into_owned().into())
+    }
+
+    fn checked(&self, key: Bytes) -> Result<Bytes, DecodeError> {
+        self.keys.check(&key).map_err(invalid)?;
+        match key == CHECKPOINT_KEY {
+            true => Err(invalid("the key __weir_checkpoint is reserved")),
+            false => Ok(key),
+        }
+    }
+
+    /// The change that adds a record to its group.
+    fn event(&self, record: &SourceRecord, row: &[u8]) -> Result<(ChangeKind, Bytes, Bytes), DecodeError> {
+        let found = self.picker.pick(row).map_err(invalid)?;
+        let (groups, rest) = found.split_at(self.key_fields.len());
+        let (amounts, time) = rest.split_at(self.measures.len());
+        let (mut parts, mut group, mut window_end_ms) = (Vec::new(), Map::new(), None);
+        for (field, found) in self.key_fields.iter().zip(groups) {
+            let value = scalar(field, found)?;
+            parts.push(key_text(&value));
+            group.insert(column(field), value);
+        }
+        if let Some(length) = self.definition.window_ms {
+            let time = event_time(record, time.first())?.as_millisecond();
+            let start_ms = time - time.rem_euclid(length);
+            let text = |ms| Timestamp::from_millisecond(ms).map(|it| it.to_string()).map_err(invalid);
+            parts.push(text(start_ms)?);
+            group.insert("window_start".to_owned(), text(start_ms)?.into());
+            group.insert("window_end".to_owned(), text(start_ms + length)?.into());
+            window_end_ms = Some(start_ms + length);
+        }
+        let amount = |(measure, found): (&Measure, &Found<'_>)| match found {
+            Found::Null => Ok(None),
+            Found::Number(number) => Ok(Some(Amount::of(*number))),
+            _ => Err(invalid(format!("the field {} is not a number", measure.field))),
+        };
+        let event = Event {
+            group: &serde_json::value::to_raw_value(&group).map_err(invalid)?,
+            window_end_ms,
+            amounts: self.measures.iter().zip(amounts).map(amount).collect::<Result<_, _>>()?,
+        };
+        let value = serde_json::to_vec(&event).map_err(invalid)?;
+        Ok((ChangeKind::Add, self.stored(join(&parts).as_bytes())?, value.into()))
+    }
+}
+
+fn event_time(record: &SourceRecord, field: Option<&Found<'_>>) -> Result<Timestamp, DecodeError> {
+    let time = match field {
+        None if record.timestamp < 0 => return Err(invalid("the record has no timestamp")),
+        None => Timestamp::from_millisecond(record.timestamp).ok(),
+        Some(Found::Number(ms)) => (ms.to_string().parse().ok()).and_then(|ms| Timestamp::from_millisecond(ms).ok()),
+        Some(Found::Text(text)) => text.parse().ok(),
+        Some(_) => None,
+    };
+    time.ok_or_else(|| invalid("the event time must be milliseconds since 1970, or a time such as 2026-01-31T08:00:00Z"))
+}
+
+fn scalar(field: &FieldPath, found: &Found<'_>) -> Result<Value, DecodeError> {
+    match found {
+        Found::Null => Ok(Value::Null),
+        Found::Bool(bool) => Ok((*bool).into()),
+        Found::Number(number) => serde_json::from_str(&number.to_string()).map_err(invalid),
+        Found::Text(text) => Ok(text.as_ref().into()),
+        Found::List(_) | Found::Other => Err(invalid(format!("the field {field} is a list or an object"))),
+    }
+}
+
+fn key_text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Joins the parts of a key as tables do.
+fn join(parts: &[String]) -> String {
+    let escaped = |part: &String| part.replace('%', "%25").replace('/', "%2F");
+    match parts {
+        [] => ONLY_GROUP.to_owned(),
+        [only] => only.clone(),
+        _ => parts.iter().map(escaped).collect::<Vec<_>>().join("/"),
+    }
+}

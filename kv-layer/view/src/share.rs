@@ -1,0 +1,178 @@
+//! The source's side of a pull: which records a view partition gets next, and whether some are lost. It keeps no state.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+
+use crate::planted::PlantedBug;
+use crate::{Change, Position, Target};
+
+/// The changes that a range of one source partition makes to one view partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    /// The source partition.
+    pub partition: i32,
+    /// The position that was asked for.
+    pub from: Position,
+    /// Where to continue.
+    pub next: Position,
+    /// The source's last stable offset.
+    pub last_stable: i64,
+    /// The source's high watermark.
+    pub high_watermark: i64,
+    /// Whether some offsets of the range have no record any more.
+    pub has_gaps: bool,
+    /// Why the source cannot be read from `from`. Then `next` is the nearest position that can be read.
+    pub loss: Option<Loss>,
+    /// In offset order.
+    #[serde(skip)]
+    pub changes: VecDeque<Change>,
+}
+
+/// Why a source partition does not continue at a position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Loss {
+    /// Records were deleted before the view had read them.
+    Deleted,
+    /// The source no longer has records that the view has read.
+    Diverged,
+}
+
+/// The offsets of a source partition on its leader.
+#[derive(Debug, Clone, Copy)]
+pub struct SourceBounds {
+    /// The log start offset.
+    pub start: i64,
+    /// The last stable offset.
+    pub last_stable: i64,
+    /// The high watermark.
+    pub high_watermark: i64,
+    /// The log end offset.
+    pub end: i64,
+    /// Where the epoch of the requested position ends (KIP-320), if the log knows that epoch.
+    pub epoch_end: Option<i64>,
+}
+
+/// The changes of one source batch, for all view partitions. Markers and aborted batches have none.
+#[derive(Debug, Default)]
+pub struct MappedBatch {
+    /// Its first offset.
+    pub base_offset: i64,
+    /// The position after it.
+    pub next_offset: i64,
+    /// The source's leader epoch.
+    pub epoch: i32,
+    /// Whether compaction has removed some of its records.
+    pub has_gaps: bool,
+    /// In offset order.
+    pub changes: Vec<(Target, Change)>,
+}
+
+/// Collects a [`Share`] from consecutive batches.
+#[derive(Debug)]
+pub struct ShareBuilder {
+    share: Share,
+    view_partition: i32,
+    /// The offset below which records are read.
+    limit: i64,
+    bytes: usize,
+    max_bytes: usize,
+}
+
+impl SourceBounds {
+    /// Why the log does not continue at `from`, and the nearest offset at which it does.
+    pub fn loss(&self, from: Position) -> Option<(Loss, i64)> {
+        let common_end = match from.epoch >= 0 && from.next > self.start {
+            true => self.epoch_end.unwrap_or(self.start),
+            false => self.high_watermark,
+        };
+        if from == Position::EARLIEST {
+            None
+        } else if from.next < self.start {
+            (!PlantedBug::RetentionGapSkipped.is_planted()).then_some((Loss::Deleted, self.start))
+        } else if from.next > common_end.min(self.high_watermark) {
+            let resume_at = self.epoch_end.unwrap_or(i64::MAX).min(self.last_stable);
+            Some((Loss::Diverged, resume_at.max(self.start)))
+        } else {
+            None
+        }
+    }
+
+    fn limit(&self) -> i64 {
+        match (PlantedBug::ReadPastHighWatermark, PlantedBug::ReadPastLastStable) {
+            (bug, _) if bug.is_planted() && self.last_stable == self.high_watermark => self.end,
+            (_, bug) if bug.is_planted() => self.high_watermark,
+            _ => self.last_stable,
+        }
+    }
+}
+
+impl ShareBuilder {
+    /// An empty share of `view_partition`. It is full after the first change that reaches `max_bytes`.
+    pub fn new(partition: i32, from: Position, bounds: SourceBounds, view_partition: i32, max_bytes: usize) -> Self {
+        let loss = bounds.loss(from);
+        let next = match loss {
+            Some((_, resume_at)) => Position::at(resume_at),
+            None if from.next < bounds.start => Position::at(bounds.start),
+            None => from,
+        };
+        let share = Share {
+            partition,
+            from,
+            next,
+            last_stable: bounds.last_stable,
+            high_watermark: bounds.high_watermark,
+            has_gaps: false,
+            loss: loss.map(|(loss, _)| loss),
+            changes: VecDeque::new(),
+        };
+        ShareBuilder {
+            share,
+            view_partition,
+            limit: if loss.is_some() { next.next } else { bounds.limit() },
+            bytes: 0,
+            max_bytes,
+        }
+    }
+
+    /// The offset to read next, unless the share is complete.
+    pub fn wanted(&self) -> Option<i64> {
+        Some(self.share.next.next).filter(|next| *next < self.limit && self.bytes < self.max_bytes)
+    }
+
+    /// Adds the first batch that ends after [`wanted`](Self::wanted).
+    pub fn push(&mut self, batch: &MappedBatch) {
+        let from = self.wanted().expect("the share is not complete");
+        assert!(from < batch.next_offset, "the batch ends at or before offset {from}");
+        let at = |next| Position::from((next, batch.epoch));
+        self.share.has_gaps |= batch.has_gaps || batch.base_offset > from;
+        self.share.next = at(batch.next_offset);
+        for (target, change) in &batch.changes {
+            if change.offset < from || ![Target::All, Target::One(self.view_partition)].contains(target) {
+                continue;
+            }
+            self.bytes += change.size();
+            self.share.changes.push_back(change.clone());
+            if self.bytes >= self.max_bytes {
+                self.share.next = at(change.offset + 1);
+                return;
+            }
+        }
+    }
+
+    /// Notes that compaction has left no batch between [`wanted`](Self::wanted) and the last stable offset.
+    pub fn skip_to_end(&mut self) {
+        self.share.has_gaps = true;
+        self.share.next = Position::at(self.limit);
+    }
+
+    /// The size of the changes so far.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The share.
+    pub fn finish(self) -> Share {
+        self.share
+    }
+}

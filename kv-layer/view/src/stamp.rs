@@ -1,0 +1,47 @@
+//! The ordering rule of latest-value views.
+//!
+//! The source partition that holds a key's highest timestamp wins, and the higher partition wins a tie. Within that partition the highest
+//! offset wins. A key that stays in one partition thus gets what compaction would give it, whatever the producers' clocks say.
+//!
+//! ```text
+//! header  timestamp i64 | source partition i32
+//! ```
+
+use bytes::Buf;
+
+use crate::FormatError;
+use crate::planted::PlantedBug;
+
+/// The highest timestamp seen for a key, and the source partition that has it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stamp {
+    pub(crate) timestamp: i64,
+    pub(crate) partition: i32,
+}
+
+impl Stamp {
+    /// The key's new stamp if a record with this one replaces a row with `current`.
+    pub(crate) fn replacing(self, current: Option<Stamp>) -> Option<Stamp> {
+        let Some(current) = current.filter(|_| !PlantedBug::ArrivalOrderWins.is_planted()) else {
+            return Some(self);
+        };
+        if self.partition != current.partition || PlantedBug::TimestampsDecideWithinPartition.is_planted() {
+            return (self >= current).then_some(self);
+        }
+        match PlantedBug::StoredTimestampFalls.is_planted() {
+            true => Some(self),
+            false => Some(self.max(current)),
+        }
+    }
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        [&self.timestamp.to_be_bytes()[..], &self.partition.to_be_bytes()].concat()
+    }
+
+    pub(crate) fn decode(mut bytes: &[u8]) -> Result<Self, FormatError> {
+        Ok(Stamp {
+            timestamp: bytes.try_get_i64()?,
+            partition: bytes.try_get_i32()?,
+        })
+    }
+}

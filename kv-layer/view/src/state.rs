@@ -1,0 +1,151 @@
+//! What a replica knows about its view partition beyond the rows. It is rebuilt from the committed log, like the table.
+
+use std::collections::{BTreeSet, HashMap};
+
+use bytes::Bytes;
+use twox_hash::XxHash3_128;
+
+use crate::stamp::Stamp;
+use crate::tally::Tally;
+use crate::{CHECKPOINT_KEY, Checkpoint, FormatError};
+
+/// The header that has a row's stamp, a group's tally, or the checkpoint.
+pub const STATE_HEADER: &str = "weir.view";
+
+/// A record of a view's log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ViewRecord {
+    /// Its key.
+    pub key: Bytes,
+    /// The row, or `None` for a tombstone.
+    pub value: Option<Bytes>,
+    /// The value of [`STATE_HEADER`]. The tombstone of an expired window has none.
+    pub header: Option<Bytes>,
+}
+
+/// The stamps or tallies of one view partition, and its last checkpoint.
+#[derive(Debug)]
+pub struct State {
+    is_aggregate: bool,
+    /// Keeps producers from choosing keys whose hashes collide.
+    seed: u64,
+    /// By the hash of the key. Deleted keys have one too, so that an older record cannot recreate the row.
+    stamps: HashMap<u128, Slot>,
+    tallies: HashMap<Bytes, Tally>,
+    /// The keys of `tallies` by the end of their window.
+    windows: BTreeSet<(i64, Bytes)>,
+    heap_bytes: usize,
+    checkpoint: Option<Checkpoint>,
+    has_rows_after_checkpoint: bool,
+}
+
+/// A [`Stamp`] in 16 bytes, with the age of its tombstone.
+#[derive(Debug, Clone, Copy)]
+struct Slot {
+    timestamp: i64,
+    partition: i32,
+    /// When the tombstone was appended, rounded up to seconds; `u32::MAX` for a row.
+    deleted_s: u32,
+}
+
+impl State {
+    /// The state of an empty log. `seed` should be random.
+    pub fn new(is_aggregate: bool, seed: u64) -> Self {
+        State {
+            is_aggregate,
+            seed,
+            stamps: HashMap::new(),
+            tallies: HashMap::new(),
+            windows: BTreeSet::new(),
+            heap_bytes: 0,
+            checkpoint: None,
+            has_rows_after_checkpoint: false,
+        }
+    }
+
+    /// Applies the next committed record, which was appended at `appended_ms`.
+    pub fn apply(&mut self, record: &ViewRecord, appended_ms: i64) -> Result<(), FormatError> {
+        let header = || {
+            let missing = || FormatError("a record was not written by the view".to_owned());
+            record.header.as_deref().ok_or_else(missing)
+        };
+        self.has_rows_after_checkpoint = true;
+        if record.key == CHECKPOINT_KEY {
+            self.checkpoint = Some(Checkpoint::decode(header()?)?);
+            self.has_rows_after_checkpoint = false;
+        } else if !self.is_aggregate {
+            let Stamp { timestamp, partition } = Stamp::decode(header()?)?;
+            let deleted_s = u32::try_from(appended_ms / 1000 + 1).ok();
+            let slot = Slot {
+                timestamp,
+                partition,
+                deleted_s: deleted_s.filter(|_| record.value.is_none()).unwrap_or(u32::MAX),
+            };
+            self.stamps.insert(self.hash(&record.key), slot);
+        } else if record.value.is_some() {
+            self.put_tally(&record.key, serde_json::from_slice(header()?)?);
+        } else if let Some((key, tally)) = self.tallies.remove_entry(&record.key) {
+            self.heap_bytes -= key.len() + tally.heap_bytes();
+            self.windows.remove(&(tally.window_end_ms.unwrap_or_default(), key));
+        }
+        Ok(())
+    }
+
+    /// The last checkpoint; `None` for an empty log. Fails if the log does not end with one, because the view cannot continue then.
+    pub fn checkpoint(&self) -> Result<Option<&Checkpoint>, FormatError> {
+        match self.has_rows_after_checkpoint {
+            true => Err(FormatError("the log does not end with a checkpoint".to_owned())),
+            false => Ok(self.checkpoint.as_ref()),
+        }
+    }
+
+    /// Frees the stamps of tombstones that were appended before this time.
+    pub fn forget_tombstones(&mut self, before_ms: i64) {
+        let is_kept = |slot: &Slot| slot.deleted_s == u32::MAX || i64::from(slot.deleted_s) * 1000 > before_ms;
+        self.stamps.retain(|_, slot| is_kept(slot));
+        self.stamps.shrink_to(self.stamps.len() * 2);
+    }
+
+    /// The approximate memory in use.
+    pub fn bytes(&self) -> usize {
+        self.stamps.capacity() * (size_of::<(u128, Slot)>() + 1)
+            + self.tallies.capacity() * (size_of::<(Bytes, Tally)>() + 1)
+            + self.windows.len() * 2 * size_of::<(i64, Bytes)>()
+            + self.heap_bytes
+    }
+
+    pub(crate) fn stamp(&self, key: &[u8]) -> Option<Stamp> {
+        let slot = self.stamps.get(&self.hash(key))?;
+        Some(Stamp {
+            timestamp: slot.timestamp,
+            partition: slot.partition,
+        })
+    }
+
+    pub(crate) fn tally(&self, key: &[u8]) -> Option<&Tally> {
+        self.tallies.get(key)
+    }
+
+    /// The keys of the windows that end at or before the horizon.
+    pub(crate) fn expired(&self, horizon_ms: i64) -> impl Iterator<Item = &Bytes> {
+        let expired = self.windows.iter().take_while(move |(end_ms, _)| *end_ms <= horizon_ms);
+        expired.map(|(_, key)| key)
+    }
+
+    fn put_tally(&mut self, key: &[u8], tally: Tally) {
+        if let Some(known) = self.tallies.get_mut(key) {
+            self.heap_bytes = self.heap_bytes - known.heap_bytes() + tally.heap_bytes();
+            *known = tally;
+            return;
+        }
+        // A copy, because the record's key keeps its whole batch in memory.
+        let key = Bytes::copy_from_slice(key);
+        self.heap_bytes += key.len() + tally.heap_bytes();
+        self.windows.extend(tally.window_end_ms.map(|end_ms| (end_ms, key.clone())));
+        self.tallies.insert(key, tally);
+    }
+
+    fn hash(&self, key: &[u8]) -> u128 {
+        XxHash3_128::oneshot_with_seed(self.seed, key)
+    }
+}

@@ -1,0 +1,155 @@
+//! The state of one group of an aggregate. It is stored as JSON in a header of the group's row, so integer sums stay exact.
+
+use model::Number;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::definition::{Function, Measure};
+
+/// What one source record adds to its group.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Event<'a> {
+    /// The fields that identify the group, as a JSON object.
+    #[serde(borrow)]
+    pub(crate) group: &'a RawValue,
+    pub(crate) window_end_ms: Option<i64>,
+    /// One for each measure.
+    pub(crate) amounts: Vec<Option<Amount>>,
+}
+
+/// A number of a source record.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Amount {
+    #[serde(rename = "i")]
+    Integer(i128),
+    #[serde(rename = "f")]
+    Float(f64),
+}
+
+/// Everything that was added to a group.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Tally {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) window_end_ms: Option<i64>,
+    count: u64,
+    measures: Vec<Accumulator>,
+}
+
+/// The state of one measure. Fewer than 2^63 integers of 64 bits cannot overflow the sum.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Accumulator {
+    /// Records that had the field.
+    n: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    integers: i128,
+    /// The sum of the other numbers, and its Neumaier compensation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    floats: Option<(f64, f64)>,
+    /// The minimum or maximum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    extreme: Option<Amount>,
+}
+
+fn is_zero(number: &i128) -> bool {
+    *number == 0
+}
+
+/// JSON has no infinity.
+fn finite(number: f64) -> f64 {
+    number.clamp(f64::MIN, f64::MAX)
+}
+
+impl Amount {
+    pub(crate) fn of(number: Number) -> Self {
+        let text = number.to_string();
+        let integer = text.parse::<i64>().map(i128::from);
+        match integer.or_else(|_| text.parse::<u64>().map(i128::from)) {
+            Ok(integer) => Amount::Integer(integer),
+            Err(_) => Amount::Float(text.parse().expect("a number is displayed as one")),
+        }
+    }
+
+    fn as_f64(self) -> f64 {
+        match self {
+            Amount::Integer(integer) => integer as f64,
+            Amount::Float(float) => float,
+        }
+    }
+
+    fn is_less(self, other: Amount) -> bool {
+        match (self, other) {
+            (Amount::Integer(one), Amount::Integer(other)) => one < other,
+            _ => self.as_f64() < other.as_f64(),
+        }
+    }
+
+    fn to_json(self) -> String {
+        match self {
+            Amount::Integer(integer) => integer.to_string(),
+            Amount::Float(float) => serde_json::Value::from(float).to_string(),
+        }
+    }
+}
+
+impl Tally {
+    pub(crate) fn add(&mut self, event: &Event<'_>, measures: &[Measure]) {
+        self.window_end_ms = event.window_end_ms;
+        self.count += 1;
+        self.measures.resize_with(measures.len(), Accumulator::default);
+        for ((accumulator, measure), amount) in self.measures.iter_mut().zip(measures).zip(&event.amounts) {
+            if let Some(amount) = amount {
+                accumulator.add(measure.function, *amount);
+            }
+        }
+    }
+
+    /// The group's row: the fields of the JSON object `group`, the count, and the measures.
+    pub(crate) fn row(&self, group: &str, measures: &[Measure]) -> String {
+        let mut row = group.strip_suffix('}').unwrap_or(group).to_owned();
+        let comma = if row.len() > 1 { "," } else { "" };
+        row += &format!("{comma}\"count\":{}", self.count);
+        for (accumulator, measure) in self.measures.iter().zip(measures) {
+            let value = accumulator.result(measure.function).map_or("null".to_owned(), Amount::to_json);
+            row += &format!(",{}:{value}", serde_json::Value::from(measure.column.as_str()));
+        }
+        row + "}"
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.measures.len() * size_of::<Accumulator>()
+    }
+}
+
+impl Accumulator {
+    fn add(&mut self, function: Function, amount: Amount) {
+        self.n += 1;
+        match (function, amount) {
+            (Function::Min, _) if self.extreme.is_none_or(|min| amount.is_less(min)) => self.extreme = Some(amount),
+            (Function::Max, _) if self.extreme.is_none_or(|max| max.is_less(amount)) => self.extreme = Some(amount),
+            (Function::Min | Function::Max, _) => {}
+            (_, Amount::Integer(integer)) => self.integers = self.integers.saturating_add(integer),
+            (_, Amount::Float(float)) => {
+                let (sum, compensation) = self.floats.unwrap_or_default();
+                let total = finite(sum + float);
+                let lost = match sum.abs() >= float.abs() {
+                    true => (sum - total) + float,
+                    false => (float - total) + sum,
+                };
+                self.floats = Some((total, finite(compensation + lost)));
+            }
+        }
+    }
+
+    fn result(&self, function: Function) -> Option<Amount> {
+        let sum = match self.floats {
+            None => Amount::Integer(self.integers),
+            Some((sum, compensation)) => Amount::Float(finite(self.integers as f64 + sum + compensation)),
+        };
+        match function {
+            _ if self.n == 0 => None,
+            Function::Sum => Some(sum),
+            Function::Avg => Some(Amount::Float(sum.as_f64() / self.n as f64)),
+            Function::Min | Function::Max => self.extreme,
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! The leader's side of a view partition: folds shares into batches, and decides when the view stops.
+//!
+//! A writer lives within one leader epoch. Its caller appends each [`Batch`] atomically, only if the epoch and the log's end are unchanged,
+//! and applies it to the [`State`] before the next fold. After any failure it discards the writer.
+
+mod output;
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::checkpoint::MAX_RECENT_SKIPS;
+use crate::planted::PlantedBug;
+use crate::progress::Progress;
+use crate::{
+    CHECKPOINT_KEY, Change, ChangeKind, Checkpoint, Loss, Mapper, OnError, Paused, Position, Share, Skip, State, Stop,
+    ViewRecord,
+};
+use output::Output;
+
+/// How often progress without rows is written.
+const PROGRESS_INTERVAL_MS: i64 = 1_000;
+/// How often an idle view writes its caught-up time.
+const IDLE_INTERVAL_MS: i64 = 60_000;
+
+/// The progress of a view partition's leader, including what is not written yet.
+#[derive(Debug)]
+pub struct Writer {
+    draft: Checkpoint,
+    /// The last checkpoint in the log, and when this writer appended or found it.
+    written: Option<(Checkpoint, i64)>,
+    /// Shares that are not completely folded, each with the time of its request.
+    input: VecDeque<(Share, i64)>,
+    /// One for each source partition.
+    progress: Vec<Progress>,
+}
+
+/// What a fold depends on.
+#[derive(Clone, Copy)]
+pub struct FoldContext<'a> {
+    /// The view's definition.
+    pub mapper: &'a Mapper,
+    /// The state after all batches in the log.
+    pub state: &'a State,
+    /// Reads a row of the view, after all batches in the log.
+    pub read_row: &'a dyn Fn(&[u8]) -> Result<Option<Bytes>, Paused>,
+    /// The wall clock.
+    pub now_ms: i64,
+    /// The source's number of partitions.
+    pub source_partitions: usize,
+    /// The source's `delete.retention.ms`, if it is compacted.
+    pub source_tombstone_ms: Option<i64>,
+    /// The value of `weir.view.resume`.
+    pub resume: i64,
+    /// The approximate limit of a batch. One larger row is written alone.
+    pub max_bytes: usize,
+    /// Whether a reader waits for progress.
+    pub is_awaited: bool,
+}
+
+/// Records to append as one batch. The last is the checkpoint.
+#[derive(Debug)]
+pub struct Batch {
+    /// The records.
+    pub records: Vec<ViewRecord>,
+    /// Whether it adds keys, and so needs memory.
+    pub grows: bool,
+}
+
+impl Writer {
+    /// Continues from the last checkpoint in the log, if there is one.
+    pub fn new(checkpoint: Option<&Checkpoint>, source_partitions: usize, now_ms: i64) -> Self {
+        let draft = checkpoint.cloned();
+        let draft = draft.unwrap_or_else(|| Checkpoint::first(source_partitions, now_ms));
+        Writer {
+            progress: vec![Progress::default(); draft.positions.len()],
+            written: checkpoint.map(|checkpoint| (checkpoint.clone(), now_ms)),
+            input: VecDeque::new(),
+            draft,
+        }
+    }
+
+    /// Whether there are shares left to fold.
+    pub fn has_input(&self) -> bool {
+        !self.input.is_empty()
+    }
+
+    /// The source partitions to read, and from where. There are none while it has input or is stopped.
+    pub fn wanted(&self) -> impl Iterator<Item = (i32, Position)> {
+        let is_ready = !self.has_input() && self.draft.stop.is_none();
+        (0..).zip(self.draft.positions.iter().copied()).filter(move |_| is_ready)
+    }
+
+    /// Whether a request for this source partition may wait for new records. The first one must not, because it samples the offsets.
+    pub fn may_wait(&self, partition: i32) -> bool {
+        self.progress[partition as usize].is_built
+    }
+
+    /// How many offsets the source was ahead when it was last read.
+    pub fn lag_offsets(&self) -> i64 {
+        let lag = |(partition, progress): (i32, &Progress)| progress.last_stable - self.draft.next_offset(partition);
+        (0..).zip(&self.progress).map(|it| lag(it).max(0)).sum()
+    }
+
+    /// Queues the response to a request that was sent at `asked_ms`. A repeated or outdated one is ignored.
+    pub fn receive(&mut self, share: Share, asked_ms: i64) {
+        let position = usize::try_from(share.partition).ok().and_then(|it| self.draft.positions.get(it));
+        let is_queued = self.input.iter().any(|(queued, _)| queued.partition == share.partition);
+        if position == Some(&share.from) && !is_queued && self.draft.stop.is_none() {
+            self.input.push_back((share, asked_ms));
+        }
+    }
+
+    /// Folds as much input as fits a batch. `None` if nothing needs to be written yet.
+    pub fn fold(&mut self, context: FoldContext<'_>) -> Result<Option<Batch>, Paused> {
+        self.follow_metadata(context);
+        let checkpoint_bytes = 1024 + 32 * self.draft.positions.len();
+        let mut output = Output::new(context, context.max_bytes.saturating_sub(checkpoint_bytes));
+        if self.draft.stop.is_none() {
+            self.expire_windows(context, &mut output);
+            self.fold_input(context, &mut output)?;
+            self.note_caught_up();
+        }
+        let mut batch = output.finish();
+        if batch.records.is_empty() && !self.is_checkpoint_due(context) {
+            return Ok(None);
+        }
+        batch.records.push(ViewRecord {
+            key: Bytes::from_static(CHECKPOINT_KEY),
+            value: None,
+            header: Some(self.draft.encode().into()),
+        });
+        self.written = Some((self.draft.clone(), context.now_ms));
+        Ok(Some(batch))
+    }
+
+    fn follow_metadata(&mut self, context: FoldContext<'_>) {
+        let draft = &mut self.draft;
+        if context.source_partitions > draft.positions.len() {
+            draft.positions.resize(context.source_partitions, Position::at(0));
+            self.progress.resize_with(context.source_partitions, Progress::default);
+        }
+        if context.resume > draft.resumed {
+            draft.resumed = context.resume;
+            if let Some(stop) = draft.stop.take() {
+                draft.accepted = stop.record;
+                draft.accepts_loss = true;
+                draft.started_ms = context.now_ms;
+                self.progress.fill(Progress::default());
+            }
+        }
+    }
+
+    fn expire_windows(&mut self, context: FoldContext<'_>, output: &mut Output<'_>) {
+        let Some(retain_ms) = context.mapper.definition().retain_ms else {
+            return;
+        };
+        // An earlier leader's clock may have been ahead. Going back would restart a deleted window from zero.
+        let earlier = self.draft.horizon_ms.filter(|_| !PlantedBug::HorizonFromLeaderClock.is_planted());
+        let horizon_ms = (context.now_ms - retain_ms).max(earlier.unwrap_or(i64::MIN));
+        self.draft.horizon_ms = Some(horizon_ms);
+        output.expire(horizon_ms);
+    }
+
+    fn fold_input(&mut self, context: FoldContext<'_>, output: &mut Output<'_>) -> Result<(), Paused> {
+        while let Some((mut share, asked_ms)) = self.input.pop_front() {
+            let partition = share.partition as usize;
+            if let Some(reason) = self.loss(context, &share).filter(|_| !self.draft.accepts_loss) {
+                self.stop(reason, None);
+                return Ok(());
+            }
+            while let Some(change) = share.changes.front() {
+                if !output.has_room(change) && !PlantedBug::CutOutput.is_planted() {
+                    self.input.push_front((share, asked_ms));
+                    return Ok(());
+                }
+                let record = Some((share.partition, change.offset));
+                if let Some(reason) = objection(context, share.partition, change).filter(|_| self.draft.accepted != record) {
+                    self.stop(reason, record);
+                    return Ok(());
+                }
+                self.count_skip(share.partition, change);
+                if output.has_room(change) {
+                    output.apply(share.partition, change, &mut self.draft)?;
+                }
+                self.draft.positions[partition] = Position::from((change.offset + 1, change.epoch));
+                share.changes.pop_front();
+            }
+            self.draft.positions[partition] = share.next;
+            self.progress[partition].advance(&share, asked_ms);
+        }
+        Ok(())
+    }
+
+    /// Why the view would be wrong if it continued with this share.
+    fn loss(&self, context: FoldContext<'_>, share: &Share) -> Option<String> {
+        let definition = context.mapper.definition();
+        let (source, partition, from) = (&definition.source, share.partition, share.from.next.max(0));
+        let compacted = context.source_tombstone_ms.filter(|_| share.has_gaps);
+        let compacted = compacted.filter(|_| !PlantedBug::CompactionGapSkipped.is_planted());
+        let lag_ms = context.now_ms - self.draft.complete_ms();
+        let cause = match (share.loss, compacted) {
+            (Some(Loss::Deleted), _) => {
+                format!("offsets {from} to {} were deleted before the view read them", share.next.next - 1)
+            }
+            (Some(Loss::Diverged), _) => {
+                format!("the log was truncated or restored, and lacks records below offset {from} that the view has read")
+            }
+            (None, Some(_)) if definition.check_source(true).is_err() => {
+                format!("compaction removed records after offset {from} before the view read them")
+            }
+            (None, Some(kept_ms)) if lag_ms > kept_ms && share.from != Position::EARLIEST => format!(
+                "the view lagged by more than the source's delete.retention.ms, so compaction may have removed deletes after offset {from}"
+            ),
+            (None, _) => return None,
+        };
+        Some(format!("{source}-{partition}: {cause}"))
+    }
+
+    fn stop(&mut self, reason: String, record: Option<(i32, i64)>) {
+        self.draft.stop = Some(Stop { reason, record });
+        self.input.clear();
+    }
+
+    fn count_skip(&mut self, partition: i32, change: &Change) {
+        if !matches!(change.kind, ChangeKind::Invalid | ChangeKind::InvalidRow) {
+            return;
+        }
+        self.draft.skipped += 1;
+        let recent = &mut self.draft.recent_skips;
+        recent.push(Skip {
+            partition,
+            offset: change.offset,
+            reason: String::from_utf8_lossy(&change.value).into_owned(),
+        });
+        recent.drain(..recent.len().saturating_sub(MAX_RECENT_SKIPS));
+    }
+
+    fn note_caught_up(&mut self) {
+        self.draft.is_built |= self.progress.iter().all(|it| it.is_built);
+        if let Some(Some(caught_up_ms)) = self.progress.iter().map(|it| it.caught_up_ms).min() {
+            self.draft.caught_up_ms = self.draft.caught_up_ms.max(caught_up_ms);
+            self.draft.accepts_loss = false;
+        }
+    }
+
+    fn is_checkpoint_due(&self, context: FoldContext<'_>) -> bool {
+        let Some((written, written_ms)) = &self.written else {
+            return true;
+        };
+        let (draft, age_ms) = (&self.draft, (context.now_ms - written_ms).abs());
+        let state = |it: &Checkpoint| (it.is_built, it.stop.is_some(), it.resumed, it.accepts_loss);
+        // The next leader compares the caught-up time with the source's `delete.retention.ms`.
+        let idle_ms = context.source_tombstone_ms.map_or(i64::MAX, |ms| ms / 4);
+        let idle_ms = idle_ms.clamp(PROGRESS_INTERVAL_MS, IDLE_INTERVAL_MS);
+        state(draft) != state(written)
+            || (draft.positions != written.positions && (context.is_awaited || age_ms >= PROGRESS_INTERVAL_MS))
+            || draft.caught_up_ms - written.caught_up_ms >= idle_ms
+    }
+}
+
+/// Why a record stops the view.
+fn objection(context: FoldContext<'_>, partition: i32, change: &Change) -> Option<String> {
+    let definition = context.mapper.definition();
+    let cause = match change.kind {
+        ChangeKind::Truncate => "the source table was truncated, and the view still has its rows".to_owned(),
+        ChangeKind::Invalid | ChangeKind::InvalidRow if definition.on_error == OnError::Stop => {
+            format!("invalid record: {}", String::from_utf8_lossy(&change.value))
+        }
+        _ => return None,
+    };
+    Some(format!("{}-{partition} at offset {}: {cause}", definition.source, change.offset))
+}
