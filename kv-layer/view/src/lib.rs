@@ -1,0 +1,5 @@
+//! Materialized views of topics.
+
+#![forbid(unsafe_code)]
+
+pub mod unwrap;

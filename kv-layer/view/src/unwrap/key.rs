@@ -1,0 +1,37 @@
+//! Flattens Connect's keys into the text keys of tables.
+
+use std::borrow::Cow;
+
+use model::json;
+
+use super::{Envelope, UnwrapError, decode};
+
+pub(super) fn flatten(key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
+    let envelope = matches!(key, [b'{' | b'"', ..]).then(|| Envelope::open(key));
+    let Some(Envelope { schema, payload }) = envelope.flatten() else {
+        return Ok(Cow::Borrowed(key));
+    };
+    let decoded = decode(schema, payload)?;
+    let fields = match json::members(&decoded) {
+        Some(fields) => fields.into_iter().map(|(_, value)| text(value)).collect(),
+        None => text(&decoded).map(|text| vec![text]),
+    }?;
+    let flat = match &fields[..] {
+        [] => return Err(UnwrapError::NullKey),
+        [only] => only.to_string(),
+        // The encoding of `KeyFormat::join`, which needs the fields' types.
+        several => {
+            let escaped = several.iter().map(|it| it.replace('%', "%25").replace('/', "%2F"));
+            escaped.collect::<Vec<_>>().join("/")
+        }
+    };
+    Ok(Cow::Owned(flat.into_bytes()))
+}
+
+/// A string's contents, or the JSON text of another value. Null is refused, because it would collide with the string `null`.
+fn text(value: &str) -> Result<Cow<'_, str>, UnwrapError> {
+    match value {
+        "null" => Err(UnwrapError::NullKey),
+        _ => Ok(json::string_lossy(value).unwrap_or(Cow::Borrowed(value))),
+    }
+}

@@ -1,0 +1,156 @@
+//! Connect schemas, reduced to the places that hold logical types. Other values are copied without being checked against the schema.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use model::json;
+
+use super::logical::Logical;
+use super::{UnwrapError, get, push_name, unavailable};
+
+/// The deepest nesting of structs, arrays and maps. It bounds the recursion of parsing and decoding.
+const MAX_DEPTH: usize = 32;
+
+pub(super) enum Schema<'a> {
+    /// Contains no logical type.
+    Plain,
+    Logical(Logical),
+    /// Only the fields that are not plain.
+    Struct(BTreeMap<Cow<'a, str>, Schema<'a>>),
+    Array(Box<Schema<'a>>),
+    /// The schemas of keys and values.
+    Map(Box<[Schema<'a>; 2]>),
+}
+
+type Attributes<'a> = Vec<(Cow<'a, str>, &'a str)>;
+
+/// The schema of one field of a struct.
+pub(super) fn of_field<'a>(schema: &'a str, name: &str) -> Result<&'a str, UnwrapError> {
+    for field in fields(&attributes(schema)?)? {
+        if field_name(&attributes(field)?)? == name {
+            return Ok(field);
+        }
+    }
+    Err(UnwrapError::Schema("a field of the payload is missing"))
+}
+
+impl<'a> Schema<'a> {
+    pub(super) fn parse(schema: &'a str) -> Result<Self, UnwrapError> {
+        Self::from_attributes(&attributes(schema)?, 0)
+    }
+
+    /// Appends `value`, which is valid JSON, with its logical types decoded. `field` is for errors.
+    pub(super) fn decode(&self, field: &str, value: &str, out: &mut String) -> Result<(), UnwrapError> {
+        let mismatch = |expected| UnwrapError::Mismatch {
+            field: field.to_owned(),
+            expected,
+        };
+        match self {
+            Schema::Plain => out.push_str(value),
+            _ if value == "null" || unavailable::is_placeholder(value) => out.push_str(value),
+            Schema::Logical(logical) => out.push_str(&logical.decode(value).map_err(mismatch)?),
+            Schema::Struct(schemas) => {
+                let fields = json::members(value).ok_or_else(|| mismatch("an object"))?;
+                out.push('{');
+                for (name, value) in fields {
+                    push_name(out, &name);
+                    let schema = schemas.get(&*name).unwrap_or(&Schema::Plain);
+                    schema.decode(&name, value, out)?;
+                }
+                out.push('}');
+            }
+            Schema::Array(schema) => {
+                let elements = json::elements(value).ok_or_else(|| mismatch("an array"))?;
+                push_array(out, elements, |out, element| schema.decode(field, element, out))?;
+            }
+            // A map is an object if its keys are strings, and otherwise an array of pairs.
+            Schema::Map(schemas) => match json::members(value) {
+                Some(entries) => {
+                    out.push('{');
+                    for (name, value) in entries {
+                        push_name(out, &name);
+                        schemas[1].decode(field, value, out)?;
+                    }
+                    out.push('}');
+                }
+                None => {
+                    let pairs = json::elements(value).ok_or_else(|| mismatch("a map"))?;
+                    push_array(out, pairs, |out, pair| {
+                        let pair = json::elements(pair).filter(|pair| pair.len() == 2);
+                        let pair = schemas.iter().zip(pair.ok_or_else(|| mismatch("a map"))?);
+                        push_array(out, pair, |out, (schema, value)| schema.decode(field, value, out))
+                    })?;
+                }
+            },
+        }
+        Ok(())
+    }
+
+    fn from_attributes(schema: &Attributes<'a>, depth: usize) -> Result<Self, UnwrapError> {
+        if depth > MAX_DEPTH {
+            return Err(UnwrapError::Schema("it is nested too deeply"));
+        }
+        if let Some(name) = get(schema, "name").and_then(json::string_lossy)
+            && let Some(logical) = Logical::named(&name, get(schema, "parameters"))?
+        {
+            return Ok(Schema::Logical(logical));
+        }
+        let inner = |name| Self::from_attributes(&attributes(get(schema, name).unwrap_or("null"))?, depth + 1);
+        Ok(match get(schema, "type").and_then(json::string_lossy).as_deref() {
+            Some("struct") => {
+                let mut schemas = BTreeMap::new();
+                for field in fields(schema)? {
+                    let field = attributes(field)?;
+                    let schema = Self::from_attributes(&field, depth + 1)?;
+                    if !matches!(schema, Schema::Plain) {
+                        schemas.insert(field_name(&field)?, schema);
+                    }
+                }
+                match schemas.is_empty() {
+                    true => Schema::Plain,
+                    false => Schema::Struct(schemas),
+                }
+            }
+            Some("array") => match inner("items")? {
+                Schema::Plain => Schema::Plain,
+                items => Schema::Array(Box::new(items)),
+            },
+            Some("map") => match [inner("keys")?, inner("values")?] {
+                [Schema::Plain, Schema::Plain] => Schema::Plain,
+                both => Schema::Map(Box::new(both)),
+            },
+            Some(_) => Schema::Plain,
+            None => return Err(UnwrapError::Schema("`type` is missing")),
+        })
+    }
+}
+
+fn attributes(schema: &str) -> Result<Attributes<'_>, UnwrapError> {
+    json::members(schema).ok_or(UnwrapError::Schema("each type must be an object"))
+}
+
+fn fields<'a>(schema: &Attributes<'a>) -> Result<Vec<&'a str>, UnwrapError> {
+    let fields = get(schema, "fields").and_then(json::elements);
+    fields.ok_or(UnwrapError::Schema("a struct has no `fields`"))
+}
+
+fn field_name<'a>(field: &Attributes<'a>) -> Result<Cow<'a, str>, UnwrapError> {
+    let name = get(field, "field").and_then(json::string_lossy);
+    name.ok_or(UnwrapError::Schema("a struct's field has no name"))
+}
+
+fn push_array<T>(
+    out: &mut String,
+    elements: impl IntoIterator<Item = T>,
+    mut push: impl FnMut(&mut String, T) -> Result<(), UnwrapError>,
+) -> Result<(), UnwrapError> {
+    out.push('[');
+    for (index, element) in elements.into_iter().enumerate() {
+        if index > 0 {
+            out.push(',');
+        }
+        push(out, element)?;
+    }
+    out.push(']');
+    Ok(())
+}

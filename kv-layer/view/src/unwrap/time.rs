@@ -1,0 +1,52 @@
+//! Dates and times as ISO 8601 text. A fraction always has all digits of its unit, so the texts of one column sort by time for the
+//! years 0 to 9999.
+
+use jiff::ToSpan;
+use jiff::civil::Date;
+
+pub(super) const MILLIS: u32 = 3;
+pub(super) const MICROS: u32 = 6;
+pub(super) const NANOS: u32 = 9;
+
+const EPOCH: Date = Date::constant(1970, 1, 1);
+const SECONDS_PER_DAY: i64 = 86_400;
+/// The Gregorian calendar repeats every 400 years.
+const DAYS_PER_CYCLE: i64 = 146_097;
+
+/// PostgreSQL's infinite timestamps as Debezium sends them, in any unit.
+const INFINITY: i64 = 9_223_372_036_825_200_000;
+const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
+
+/// The date `days` after 1970-01-01.
+pub(super) fn date(days: i64) -> String {
+    // Databases have years beyond jiff's 9999.
+    let date = EPOCH + days.rem_euclid(DAYS_PER_CYCLE).days();
+    let year = i64::from(date.year()) + 400 * days.div_euclid(DAYS_PER_CYCLE);
+    let (month, day) = (date.month(), date.day());
+    match year {
+        0..=9999 => format!("{year:04}-{month:02}-{day:02}"),
+        _ => format!("{year:+07}-{month:02}-{day:02}"),
+    }
+}
+
+/// The time `ticks` after midnight. It does not wrap: PostgreSQL allows `24:00:00`, and MySQL `-838:59:59`.
+pub(super) fn time(ticks: i64, digits: u32) -> String {
+    let sign = if ticks < 0 { "-" } else { "" };
+    let (ticks, per_second, width) = (ticks.unsigned_abs(), 10_u64.pow(digits), digits as usize);
+    let (seconds, fraction) = (ticks / per_second, ticks % per_second);
+    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    format!("{sign}{hour:02}:{minute:02}:{second:02}.{fraction:0width$}")
+}
+
+/// The date and time `ticks` after 1970-01-01T00:00.
+pub(super) fn timestamp(ticks: i64, digits: u32, zone: &str) -> String {
+    match ticks {
+        INFINITY => "infinity".to_owned(),
+        NEGATIVE_INFINITY => "-infinity".to_owned(),
+        _ => {
+            let per_day = SECONDS_PER_DAY * 10_i64.pow(digits);
+            let (days, rest) = (ticks.div_euclid(per_day), ticks.rem_euclid(per_day));
+            format!("{}T{}{zone}", date(days), time(rest, digits))
+        }
+    }
+}

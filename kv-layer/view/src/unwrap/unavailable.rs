@@ -1,0 +1,70 @@
+//! Debezium's placeholder for a column that an update did not change and the database did not log, such as a TOASTed value in
+//! PostgreSQL. Only the default `unavailable.value.placeholder` is recognized.
+
+use std::collections::BTreeMap;
+
+use model::json;
+
+use super::push_name;
+
+const TEXT: &str = "__debezium_unavailable_value";
+/// The placeholder in a string, in binary columns (base64 and hex), and in an array of UUIDs.
+const STRINGS: [&str; 4] = [
+    TEXT,
+    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
+    "5f5f646562657a69756d5f756e617661696c61626c655f76616c7565",
+    "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
+];
+/// No form of the placeholder is longer, so large values are not parsed.
+const MAX_LENGTH: usize = 256;
+
+/// Replaces each placeholder in the row `new` with the same field of `old`. Also returns how many placeholders remain, because
+/// there is no old row, it lacks the field, or it has a placeholder there too.
+pub fn fill_unavailable(new: &[u8], old: Option<&[u8]>) -> (Vec<u8>, usize) {
+    let fields_of = |row| str::from_utf8(row).ok().and_then(json::members);
+    let Some(fields) = fields_of(new) else {
+        return (new.to_vec(), 0);
+    };
+    let old: BTreeMap<_, _> = old.and_then(fields_of).into_iter().flatten().collect();
+    let (mut row, mut missing) = (String::from("{"), 0);
+    for (name, mut value) in fields {
+        if is_placeholder(value) {
+            match old.get(&name).filter(|old| !is_placeholder(old)) {
+                Some(old) => value = old,
+                None => missing += 1,
+            }
+        }
+        push_name(&mut row, &name);
+        row.push_str(value);
+    }
+    row.push('}');
+    (row.into_bytes(), missing)
+}
+
+/// Whether a field of `row` is a placeholder.
+pub(super) fn is_in(row: &str) -> bool {
+    let mut is_found = false;
+    json::each_member(row, |_, value| is_found |= is_placeholder(value));
+    is_found
+}
+
+/// Whether a column's JSON value is the placeholder, whose form depends on the column's type.
+pub(super) fn is_placeholder(value: &str) -> bool {
+    if !(TEXT.len()..=MAX_LENGTH).contains(&value.len()) {
+        return false;
+    }
+    if let Some(text) = json::string_lossy(value) {
+        return STRINGS.contains(&&*text) || is_hstore(&text);
+    }
+    match json::elements(value).as_deref() {
+        Some([only]) => is_placeholder(only),
+        // An array of integers has one element per byte.
+        Some(numbers) => numbers.iter().map(|it| it.parse().ok()).eq(TEXT.bytes().map(Some)),
+        None => is_hstore(value),
+    }
+}
+
+/// An `hstore` has the placeholder as its only key and value.
+fn is_hstore(object: &str) -> bool {
+    matches!(json::members(object).as_deref(), Some([(name, value)]) if name == TEXT && value.trim_matches('"') == TEXT)
+}
