@@ -61,7 +61,9 @@ impl Logical {
             // Text that is not JSON stays a string, so the rest of the row is not lost.
             Logical::Json => {
                 let document = json::string_lossy(value).filter(|text| json::is_value(text.as_bytes()));
-                return Ok(document.unwrap_or(Cow::Borrowed(value)));
+                // In valid JSON these can only be whitespace. Tools print a row on one line.
+                let one_line = document.map(|text| text.replace(['\n', '\r', '\t'], " "));
+                return Ok(one_line.map_or(Cow::Borrowed(value), Cow::Owned));
             }
             Logical::Date => time::date(integer()?),
             Logical::Time(digits) => time::time(integer()?, digits),

@@ -13,19 +13,18 @@ const SECONDS_PER_DAY: i64 = 86_400;
 /// The Gregorian calendar repeats every 400 years.
 const DAYS_PER_CYCLE: i64 = 146_097;
 
-/// PostgreSQL's infinite timestamps as Debezium sends them, in any unit.
-const INFINITY: i64 = 9_223_372_036_825_200_000;
-const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
+/// PostgreSQL's `infinity` and `-infinity` as Debezium sends them. For timestamps, the values further out count too.
+const INFINITE_TICKS: i64 = 9_223_372_036_825_200_000;
+const NEGATIVE_INFINITE_TICKS: i64 = -9_223_372_036_832_400_000;
+const INFINITE_DAYS: i64 = 2_146_033_979;
+const NEGATIVE_INFINITE_DAYS: i64 = -2_147_472_691;
 
 /// The date `days` after 1970-01-01.
 pub(super) fn date(days: i64) -> String {
-    // Databases have years beyond jiff's 9999.
-    let date = EPOCH + days.rem_euclid(DAYS_PER_CYCLE).days();
-    let year = i64::from(date.year()) + 400 * days.div_euclid(DAYS_PER_CYCLE);
-    let (month, day) = (date.month(), date.day());
-    match year {
-        0..=9999 => format!("{year:04}-{month:02}-{day:02}"),
-        _ => format!("{year:+07}-{month:02}-{day:02}"),
+    match days {
+        INFINITE_DAYS => "infinity".to_owned(),
+        NEGATIVE_INFINITE_DAYS => "-infinity".to_owned(),
+        _ => finite_date(days),
     }
 }
 
@@ -41,12 +40,24 @@ pub(super) fn time(ticks: i64, digits: u32) -> String {
 /// The date and time `ticks` after 1970-01-01T00:00.
 pub(super) fn timestamp(ticks: i64, digits: u32, zone: &str) -> String {
     match ticks {
-        INFINITY => "infinity".to_owned(),
-        NEGATIVE_INFINITY => "-infinity".to_owned(),
+        // In nanoseconds these are ordinary times, in 2262 and 1677.
+        INFINITE_TICKS.. if digits != NANOS => "infinity".to_owned(),
+        ..=NEGATIVE_INFINITE_TICKS if digits != NANOS => "-infinity".to_owned(),
         _ => {
             let per_day = SECONDS_PER_DAY * 10_i64.pow(digits);
             let (days, rest) = (ticks.div_euclid(per_day), ticks.rem_euclid(per_day));
-            format!("{}T{}{zone}", date(days), time(rest, digits))
+            format!("{}T{}{zone}", finite_date(days), time(rest, digits))
         }
+    }
+}
+
+fn finite_date(days: i64) -> String {
+    // Databases have years beyond jiff's 9999.
+    let date = EPOCH + days.rem_euclid(DAYS_PER_CYCLE).days();
+    let year = i64::from(date.year()) + 400 * days.div_euclid(DAYS_PER_CYCLE);
+    let (month, day) = (date.month(), date.day());
+    match year {
+        0..=9999 => format!("{year:04}-{month:02}-{day:02}"),
+        _ => format!("{year:+07}-{month:02}-{day:02}"),
     }
 }

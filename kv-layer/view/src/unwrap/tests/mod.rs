@@ -1,3 +1,5 @@
+mod recorded;
+
 use model::KeyFormat;
 
 use super::*;
