@@ -114,7 +114,7 @@ class Postgres(Server):
 
     name = "postgres"
 
-    def __init__(self, stack: ExitStack, unpacked: Path) -> None:
+    def __init__(self, stack: ExitStack, unpacked: Path, *extra_settings: str) -> None:
         self.port, home, nobody = free_port(), Path("postgres").resolve(), pwd.getpwnam("nobody")
         user = [f"--reuid={nobody.pw_uid}", f"--regid={nobody.pw_gid}", "--clear-groups"] if os.geteuid() == 0 else []
         if subprocess.run(["setpriv", *user, "test", "-x", str(unpacked), "-a", "-x", str(home.parent)]).returncode != 0:
@@ -136,7 +136,8 @@ class Postgres(Server):
         assert made.returncode == 0, made.stderr
         (home / "data/pg_hba.conf").write_text("hostssl all carl 127.0.0.1/32 cert\nhost all all 127.0.0.1/32 scram-sha-256\n")
         settings = ["listen_addresses=127.0.0.1", f"port={self.port}", "unix_socket_directories=", "fsync=off", "jit=off", "ssl=on",
-                    f"ssl_cert_file={home / 'server.pem'}", f"ssl_key_file={home / 'server.key'}", f"ssl_ca_file={home / 'ca.pem'}", "timezone=XYZ-5"]
+                    f"ssl_cert_file={home / 'server.pem'}", f"ssl_key_file={home / 'server.key'}", f"ssl_ca_file={home / 'ca.pem'}", "timezone=XYZ-5",
+                    *extra_settings]
         process = started(stack, [*user, *env, str(programs / "postgres"), "-D", "data", *(f"--{it}" for it in settings)], log, "QUIT")
         self.client = [*env, f"PGPASSWORD={PASSWORD}", "PGTZ=UTC", "PGCLIENTENCODING=UTF8", str(programs / "psql"), "-XqAt", "-F", "\t",
                        "-P", "null=NULL", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-p", str(self.port), "-U", "ana", "postgres"]

@@ -96,13 +96,14 @@ def _unpack() -> None:
         package.unlink()
 
 
-def _prepare() -> None:
+def prepare() -> None:
+    """Unpacks the servers."""
     if not shutil.which("openssl"):
         raise Failure("openssl is not installed; install your system's package openssl")
     install.when_changed("databases", [Path(__file__)], _unpack)
 
 
 SUITES = [
-    Suite("databases", "Tables in SQL databases: SQLite, PostgreSQL and MariaDB", lambda: "Debian's", _prepare, body=_run,
+    Suite("databases", "Tables in SQL databases: SQLite, PostgreSQL and MariaDB", lambda: "Debian's", prepare, body=_run,
           restarts=False),
 ]

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from . import (adopt, backup, brokers, cluster, compaction, console, controllers, databases, disks, engines, exports, files, go,
                grpc_clients, install, java, javascript, keys, link, logins, mirror, paths, process, recordings, redis_clients, schemas,
-               secured, sql, tables)
+               secured, sql, tables, views)
 from .control import Control
 from .parallel import run_tasks
 from .suite import PREPARATION, RESTART, Run, Suite
@@ -153,6 +153,7 @@ SUITES = {suite.name: suite for suite in [
     *sql.SUITES,
     *exports.SUITES,
     *databases.SUITES,
+    *views.SUITES,
     *cluster.SUITES,
     *controllers.SUITES,
     *backup.SUITES,

@@ -1,0 +1,48 @@
+"""The suite of materialized views: Kafka's producers and Debezium write the source topics. The checks are in `views/`."""
+
+import os
+import re
+
+from . import databases, go, install, java, paths
+from .brokers import Broker, Weir
+from .process import run
+from .suite import Run, Suite
+
+SOURCES = paths.SOURCES / "views"
+TARGET = paths.TARGET / "views"
+DEBEZIUM = TARGET / "plugins" / "debezium"
+CLASSES = TARGET / "classes"
+SARAMA = TARGET / "sarama-producer"
+
+
+def _prepare() -> None:
+    install.libs()
+    install.venv()
+    databases.prepare()
+    TARGET.mkdir(parents=True, exist_ok=True)
+    pom, producer = SOURCES / "pom.xml", SOURCES / "Produce.java"
+    install.when_changed("views-debezium", [pom], lambda: install.copy_jars(pom, DEBEZIUM, "-DexcludeGroupIds=org.apache.kafka,org.slf4j"))
+    javac = [java.binary("javac"), "-proc:none", "-d", str(CLASSES), "-cp", f"{paths.LIBS}/*", str(producer)]
+    install.when_changed("views-java", [producer], lambda: run(javac, TARGET / "javac.log", "compiling the Java producer"))
+    install.when_changed("views-go", [go.SOURCES / "go.sum", go.SOURCES / "sarama" / "produce-lines" / "main.go"],
+                         lambda: go.build(SARAMA, "./sarama/produce-lines"))
+
+
+def _debezium_version() -> str:
+    return re.findall(r"<version>(.*)\.Final</version>", (SOURCES / "pom.xml").read_text())[0]
+
+
+def _run(pass_: Run, _: Broker) -> None:
+    """Apache Kafka has no views, so the suite runs on Weir only."""
+    if pass_.kind != "weir":
+        return
+    modules = ":".join(str(paths.SOURCES / folder) for folder in (".", "exports", "databases"))
+    foreign = [f"--unset={name}" for name in os.environ if name.startswith(("PG", "WEIR_COMMAND_CONFIG", "WEIR_PROFILE"))]
+    folder = pass_.directory / "views"
+    pass_.program("views", ["env", *foreign, f"PYTHONPATH={modules}", f"XDG_CONFIG_HOME={folder}", str(paths.VENV / "bin" / "python"), "-B",
+                            str(SOURCES / "main.py"), str(Weir.binary), str(folder)])
+
+
+SUITES = [
+    Suite("views", "Views: Java, librdkafka and sarama producers, and Debezium", _debezium_version, _prepare, body=_run, restarts=False),
+]

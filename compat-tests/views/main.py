@@ -1,0 +1,50 @@
+"""Checks of materialized views: `main.py WEIR FOLDER [TEXT...]`, with `harness`, `exports/tool.py` and `databases/servers.py` on the path.
+
+With texts, only the checks whose name contains one of them run.
+"""
+
+import os
+import sys
+import time
+from contextlib import ExitStack
+from functools import cache
+from pathlib import Path
+
+import debezium
+import producers
+import tool
+from harness.brokers import Weir
+from harness.suite import describe
+
+
+def main() -> None:
+    """Runs the checks one at a time, and reports them as `harness/programs.py` expects."""
+    tool.BINARY, folder, *texts = sys.argv[1:]
+    Weir.binary = Path(tool.BINARY)
+    Path(folder).mkdir(parents=True)
+    os.chdir(folder)
+    with ExitStack() as stack:
+        # The checks of Debezium share one database and one Connect worker.
+        pipeline = cache(lambda: debezium.Pipeline(stack))
+        checks: dict[str, tool.Check] = {
+            "views.producers": producers.on_one_broker,
+            "views.producers_cluster": producers.on_three_brokers,
+            "views.debezium": lambda: debezium.equals_database(pipeline()),
+            "views.debezium_toast": lambda: debezium.toast(pipeline()),
+            "views.debezium_flattened": lambda: debezium.flattened(pipeline()),
+            "views.debezium_truncate": lambda: debezium.truncate(pipeline()),
+        }
+        wanted = [name for name in checks if not texts or any(text in name for text in texts)]
+        for name in wanted:
+            print("PLAN", name, sep="\t", flush=True)
+        for name in wanted:
+            start = time.monotonic()
+            try:
+                outcome, detail = "ok", checks[name]()
+            except Exception as problem:
+                outcome, detail = "fail", describe(problem)[:1500].replace("\t", " ")
+            print("CHECK", name, outcome, int((time.monotonic() - start) * 1000), detail, sep="\t", flush=True)
+
+
+if __name__ == "__main__":
+    main()
