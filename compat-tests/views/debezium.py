@@ -37,7 +37,7 @@ class Pipeline:
         """Creates a view after the snapshot has reached its topic."""
         until(f"{topic} exists", lambda: topic in call("topic", "list").stdout.decode().split())
         call("view", "create", view, "--from", topic, "--unwrap", unwrap, *options)
-        call("view", "wait", view, f"--timeout={SECONDS}")
+        call("view", "wait", view, f"--max-wait={SECONDS}s")
 
     def await_equal(self, view: str, table: str) -> int:
         """Waits until the view equals the table, and returns the number of rows. PostgreSQL parses and compares the view's JSON."""
@@ -45,7 +45,7 @@ class Pipeline:
 
         def is_equal() -> bool:
             self.worker.check()
-            call("view", "wait", view, f"--timeout={SECONDS}")
+            call("view", "wait", view, f"--max-wait={SECONDS}s")
             rows = ",".join(line.split("\t")[1] for line in call("kv", "scan", view).stdout.decode().splitlines())
             differences[:] = self.database.ask(f"""
                 with ours as (select * from jsonb_populate_recordset(null::{table}, $json$[{rows}]$json$))
@@ -91,6 +91,7 @@ def equals_database(pipeline: Pipeline) -> str:
     same(_get("stock", "a%2Fb/2026-05-01"), '{"shop":"a/b","day":"2026-05-01","amount":5}')
     pipeline.create("customers-late", "pg.public.customers")
     same(tool.rows("customers-late"), tool.rows("customers"))
+    same(_describe("customers")["skipped"], 0)
     return f"{count} rows equal the database's"
 
 
@@ -109,6 +110,7 @@ def toast(pipeline: Pipeline) -> str:
     database.ask("update documents set id = 12 where id = 2")
     until("the new key arrives", lambda: _kv_get("documents", "12").returncode == 0)
     same(json.loads(_get("documents", "12"))["body"], PLACEHOLDER)
+    assert _describe("documents")["unfilled"] > 0, "the placeholders were not counted"
     database.ask("""alter table documents replica identity full;
                     update documents set version = 4 where id = 12; update documents set id = 13 where id = 3""")
     # PostgreSQL cannot parse a placeholder as an array of dates, so compare only after it is gone.
@@ -131,7 +133,7 @@ def truncate(pipeline: Pipeline) -> str:
     pipeline.await_equal("drafts", "drafts")
     pipeline.database.ask("truncate drafts")
     until("the view stops", lambda: _describe("drafts")["state"] == "stopped", pause=0.2)
-    has(json.dumps(_describe("drafts")).lower(), "truncate")
+    has(_describe("drafts")["reason"], "truncated")
     has(said("kv", "get", "drafts", "1", status=1), "stopped")
     return "the view stopped"
 

@@ -74,7 +74,7 @@ def _check(brokers: list[Broker]) -> str:
     assert scattered > len(KEYS) / 2, f"only {scattered} keys are in several partitions"
 
     for view in ("early", "late"):
-        call("view", "wait", view, f"--timeout={SECONDS}")
+        call("view", "wait", view, f"--max-wait={SECONDS}s")
         for number, (key, value) in enumerate(latest.items()):
             same((view, key, _get(brokers[number % len(brokers)], view, key)), (view, key, value))
         same(sorted(rows(view)), sorted(KEYS))
