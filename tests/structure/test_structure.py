@@ -105,6 +105,9 @@ class StructureTest(unittest.TestCase):
             violations += [chain for name, chain in dependency_chains(crate).items() if name in forbidden]
         self.assert_none(violations)
 
+    def test_views_decide_without_io(self) -> None:
+        self.assertEqual(set(dependency_chains("weir-view")), {"weir-model"})
+
     def test_no_crate_is_too_large(self) -> None:
         sizes = {name: sum(map(line_count, product_files(path / "src"))) for name, path in product_crates().items()}
         self.assertTrue(all(sizes.values()), sizes)

@@ -15,13 +15,17 @@ pub(crate) fn check(config: &BrokerConfig, image: &Image, topic: &str, settings:
     if image.topic(topic).is_some() {
         return tables::check_view_change(image.overrides(ResourceType::Topic, topic), settings);
     }
-    let Some(text) = settings.get(SETTING) else { return Ok(()) };
-    let checked = Definition::parse(text).map_err(|it| it.to_string()).and_then(|definition| {
-        require(knows_kafka_4_4(image), NEEDS_LEVEL_2)?;
-        require(!is_internal_topic(topic), "an internal topic cannot be a view")?;
-        check_source(config, image, &definition)?;
-        check_table(&definition, settings)
-    });
+    let Some(text) = settings.get(SETTING) else {
+        return Ok(());
+    };
+    let checked = Definition::parse(text)
+        .map_err(|it| it.to_string())
+        .and_then(|definition| {
+            require(knows_kafka_4_4(image), NEEDS_LEVEL_2)?;
+            require(!is_internal_topic(topic), "an internal topic cannot be a view")?;
+            check_source(config, image, &definition)?;
+            check_table(&definition, settings)
+        });
     checked.map_err(|problem| Refusal::new(RefusalKind::Config, format!("Cannot create view '{topic}': {problem}")))?;
     tables::check_view_change(settings, settings)
 }
@@ -32,13 +36,20 @@ fn require(holds: bool, problem: &str) -> Result<(), String> {
 
 fn check_source(config: &BrokerConfig, image: &Image, definition: &Definition) -> Result<(), String> {
     let name = &definition.source;
-    let source = image.topic(name).ok_or_else(|| format!("the source topic '{name}' does not exist"))?;
+    let source = image
+        .topic(name)
+        .ok_or_else(|| format!("the source topic '{name}' does not exist"))?;
     // Permissions are checked by name, and records are read by id.
     let id = topic_id::encode(source.id);
-    require(definition.source_id == id, &format!("source_id must be the id of '{name}', {id}"))?;
+    require(
+        definition.source_id == id,
+        &format!("source_id must be the id of '{name}', {id}"),
+    )?;
     require(!is_internal_topic(name), "the source cannot be an internal topic")?;
     require(!tables::is_view(image, name), "the source cannot be another view")?;
-    let config = config.node.topic(image.overrides(ResourceType::Topic, name), TopicKind::User);
+    let config = config
+        .node
+        .topic(image.overrides(ResourceType::Topic, name), TopicKind::User);
     let checked = definition.check_source(config.cleanup_policy.compact || config.kv_enable);
     checked.map_err(|it| it.to_string())
 }

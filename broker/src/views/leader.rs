@@ -54,13 +54,17 @@ impl Task {
     pub(super) async fn lead(&mut self, table: &Arc<Table>, epoch: i32) -> Result<(), String> {
         let (views, replica) = (self.views.clone(), self.replica.clone());
         // Without its source the view stays as it is.
-        let Some(mut metadata) = Metadata::read(&views, &replica.view) else { return Ok(()) };
+        let Some(mut metadata) = Metadata::read(&views, &replica.view) else {
+            return Ok(());
+        };
         let checkpoint = self.state.checkpoint().map_err(|it| it.to_string())?;
         let mut writer = Writer::new(checkpoint, metadata.source.partitions.len(), views.now_ms());
         let mut pulls = Pulls::default();
         while replica.partition.established_epoch() == Some(epoch) && table.serves() && self.is_open() {
             if views.node.image().offset() != metadata.offset {
-                let Some(newer) = Metadata::read(&views, &replica.view) else { break };
+                let Some(newer) = Metadata::read(&views, &replica.view) else {
+                    break;
+                };
                 metadata = newer;
             }
             let batch = block_in_place(|| self.fold(&mut writer, table, &metadata));
@@ -111,7 +115,9 @@ impl Task {
             let header = record.header.as_deref().map(|state| (STATE_HEADER, Some(state)));
             builder.push(now_ms, Some(&record.key), record.value.as_deref(), header.as_slice());
         }
-        let decided = table.append_to_view(&builder.build(), epoch, self.applied, batch.grows).await?;
+        let decided = table
+            .append_to_view(&builder.build(), epoch, self.applied, batch.grows)
+            .await?;
         table.settled(decided).await.map(drop)
     }
 }
@@ -135,7 +141,9 @@ impl Metadata {
 impl Pulls {
     fn start(&mut self, views: &Arc<Views>, replica: &Replica, source: &Topic, writer: &Writer) {
         let has_just_failed = |partition: &i32| self.failures.get(partition).is_some_and(|(at, _)| at.elapsed() < TICK);
-        let wanted = writer.wanted().filter(|(it, _)| !self.in_flight.contains(it) && !has_just_failed(it));
+        let wanted = writer
+            .wanted()
+            .filter(|(it, _)| !self.in_flight.contains(it) && !has_just_failed(it));
         let wanted: BTreeMap<_, _> = wanted.collect();
         self.turn = self.turn.wrapping_add(1);
         for (leader, mut partitions) in views.by_leader(source, &Vec::from_iter(wanted.keys().copied())) {

@@ -29,14 +29,20 @@ impl Collector for Views {
         });
         let help = "Invalid source records that a view partition has skipped since the view was created.";
         out.family("weir_view_skipped_total", Kind::Counter, help);
-        each(out, &[], &|status, _| status.checkpoint.as_ref().map_or(0, |it| it.skipped as i64));
+        each(out, &[], &|status, _| {
+            status.checkpoint.as_ref().map_or(0, |it| it.skipped as i64)
+        });
         let help = "Source records that a view partition has dropped because their window had expired.";
         out.family("weir_view_late_total", Kind::Counter, help);
-        each(out, &[], &|status, _| status.checkpoint.as_ref().map_or(0, |it| it.late as i64));
+        each(out, &[], &|status, _| {
+            status.checkpoint.as_ref().map_or(0, |it| it.late as i64)
+        });
         let help = "1 for the state of a view partition: building, running, paused or stopped.";
         out.family("weir_view_state", Kind::Gauge, help);
         for state in ViewState::ALL.into_iter().filter(|it| *it != ViewState::Unavailable) {
-            each(out, &[("state", state.name())], &|status, _| (status.state() == state).into());
+            each(out, &[("state", state.name())], &|status, _| {
+                (status.state() == state).into()
+            });
         }
     }
 }

@@ -129,7 +129,9 @@ impl Views {
 
     fn view(&self, name: &str) -> Result<Arc<View>, String> {
         let image = self.node.image();
-        let topic = image.topic(name).ok_or_else(|| format!("view '{name}' does not exist"))?;
+        let topic = image
+            .topic(name)
+            .ok_or_else(|| format!("view '{name}' does not exist"))?;
         self.view_of(&image, topic)
     }
 

@@ -24,7 +24,12 @@ const RETRY_AFTER: Duration = Duration::from_millis(50);
 const LEADER_WAIT: Duration = Duration::from_secs(10);
 
 impl ViewService for Views {
-    fn await_readable(self: Arc<Self>, view: String, keys: Option<Vec<Bytes>>, freshness: Freshness) -> Task<Result<()>> {
+    fn await_readable(
+        self: Arc<Self>,
+        view: String,
+        keys: Option<Vec<Bytes>>,
+        freshness: Freshness,
+    ) -> Task<Result<()>> {
         Box::pin(async move {
             let view = self.view(&view).map_err(Error::Unavailable)?;
             // An invalid key is reported by the read itself.
@@ -33,7 +38,11 @@ impl ViewService for Views {
             partitions.sort_unstable();
             partitions.dedup();
             if !freshness.fresh && freshness.min_offsets.is_empty() {
-                return if freshness.stale { Ok(()) } else { self.check_running(&view, partitions).await };
+                return if freshness.stale {
+                    Ok(())
+                } else {
+                    self.check_running(&view, partitions).await
+                };
             }
             let reached = async {
                 let goal = self.goal(&view, &freshness).await?;
@@ -77,8 +86,15 @@ impl Views {
     }
 
     /// The status of a partition that this broker leads, after waiting briefly for the goal.
-    pub(super) async fn leader_status(&self, view: &View, index: i32, goal: Option<&Goal>) -> Result<PartitionStatus, String> {
-        let replica = self.replica(view, index).filter(|it| it.partition.leader_epoch().is_some());
+    pub(super) async fn leader_status(
+        &self,
+        view: &View,
+        index: i32,
+        goal: Option<&Goal>,
+    ) -> Result<PartitionStatus, String> {
+        let replica = self
+            .replica(view, index)
+            .filter(|it| it.partition.leader_epoch().is_some());
         let replica = replica.ok_or_else(|| format!("broker {} is not its leader yet", self.node.meta().node_id))?;
         let mut reports = replica.report.subscribe();
         let settled = async {
@@ -109,7 +125,8 @@ impl Views {
         }
         let mut problem = "its leaders do not respond".to_owned();
         let checked = timeout(LEADER_WAIT, self.reach(view, partitions.clone(), None, &mut problem)).await;
-        checked.map_err(|_| Error::Unavailable(format!("the state of view '{}' is unknown: {problem}", view.name)))??;
+        checked
+            .map_err(|_| Error::Unavailable(format!("the state of view '{}' is unknown: {problem}", view.name)))??;
         for partition in &partitions {
             until_ms(partition).store(now_ms + READABLE_MS, Ordering::Relaxed);
         }
@@ -128,7 +145,11 @@ impl Views {
             Some(goal) => goal.is_met(status) && (status.stopped.is_none() || !goal.needs_built),
             None => status.is_built() && status.stopped.is_none(),
         };
-        partitions.retain(|it| !self.replica(view, *it).is_some_and(|local| is_readable(&local.status(self))));
+        partitions.retain(|it| {
+            !self
+                .replica(view, *it)
+                .is_some_and(|local| is_readable(&local.status(self)))
+        });
         while !partitions.is_empty() {
             let statuses = self.statuses(view, &partitions, goal).await;
             let has_failed = statuses.iter().any(Result::is_err);
@@ -142,7 +163,8 @@ impl Views {
                 partitions.push(partition);
             }
             if has_failed {
-                self.view_by_id(view.id).map_err(|_| Error::Unavailable(format!("view '{}' was deleted", view.name)))?;
+                self.view_by_id(view.id)
+                    .map_err(|_| Error::Unavailable(format!("view '{}' was deleted", view.name)))?;
                 sleep(RETRY_AFTER).await;
             }
         }
@@ -158,10 +180,16 @@ impl Views {
         }
         let topic = source()?;
         if let Some((partition, _)) = unknown(topic.partitions.len()) {
-            let reason = format!("'min_offset': the source topic '{}' has no partition {partition}", topic.name);
+            let reason = format!(
+                "'min_offset': the source topic '{}' has no partition {partition}",
+                topic.name
+            );
             return Err(Error::invalid(reason));
         }
-        let ends = freshness.min_offsets.iter().map(|(it, offset)| (*it, offset.saturating_add(1)));
+        let ends = freshness
+            .min_offsets
+            .iter()
+            .map(|(it, offset)| (*it, offset.saturating_add(1)));
         let mut goal = Goal {
             ends: ends.collect(),
             needs_built: !freshness.stale,
@@ -208,7 +236,9 @@ impl Goal {
 fn unreadable(view: &View, status: &PartitionStatus) -> Error {
     let name = &view.name;
     Error::Unavailable(match &status.stopped {
-        Some(reason) => format!("view '{name}' is stopped: {reason}. Add `stale` to read it anyway; see `weir view describe {name}`"),
+        Some(reason) => format!(
+            "view '{name}' is stopped: {reason}. Add `stale` to read it anyway; see `weir view describe {name}`"
+        ),
         None => format!("view '{name}' is still building: add `fresh` to wait, or `stale` to read what it has so far"),
     })
 }

@@ -144,9 +144,17 @@ impl Task {
         self.catch_up().await?;
         let table = match table.take().filter(|table| table.serves()) {
             Some(loaded) => table.insert(loaded),
-            None => table.insert(self.views.tables.load_partition(&partition).await.map_err(|it| it.to_string())?),
+            None => table.insert(
+                self.views
+                    .tables
+                    .load_partition(&partition)
+                    .await
+                    .map_err(|it| it.to_string())?,
+            ),
         };
-        let Some(epoch) = partition.established_epoch() else { return Ok(()) };
+        let Some(epoch) = partition.established_epoch() else {
+            return Ok(());
+        };
         // An earlier attempt in this epoch may have left a batch that is not committed yet.
         table.settle_all().await.map_err(|it| it.to_string())?;
         self.catch_up().await?;
@@ -163,7 +171,10 @@ impl Task {
             yield_now().await;
         }
         let absent_ms = std::mem::replace(&mut self.checked_ms, now_ms);
-        let checkpoint = self.state.checkpoint().map_err(|it| format!("{it}: recreate the view"))?;
+        let checkpoint = self
+            .state
+            .checkpoint()
+            .map_err(|it| format!("{it}: recreate the view"))?;
         let is_new = |report: &Report| !report.is_loaded || report.checkpoint.as_ref() != checkpoint;
         if !is_new(&replica.report.borrow()) {
             return Ok(());

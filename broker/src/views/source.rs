@@ -66,7 +66,9 @@ impl Views {
     async fn await_records(&self, view: &View, positions: &[(i32, Position)]) {
         let woken = Arc::new(Notify::new());
         for (index, from) in positions {
-            let Ok(partition) = self.led_source(view, *index) else { return };
+            let Ok(partition) = self.led_source(view, *index) else {
+                return;
+            };
             partition.watch(woken.clone());
             if Visible::of(partition.reader()).stable.offset != from.next {
                 return;
@@ -91,7 +93,13 @@ impl Views {
     }
 
     /// Adds the next piece of the log to a share. Returns the bytes read.
-    fn read(&self, view: &View, partition: &Partition, visible: Visible, share: &mut ShareBuilder) -> Result<usize, String> {
+    fn read(
+        &self,
+        view: &View,
+        partition: &Partition,
+        visible: Visible,
+        share: &mut ShareBuilder,
+    ) -> Result<usize, String> {
         let Some(from) = share.wanted() else { return Ok(0) };
         let fetched = partition.fetch_isolated(from, (visible.stable, Isolation::Committed), PARTITION_BYTES as u64);
         let Some(fetched) = fetched.map_err(|it| it.to_string())? else {
@@ -107,7 +115,9 @@ impl Views {
             let corrupt = |problem: &dyn std::fmt::Display| format!("corrupt batch at offset {from}: {problem}");
             let header = BatchHeader::parse(rest).map_err(|it| corrupt(&it))?;
             let batch;
-            (batch, rest) = rest.split_at_checked(header.size()).ok_or_else(|| corrupt(&"it is cut off"))?;
+            (batch, rest) = rest
+                .split_at_checked(header.size())
+                .ok_or_else(|| corrupt(&"it is cut off"))?;
             if header.next_offset() <= from {
                 return Err(corrupt(&"its offsets go back"));
             }
@@ -168,7 +178,8 @@ impl Views {
 
     fn decode(&self, value: &[u8]) -> Result<Bytes, DecodeError> {
         let registry = self.context.registry.get().cloned();
-        let registry = registry.ok_or_else(|| DecodeError::Unavailable("the schema registry is starting".to_owned()))?;
+        let registry =
+            registry.ok_or_else(|| DecodeError::Unavailable("the schema registry is starting".to_owned()))?;
         registry.row(value).map_err(|error| match error {
             SchemaError::Away(reason) => DecodeError::Unavailable(reason),
             SchemaError::NoSchema(reason) | SchemaError::Unfit(reason) => DecodeError::Invalid(reason),
@@ -192,7 +203,9 @@ fn bounds(partition: &Partition, from: Position) -> (Visible, SourceBounds) {
 
 /// Waits until the replica has everything that any leader has committed.
 async fn confirm(partition: &Arc<Partition>) -> Result<(), String> {
-    let Some(readable) = partition.readable() else { return Ok(()) };
+    let Some(readable) = partition.readable() else {
+        return Ok(());
+    };
     match timeout(2 * MAX_WAIT, readable).await {
         Ok(Ok(())) => Ok(()),
         _ => Err("it has no leader with a quorum".to_owned()),

@@ -68,7 +68,7 @@ fn a_new_table_gets_the_partitioner_of_its_keys_or_is_refused() {
         &weir,
         "topic alter grown --set kv.enable=true",
         1,
-        &["no partitioner fits"],
+        &["no partitioner fits", "weir view create"],
     );
     assert_eq!(run(&weir, "config get kv.enable --topic grown").out, "false\n");
 

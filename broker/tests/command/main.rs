@@ -42,3 +42,4 @@ mod tls;
 mod transactions;
 mod unique;
 mod vendor_settings;
+mod views;

@@ -16,7 +16,8 @@ use node::{Committed, Node};
 use uuid::Uuid;
 
 use crate::store::{
-    INDEXES, KEYS, MAX_BYTES_TOGETHER, VALUES, check_change, check_partitions, check_settings, check_view_change, indexes_of, unavailable,
+    INDEXES, KEYS, MAX_BYTES_TOGETHER, VALUES, check_change, check_partitions, check_settings, check_view_change,
+    indexes_of, unavailable,
 };
 use crate::table::{DECISIONS, IS_THERE};
 

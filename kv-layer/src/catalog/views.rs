@@ -50,7 +50,12 @@ pub struct ViewProblem {
 /// Maintains the views. Its methods work on any broker, with or without a replica of the view.
 pub trait ViewService: Send + Sync {
     /// Waits until a linearizable read of these keys, or of the whole view, meets `freshness`.
-    fn await_readable(self: Arc<Self>, view: String, keys: Option<Vec<Bytes>>, freshness: Freshness) -> Task<Result<()>>;
+    fn await_readable(
+        self: Arc<Self>,
+        view: String,
+        keys: Option<Vec<Bytes>>,
+        freshness: Freshness,
+    ) -> Task<Result<()>>;
 
     /// The state of a view, as JSON.
     fn describe(self: Arc<Self>, view: String) -> Task<Result<Bytes>>;

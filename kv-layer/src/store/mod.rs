@@ -44,7 +44,6 @@ pub(crate) use keydir::key_list::{KeyListEntry, LISTED_LEN};
 pub(crate) use keydir::{FileLocation, HASH_LEN, KeyHash, Keydir, Location, RecordKind, SHARDS};
 pub(crate) use layout::{KEYS, VALUES, says_schema};
 pub use layout::{Layout, check_change};
-pub use view::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub(crate) use live_offsets::LiveOffsets;
 pub(crate) use locks::{Lock, RowLocks};
 pub use memory::Memory;
@@ -66,6 +65,7 @@ pub use unique::UniqueState;
 pub use unique::digests::UniqueValues;
 pub(crate) use unique::intent::{Clearance, Intent, Priority, ValuePosition, ValueQuery, ValueStatus};
 pub(crate) use unique::{Constraint, Constraints, UniqueKeys, Violation};
+pub use view::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub(crate) use write_queue::{Batching, CancelGuard, QueuedWrites, WriteQueue, fitting};
 
 /// What the disk or the log answers, as the caller of a table sees it.

@@ -15,16 +15,27 @@ pub fn is_view(image: &Image, topic: &str) -> bool {
 
 /// The message for a client that writes to a view.
 pub fn view_is_read_only(topic: &str) -> String {
-    format!("'{topic}' is a materialized view and is read-only: write to its source, which `weir view describe {topic}` names")
+    format!(
+        "'{topic}' is a materialized view and is read-only: write to its source, which `weir view describe {topic}` names"
+    )
 }
 
 /// Refuses to set, change or remove the definition of an existing topic, and changes that would break a view.
 pub fn check_view_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal> {
-    const FIXED: [&str; 6] = ["kv.enable", "kv.key", "kv.value", "kv.partitioner", "kv.invalid", "kv.ttl.ms"];
+    const FIXED: [&str; 6] = [
+        "kv.enable",
+        "kv.key",
+        "kv.value",
+        "kv.partitioner",
+        "kv.invalid",
+        "kv.ttl.ms",
+    ];
     let differs = |name: &str| current.get(name) != new.get(name);
     let refuse = |message: &str| Err(Refusal::new(RefusalKind::Config, message));
     if differs(VIEW_SETTING) {
-        return refuse("weir.view can only be set when a topic is created, and cannot be changed or removed: create another view");
+        return refuse(
+            "weir.view can only be set when a topic is created, and cannot be changed or removed: create another view",
+        );
     }
     if !new.contains_key(VIEW_SETTING) {
         return Ok(());

@@ -11,11 +11,11 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::precondition::unwritten;
+use crate::store::view_is_read_only;
 use crate::store::{
     Blocked, Decided, KeyHash, Outcome, PendingRecord, QueuedWrites, ReadSet, Replaced, UniqueKeys, Violation, Write,
     WriteId,
 };
-use crate::store::view_is_read_only;
 use crate::table::{NO_EPOCH, Table};
 
 impl QueuedWrites {
@@ -188,7 +188,9 @@ impl Table {
     pub(crate) fn check_not_linked(&self, writes: &[Write]) -> Result<(), Blocked> {
         match writes {
             [] => Ok(()),
-            _ if self.is_view => Err(Blocked::Failed(Error::invalid(view_is_read_only(&self.partition.topic)))),
+            _ if self.is_view => Err(Blocked::Failed(Error::invalid(view_is_read_only(
+                &self.partition.topic,
+            )))),
             _ => self.partition.check_not_linked().map_err(|linked| self.put(linked)),
         }
     }

@@ -97,7 +97,10 @@ impl Change {
 /// Encodes a source leader's response.
 pub fn encode_shares(shares: &[Result<Share, String>]) -> Bytes {
     let mut out = Vec::new();
-    put_bytes(&mut out, &serde_json::to_vec(shares).expect("shares have only strings and integers"));
+    put_bytes(
+        &mut out,
+        &serde_json::to_vec(shares).expect("shares have only strings and integers"),
+    );
     for share in shares.iter().flatten() {
         out.put_u32(share.changes.len() as u32);
         share.changes.iter().for_each(|change| change.encode(&mut out));

@@ -198,7 +198,10 @@ impl Definition {
     /// Checks that the view can be computed from a source with this cleanup policy.
     pub fn check_source(&self, is_compacted: bool) -> Result<(), DefinitionError> {
         match is_compacted {
-            true => self.check_keeps_key(&format!("'{}' is compacted, so its records replace each other", self.source)),
+            true => self.check_keeps_key(&format!(
+                "'{}' is compacted, so its records replace each other",
+                self.source
+            )),
             false => Ok(()),
         }
     }
@@ -215,7 +218,10 @@ impl Definition {
         let windows = self.window_ms.iter().flat_map(|_| ["window_start", "window_end"]);
         let mut columns: BTreeSet<String> = windows.chain(["count"]).map(str::to_owned).collect();
         let groups: Vec<_> = fields(&self.group_by)?.iter().map(column).collect();
-        for name in groups.into_iter().chain(self.measures()?.into_iter().map(|it| it.column)) {
+        for name in groups
+            .into_iter()
+            .chain(self.measures()?.into_iter().map(|it| it.column))
+        {
             let problem = format!("the view's rows would have two fields named '{name}'");
             require(columns.insert(name), &problem)?;
         }
@@ -247,7 +253,10 @@ impl Definition {
 }
 
 pub(crate) fn fields(names: &[String]) -> Result<Vec<FieldPath>, DefinitionError> {
-    require(names.len() <= MAX_FIELDS, &format!("a list can have at most {MAX_FIELDS} fields"))?;
+    require(
+        names.len() <= MAX_FIELDS,
+        &format!("a list can have at most {MAX_FIELDS} fields"),
+    )?;
     let parse = |name: &String| {
         let parsed = name.parse::<FieldPath>();
         parsed.map_err(|error| DefinitionError(format!("field '{name}': {error}")))

@@ -80,7 +80,13 @@ pub struct PartitionDescription {
 
 impl ViewState {
     /// All states.
-    pub const ALL: [Self; 5] = [Self::Running, Self::Building, Self::Paused, Self::Unavailable, Self::Stopped];
+    pub const ALL: [Self; 5] = [
+        Self::Running,
+        Self::Building,
+        Self::Paused,
+        Self::Unavailable,
+        Self::Stopped,
+    ];
 
     /// Its name in JSON.
     pub fn name(self) -> &'static str {
@@ -177,8 +183,16 @@ impl PartitionDescription {
                 Err(reason) => Some(reason.clone()),
             },
             lag_offsets,
-            lag_seconds: status.map(|it| if lag_offsets == Some(0) { 0 } else { it.seconds_behind(now_ms) }),
-            source_offsets: (0..checkpoint.map_or(0, |it| it.positions.len() as i32)).map(next).collect(),
+            lag_seconds: status.map(|it| {
+                if lag_offsets == Some(0) {
+                    0
+                } else {
+                    it.seconds_behind(now_ms)
+                }
+            }),
+            source_offsets: (0..checkpoint.map_or(0, |it| it.positions.len() as i32))
+                .map(next)
+                .collect(),
         }
     }
 }

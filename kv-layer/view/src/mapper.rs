@@ -78,7 +78,10 @@ impl Mapper {
         assert!(partitions > 0, "a topic has a partition");
         let key_fields = [fields(&definition.key)?, fields(&definition.group_by)?].concat();
         let (measures, time) = (definition.measures()?, fields(definition.time_field.as_slice())?);
-        let picked = key_fields.iter().chain(measures.iter().map(|it| &it.field)).chain(&time);
+        let picked = key_fields
+            .iter()
+            .chain(measures.iter().map(|it| &it.field))
+            .chain(&time);
         Ok(Mapper {
             picker: Picker::new(picked),
             filter: definition.filter()?.as_ref().map(Filter::new),
@@ -240,7 +243,11 @@ impl Mapper {
         if let Some(length) = self.definition.window_ms {
             let time = event_time(record, time.first())?.as_millisecond();
             let start_ms = time - time.rem_euclid(length);
-            let text = |ms| Timestamp::from_millisecond(ms).map(|it| it.to_string()).map_err(invalid);
+            let text = |ms| {
+                Timestamp::from_millisecond(ms)
+                    .map(|it| it.to_string())
+                    .map_err(invalid)
+            };
             parts.push(text(start_ms)?);
             group.insert("window_start".to_owned(), text(start_ms)?.into());
             group.insert("window_end".to_owned(), text(start_ms + length)?.into());
@@ -254,7 +261,12 @@ impl Mapper {
         let event = Event {
             group: &serde_json::value::to_raw_value(&group).map_err(invalid)?,
             window_end_ms,
-            amounts: self.measures.iter().zip(amounts).map(amount).collect::<Result<_, _>>()?,
+            amounts: self
+                .measures
+                .iter()
+                .zip(amounts)
+                .map(amount)
+                .collect::<Result<_, _>>()?,
         };
         let value = serde_json::to_vec(&event).map_err(invalid)?;
         Ok((ChangeKind::Add, self.stored(join(&parts).as_bytes())?, value.into()))
@@ -269,7 +281,9 @@ fn event_time(record: &SourceRecord, field: Option<&Found<'_>>) -> Result<Timest
         Some(Found::Text(text)) => text.parse().ok(),
         Some(_) => None,
     };
-    time.ok_or_else(|| invalid("the event time must be milliseconds since 1970, or a time such as 2026-01-31T08:00:00Z"))
+    time.ok_or_else(|| {
+        invalid("the event time must be milliseconds since 1970, or a time such as 2026-01-31T08:00:00Z")
+    })
 }
 
 fn scalar(field: &FieldPath, found: &Found<'_>) -> Result<Value, DecodeError> {

@@ -141,7 +141,8 @@ impl State {
         // A copy, because the record's key keeps its whole batch in memory.
         let key = Bytes::copy_from_slice(key);
         self.heap_bytes += key.len() + tally.heap_bytes();
-        self.windows.extend(tally.window_end_ms.map(|end_ms| (end_ms, key.clone())));
+        self.windows
+            .extend(tally.window_end_ms.map(|end_ms| (end_ms, key.clone())));
         self.tallies.insert(key, tally);
     }
 

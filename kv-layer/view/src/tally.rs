@@ -109,7 +109,9 @@ impl Tally {
         let comma = if row.len() > 1 { "," } else { "" };
         row += &format!("{comma}\"count\":{}", self.count);
         for (accumulator, measure) in self.measures.iter().zip(measures) {
-            let value = accumulator.result(measure.function).map_or("null".to_owned(), Amount::to_json);
+            let value = accumulator
+                .result(measure.function)
+                .map_or("null".to_owned(), Amount::to_json);
             row += &format!(",{}:{value}", serde_json::Value::from(measure.column.as_str()));
         }
         row + "}"

@@ -32,6 +32,7 @@ SECTIONS = {
     "Share groups": r"weir_share",
     "Transactions": r"weir_transaction",
     "Tables": r"weir_tables",
+    "Views": r"weir_view",
     "Cluster links": r"weir_link",
     "Client metrics and traces": r"weir_(client|traces)",
     "Process": r"process_|weir_(build|memory)",
@@ -85,6 +86,8 @@ def _single_broker(sandbox: Sandbox) -> Broker:
     broker.weir("topic alter invalid --set kv.enable=true --yes")
     broker.weir("kv stats invalid")
     broker.weir("produce invalid -K :", "b:not JSON\n", check=False)
+    broker.weir("view create latest --from invalid")
+    broker.weir("view wait latest")
     return broker
 
 

@@ -247,7 +247,9 @@ impl<S: Source> BackupRun<'_, S> {
             };
             let chains = partitions.into_iter().zip(&listed.leader_epochs).zip(0..);
             let chains = chains.map(|((copied, leader_epoch), index)| Chain {
-                optional_from: cut.bounds(&listed.name, index, &described).map(|bounds| bounds.optional_from),
+                optional_from: cut
+                    .bounds(&listed.name, index, &described)
+                    .map(|bounds| bounds.optional_from),
                 leader_epoch: *leader_epoch,
                 replicas: listed.assignment.get(index as usize).cloned().unwrap_or_default(),
                 undone: producers.undone(&copied.doubts),
@@ -258,9 +260,9 @@ impl<S: Source> BackupRun<'_, S> {
                 id: listed.id,
                 replicas: listed.replicas,
                 is_compacted: described.is_compacted,
+                partitions: chains.collect(),
                 settings: described.settings,
                 inherited: described.inherited,
-                partitions: chains.collect(),
             });
         }
         Ok(topics)

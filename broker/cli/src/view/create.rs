@@ -16,6 +16,7 @@ use crate::error::{ToolError, explain};
 use crate::name_value::NameValue;
 use crate::output::{Cell, OutputArgs, Page, Report};
 
+const NOT_AUTHORIZED: ErrorCode = ErrorCode(29);
 /// The settings of a view, unless `--config` overrides them.
 const DEFAULTS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
@@ -127,7 +128,9 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         Ok(_) if args.dry_run => "would be created",
         Ok(_) => {
             // The view exists; readers wait for leaders that take longer.
-            let _ = cluster.await_leaders(&args.name, topic.partitions.unwrap_or(1) as usize).await;
+            let _ = cluster
+                .await_leaders(&args.name, topic.partitions.unwrap_or(1) as usize)
+                .await;
             "created"
         }
         Err(problem) if args.if_not_exists && problem.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {
@@ -139,7 +142,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
             (topic.partitions, topic.replication_factor) = (None, None);
             "exists"
         }
-        Err(problem) if problem.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
+        Err(problem) if problem.code() == Some(NOT_AUTHORIZED) => {
             let needs = format!("this needs Create on '{}' and Read on '{}'", args.name, args.from);
             return Err(ToolError::Failed(format!("{}\n  {needs}", explain(&problem))));
         }
@@ -159,10 +162,15 @@ impl CreateArgs {
         let source = existing_topic(cluster, &self.from).await?;
         // They only supply defaults, and a user with Read alone may not see them.
         let settings = match cluster.configs(&Resource::topic(&self.from), false).await {
-            Err(problem) if problem.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => Vec::new(),
+            Err(problem) if problem.code() == Some(NOT_AUTHORIZED) => Vec::new(),
             settings => settings?,
         };
-        let of_source = |name: &str| settings.iter().find(|it| it.name == name).and_then(|it| it.value.clone());
+        let of_source = |name: &str| {
+            settings
+                .iter()
+                .find(|it| it.name == name)
+                .and_then(|it| it.value.clone())
+        };
         let format = self.format.clone().or_else(|| of_source("kv.value"));
         let definition = self.definition(&topic_id::encode(source.id), format.as_deref());
         definition.validate().map_err(ToolError::usage)?;
@@ -175,22 +183,34 @@ impl CreateArgs {
             (SETTING, Some(definition.to_json())),
             ("kv.value", Some(definition.value_format().to_owned())),
             ("kv.key", self.key_type.as_ref().map(KeyFormat::to_string)),
-            ("kv.indexes", Some(Index::text(&self.indexes)).filter(|it| !it.is_empty())),
+            (
+                "kv.indexes",
+                Some(Index::text(&self.indexes)).filter(|it| !it.is_empty()),
+            ),
         ];
         let is_flag = |name: &str| flags.iter().any(|(flag, value)| *flag == name && value.is_some());
         if let Some(given) = self.configs.iter().find(|it| is_flag(&it.name)) {
-            return Err(ToolError::Usage(format!("`weir view create` sets {0}: omit --config {0}", given.name)));
+            return Err(ToolError::Usage(format!(
+                "`weir view create` sets {0}: omit --config {0}",
+                given.name
+            )));
         }
         // A later value replaces an earlier one.
         let defaults = DEFAULTS.map(|(name, value)| (name, Some(value.to_owned())));
         let given = self.configs.iter().map(|it| (it.name.as_str(), Some(it.value.clone())));
         let all = defaults.into_iter().chain(inherited).chain(flags).chain(given);
-        let configs: std::collections::BTreeMap<_, _> = all.filter_map(|(it, value)| Some((it.to_owned(), value?))).collect();
+        let configs: std::collections::BTreeMap<_, _> =
+            all.filter_map(|(it, value)| Some((it.to_owned(), value?))).collect();
         let brokers = cluster.nodes().await.len().max(1);
-        let replicas = source.partitions.first().map(|it| it.replicas.len().clamp(1, brokers) as i16);
+        let replicas = source
+            .partitions
+            .first()
+            .map(|it| it.replicas.len().clamp(1, brokers) as i16);
         let topic = NewTopic {
             name: self.name.clone(),
-            partitions: self.partitions.or(Some(source.partitions.len().clamp(1, brokers) as i32)),
+            partitions: self
+                .partitions
+                .or(Some(source.partitions.len().clamp(1, brokers) as i32)),
             replication_factor: self.replication_factor.or(replicas),
             configs: configs.into_iter().collect(),
         };
@@ -218,7 +238,11 @@ impl CreateArgs {
             window_ms: self.window,
             retain_ms: self.retain,
             time_field: self.time_field.clone(),
-            on_error: if self.on_error == "stop" { OnError::Stop } else { OnError::Skip },
+            on_error: if self.on_error == "stop" {
+                OnError::Stop
+            } else {
+                OnError::Skip
+            },
             ..Definition::new(&self.from, source_id)
         }
     }

@@ -1,8 +1,8 @@
 //! `weir view describe` and `weir view list`.
 
 use clap::Args;
-use serde::de::DeserializeOwned;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use weir_view::{Description, ViewState};
 
 use crate::cluster_args::ClusterArgs;

@@ -64,7 +64,9 @@ pub(super) async fn wait(WaitArgs { max_wait, view }: &WaitArgs) -> Result<(), T
             ViewState::Stopped => return Err(ToolError::Failed(format!("view '{name}' is stopped{reason}"))),
             state if is_late => {
                 let state = state.name();
-                return Err(ToolError::Failed(format!("view '{name}' has not caught up; it is {state}{reason}")));
+                return Err(ToolError::Failed(format!(
+                    "view '{name}' has not caught up; it is {state}{reason}"
+                )));
             }
             _ => tokio::time::sleep(POLL).await,
         }
@@ -89,7 +91,10 @@ pub(super) async fn resume(ResumeArgs { view, .. }: &ResumeArgs) -> Result<(), T
         return Err(ToolError::Failed(message));
     }
     let count = topic_setting(&cluster, name, RESUME_SETTING).await?;
-    let count = count.and_then(|it| it.parse::<i64>().ok()).unwrap_or(0).saturating_add(1);
+    let count = count
+        .and_then(|it| it.parse::<i64>().ok())
+        .unwrap_or(0)
+        .saturating_add(1);
     let change = ConfigChange::Set(RESUME_SETTING.to_owned(), count.to_string());
     cluster.alter_configs(&Resource::topic(name), &[change], false).await?;
     outcomes.push(Outcome::done(name));
@@ -100,9 +105,14 @@ pub(super) async fn delete(DeleteArgs { yes, view }: &DeleteArgs) -> Result<(), 
     let (cluster, name) = (view.cluster.connect().await?, &view.name);
     existing_topic(&cluster, name).await?;
     if topic_setting(&cluster, name, SETTING).await?.is_none() {
-        return Err(ToolError::Failed(format!("'{name}' is not a view: use `weir topic delete`")));
+        return Err(ToolError::Failed(format!(
+            "'{name}' is not a view: use `weir topic delete`"
+        )));
     }
-    confirm(*yes, &format!("Delete view {name}? A new one sees only what its source still retains."))?;
+    confirm(
+        *yes,
+        &format!("Delete view {name}? A new one sees only what its source still retains."),
+    )?;
     for outcome in cluster.delete_topics(&[name]).await? {
         outcome?;
     }

@@ -47,6 +47,8 @@ pub(super) async fn run(args: &ViewArgs) -> Result<(), ToolError> {
 fn milliseconds(text: &str) -> Result<i64, String> {
     let days = jiff::SpanRelativeTo::days_are_24_hours();
     let duration = text.parse::<jiff::Span>().and_then(|span| span.to_duration(days)).ok();
-    let ms = duration.and_then(|it| i64::try_from(it.as_millis()).ok()).filter(|ms| *ms > 0);
+    let ms = duration
+        .and_then(|it| i64::try_from(it.as_millis()).ok())
+        .filter(|ms| *ms > 0);
     ms.ok_or_else(|| "expected a duration such as 500ms, 30s, 1m, 12h or 7d".to_owned())
 }

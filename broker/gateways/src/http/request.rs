@@ -34,7 +34,9 @@ impl Path {
             _ => {}
         }
         if let Some(name) = path.strip_prefix("/views/") {
-            return Ok(Path::Views(Some(percent_decode_str(name).decode_utf8_lossy().into_owned())));
+            return Ok(Path::Views(Some(
+                percent_decode_str(name).decode_utf8_lossy().into_owned(),
+            )));
         }
         let Some(rest) = path.strip_prefix("/kv") else {
             return Ok(Path::Unknown);

@@ -21,7 +21,9 @@ impl TableService {
     ///
     /// Call it once, on the broker that has the client's request. That broker needs no replica of the view.
     pub(super) async fn check_view(&self, context: RequestContext<'_>, request: &Request) -> Result<()> {
-        let Request::Table(table, operation) = request else { return Ok(()) };
+        let Request::Table(table, operation) = request else {
+            return Ok(());
+        };
         let freshness = freshness(context.original.and_then(|(head, _)| head.uri.query()))?;
         let is_view = || is_view(&self.authorizer.node.image(), &table.name);
         if (freshness.is_none() && !is_view()) || context.headers.contains_key(&FORWARDED) {
@@ -34,14 +36,20 @@ impl TableService {
             _ => return Ok(()),
         };
         if !self.knows_view(&table.name).await? {
-            let message = format!("min_offset, fresh and stale apply to views, and '{}' is not one", table.name);
+            let message = format!(
+                "min_offset, fresh and stale apply to views, and '{}' is not one",
+                table.name
+            );
             return Err(Error::invalid(message).into());
         }
         let freshness = freshness.unwrap_or_default();
         if table.reading != Reading::Newest && (freshness.fresh || !freshness.min_offsets.is_empty()) {
             return Err(Error::invalid("min_offset and fresh cannot be combined with follower or as_of").into());
         }
-        Ok(self.views()?.await_readable(table.name.clone(), keys, freshness).await?)
+        Ok(self
+            .views()?
+            .await_readable(table.name.clone(), keys, freshness)
+            .await?)
     }
 
     /// Describes a view, after waiting for the freshness that the URL's `query` asks for.
@@ -70,11 +78,18 @@ impl TableService {
         // Without a controller, this broker's metadata has to do.
         let _ = self.tables.know_newest().await;
         let image = self.authorizer.node.image().clone();
-        let is_visible = |name: &&str| self.authorizer.of_table(caller, Permission::Describe, name, false).is_ok();
+        let is_visible = |name: &&str| {
+            self.authorizer
+                .of_table(caller, Permission::Describe, name, false)
+                .is_ok()
+        };
         let names = image.topics().map(|it| &*it.name).filter(|name| is_view(&image, name));
         let mut names: Vec<_> = names.filter(is_visible).collect();
         names.sort_unstable();
-        let described: Vec<_> = names.into_iter().map(|name| self.describe_view(caller, name, None)).collect();
+        let described: Vec<_> = names
+            .into_iter()
+            .map(|name| self.describe_view(caller, name, None))
+            .collect();
         let mut views = futures_util::future::join_all(described).await;
         views.retain(|view| !view.as_ref().is_err_and(|deleted| deleted.status == 404));
         Ok(serde_json::json!({ "views": views.into_iter().collect::<Result<Vec<_>>>()? }))
@@ -89,7 +104,9 @@ impl TableService {
     }
 
     fn views(&self) -> Result<std::sync::Arc<dyn tables::ViewService>> {
-        self.tables.views().ok_or_else(|| ApiError::unavailable("this broker is not running views"))
+        self.tables
+            .views()
+            .ok_or_else(|| ApiError::unavailable("this broker is not running views"))
     }
 }
 
@@ -121,7 +138,10 @@ fn freshness(query: Option<&str>) -> Result<Option<Freshness>, Error> {
             }
             _ => {
                 for text in value.split(',') {
-                    let position = text.parse::<Revision>().ok().filter(|it| it.partition >= 0 && it.offset >= 0);
+                    let position = text
+                        .parse::<Revision>()
+                        .ok()
+                        .filter(|it| it.partition >= 0 && it.offset >= 0);
                     let position = position.ok_or_else(|| invalid("a source partition and offset, such as 3:1041"))?;
                     freshness.min_offsets.push((position.partition, position.offset));
                 }

@@ -83,7 +83,11 @@ fn table_problems(tables: &Tables) -> Vec<TableProblem> {
         TableProblem::new(Some((topic.to_string(), TableProblem::MISPLACED_KEYS)), reason)
     });
     let views = tables.views().into_iter().flat_map(|views| views.problems()).map(|it| {
-        let kind = if it.is_stopped { TableProblem::VIEW_STOPPED } else { TableProblem::VIEW_PAUSED };
+        let kind = if it.is_stopped {
+            TableProblem::VIEW_STOPPED
+        } else {
+            TableProblem::VIEW_PAUSED
+        };
         TableProblem::new(Some((it.view, kind)), it.reason)
     });
     full.into_iter().chain(closed).chain(misplaced).chain(views).collect()

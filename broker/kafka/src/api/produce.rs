@@ -479,10 +479,10 @@ impl Work {
             })?;
         }
         if settings.row_check != node::RowCheck::None && tables::is_view(&node.image(), &partition.topic) {
-            return Err(ProduceError {
+            return Err(Stop::Refused(ProduceError {
                 message: Some(tables::view_is_read_only(&partition.topic)),
                 ..ProduceError::from(ResponseError::PolicyViolation)
-            });
+            }));
         }
         let now_ms = node.clock().wall_ms();
         let admitted = admitted.transpose()?.unwrap_or_default();

@@ -35,6 +35,8 @@ pub struct Writer {
     progress: Vec<Progress>,
 }
 
+type ReadRow<'a> = &'a dyn Fn(&[u8]) -> Result<Option<Bytes>, Paused>;
+
 /// What a fold depends on.
 #[derive(Clone, Copy)]
 pub struct FoldContext<'a> {
@@ -43,7 +45,7 @@ pub struct FoldContext<'a> {
     /// The state after all batches in the log.
     pub state: &'a State,
     /// Reads a row of the view, after all batches in the log.
-    pub read_row: &'a dyn Fn(&[u8]) -> Result<Option<Bytes>, Paused>,
+    pub read_row: ReadRow<'a>,
     /// The wall clock.
     pub now_ms: i64,
     /// The source's number of partitions.
@@ -88,7 +90,9 @@ impl Writer {
     /// The source partitions to read, and from where. There are none while it has input or is stopped.
     pub fn wanted(&self) -> impl Iterator<Item = (i32, Position)> {
         let is_ready = !self.has_input() && self.draft.stop.is_none();
-        (0..).zip(self.draft.positions.iter().copied()).filter(move |_| is_ready)
+        (0..)
+            .zip(self.draft.positions.iter().copied())
+            .filter(move |_| is_ready)
     }
 
     /// Whether a request for this source partition may wait for new records. The first one must not, because it samples the offsets.
@@ -104,7 +108,9 @@ impl Writer {
 
     /// Queues the response to a request that was sent at `asked_ms`. A repeated or outdated one is ignored.
     pub fn receive(&mut self, share: Share, asked_ms: i64) {
-        let position = usize::try_from(share.partition).ok().and_then(|it| self.draft.positions.get(it));
+        let position = usize::try_from(share.partition)
+            .ok()
+            .and_then(|it| self.draft.positions.get(it));
         let is_queued = self.input.iter().any(|(queued, _)| queued.partition == share.partition);
         if position == Some(&share.from) && !is_queued && self.draft.stop.is_none() {
             self.input.push_back((share, asked_ms));
@@ -156,7 +162,10 @@ impl Writer {
             return;
         };
         // An earlier leader's clock may have been ahead. Going back would restart a deleted window from zero.
-        let earlier = self.draft.horizon_ms.filter(|_| !PlantedBug::HorizonFromLeaderClock.is_planted());
+        let earlier = self
+            .draft
+            .horizon_ms
+            .filter(|_| !PlantedBug::HorizonFromLeaderClock.is_planted());
         let horizon_ms = (context.now_ms - retain_ms).max(earlier.unwrap_or(i64::MIN));
         self.draft.horizon_ms = Some(horizon_ms);
         output.expire(horizon_ms);
@@ -175,7 +184,9 @@ impl Writer {
                     return Ok(());
                 }
                 let record = Some((share.partition, change.offset));
-                if let Some(reason) = objection(context, share.partition, change).filter(|_| self.draft.accepted != record) {
+                if let Some(reason) =
+                    objection(context, share.partition, change).filter(|_| self.draft.accepted != record)
+                {
                     self.stop(reason, record);
                     return Ok(());
                 }
@@ -201,10 +212,15 @@ impl Writer {
         let lag_ms = context.now_ms - self.draft.complete_ms();
         let cause = match (share.loss, compacted) {
             (Some(Loss::Deleted), _) => {
-                format!("offsets {from} to {} were deleted before the view read them", share.next.next - 1)
+                format!(
+                    "offsets {from} to {} were deleted before the view read them",
+                    share.next.next - 1
+                )
             }
             (Some(Loss::Diverged), _) => {
-                format!("the log was truncated or restored, and lacks records below offset {from} that the view has read")
+                format!(
+                    "the log was truncated or restored, and lacks records below offset {from} that the view has read"
+                )
             }
             (None, Some(_)) if definition.check_source(true).is_err() => {
                 format!("compaction removed records after offset {from} before the view read them")
@@ -269,5 +285,8 @@ fn objection(context: FoldContext<'_>, partition: i32, change: &Change) -> Optio
         }
         _ => return None,
     };
-    Some(format!("{}-{partition} at offset {}: {cause}", definition.source, change.offset))
+    Some(format!(
+        "{}-{partition} at offset {}: {cause}",
+        definition.source, change.offset
+    ))
 }

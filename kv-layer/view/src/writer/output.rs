@@ -129,7 +129,11 @@ impl<'a> Output<'a> {
     fn add(&mut self, change: &Change, draft: &mut Checkpoint) -> Result<(), Paused> {
         let event: Event<'_> = serde_json::from_slice(&change.value)
             .map_err(|error| Paused(format!("cannot decode a change from the source's leader: {error}")))?;
-        if event.window_end_ms.zip(draft.horizon_ms).is_some_and(|(end, horizon)| end <= horizon) {
+        if event
+            .window_end_ms
+            .zip(draft.horizon_ms)
+            .is_some_and(|(end, horizon)| end <= horizon)
+        {
             draft.late += 1;
             return Ok(());
         }

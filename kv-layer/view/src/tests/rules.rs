@@ -1,0 +1,226 @@
+//! Rules that the simulation does not reach, on a view with one partition and a source with one.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use model::KeyFormat;
+
+use crate::{
+    Checkpoint, DecodeError, Definition, FoldContext, MappedBatch, Mapper, Position, Share, ShareBuilder, SourceBounds,
+    SourceRecord, State, Writer, decode_shares, encode_shares,
+};
+
+struct Rig {
+    mapper: Mapper,
+    state: State,
+    rows: BTreeMap<Bytes, Bytes>,
+    /// The source's log from offset 0, as `key=value`. An empty value is a tombstone.
+    log: Vec<String>,
+    start: i64,
+    resume: i64,
+}
+
+fn parse(fields: &str) -> Result<Definition, String> {
+    Definition::parse(&format!(r#"{{"version":1,"source":"t",{fields}}}"#)).map_err(|it| it.to_string())
+}
+
+impl Rig {
+    fn new(fields: &str) -> Self {
+        let definition = parse(fields).unwrap();
+        Rig {
+            state: State::new(definition.is_aggregate(), 0),
+            mapper: Mapper::new(definition, KeyFormat::default(), 1).unwrap(),
+            rows: BTreeMap::new(),
+            log: Vec::new(),
+            start: 0,
+            resume: 0,
+        }
+    }
+
+    fn share(&self, from: Position) -> Share {
+        let end = self.log.len() as i64;
+        let bounds = SourceBounds {
+            start: self.start,
+            last_stable: end,
+            high_watermark: end,
+            end,
+            epoch_end: Some(end),
+        };
+        let map = |(offset, line): (i64, &String)| {
+            let (key, value) = line.split_once('=').unwrap();
+            let field = |text: &str| (!text.is_empty()).then(|| Bytes::from(text.to_owned()));
+            let record = SourceRecord {
+                offset,
+                epoch: 0,
+                timestamp: offset,
+                key: field(key),
+                value: field(value),
+            };
+            self.mapper.map(&record, &|_| unreachable!()).unwrap()
+        };
+        let mut share = ShareBuilder::new(0, from, bounds, 0, usize::MAX);
+        if share.wanted().is_some() {
+            share.push(&MappedBatch {
+                next_offset: end,
+                changes: (0..).zip(&self.log).filter_map(map).collect(),
+                ..MappedBatch::default()
+            });
+        }
+        share.finish()
+    }
+
+    /// Adds records to the source, and has a new leader read them. Returns the rows as `key=value`.
+    fn feed(&mut self, records: &[&str]) -> Vec<String> {
+        self.log.extend(records.iter().map(|it| it.to_string()));
+        let mut writer = Writer::new(self.state.checkpoint().unwrap(), 1, 0);
+        for _ in 0..3 {
+            for share in Vec::from_iter(writer.wanted().map(|(_, from)| self.share(from))) {
+                writer.receive(share, 0);
+            }
+            let folded = writer.fold(FoldContext {
+                mapper: &self.mapper,
+                state: &self.state,
+                read_row: &|key| Ok(self.rows.get(key).cloned()),
+                now_ms: 0,
+                source_partitions: 1,
+                source_tombstone_ms: None,
+                resume: self.resume,
+                max_bytes: 1 << 20,
+                is_awaited: true,
+            });
+            for record in folded.unwrap().into_iter().flat_map(|it| it.records) {
+                self.state.apply(&record, 0).unwrap();
+                self.rows.remove(&record.key);
+                self.rows.extend(record.value.map(|value| (record.key, value)));
+            }
+        }
+        let text = |(key, row): (&Bytes, &Bytes)| String::from_utf8([key, &b"="[..], row].concat()).unwrap();
+        self.rows.iter().map(text).collect()
+    }
+
+    fn checkpoint(&self) -> &Checkpoint {
+        self.state.checkpoint().unwrap().unwrap()
+    }
+}
+
+#[test]
+fn contradictory_definitions_are_refused() {
+    for (fields, reason) in [
+        (r#""format":"bytes","where":"n = 1""#, "no fields"),
+        (r#""key":["a"],"sum":["n"]"#, "omit --key"),
+        (r#""unwrap":"debezium","group_by":["a"]"#, "never retract"),
+        (r#""time_field":"at""#, "need --window"),
+        (r#""window_ms":0"#, "between 1 ms"),
+        (r#""group_by":["count"]"#, "two fields named 'count'"),
+        (r#""sum":["a.b","a_b"]"#, "two fields named 'sum_a_b'"),
+        (r#""key":["a..b"]"#, "field 'a..b'"),
+    ] {
+        let problem = parse(fields).unwrap_err();
+        assert!(problem.contains(reason), "{fields}: {problem}");
+    }
+    let definition = parse(r#""key":["a"],"where":"n > 1""#).unwrap();
+    assert_eq!(Definition::parse(&definition.to_json()), Ok(definition));
+}
+
+#[test]
+fn fields_of_the_value_form_a_key() {
+    let mut rig = Rig::new(r#""key":["d.id","n"],"where":"on = true""#);
+    let on = r#"{"d":{"id":"a/b"},"n":1.0,"on":true}"#;
+    let rows = rig.feed(&[&format!("={on}"), r#"={"on":false}"#, r#"={"on":true}"#, "x="]);
+    assert_eq!(rows, [format!("a%2Fb/1={on}")]);
+    let skips = rig
+        .checkpoint()
+        .recent_skips
+        .iter()
+        .map(|it| (it.offset, it.reason.as_str()));
+    let expected = [
+        (2, "the key field d.id is missing or null"),
+        (3, "the record has no value"),
+    ];
+    assert_eq!(Vec::from_iter(skips), expected);
+    assert!(rig.feed(&[&format!("={}", on.replace("true", "false"))]).is_empty());
+}
+
+#[test]
+fn sums_are_exact_across_batches() {
+    let mut rig = Rig::new(r#""sum":["i","f","none"],"max":["i"]"#);
+    rig.feed(&[
+        r#"={"i":18446744073709551615,"f":1e100}"#,
+        r#"={"i":18446744073709551615,"f":0.5}"#,
+    ]);
+    let rows = rig.feed(&[r#"={"i":-1,"f":-1e100}"#, r#"={"i":"7"}"#]);
+    let row =
+        r#"all={"count":3,"sum_i":36893488147419103229,"sum_f":0.5,"sum_none":null,"max_i":18446744073709551615}"#;
+    assert_eq!((rows, rig.checkpoint().skipped), (vec![row.to_owned()], 1));
+}
+
+#[test]
+fn debezium_placeholders_are_filled_before_the_filter_and_a_truncate_stops() {
+    let mut rig = Rig::new(r#""unwrap":"debezium","where":"text != 'hidden'""#);
+    let event =
+        |id: u8, n: u8, text: &str| format!(r#"{{"id":{id}}}={{"op":"u","after":{{"n":{n},"text":"{text}"}}}}"#);
+    rig.feed(&[&event(1, 1, "long")]);
+    let missing = "__debezium_unavailable_value";
+    let rows = rig.feed(&[&event(1, 2, missing), &event(1, 3, missing), &event(2, 1, missing)]);
+    assert_eq!(
+        (rows[0].as_str(), rig.checkpoint().unfilled),
+        (r#"1={"n":3,"text":"long"}"#, 1)
+    );
+    assert_eq!(rig.feed(&[r#"={"op":"t"}"#, r#"{"id":2}={"op":"d"}"#]).len(), 2);
+    assert!(
+        rig.checkpoint()
+            .stop_reason(0)
+            .unwrap()
+            .starts_with("t-0 at offset 4: the source table was truncated")
+    );
+    rig.resume = 1;
+    assert_eq!(rig.feed(&[]).len(), 1);
+}
+
+#[test]
+fn resuming_accepts_one_loss_and_not_the_next() {
+    let mut rig = Rig::new(r#""format":"bytes""#);
+    rig.feed(&["a=1"]);
+    rig.start = 2;
+    assert_eq!(rig.feed(&["b=2", "c=3"]), ["a=1"]);
+    let reason = "t-0: offsets 1 to 1 were deleted before the view read them";
+    assert_eq!(rig.checkpoint().stop_reason(0), Some(reason));
+    rig.resume = 1;
+    assert_eq!(rig.feed(&[]), ["a=1", "c=3"]);
+    rig.log.pop();
+    rig.feed(&[]);
+    assert!(
+        rig.checkpoint()
+            .stop_reason(1)
+            .unwrap()
+            .contains("truncated or restored")
+    );
+    rig.resume = 2;
+    rig.feed(&[]);
+    assert_eq!(rig.feed(&["d=4"]), ["a=1", "c=3", "d=4"]);
+}
+
+#[test]
+fn an_unavailable_registry_skips_nothing() {
+    let record = SourceRecord {
+        offset: 0,
+        epoch: 0,
+        timestamp: 0,
+        key: Some("k".into()),
+        value: Some("\0\0\0\0\x01".into()),
+    };
+    let mapped = Rig::new(r#""format":"schema""#)
+        .mapper
+        .map(&record, &|_| Err(DecodeError::Unavailable("down".into())));
+    assert_eq!(mapped.unwrap_err().to_string(), "down");
+}
+
+#[test]
+fn shares_survive_the_wire_and_cut_responses_are_errors() {
+    let mut rig = Rig::new(r#""format":"json""#);
+    rig.log = ["a={}", "b=", "c=oops"].map(str::to_owned).into();
+    let shares = [Err("no leader".to_owned()), Ok(rig.share(Position::EARLIEST))];
+    let bytes = encode_shares(&shares);
+    assert_eq!(decode_shares(bytes.clone()).unwrap(), shares);
+    assert!((0..bytes.len()).all(|length| decode_shares(bytes.slice(..length)).is_err()));
+}

@@ -1,0 +1,153 @@
+//! A simulated source partition, with transactions, leader changes, retention and compaction.
+
+use bytes::Bytes;
+
+use crate::{DecodeError, MappedBatch, Mapper, Position, Share, ShareBuilder, SourceBounds, SourceRecord};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Content {
+    Number(i64),
+    Tombstone,
+    Invalid,
+    Commit,
+    Abort,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Entry {
+    pub(super) key: u8,
+    pub(super) content: Content,
+    pub(super) timestamp: i64,
+    pub(super) is_transactional: bool,
+    pub(super) produced_ms: i64,
+    pub(super) epoch: i32,
+    pub(super) is_compacted_away: bool,
+}
+
+/// Entries stay after retention and compaction, for the oracle. At most one transaction is open.
+#[derive(Debug, Default)]
+pub(super) struct SourceLog {
+    pub(super) entries: Vec<Entry>,
+    pub(super) start: usize,
+    pub(super) high_watermark: usize,
+    pub(super) epoch: i32,
+}
+
+impl Entry {
+    fn is_marker(&self) -> bool {
+        matches!(self.content, Content::Commit | Content::Abort)
+    }
+
+    fn record(&self, offset: usize) -> SourceRecord {
+        let value = match self.content {
+            Content::Number(n) => Some(format!(r#"{{"k":"k{}","n":{n}}}"#, self.key).into()),
+            Content::Tombstone => None,
+            _ => Some(Bytes::from_static(b"oops")),
+        };
+        SourceRecord {
+            offset: offset as i64,
+            epoch: self.epoch,
+            timestamp: self.timestamp,
+            key: Some(format!("k{}", self.key).into()),
+            value,
+        }
+    }
+}
+
+impl SourceLog {
+    pub(super) fn last_stable(&self) -> usize {
+        let committed = &self.entries[..self.high_watermark];
+        let after_markers = committed.iter().rposition(Entry::is_marker).map_or(0, |it| it + 1);
+        let first_open = (after_markers..committed.len()).find(|it| committed[*it].is_transactional);
+        first_open.unwrap_or(self.high_watermark)
+    }
+
+    fn is_aborted(&self, offset: usize) -> bool {
+        let marker = self.entries[offset..].iter().find(|it| it.is_marker());
+        self.entries[offset].is_transactional && marker.is_some_and(|it| it.content == Content::Abort)
+    }
+
+    /// The records that a `read_committed` consumer would have got below `end`, had nothing been deleted.
+    pub(super) fn visible(&self, end: usize) -> impl Iterator<Item = (usize, &Entry)> {
+        let entries = self.entries[..end.min(self.last_stable())].iter().enumerate();
+        entries.filter(|(offset, entry)| !entry.is_marker() && !self.is_aborted(*offset))
+    }
+
+    /// Commits everything that was produced before this time.
+    pub(super) fn commit_before(&mut self, ms: i64) {
+        let old = self.entries.iter().take_while(|it| it.produced_ms < ms).count();
+        self.high_watermark = self.high_watermark.max(old);
+    }
+
+    pub(super) fn change_leader(&mut self) {
+        self.entries.truncate(self.high_watermark);
+        self.epoch += 1;
+    }
+
+    /// Removes overwritten records, and tombstones that were produced before this time.
+    pub(super) fn compact(&mut self, tombstones_before_ms: i64) {
+        let visible: Vec<_> = self.visible(usize::MAX).map(|(offset, it)| (offset, it.key)).collect();
+        for (place, (offset, key)) in visible.iter().enumerate() {
+            let entry = &mut self.entries[*offset];
+            entry.is_compacted_away |= visible[place + 1..].iter().any(|(_, later)| later == key)
+                || (entry.content == Content::Tombstone && entry.produced_ms < tombstones_before_ms);
+        }
+    }
+
+    /// Serves a pull as the broker does. It reads at most `max_batches`, of up to three records each.
+    pub(super) fn pull(&self, pull: Pull<'_>) -> Share {
+        let later = self.entries.iter().position(|it| it.epoch > pull.from.epoch);
+        let bounds = SourceBounds {
+            start: self.start as i64,
+            last_stable: self.last_stable() as i64,
+            high_watermark: self.high_watermark as i64,
+            end: self.entries.len() as i64,
+            epoch_end: Some(later.unwrap_or(self.entries.len()) as i64),
+        };
+        let mut share = ShareBuilder::new(pull.partition, pull.from, bounds, pull.view_partition, pull.max_bytes);
+        for _ in 0..pull.max_batches {
+            let Some(from) = share.wanted().map(|it| it as usize) else {
+                break;
+            };
+            let end = self.last_stable().max(from + 1);
+            match (from..end).find(|it| !self.entries[*it].is_compacted_away) {
+                Some(first) => share.push(&self.batch(first, end, &pull)),
+                None => share.skip_to_end(),
+            }
+        }
+        share.finish()
+    }
+
+    fn batch(&self, first: usize, end: usize, pull: &Pull<'_>) -> MappedBatch {
+        let epoch = self.entries[first].epoch;
+        let same_epoch = (first..end).take(3).take_while(|it| self.entries[*it].epoch == epoch);
+        let offsets = first..first + same_epoch.count();
+        let is_read = |offset: &usize| {
+            let entry = &self.entries[*offset];
+            !entry.is_compacted_away && !entry.is_marker() && (pull.reads_aborted || !self.is_aborted(*offset))
+        };
+        let no_registry = |_: &[u8]| Err(DecodeError::Unavailable(String::new()));
+        let map = |offset: usize| {
+            pull.mapper
+                .map(&self.entries[offset].record(offset), &no_registry)
+                .unwrap()
+        };
+        MappedBatch {
+            base_offset: first as i64,
+            next_offset: offsets.end as i64,
+            epoch,
+            has_gaps: self.entries[offsets.clone()].iter().any(|it| it.is_compacted_away),
+            changes: offsets.filter(is_read).filter_map(map).collect(),
+        }
+    }
+}
+
+pub(super) struct Pull<'a> {
+    pub(super) mapper: &'a Mapper,
+    pub(super) partition: i32,
+    pub(super) from: Position,
+    pub(super) view_partition: i32,
+    pub(super) max_batches: usize,
+    pub(super) max_bytes: usize,
+    pub(super) reads_aborted: bool,
+}

@@ -1,0 +1,218 @@
+//! A simulated view partition: its replicated log, its cleaner, and a leader that does what the broker's loop does.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::{CHECKPOINT_KEY, Checkpoint, FoldContext, Mapper, Share, State, ViewRecord, Writer};
+
+/// The view's `delete.retention.ms`.
+pub(super) const TOMBSTONE_MS: i64 = 1_000;
+
+/// Mistakes of the code around the decisions, which the simulation models.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ShellBug {
+    CheckpointInOwnBatch,
+    /// A writer is used in a later epoch than its own.
+    NoEpochCheck,
+    /// A batch is appended although the log has changed since the fold.
+    NoEndCheck,
+    /// A new leader reads the checkpoint before the batches that it has inherited are committed.
+    CheckpointReadTooEarly,
+    /// The next fold begins before the previous batch is applied.
+    FoldOverCommittedRows,
+    AbortedApplied,
+    MinOffsetOnUncommitted,
+}
+
+struct Stored {
+    record: ViewRecord,
+    appended_ms: i64,
+    /// When the cleaner may drop it, once it has seen this tombstone.
+    horizon_ms: Option<i64>,
+}
+
+pub(super) struct Leader {
+    pub(super) writer: Writer,
+    /// Responses on their way, with the time of their requests.
+    pub(super) responses: Vec<(Share, i64)>,
+    state: State,
+    /// Batches in `state`.
+    applied: usize,
+    /// Where the log ended after its last append.
+    appended: usize,
+}
+
+pub(super) struct ViewLog {
+    is_aggregate: bool,
+    bug: Option<ShellBug>,
+    batches: Vec<Vec<Stored>>,
+    committed: usize,
+    /// The committed rows and checkpoint, as a table has them.
+    pub(super) rows: BTreeMap<Bytes, Bytes>,
+    pub(super) checkpoint: Option<Checkpoint>,
+    pub(super) leader: Option<Leader>,
+    /// How far the leader's clock is ahead.
+    pub(super) skew_ms: i64,
+    /// When the cleaning replica last looked at its log, what it found, and the time that it derived.
+    checked: (i64, usize),
+    tombstone_clock_ms: i64,
+}
+
+fn checkpoint_of(batch: &[Stored]) -> Option<Checkpoint> {
+    let last = batch.last().filter(|it| it.record.key == CHECKPOINT_KEY)?;
+    Some(Checkpoint::decode(last.record.header.as_ref()?).unwrap())
+}
+
+impl ViewLog {
+    pub(super) fn new(is_aggregate: bool, bug: Option<ShellBug>) -> Self {
+        ViewLog {
+            is_aggregate,
+            bug,
+            batches: Vec::new(),
+            committed: 0,
+            rows: BTreeMap::new(),
+            checkpoint: None,
+            leader: None,
+            skew_ms: 0,
+            checked: (0, 0),
+            tombstone_clock_ms: 0,
+        }
+    }
+
+    pub(super) fn uncommitted(&self) -> usize {
+        self.batches.len() - self.committed
+    }
+
+    /// Commits one batch. Returns whether it had a checkpoint.
+    pub(super) fn commit(&mut self) -> bool {
+        let Some(batch) = self.batches.get(self.committed) else {
+            return false;
+        };
+        self.committed += 1;
+        for Stored { record, .. } in batch {
+            match &record.value {
+                Some(value) => self.rows.insert(record.key.clone(), value.clone()),
+                None => self.rows.remove(&record.key),
+            };
+        }
+        checkpoint_of(batch).map(|it| self.checkpoint = Some(it)).is_some()
+    }
+
+    /// Ends the epoch. The next leader has only `kept` of the uncommitted batches.
+    pub(super) fn fail_over(&mut self, kept: usize, skew_ms: i64) {
+        self.batches.truncate(self.committed + kept);
+        self.skew_ms = skew_ms;
+        match &mut self.leader {
+            Some(leader) if self.bug == Some(ShellBug::NoEpochCheck) => leader.appended = self.batches.len(),
+            _ => self.leader = None,
+        }
+    }
+
+    /// Starts a writer from the cleaned log, as after a restart. A new leader calls this only after it has committed its log.
+    pub(super) fn lead(&mut self, source_partitions: usize, now_ms: i64) -> Result<(), String> {
+        let mut leader = Leader {
+            writer: Writer::new(None, source_partitions, now_ms + self.skew_ms),
+            responses: Vec::new(),
+            state: State::new(self.is_aggregate, 7),
+            applied: 0,
+            appended: self.committed,
+        };
+        leader.catch_up(&self.batches[..self.committed]);
+        let checkpoint = leader.state.checkpoint().map_err(|it| it.to_string())?;
+        leader.writer = Writer::new(checkpoint, source_partitions, now_ms + self.skew_ms);
+        if self.bug == Some(ShellBug::CheckpointReadTooEarly) {
+            leader.appended = self.batches.len();
+        }
+        self.leader = Some(leader);
+        Ok(())
+    }
+
+    pub(super) fn fold(&mut self, mapper: &Mapper, source: (usize, Option<i64>), now_ms: i64, max_bytes: usize) {
+        let Some(leader) = &mut self.leader else { return };
+        if self.committed < leader.appended && self.bug != Some(ShellBug::FoldOverCommittedRows) {
+            return;
+        }
+        leader.catch_up(&self.batches[..self.committed.min(leader.appended)]);
+        let now_ms = now_ms + self.skew_ms;
+        let folded = leader.writer.fold(FoldContext {
+            mapper,
+            state: &leader.state,
+            read_row: &|_| unreachable!("only Debezium's placeholders need a row"),
+            now_ms,
+            source_partitions: source.0,
+            source_tombstone_ms: source.1,
+            resume: 0,
+            max_bytes,
+            is_awaited: now_ms % 2 == 0,
+        });
+        let Some(batch) = folded.unwrap() else { return };
+        if self.batches.len() != leader.appended && self.bug != Some(ShellBug::NoEndCheck) {
+            self.leader = None;
+            return;
+        }
+        let stored = |record| Stored {
+            record,
+            appended_ms: now_ms,
+            horizon_ms: None,
+        };
+        let mut records: Vec<_> = batch.records.into_iter().map(stored).collect();
+        if self.bug == Some(ShellBug::CheckpointInOwnBatch) && records.len() > 1 {
+            self.batches.push(records.drain(..records.len() - 1).collect());
+        }
+        self.batches.push(records);
+        leader.appended = self.batches.len();
+    }
+
+    /// The checkpoint that releases a waiting reader.
+    pub(super) fn published(&self) -> Option<Checkpoint> {
+        match self.bug == Some(ShellBug::MinOffsetOnUncommitted) {
+            true => checkpoint_of(self.batches.last()?),
+            false => self.checkpoint.clone(),
+        }
+    }
+
+    /// A replica looks at its log, and sets the time by which tombstones expire.
+    pub(super) fn follow(&mut self, now_ms: i64) {
+        let (absent_ms, seen) = std::mem::replace(&mut self.checked, (now_ms, self.committed));
+        if let Some(checkpoint) = self.checkpoint.as_ref().filter(|_| seen < self.committed) {
+            self.tombstone_clock_ms = checkpoint.tombstone_clock_ms(absent_ms);
+        }
+        if let Some(leader) = &mut self.leader {
+            leader.state.forget_tombstones(self.tombstone_clock_ms - TOMBSTONE_MS);
+        }
+    }
+
+    /// Compacts as the broker's cleaner does. Returns how many tombstones have expired.
+    pub(super) fn clean(&mut self, now_ms: i64) -> u64 {
+        let (mut seen, mut dropped) = (Vec::new(), 0);
+        // A replica's state follows its log long before the cleaner can drop a tombstone.
+        let end = self.leader.as_ref().map_or(self.committed, |it| it.applied);
+        for batch in self.batches[..end].iter_mut().rev() {
+            batch.retain_mut(|stored| {
+                if seen.contains(&stored.record.key) {
+                    return false;
+                }
+                seen.push(stored.record.key.clone());
+                let has_expired = stored
+                    .horizon_ms
+                    .is_some_and(|it| it <= now_ms.min(self.tombstone_clock_ms));
+                if stored.record.value.is_none() {
+                    stored.horizon_ms.get_or_insert(now_ms + TOMBSTONE_MS);
+                }
+                dropped += u64::from(has_expired);
+                !has_expired
+            });
+        }
+        dropped
+    }
+}
+
+impl Leader {
+    fn catch_up(&mut self, committed: &[Vec<Stored>]) {
+        for stored in committed[self.applied..].iter().flatten() {
+            self.state.apply(&stored.record, stored.appended_ms).unwrap();
+        }
+        self.applied = committed.len();
+    }
+}

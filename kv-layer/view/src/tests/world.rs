@@ -1,0 +1,362 @@
+//! One history: random steps of producers, source leaders, view leaders and cleaners, with the invariants checked at every commit.
+
+use std::collections::BTreeMap;
+
+use model::KeyFormat;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::Value;
+
+use super::oracle::{self, MIN_NUMBER, WINDOW_MS};
+use super::source::{Content, Entry, Pull, SourceLog};
+use super::view::{ShellBug, ViewLog};
+use crate::{Checkpoint, Definition, Mapper, Position};
+
+const STEPS: usize = 700;
+const KEYS: u8 = 5;
+const VIEW_PARTITIONS: usize = 2;
+/// Producers' clocks differ by this much, and records commit within it. It is well below the view's `delete.retention.ms`, so a record that
+/// is produced after a tombstone has expired is also the newer one.
+const SLACK_MS: i64 = 100;
+/// A compacted source's `delete.retention.ms`.
+const SOURCE_TOMBSTONE_MS: i64 = 3_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scenario {
+    /// Keys in any partition, and the source grows.
+    Latest,
+    /// Windowed sums, and leaders' clocks that are seconds apart.
+    Windows,
+    /// As `Latest`, and retention may overtake the view.
+    Retention,
+    /// Each key in one partition, and compaction may overtake the view.
+    Compaction,
+}
+
+/// How much a run has exercised.
+#[derive(Debug, Default)]
+pub(super) struct Coverage {
+    pub(super) commits: u64,
+    pub(super) failovers: u64,
+    pub(super) stops: u64,
+    pub(super) dropped_tombstones: u64,
+}
+
+pub(super) struct World {
+    rng: StdRng,
+    scenario: Scenario,
+    bug: Option<ShellBug>,
+    mapper: Mapper,
+    now_ms: i64,
+    sources: Vec<SourceLog>,
+    views: Vec<ViewLog>,
+    /// A source partition that no view can reach for a while.
+    unreachable: Option<i32>,
+    coverage: Coverage,
+}
+
+impl World {
+    pub(super) fn new(seed: u64, bug: Option<ShellBug>) -> Self {
+        let scenarios = [
+            Scenario::Latest,
+            Scenario::Windows,
+            Scenario::Retention,
+            Scenario::Compaction,
+        ];
+        let scenario = scenarios[seed as usize % scenarios.len()];
+        let mut definition = Definition::new("t", "");
+        definition.condition = Some(format!("n >= {MIN_NUMBER}"));
+        if scenario == Scenario::Windows {
+            (definition.group_by, definition.sum) = (vec!["k".into()], vec!["n".into()]);
+            (definition.window_ms, definition.retain_ms) = (Some(WINDOW_MS), Some(4 * WINDOW_MS));
+        }
+        World {
+            rng: StdRng::seed_from_u64(seed),
+            scenario,
+            bug,
+            now_ms: 1_800_000_000_000,
+            sources: vec![SourceLog::default(), SourceLog::default()],
+            views: Vec::from_iter((0..VIEW_PARTITIONS).map(|_| ViewLog::new(definition.is_aggregate(), bug))),
+            mapper: Mapper::new(definition, KeyFormat::default(), VIEW_PARTITIONS as i32).unwrap(),
+            unreachable: None,
+            coverage: Coverage::default(),
+        }
+    }
+
+    pub(super) fn run(mut self) -> Result<Coverage, String> {
+        for _ in 0..STEPS {
+            let ms = self.rng.random_range(0..6);
+            self.pass(ms);
+            match self.rng.random_range(0..10) {
+                0..3 => self.step_source(),
+                _ => self.step_view()?,
+            }
+        }
+        self.settle().map(|()| self.coverage)
+    }
+
+    fn pass(&mut self, ms: i64) {
+        self.now_ms += ms;
+        self.sources
+            .iter_mut()
+            .for_each(|log| log.commit_before(self.now_ms - SLACK_MS));
+    }
+
+    fn step_source(&mut self) {
+        let partition = self.rng.random_range(0..self.sources.len());
+        let has_started = |view: &ViewLog| {
+            view.checkpoint
+                .as_ref()
+                .is_some_and(|it| !it.positions.contains(&Position::EARLIEST))
+        };
+        let log = &mut self.sources[partition];
+        match (self.rng.random_range(0..100), self.scenario) {
+            (0..45, _) => self.produce(partition),
+            (45..52, _) => {
+                let marker = if self.rng.random_bool(0.6) {
+                    Content::Commit
+                } else {
+                    Content::Abort
+                };
+                self.append(partition, 0, marker, true);
+            }
+            (52..72, _) => log.commit_before(i64::MAX),
+            (72..76, _) => log.change_leader(),
+            (76..86, _) => {
+                let ms = self.rng.random_range(300..1_500);
+                self.pass(ms);
+            }
+            (86..90, _) => self.unreachable = self.rng.random_bool(0.6).then_some(partition as i32),
+            (90.., Scenario::Compaction) => log.compact(self.now_ms - SOURCE_TOMBSTONE_MS - 3 * SLACK_MS),
+            (90..92, _) if self.sources.len() < 4 => self.sources.push(SourceLog::default()),
+            (97.., Scenario::Retention) if self.views.iter().all(has_started) => {
+                let log = &mut self.sources[partition];
+                log.start = self.rng.random_range(log.start..=log.last_stable());
+            }
+            _ => {}
+        }
+    }
+
+    fn produce(&mut self, mut partition: usize) {
+        let key = self.rng.random_range(0..KEYS);
+        if self.scenario == Scenario::Compaction {
+            partition = usize::from(key) % self.sources.len();
+        }
+        let content = match self.rng.random_range(0..20) {
+            0..5 => Content::Tombstone,
+            5 => Content::Invalid,
+            _ => Content::Number(self.rng.random_range(0..100)),
+        };
+        let is_transactional = self.rng.random_bool(0.15);
+        self.append(partition, key, content, is_transactional);
+    }
+
+    fn append(&mut self, partition: usize, key: u8, content: Content, is_transactional: bool) {
+        let log = &mut self.sources[partition];
+        log.entries.push(Entry {
+            key,
+            content,
+            // Coarse, so that there are ties.
+            timestamp: (self.now_ms + self.rng.random_range(-SLACK_MS..SLACK_MS)) / 10 * 10,
+            is_transactional,
+            produced_ms: self.now_ms,
+            epoch: log.epoch,
+            is_compacted_away: false,
+        });
+    }
+
+    fn step_view(&mut self) -> Result<(), String> {
+        let index = self.rng.random_range(0..VIEW_PARTITIONS);
+        let view = &mut self.views[index];
+        match self.rng.random_range(0..100) {
+            0..4 => {
+                let max_skew_ms = if self.scenario == Scenario::Windows {
+                    4_000
+                } else {
+                    SLACK_MS
+                };
+                let kept = self.rng.random_range(0..=view.uncommitted());
+                view.fail_over(kept, self.rng.random_range(-max_skew_ms..max_skew_ms));
+                self.coverage.failovers += 1;
+                if self.bug != Some(ShellBug::CheckpointReadTooEarly) {
+                    self.commit_all(index)?;
+                }
+            }
+            // The leader's task fails and starts again within the same epoch.
+            4 => view.leader = None,
+            _ if view.leader.is_none() => view.lead(self.sources.len(), self.now_ms)?,
+            5..30 => self.pull(index),
+            30..60 => self.fold(index),
+            60..80 => self.commit(index)?,
+            80..88 => view.follow(self.now_ms),
+            88..96 => self.coverage.dropped_tombstones += view.clean(self.now_ms),
+            _ => {
+                let released = view.published().map_or(Vec::new(), |it| ends(&it));
+                let is_readable = view
+                    .checkpoint
+                    .as_ref()
+                    .map_or(released.is_empty(), |it| it.has_reached(&released));
+                require(is_readable, || {
+                    format!("a read with min_offset {released:?} does not see those records")
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Requests shares. Responses arrive late, and a partition may be asked twice.
+    fn pull(&mut self, index: usize) {
+        let view = &mut self.views[index];
+        let Some(leader) = &mut view.leader else { return };
+        for (partition, from) in leader.writer.wanted().filter(|(it, _)| Some(*it) != self.unreachable) {
+            let share = self.sources[partition as usize].pull(Pull {
+                mapper: &self.mapper,
+                partition,
+                from,
+                view_partition: index as i32,
+                max_batches: self.rng.random_range(0..8),
+                max_bytes: self.rng.random_range(1..1_000),
+                reads_aborted: self.bug == Some(ShellBug::AbortedApplied),
+            });
+            leader.responses.push((share, self.now_ms + view.skew_ms));
+        }
+    }
+
+    fn fold(&mut self, index: usize) {
+        let view = &mut self.views[index];
+        if let Some(leader) = &mut view.leader {
+            for (share, asked_ms) in leader.responses.extract_if(.., |_| self.rng.random_bool(0.8)) {
+                leader.writer.receive(share, asked_ms);
+            }
+        }
+        let tombstone_ms = (self.scenario == Scenario::Compaction).then_some(SOURCE_TOMBSTONE_MS);
+        let max_bytes = self.rng.random_range(1_000..2_200);
+        view.fold(&self.mapper, (self.sources.len(), tombstone_ms), self.now_ms, max_bytes);
+    }
+
+    fn commit_all(&mut self, index: usize) -> Result<(), String> {
+        (0..self.views[index].uncommitted()).try_for_each(|_| self.commit(index))
+    }
+
+    fn commit(&mut self, index: usize) -> Result<(), String> {
+        let view = &mut self.views[index];
+        let before = view.checkpoint.as_ref().map_or(Vec::new(), ends);
+        if !view.commit() {
+            return Ok(());
+        }
+        self.coverage.commits += 1;
+        let checkpoint = view.checkpoint.as_ref().unwrap();
+        require(checkpoint.has_reached(&before), || {
+            format!("the checkpoint moved back from {before:?}")
+        })?;
+        let is_stable =
+            |(partition, next): &(i32, i64)| *next as usize <= self.sources[*partition as usize].last_stable();
+        require(ends(checkpoint).iter().all(is_stable), || {
+            "the view has read uncommitted records".to_owned()
+        })?;
+        let may_stop = matches!(self.scenario, Scenario::Retention | Scenario::Compaction);
+        require(may_stop || checkpoint.stop.is_none(), || {
+            format!("it stopped: {:?}", checkpoint.stop)
+        })?;
+        // Compaction removes a record in favour of a later one, which may be beyond the checkpoint.
+        if self.scenario == Scenario::Compaction {
+            Ok(())
+        } else {
+            self.check_rows(index)
+        }
+    }
+
+    fn check_rows(&self, index: usize) -> Result<(), String> {
+        let view = &self.views[index];
+        let (sources, checkpoint) = (&self.sources[..], view.checkpoint.as_ref().unwrap());
+        let is_here = |key: &str| self.mapper.partition_of(key.as_bytes()) == Some(index as i32);
+        let parse = |(key, row): (&bytes::Bytes, &bytes::Bytes)| {
+            (
+                String::from_utf8(key.to_vec()).unwrap(),
+                serde_json::from_slice::<Value>(row).unwrap(),
+            )
+        };
+        let rows = view.rows.iter().map(parse);
+        let skipped = if self.scenario == Scenario::Windows {
+            let end_ms = |row: &Value| {
+                row["window_end"]
+                    .as_str()
+                    .unwrap()
+                    .parse::<jiff::Timestamp>()
+                    .unwrap()
+                    .as_millisecond()
+            };
+            let live = rows.filter(|(_, row)| Some(end_ms(row)) > checkpoint.horizon_ms);
+            let sums = |row: Value| (row["count"].as_i64().unwrap(), row["sum_n"].as_i64().unwrap());
+            let mut expected = oracle::windows(sources, checkpoint);
+            expected.retain(|key, _| is_here(key));
+            require_equal(&live.map(|(key, row)| (key, sums(row))).collect(), &expected)?;
+            oracle::count(sources, checkpoint, |it| {
+                index == 0 && !matches!(it.content, Content::Number(_))
+            })
+        } else {
+            let row = |key| Some((format!("k{key}"), oracle::latest(sources, checkpoint, key)?));
+            let expected: BTreeMap<_, _> = (0..KEYS).filter_map(row).filter(|(key, _)| is_here(key)).collect();
+            require_equal(&rows.collect(), &expected)?;
+            oracle::count(sources, checkpoint, |it| {
+                it.content == Content::Invalid && is_here(&format!("k{}", it.key))
+            })
+        };
+        if self.scenario == Scenario::Compaction {
+            Ok(())
+        } else {
+            require_equal(&checkpoint.skipped, &skipped)
+        }
+    }
+
+    /// Without further faults, each partition must reach the source's end or stop.
+    fn settle(&mut self) -> Result<(), String> {
+        self.unreachable = None;
+        (0..self.sources.len()).for_each(|partition| self.append(partition, 0, Content::Commit, true));
+        self.pass(2 * SLACK_MS);
+        let goal: Vec<_> = (0..)
+            .zip(&self.sources)
+            .map(|(it, log)| (it, log.entries.len() as i64))
+            .collect();
+        for index in 0..VIEW_PARTITIONS {
+            let is_done = |it: &Checkpoint| it.stop.is_some() || (it.is_built && it.has_reached(&goal));
+            let mut rounds = 0..1_000;
+            while !self.views[index].checkpoint.as_ref().is_some_and(is_done) {
+                rounds.next().ok_or("the view does not catch up")?;
+                self.commit_all(index)?;
+                if self.views[index].leader.is_none() {
+                    self.views[index].lead(self.sources.len(), self.now_ms)?;
+                }
+                self.pass(1);
+                self.pull(index);
+                self.fold(index);
+            }
+            match self.views[index].checkpoint.as_ref().unwrap().stop {
+                Some(_) => self.coverage.stops += 1,
+                None => self.check_rows(index)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn ends(checkpoint: &Checkpoint) -> Vec<(i32, i64)> {
+    (0..).zip(checkpoint.positions.iter().map(|it| it.next)).collect()
+}
+
+fn require(holds: bool, problem: impl FnOnce() -> String) -> Result<(), String> {
+    holds.then_some(()).ok_or_else(problem)
+}
+
+fn require_equal<T: PartialEq + std::fmt::Debug>(found: &T, expected: &T) -> Result<(), String> {
+    require(found == expected, || format!("found {found:?}, expected {expected:?}"))
+}
+
+impl std::ops::AddAssign for Coverage {
+    fn add_assign(&mut self, other: Self) {
+        self.commits += other.commits;
+        self.failovers += other.failovers;
+        self.stops += other.stops;
+        self.dropped_tombstones += other.dropped_tombstones;
+    }
+}
