@@ -120,7 +120,7 @@ fn a_view_has_the_latest_value_of_each_key_wherever_it_was_produced() {
     let mut events = BufReader::new(watch).lines().map(Result::unwrap);
     events.find(|line| line.starts_with("event: "));
 
-    run(&weir, "topic add-partitions orders --partitions 3");
+    run(&weir, "topic add-partitions orders --total 3");
     feed(
         &weir,
         "produce orders -K = -p 2 -Z -z lz4",
@@ -223,7 +223,7 @@ fn bad_definitions_and_all_writes_are_refused() {
             r#"{"writes":[{"topic":"v","key":"k","put":{}},{"topic":"users","key":"k","put":{}}]}"#,
             "read-only",
         ),
-        ("POST /kv/v", r#"{"alter":{"weir.view":"{}"}}"#, "cannot be changed"),
+        ("POST /kv/v", r#"{"settings":{"weir.view":"{}"}}"#, "cannot be changed"),
     ] {
         let answer = ask(&weir, request, &[], body);
         assert!(

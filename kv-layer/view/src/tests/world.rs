@@ -250,7 +250,7 @@ impl World {
             format!("the checkpoint moved back from {before:?}")
         })?;
         let is_stable =
-            |(partition, next): &(i32, i64)| *next as usize <= self.sources[*partition as usize].last_stable();
+            |(partition, next): &(i32, i64)| *next <= self.sources[*partition as usize].last_stable() as i64;
         require(ends(checkpoint).iter().all(is_stable), || {
             "the view has read uncommitted records".to_owned()
         })?;
