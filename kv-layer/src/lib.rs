@@ -43,6 +43,7 @@ pub use catalog::{
     ClosedTable, Controller, Cover, Definition, PartitionSet, Preference, Route, Setup, TableSpec, Tables,
     register_alone,
 };
+pub use catalog::{Freshness, ViewMemory, ViewProblem, ViewService};
 pub use model::{
     AsStored, Change, Commit, End, Entry, Find, From, KvRow, Matcher, Page, Precondition, RowWrite, Searched, Seen,
     Shape, Values, WatchPlace, sum,
@@ -54,6 +55,7 @@ pub use store::{
     SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,
     check_list_indexes, check_partitions, check_settings, says_end,
 };
+pub use store::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub use table::{Network, RpcError, Scan, Search, Table, Walk};
 pub use topic::{
     BatchMark, BatchPause, CommandBatch, DeclaredIndexes, GatheredPlace, LedPartitions, Rows, Settling, Snapshot,

@@ -43,3 +43,4 @@ mod tls;
 mod transactions;
 mod unique;
 mod vendor_settings;
+mod views;

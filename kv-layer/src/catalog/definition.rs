@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::store::{
     INDEXES, KEYS, MAX_BYTES_TOGETHER, VALUES, check_change, check_list_indexes, check_partitions, check_settings,
-    indexes_of, unavailable,
+    check_view_change, indexes_of, unavailable,
 };
 use crate::table::{DECISIONS, IS_THERE};
 
@@ -320,6 +320,7 @@ fn add_indexes(context: &Context<'_>, topic: &str, indexes: &[Index]) -> Result<
 
 impl ConfigRules for TableAdmin {
     fn validate(&self, _: ResourceType, _: &str, overrides: &Overrides, current: &Overrides) -> Result<(), Refusal> {
+        check_view_change(current, overrides)?;
         check_change(current, overrides)?;
         topic::validate(&self.settings, overrides)
             .map_err(|error| Refusal::new(RefusalKind::Config, error.to_string()))?;

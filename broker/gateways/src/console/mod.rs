@@ -214,6 +214,7 @@ async fn dispatch(request: &ConsoleRequest, what: &str, params: &Params) -> Resu
         "subjects" => subjects::list(request, params).await,
         "subject" => subjects::get(request, params).await,
         "rows" => tables::rows(request, params).await,
+        "views" => tables::views(request).await,
         _ => Err(ConsoleError::new(StatusCode::NOT_FOUND, "unknown console API path")),
     }
 }

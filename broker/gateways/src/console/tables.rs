@@ -68,3 +68,11 @@ fn query(table: Table, params: &Params) -> model::Result<Request> {
     let query = query.chain((!params.has("count")).then(|| ("limit".to_owned(), ROWS.to_string())));
     table.search(Search::parse(query.collect(), Vec::new())?)
 }
+
+/// The views that the caller may describe.
+pub(super) async fn views(request: &ConsoleRequest) -> Result<Value, ConsoleError> {
+    match &request.console.service {
+        Some(service) => Ok(service.list_views(&request.caller).await?),
+        None => Ok(json!({ "views": [] })),
+    }
+}
