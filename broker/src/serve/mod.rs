@@ -203,8 +203,6 @@ async fn serve(
         context.telemetry.clone(),
     ];
     observers.push(tables.clone());
-    let views = Views::new(&context, &tables);
-    observers.push(views.clone());
     if let Some(cluster) = &cluster {
         tables.set_controller(Arc::new(ByCluster(cluster.clone())));
         cluster.join_tables(&tables).map_err(ServeError::Threads)?;
@@ -253,7 +251,7 @@ async fn serve(
     };
     let admin_paths = doors.open();
     let links = links::Running::start(&context, doors.inside(), &metrics);
-    let views = views.start(&metrics);
+    let views = Views::start(&context, &tables, &metrics);
     for listener in listeners {
         listener.serve(&server, &entrances);
     }

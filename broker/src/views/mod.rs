@@ -17,10 +17,11 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use node::metadata::image::{Image, ResourceType, Topic};
-use node::{Node, Partition, TopicObserver, topic_id};
+use node::{Node, topic_id};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 use tables::{Layout, Tables, ViewService, is_view};
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
@@ -48,6 +49,8 @@ pub(crate) struct Views {
     cache: BatchCache,
     /// Limits the threads that map source records, so that a backfill leaves cores for clients.
     mappers: Semaphore,
+    /// Runs all requests to other brokers, because a pooled connection belongs to one runtime.
+    runtime: Handle,
 }
 
 /// What never changes about a view.
@@ -67,9 +70,10 @@ pub(crate) struct Running {
 }
 
 impl Views {
-    pub(crate) fn new(context: &Arc<Context>, tables: &Arc<Tables>) -> Arc<Self> {
+    /// Call this after the schema registry is set up.
+    pub(crate) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metrics) -> Running {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Arc::new(Views {
+        let views = Arc::new(Views {
             context: context.clone(),
             node: context.node.clone(),
             tables: tables.clone(),
@@ -77,19 +81,16 @@ impl Views {
             replicas: Mutex::default(),
             cache: BatchCache::default(),
             mappers: Semaphore::new((cores / 2).max(2)),
-        })
-    }
-
-    /// Call this after the schema registry is set up.
-    pub(crate) fn start(self: &Arc<Self>, metrics: &Metrics) -> Running {
-        self.tables.set_views(&(self.clone() as Arc<dyn ViewService>));
-        metrics.register(self.clone());
-        if let Some(cluster) = &self.context.cluster {
-            let views = self.clone();
+            runtime: Handle::current(),
+        });
+        tables.set_views(&(views.clone() as Arc<dyn ViewService>));
+        metrics.register(views.clone());
+        if let Some(cluster) = &context.cluster {
+            let views = views.clone();
             cluster.serve_views(move |request| Box::pin(views.clone().respond(request)));
         }
         let (ending, ended) = oneshot::channel();
-        let task = tokio::spawn(self.clone().supervise(ended));
+        let task = tokio::spawn(views.supervise(ended));
         Running { ending, task }
     }
 
@@ -151,19 +152,6 @@ impl Views {
     fn now_ms(&self) -> i64 {
         self.node.clock().wall_ms()
     }
-}
-
-/// Keeps the cleaner from dropping a view's tombstones before its replica has read the checkpoint.
-impl TopicObserver for Views {
-    fn opened(&self, partition: &Arc<Partition>) {
-        if is_view(&self.node.image(), &partition.topic) {
-            partition.hold_tombstone_clock(0);
-        }
-    }
-
-    fn removed(&self, _: &str, _: Uuid) {}
-
-    fn configured(&self, _: &Image) {}
 }
 
 impl View {

@@ -144,13 +144,12 @@ impl Task {
         self.catch_up().await?;
         let table = match table.take().filter(|table| table.serves()) {
             Some(loaded) => table.insert(loaded),
-            None => table.insert(
-                self.views
-                    .tables
-                    .load_partition(&partition)
-                    .await
-                    .map_err(|it| it.to_string())?,
-            ),
+            None => {
+                let loaded = self.views.tables.load_partition(&partition).await;
+                let loaded = table.insert(loaded.map_err(|it| it.to_string())?);
+                self.replica.report.send_modify(|report| report.own_problem.set(None));
+                loaded
+            }
         };
         let Some(epoch) = partition.established_epoch() else {
             return Ok(());

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use node::metadata::image::Topic;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use uuid::Uuid;
 use weir_view::{Position, encode_shares};
@@ -107,8 +108,11 @@ impl Views {
                 tokio::time::sleep(MAX_WAIT / 4).await;
             }
         };
+        // Dropping the set cancels the request.
+        let (mut request, cluster) = (JoinSet::new(), cluster.clone());
+        request.spawn_on(async move { cluster.ask_views(broker, &bytes).await }, &self.runtime);
         tokio::select! {
-            Ok(response) = timeout(limit, cluster.ask_views(broker, &bytes)) => {
+            Some(Ok(response)) = request.join_next() => {
                 response.map_err(|error| format!("cannot reach broker {broker}: {error}"))
             }
             _ = timeout(limit, silent) => Err(format!("broker {broker} does not respond")),

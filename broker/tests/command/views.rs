@@ -337,6 +337,38 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
     assert!(refused(&weir, "view resume v --accept-loss").contains("create it again"));
 }
 
+#[test]
+fn full_memory_pauses_a_view_and_retention_then_stops_it() {
+    let settings = [
+        "--set",
+        "weir.tables.memory.bytes=100000",
+        "--set",
+        "log.retention.check.interval.ms=100",
+    ];
+    let weir = Weir::open(tempfile::tempdir().unwrap(), &settings);
+    run(&weir, "topic create sales");
+    feed(&weir, "produce sales -K =", &sales(0..5_000));
+    run(&weir, "view create v --from sales -c max.message.bytes=10000");
+    let paused = eventually(|| match weir.json(&["view", "describe", "v"]) {
+        view if view["state"] == "paused" => Ok(view),
+        view => Err(view.to_string()),
+    });
+    assert!(
+        paused["reason"].as_str().unwrap().contains("weir.tables.memory.bytes"),
+        "{paused}"
+    );
+    let read = paused["partitions"][0]["source_offsets"][0].as_i64().unwrap();
+    assert_eq!(
+        (&paused["lag_offsets"], &paused["skipped"]),
+        (&json!(5_000 - read), &json!(0))
+    );
+    assert_eq!(ask(&weir, "GET /kv/v/0", &[], "").status, 503);
+    assert_eq!(get(&weir, "/kv/v/0?stale")["cents"], 0);
+
+    run(&weir, "config set retention.ms=1 --topic sales --yes");
+    assert!(stopped(&weir, "v").contains("to 4999 were deleted"));
+}
+
 #[tokio::test]
 async fn open_and_aborted_transactions_are_not_read() {
     let weir = Weir::open(

@@ -319,6 +319,7 @@ impl TopicObserver for Tables {
         if self.is_clustered() && is_table(&self.node.image(), &partition.topic) {
             self.participant_of(partition);
         }
+        self.hold_tombstones_if_view(partition);
         self.keep_if_unsure(partition);
         self.close_if_owed(partition);
         let image = self.node.image().clone();

@@ -86,6 +86,13 @@ impl Tables {
         self.views.get()?.upgrade()
     }
 
+    /// Keeps the cleaner from dropping a view's tombstones, and so its checkpoint, until the view runtime allows it.
+    pub(super) fn hold_tombstones_if_view(&self, partition: &Partition) {
+        if crate::store::is_view(&self.node.image(), &partition.topic) {
+            partition.hold_tombstone_clock(0);
+        }
+    }
+
     /// An empty reservation.
     pub fn view_memory(&self) -> ViewMemory {
         ViewMemory(Reservation::new(&self.memory))

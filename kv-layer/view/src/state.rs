@@ -12,6 +12,9 @@ use crate::{CHECKPOINT_KEY, Checkpoint, FormatError};
 /// The header that has a row's stamp, a group's tally, or the checkpoint.
 pub const STATE_HEADER: &str = "weir.view";
 
+/// The stamps are split into this many maps, so that growing one takes little time and memory.
+const SHARDS: usize = 64;
+
 /// A record of a view's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ViewRecord {
@@ -30,7 +33,7 @@ pub struct State {
     /// Keeps producers from choosing keys whose hashes collide.
     seed: u64,
     /// By the hash of the key. Deleted keys have one too, so that an older record cannot recreate the row.
-    stamps: HashMap<u128, Slot>,
+    stamps: Vec<HashMap<u128, Slot>>,
     tallies: HashMap<Bytes, Tally>,
     /// The keys of `tallies` by the end of their window.
     windows: BTreeSet<(i64, Bytes)>,
@@ -54,7 +57,7 @@ impl State {
         State {
             is_aggregate,
             seed,
-            stamps: HashMap::new(),
+            stamps: vec![HashMap::new(); SHARDS],
             tallies: HashMap::new(),
             windows: BTreeSet::new(),
             heap_bytes: 0,
@@ -81,7 +84,8 @@ impl State {
                 partition,
                 deleted_s: deleted_s.filter(|_| record.value.is_none()).unwrap_or(u32::MAX),
             };
-            self.stamps.insert(self.hash(&record.key), slot);
+            let hash = self.hash(&record.key);
+            self.stamps[hash as usize % SHARDS].insert(hash, slot);
         } else if record.value.is_some() {
             self.put_tally(&record.key, serde_json::from_slice(header()?)?);
         } else if let Some((key, tally)) = self.tallies.remove_entry(&record.key) {
@@ -102,20 +106,23 @@ impl State {
     /// Frees the stamps of tombstones that were appended before this time.
     pub fn forget_tombstones(&mut self, before_ms: i64) {
         let is_kept = |slot: &Slot| slot.deleted_s == u32::MAX || i64::from(slot.deleted_s) * 1000 > before_ms;
-        self.stamps.retain(|_, slot| is_kept(slot));
-        self.stamps.shrink_to(self.stamps.len() * 2);
+        for shard in &mut self.stamps {
+            shard.retain(|_, slot| is_kept(slot));
+            shard.shrink_to(shard.len() * 2);
+        }
     }
 
     /// The approximate memory in use.
     pub fn bytes(&self) -> usize {
-        self.stamps.capacity() * (size_of::<(u128, Slot)>() + 1)
+        self.stamps.iter().map(HashMap::capacity).sum::<usize>() * (size_of::<(u128, Slot)>() + 1)
             + self.tallies.capacity() * (size_of::<(Bytes, Tally)>() + 1)
             + self.windows.len() * 2 * size_of::<(i64, Bytes)>()
             + self.heap_bytes
     }
 
     pub(crate) fn stamp(&self, key: &[u8]) -> Option<Stamp> {
-        let slot = self.stamps.get(&self.hash(key))?;
+        let hash = self.hash(key);
+        let slot = self.stamps[hash as usize % SHARDS].get(&hash)?;
         Some(Stamp {
             timestamp: slot.timestamp,
             partition: slot.partition,

@@ -211,7 +211,12 @@ async fn write(
     let mut records = metadata::records(&plan.others, plan.producer_id, restore.node_id);
     // Earlier releases would compare unique values within each partition only.
     let mut all = plan.topics.iter();
-    if all.any(|topic| tables::check_partitions(&topic.settings, topic.stretches.len()).is_err()) {
+    // A view brings a higher level with it.
+    let has_view = plan
+        .topics
+        .iter()
+        .any(|topic| topic.settings.contains_key(tables::VIEW_SETTING));
+    if !has_view && all.any(|topic| tables::check_partitions(&topic.settings, topic.stretches.len()).is_err()) {
         records.push(finalize());
     }
     let names = users.iter().filter_map(|record| match record {

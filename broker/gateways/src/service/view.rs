@@ -25,8 +25,9 @@ impl TableService {
             return Ok(());
         };
         let freshness = freshness(context.original.and_then(|(head, _)| head.uri.query()))?;
-        let is_view = || is_view(&self.authorizer.node.image(), &table.name);
-        if (freshness.is_none() && !is_view()) || context.headers.contains_key(&FORWARDED) {
+        // A topic that this broker does not know may be a view that was just created.
+        let is_plain = || self.authorizer.exists(&table.name) && !is_view(&self.authorizer.node.image(), &table.name);
+        if (freshness.is_none() && is_plain()) || context.headers.contains_key(&FORWARDED) {
             return Ok(());
         }
         let keys = match operation {
@@ -36,6 +37,9 @@ impl TableService {
             _ => return Ok(()),
         };
         if !self.knows_view(&table.name).await? {
+            if freshness.is_none() {
+                return Ok(());
+            }
             let message = format!(
                 "min_offset, fresh and stale apply to views, and '{}' is not one",
                 table.name

@@ -35,6 +35,15 @@ fn a_restored_view_continues_where_its_backup_ends() {
             .unwrap(),
     );
     assert_eq!(restored.code, Some(0), "{}", restored.err);
+    // Earlier releases must not open either directory.
+    for dir in [&old.data, &data] {
+        let meta = std::fs::read_to_string(dir.path().join("weir.meta")).unwrap();
+        assert!(
+            meta.lines()
+                .any(|line| line.starts_with("format") && line.ends_with('6')),
+            "{meta}"
+        );
+    }
     let new = Weir::open(data, &[]);
     feed(&new, "produce sales -K =", &sales(200..300));
     assert_eq!(rows(&new, "totals"), totals(300));
@@ -52,4 +61,13 @@ fn a_link_copies_a_view_as_a_plain_table() {
         said => Err(said.out + &said.err),
     });
     assert_eq!(copy.json(&["view", "list"]), json!([]));
+}
+
+#[test]
+fn an_exported_view_is_imported_as_a_plain_table() {
+    let (weir, folder) = (broker_with_totals(), tempfile::tempdir().unwrap());
+    let file = folder.path().join("totals.parquet");
+    weir.ok(&["kv", "export", "totals", file.to_str().unwrap()], "");
+    weir.ok(&["kv", "import", "copy", file.to_str().unwrap()], "");
+    assert_eq!(rows_at(&weir, "/kv/copy"), totals(100));
 }

@@ -13,9 +13,9 @@ use uuid::Uuid;
 use super::metadata_batches::{CommittedLog, corrupt};
 use super::metadata_log::{Appended, MetadataError, Proposal, Replayed};
 use super::metadata_snapshot::load_newest;
-use crate::data_dir::{DataDirError, WITH_SECURITY, raise_format};
+use crate::data_dir::{DataDirError, WITH_LEVEL_2, WITH_SECURITY, raise_format};
 use crate::metadata::Decision;
-use crate::metadata::features::{WEIR_VERSION, finalize, has_level_2, knows_security};
+use crate::metadata::features::{WEIR, WEIR_VERSION, finalize, has_level_2, knows_kafka_4_4, knows_security};
 use crate::metadata::image::Image;
 use crate::metadata::record::{Record, SnapshotPart};
 use crate::store::context::NodeContext;
@@ -169,6 +169,13 @@ impl Metadata {
         if decision.records.iter().any(is_setting) && decision.records.contains(&finalize()) {
             // The same for settings that an earlier release would misread.
             self.keep_out_before(WITH_SECURITY, context)?;
+        }
+        let is_view = |record: &Record| matches!(record, Record::Config(set) if set.name == "weir.view");
+        let image = &appended.state.image;
+        if !has_level_2(image) && knows_kafka_4_4(image) && decision.records.iter().any(is_view) {
+            // A single broker gets level 2 with its first view, which an earlier release would let clients write to.
+            self.keep_out_before(WITH_LEVEL_2, context)?;
+            decision.records.push(WEIR.at_max());
         }
         appended.propose(&log, decision, context.clock.wall_ms())
     }

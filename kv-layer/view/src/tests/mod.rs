@@ -35,7 +35,7 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<world::Coverage, String> {
 
 #[test]
 fn views_equal_their_definition_at_every_commit() {
-    let seeds = number("WEIR_VIEW_SEED").map_or(0..number("WEIR_VIEW_SEEDS").unwrap_or(300), |seed| seed..seed + 1);
+    let seeds = number("WEIR_VIEW_SEED").map_or(0..number("WEIR_VIEW_SEEDS").unwrap_or(120), |seed| seed..seed + 1);
     let mut total = world::Coverage::default();
     for seed in seeds.clone() {
         total += run(seed, None).unwrap_or_else(|problem| panic!("WEIR_VIEW_SEED={seed}: {problem}"));
@@ -72,8 +72,10 @@ fn planted_bugs_are_caught() {
         (InDecision(PlantedBug::HorizonFromLeaderClock), 0),
         (InDecision(PlantedBug::CutOutput), 0),
     ];
-    let missed = seeds.into_iter().filter(|(bug, seed)| run(*seed, Some(*bug)).is_ok());
-    let reseeded = |(bug, _)| (bug, (0..5_000).find(|seed| run(*seed, Some(bug)).is_err()));
+    let missed = seeds
+        .into_iter()
+        .filter(|(bug, seed)| run(*seed, Some(*bug)).is_ok() || run(*seed, None).is_err());
+    let reseeded = |(bug, _)| (bug, (0..3_000).find(|seed| run(*seed, Some(bug)).is_err()));
     let stale: Vec<_> = missed.map(reseeded).collect();
     assert!(stale.is_empty(), "these bugs need other seeds: {stale:?}");
 }

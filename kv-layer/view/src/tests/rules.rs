@@ -18,6 +18,7 @@ struct Rig {
     log: Vec<String>,
     start: i64,
     resume: i64,
+    now_ms: i64,
 }
 
 fn parse(fields: &str) -> Result<Definition, String> {
@@ -34,6 +35,7 @@ impl Rig {
             log: Vec::new(),
             start: 0,
             resume: 0,
+            now_ms: 0,
         }
     }
 
@@ -81,7 +83,7 @@ impl Rig {
                 mapper: &self.mapper,
                 state: &self.state,
                 read_row: &|key| Ok(self.rows.get(key).cloned()),
-                now_ms: 0,
+                now_ms: self.now_ms,
                 source_partitions: 1,
                 source_tombstone_ms: None,
                 resume: self.resume,
@@ -152,6 +154,23 @@ fn sums_are_exact_across_batches() {
     let row =
         r#"all={"count":3,"sum_i":36893488147419103229,"sum_f":0.5,"sum_none":null,"max_i":18446744073709551615}"#;
     assert_eq!((rows, rig.checkpoint().skipped), (vec![row.to_owned()], 1));
+}
+
+#[test]
+fn a_window_is_deleted_once_and_stays_deleted() {
+    let mut rig = Rig::new(r#""window_ms":1000,"retain_ms":500,"time_field":"t""#);
+    assert_eq!(rig.feed(&[r#"={"t":999}"#, r#"={"t":1000}"#]).len(), 2);
+    rig.now_ms = 1_499;
+    assert_eq!(rig.feed(&[]).len(), 2);
+    rig.now_ms = 1_500;
+    assert_eq!(rig.feed(&[]).len(), 1);
+    rig.now_ms = 0;
+    let rows = rig.feed(&[r#"={"t":0}"#]);
+    assert!(
+        rows.len() == 1 && rows[0].starts_with("1970-01-01T00:00:01Z="),
+        "{rows:?}"
+    );
+    assert_eq!(rig.checkpoint().late, 1);
 }
 
 #[test]

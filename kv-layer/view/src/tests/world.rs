@@ -12,7 +12,7 @@ use super::source::{Content, Entry, Pull, SourceLog};
 use super::view::{ShellBug, ViewLog};
 use crate::{Checkpoint, Definition, Mapper, Position};
 
-const STEPS: usize = 700;
+const STEPS: usize = 1_500;
 const KEYS: u8 = 5;
 const VIEW_PARTITIONS: usize = 2;
 /// Producers' clocks differ by this much, and records commit within it. It is well below the view's `delete.retention.ms`, so a record that
@@ -47,6 +47,8 @@ pub(super) struct World {
     scenario: Scenario,
     bug: Option<ShellBug>,
     mapper: Mapper,
+    /// The share of steps that the source takes. With a small one, the view is mostly caught up and tombstones expire.
+    source_share: f64,
     now_ms: i64,
     sources: Vec<SourceLog>,
     views: Vec<ViewLog>,
@@ -74,6 +76,7 @@ impl World {
             rng: StdRng::seed_from_u64(seed),
             scenario,
             bug,
+            source_share: [0.3, 0.1, 0.05][seed as usize % 3],
             now_ms: 1_800_000_000_000,
             sources: vec![SourceLog::default(), SourceLog::default()],
             views: Vec::from_iter((0..VIEW_PARTITIONS).map(|_| ViewLog::new(definition.is_aggregate(), bug))),
@@ -87,9 +90,9 @@ impl World {
         for _ in 0..STEPS {
             let ms = self.rng.random_range(0..6);
             self.pass(ms);
-            match self.rng.random_range(0..10) {
-                0..3 => self.step_source(),
-                _ => self.step_view()?,
+            match self.rng.random_bool(self.source_share) {
+                true => self.step_source(),
+                false => self.step_view()?,
             }
         }
         self.settle().map(|()| self.coverage)
@@ -111,8 +114,8 @@ impl World {
         };
         let log = &mut self.sources[partition];
         match (self.rng.random_range(0..100), self.scenario) {
-            (0..45, _) => self.produce(partition),
-            (45..52, _) => {
+            (0..40, _) => self.produce(partition),
+            (40..52, _) => {
                 let marker = if self.rng.random_bool(0.6) {
                     Content::Commit
                 } else {
@@ -169,7 +172,7 @@ impl World {
         let index = self.rng.random_range(0..VIEW_PARTITIONS);
         let view = &mut self.views[index];
         match self.rng.random_range(0..100) {
-            0..4 => {
+            0..2 => {
                 let max_skew_ms = if self.scenario == Scenario::Windows {
                     4_000
                 } else {
@@ -183,9 +186,9 @@ impl World {
                 }
             }
             // The leader's task fails and starts again within the same epoch.
-            4 => view.leader = None,
+            2 => view.leader = None,
             _ if view.leader.is_none() => view.lead(self.sources.len(), self.now_ms)?,
-            5..30 => self.pull(index),
+            3..30 => self.pull(index),
             30..60 => self.fold(index),
             60..80 => self.commit(index)?,
             80..88 => view.follow(self.now_ms),

@@ -70,7 +70,8 @@ impl Log {
         let entries = entries.map_err(|problem| super::and(problem.into(), needed))?;
         let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
         let kept = entries.iter().filter(|entry| match entry.source {
-            ConfigSource::TOPIC => true,
+            // A view is exported as a plain table.
+            ConfigSource::TOPIC => !entry.name.starts_with(weir_view::SETTING),
             ConfigSource::DEFAULT => false,
             _ => entry.name == "max.message.bytes" || entry.name.starts_with("kv."),
         });
