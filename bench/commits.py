@@ -6,57 +6,21 @@ Prints the rate, the brokers' CPU time per operation, and the utilization of the
 
 import argparse
 import json
-import os
-import socket
-import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
 
+from local_cluster import cluster, metric
 from one_table import RELEASE, Broker
 
-NODES = (1, 2, 3)
 # One partition each, so that a transaction over both has exactly two.
 TABLES = ("left", "right")
-BUSY = "weir_tables_commit_thread_busy_seconds_total "
+BUSY = "weir_tables_commit_thread_busy_seconds_total"
 STARTUP_SECONDS = 60
-
-
-@contextmanager
-def cluster(weir: Path, folder: Path) -> Iterator[dict[Broker, str]]:
-    """Yields each broker with its admin address."""
-    with ExitStack() as stack:
-        ports = [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in NODES]
-    voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in zip(NODES, ports))
-    with ExitStack() as stack:
-        processes = []
-        for node in NODES:
-            command = [str(weir), "serve", f"--node-id={node}", f"--cluster={voters}", f"--data-dir={folder / str(node)}",
-                       "--listen=127.0.0.1:0", "--admin-listen=127.0.0.1:0"]
-            log = stack.enter_context((folder / f"{node}.log").open("w"))
-            environment = os.environ | {"XDG_STATE_HOME": str(folder)}
-            process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, env=environment, text=True))
-            stack.callback(process.kill)
-            processes.append(process)
-        brokers = {}
-        for node, process in zip(NODES, processes):
-            if not (process.stdout and (line := process.stdout.readline())):
-                sys.exit(f"broker {node} did not start:\n{(folder / f'{node}.log').read_text()}")
-            ready = dict(word.split("=", 1) for word in line.split() if "=" in word)
-            brokers[Broker(weir, ready["kafka"], process.pid)] = ready["admin"]
-        yield brokers
-
-
-def busy_seconds(admin: str) -> float:
-    with urllib.request.urlopen(f"http://{admin}/metrics") as response:
-        lines = response.read().decode().splitlines()
-    return next(float(line.removeprefix(BUSY)) for line in lines if line.startswith(BUSY))
 
 
 def write(connection: HTTPConnection, key: str, is_transaction: bool) -> str | None:
@@ -81,12 +45,12 @@ def measure(brokers: dict[Broker, str], clients: int, seconds: float, is_transac
                 done += 1
         return done
 
-    cpu, busy = sum(broker.cpu() for broker in brokers), {admin: busy_seconds(admin) for admin in brokers.values()}
+    cpu, busy = sum(broker.cpu() for broker in brokers), {admin: metric(admin, BUSY) for admin in brokers.values()}
     begun = time.monotonic()
     with ThreadPoolExecutor(clients) as pool:
         done = sum(pool.map(client, range(clients)))
     took, cpu = time.monotonic() - begun, sum(broker.cpu() for broker in brokers) - cpu
-    utilization = max(busy_seconds(admin) - before for admin, before in busy.items()) / took
+    utilization = max(metric(admin, BUSY) - before for admin, before in busy.items()) / took
     return f"{done / took:,.0f} | {cpu / done * 1000:.2f} | {utilization:.0%}"
 
 
@@ -96,7 +60,8 @@ def main() -> None:
     parser.add_argument("--clients", type=int, default=16, help="concurrent HTTP connections")
     parser.add_argument("--seconds", type=float, default=10, help="duration of each measurement")
     args = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder, cluster(args.weir, Path(folder)) as brokers:
+    with tempfile.TemporaryDirectory() as folder, cluster(args.weir, Path(folder), 3) as running:
+        brokers = running.brokers()
         first = next(iter(brokers))
         for table in TABLES:
             first.run("kv", "create", table, "--partitions=1", "--replication-factor=3")

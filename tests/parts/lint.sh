@@ -13,7 +13,7 @@ part_lint() {
     check "$tools/bin/ruff" check --quiet
     # Packages are also built with an older Python than the tests need.
     check mypy --python-version 3.10 broker/package/*.py
-    check mypy bench/two_builds.py bench/metadata_age.py bench/rebalance.py bench/commits.py
+    check mypy bench/two_builds.py bench/metadata_age.py bench/rebalance.py bench/commits.py bench/views.py bench/table_memory.py
     # The tests do not install DuckDB for this.
     check mypy --follow-imports=silent --disable-error-code import-not-found bench/scans.py
     MYPYPATH=compat-tests check mypy --follow-imports=silent -m harness.controllers
