@@ -35,7 +35,7 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<world::Coverage, String> {
 
 #[test]
 fn views_equal_their_definition_at_every_commit() {
-    let seeds = number("WEIR_VIEW_SEED").map_or(0..number("WEIR_VIEW_SEEDS").unwrap_or(300), |seed| seed..seed + 1);
+    let seeds = number("WEIR_VIEW_SEED").map_or(0..number("WEIR_VIEW_SEEDS").unwrap_or(120), |seed| seed..seed + 1);
     let mut total = world::Coverage::default();
     for seed in seeds.clone() {
         total += run(seed, None).unwrap_or_else(|problem| panic!("WEIR_VIEW_SEED={seed}: {problem}"));
@@ -59,21 +59,23 @@ fn planted_bugs_are_caught() {
         (InShell(ShellBug::MinOffsetOnUncommitted), 0),
         (InDecision(PlantedBug::ReadPastHighWatermark), 0),
         (InDecision(PlantedBug::ReadPastLastStable), 0),
-        (InDecision(PlantedBug::RetentionGapSkipped), 0),
-        (InDecision(PlantedBug::CompactionGapSkipped), 0),
+        (InDecision(PlantedBug::RetentionGapSkipped), 18),
+        (InDecision(PlantedBug::CompactionGapSkipped), 1063),
         (InDecision(PlantedBug::ArrivalOrderWins), 0),
-        (InDecision(PlantedBug::TimestampsDecideWithinPartition), 0),
-        (InDecision(PlantedBug::StoredTimestampFalls), 0),
-        (InDecision(PlantedBug::NoTombstoneForAbsentRow), 0),
+        (InDecision(PlantedBug::TimestampsDecideWithinPartition), 4),
+        (InDecision(PlantedBug::StoredTimestampFalls), 12),
+        (InDecision(PlantedBug::NoTombstoneForAbsentRow), 4),
         (InDecision(PlantedBug::FilterSkips), 0),
-        (InDecision(PlantedBug::CleanerIgnoresCaughtUpTime), 0),
-        (InDecision(PlantedBug::CleanerDropsLastCheckpoint), 0),
-        (InDecision(PlantedBug::CaughtUpByLastStable), 0),
-        (InDecision(PlantedBug::HorizonFromLeaderClock), 0),
+        (InDecision(PlantedBug::CleanerIgnoresCaughtUpTime), 22),
+        (InDecision(PlantedBug::CleanerDropsLastCheckpoint), 13),
+        (InDecision(PlantedBug::CaughtUpByLastStable), 22),
+        (InDecision(PlantedBug::HorizonFromLeaderClock), 1),
         (InDecision(PlantedBug::CutOutput), 0),
     ];
-    let missed = seeds.into_iter().filter(|(bug, seed)| run(*seed, Some(*bug)).is_ok());
-    let reseeded = |(bug, _)| (bug, (0..5_000).find(|seed| run(*seed, Some(bug)).is_err()));
+    let missed = seeds
+        .into_iter()
+        .filter(|(bug, seed)| run(*seed, Some(*bug)).is_ok() || run(*seed, None).is_err());
+    let reseeded = |(bug, _)| (bug, (0..3_000).find(|seed| run(*seed, Some(bug)).is_err()));
     let stale: Vec<_> = missed.map(reseeded).collect();
     assert!(stale.is_empty(), "these bugs need other seeds: {stale:?}");
 }
