@@ -93,7 +93,7 @@ impl EndOffsets {
         let of = |offsets: &Offsets| offsets.get(&partition).copied();
         let mut end = of(&self.ends)?;
         if described.settings.contains_key(tables::VIEW_SETTING) {
-            end = end.min(of(&self.view_ends).unwrap_or(0));
+            end = end.min(of(&self.view_ends)?);
         }
         Some(Bounds {
             start: of(&self.starts).unwrap_or(0).min(end),

@@ -314,7 +314,7 @@ fn no_backup_is_pruned_for_one_that_lacks_a_file() {
 fn a_topic_that_a_broker_did_not_know_is_not_taken_for_empty() {
     let rig = Rig::new();
     rig.write(0, 0..3);
-    rig.world.0.borrow_mut().lagging = 3;
+    rig.world.0.borrow_mut().lagging = 4;
     rig.take().unwrap();
     assert_eq!(rig.values(Wanted::default()), [0, 1, 2]);
 }
@@ -328,9 +328,9 @@ fn a_topic_that_is_seen_no_more_is_named() {
 
     // After the first round has listed it, and before that has its end.
     let rig = Rig::new();
-    let meanwhile = std::iter::repeat_n(Vec::new(), 12).chain([vec![Step::Hide]]);
+    let meanwhile = std::iter::repeat_n(Vec::new(), 15).chain([vec![Step::Hide]]);
     rig.world.0.borrow_mut().meanwhile = meanwhile.collect();
-    rig.world.0.borrow_mut().lagging = 3;
+    rig.world.0.borrow_mut().lagging = 4;
     assert_eq!(
         rig.take().unwrap().notes,
         ["a: deleted during the backup, and not included"]
