@@ -56,6 +56,11 @@ fn check_source(config: &BrokerConfig, image: &Image, definition: &Definition) -
 
 fn check_table(definition: &Definition, settings: &Overrides) -> Result<(), String> {
     require(says_table(settings), "a view needs kv.enable=true")?;
+    if let Some(key_type) = settings.get("kv.key") {
+        definition
+            .check_key_type(key_type.trim())
+            .map_err(|it| it.to_string())?;
+    }
     let required = [
         ("kv.value", "json", definition.value_format()),
         ("kv.partitioner", "murmur2", "murmur2"),

@@ -237,11 +237,13 @@ fn unreadable(view: &View, status: &PartitionStatus) -> Error {
     let name = &view.name;
     Error::Unavailable(match (&status.stopped, &status.paused) {
         (Some(reason), _) => format!(
-            "view '{name}' is stopped: {reason}. Add `stale` to read it anyway; see `weir view describe {name}`"
+            "view '{name}' is stopped: {reason}. Over HTTP, add `stale` to read it anyway; see `weir view describe {name}`"
         ),
         (None, Some(reason)) => format!("view '{name}' is not built yet, and is paused: {reason}"),
         (None, None) => {
-            format!("view '{name}' is still building: add `fresh` to wait, or `stale` to read what it has so far")
+            format!(
+                "view '{name}' is still building: run `weir view wait {name}`; over HTTP, add `fresh` to wait, or `stale` to read what it has so far"
+            )
         }
     })
 }

@@ -195,6 +195,10 @@ fn bad_definitions_and_all_writes_are_refused() {
         ("view create w --from v", "another view"),
         ("view create w --from users --group-by city", "compacted"),
         ("view create w --from t --where n>", "--where"),
+        (
+            "view create w --from t --key a --key b --key-type int",
+            "key of 2 fields",
+        ),
         ("view create w --from t --retain 1d", "need --window"),
         ("view create w --from t --index n:unique", "unique index"),
         ("view create w --from t -c kv.ttl.ms=5", "kv.ttl.ms=-1"),

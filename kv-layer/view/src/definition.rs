@@ -206,6 +206,19 @@ impl Definition {
         }
     }
 
+    /// Checks that the view's keys can have this `kv.key`.
+    pub fn check_key_type(&self, key_type: &str) -> Result<(), DefinitionError> {
+        let keys: model::KeyFormat = key_type
+            .parse()
+            .map_err(|error| DefinitionError(format!("--key-type: {error}")))?;
+        let parts = self.key.len() + self.group_by.len() + usize::from(self.window_ms.is_some());
+        let is_any_text = keys.len() == 1 && keys.stored(crate::mapper::ONLY_GROUP.as_bytes()).is_ok();
+        require(
+            is_any_text || keys.len() == parts || (parts == 0 && !self.is_aggregate()),
+            &format!("--key-type {key_type} does not fit a key of {parts} fields"),
+        )
+    }
+
     fn check_keeps_key(&self, because: &str) -> Result<(), DefinitionError> {
         let problem = format!(
             "{because}, but aggregates and --key never retract an earlier record: create a latest-value view, and use an index \
@@ -259,7 +272,12 @@ pub(crate) fn fields(names: &[String]) -> Result<Vec<FieldPath>, DefinitionError
     )?;
     let parse = |name: &String| {
         let parsed = name.parse::<FieldPath>();
-        parsed.map_err(|error| DefinitionError(format!("field '{name}': {error}")))
+        let field = parsed.map_err(|error| DefinitionError(format!("field '{name}': {error}")))?;
+        require(
+            !field.has_lists(),
+            &format!("field '{name}': a path with [] has several values"),
+        )
+        .map(|()| field)
     };
     names.iter().map(parse).collect()
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use model::{FieldPath, Filter, Found, KeyFormat, KeyPartitioner, Picker};
+use model::{FieldPath, Filter, Found, KeyFormat, KeyPartitioner, Picker, json};
 use serde_json::{Map, Value};
 
 use crate::definition::{Measure, column, fields};
@@ -14,7 +14,7 @@ use crate::{CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Env
 /// The longest reason for skipping a record. Checkpoints carry a few.
 const MAX_REASON_BYTES: usize = 200;
 /// The key of the only row of an aggregate without groups and windows.
-const ONLY_GROUP: &str = "all";
+pub(crate) const ONLY_GROUP: &str = "all";
 
 /// A definition that is ready to be applied to records.
 #[derive(Debug)]
@@ -209,7 +209,7 @@ impl Mapper {
 
     fn field_key(&self, row: &[u8]) -> Result<Bytes, DecodeError> {
         let found = self.picker.pick(row).map_err(invalid)?;
-        let part = |(field, found): (&FieldPath, &Found<'_>)| match scalar(field, found)? {
+        let part = |(field, found): (&FieldPath, &Found<'_>)| match scalar(row, field, found)? {
             Value::Null => Err(invalid(format!("the key field {field} is missing or null"))),
             value => Ok(key_text(&value)),
         };
@@ -236,7 +236,7 @@ impl Mapper {
         let (amounts, time) = rest.split_at(self.measures.len());
         let (mut parts, mut group, mut window_end_ms) = (Vec::new(), Map::new(), None);
         for (field, found) in self.key_fields.iter().zip(groups) {
-            let value = scalar(field, found)?;
+            let value = scalar(row, field, found)?;
             parts.push(key_text(&value));
             group.insert(column(field), value);
         }
@@ -286,14 +286,33 @@ fn event_time(record: &SourceRecord, field: Option<&Found<'_>>) -> Result<Timest
     })
 }
 
-fn scalar(field: &FieldPath, found: &Found<'_>) -> Result<Value, DecodeError> {
+fn scalar(row: &[u8], field: &FieldPath, found: &Found<'_>) -> Result<Value, DecodeError> {
     match found {
         Found::Null => Ok(Value::Null),
         Found::Bool(bool) => Ok((*bool).into()),
-        Found::Number(number) => serde_json::from_str(&number.to_string()).map_err(invalid),
+        Found::Number(number) => match inexact_text(row, field) {
+            Some(digits) => Ok(String::from_utf8_lossy(digits).into()),
+            None => serde_json::from_str(&number.to_string()).map_err(invalid),
+        },
         Found::Text(text) => Ok(text.as_ref().into()),
         Found::List(_) | Found::Other => Err(invalid(format!("the field {field} is a list or an object"))),
     }
+}
+
+/// The text of a number that has more digits than a 64-bit number holds. Rounding it would merge different keys.
+fn inexact_text<'r>(row: &'r [u8], field: &FieldPath) -> Option<&'r [u8]> {
+    let child = |object: &'r [u8], name: &String| {
+        let mut last = None;
+        json::each_field(object, |it, value| {
+            if it.to_str().as_deref() == Some(name.as_str()) {
+                last = Some(value);
+            }
+        })?;
+        last
+    };
+    let number = json::Number::of(field.names().iter().try_fold(row, child)?)?;
+    let is_unsigned = || str::from_utf8(number.text).is_ok_and(|text| text.parse::<u64>().is_ok());
+    (number.int().is_none() && !number.fits_float() && !is_unsigned()).then_some(number.text)
 }
 
 fn key_text(value: &Value) -> String {

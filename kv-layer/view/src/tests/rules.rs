@@ -115,6 +115,7 @@ fn contradictory_definitions_are_refused() {
         (r#""window_ms":0"#, "between 1 ms"),
         (r#""group_by":["count"]"#, "two fields named 'count'"),
         (r#""sum":["a.b","a_b"]"#, "two fields named 'sum_a_b'"),
+        (r#""sum":["items[].n"]"#, "several values"),
         (r#""key":["a..b"]"#, "field 'a..b'"),
     ] {
         let problem = parse(fields).unwrap_err();
@@ -122,6 +123,40 @@ fn contradictory_definitions_are_refused() {
     }
     let definition = parse(r#""key":["a"],"where":"n > 1""#).unwrap();
     assert_eq!(Definition::parse(&definition.to_json()), Ok(definition));
+}
+
+#[test]
+fn the_key_type_must_fit_the_key_fields() {
+    for (fields, key_type, fits) in [
+        (r#""key":["a","b"]"#, "int", false),
+        (r#""key":["a","b"]"#, "string/int", true),
+        (r#""key":["a","b"]"#, "string", true),
+        (r#""key":["a"]"#, "int/int", false),
+        (r#""group_by":["a"],"window_ms":5"#, "int/time", true),
+        (r#""sum":["a"]"#, "int", false),
+        (r#""where":"a = 1""#, "int/uuid", true),
+    ] {
+        assert_eq!(
+            parse(fields).unwrap().check_key_type(key_type).is_ok(),
+            fits,
+            "{fields}: {key_type}"
+        );
+    }
+}
+
+#[test]
+fn long_numbers_are_different_keys() {
+    let ids = [
+        "0.10000000000000000001",
+        "0.1",
+        "123456789012345678901234567890",
+        "123456789012345678901234567891",
+        "18446744073709551615",
+    ];
+    let records = ids.map(|id| format!(r#"={{"d":{{"id":{id}}}}}"#));
+    let rows = Rig::new(r#""key":["d.id"]"#).feed(&records.each_ref().map(String::as_str));
+    let keys: std::collections::BTreeSet<_> = rows.iter().map(|row| row.split_once('=').unwrap().0).collect();
+    assert_eq!(keys, ids.into());
 }
 
 #[test]

@@ -56,6 +56,11 @@ fn add_partitions(
     let Some(existing) = context.image.topic(name) else {
         return Err(Refusal::no_topic(name).into());
     };
+    if tables::is_view(context.image, name) {
+        let message =
+            format!("Cannot add partitions to '{name}': it is a view. Create another view with more partitions.");
+        return Err(Refusal::new(RefusalKind::Partitions, message).into());
+    }
     if is_table(context.image, name) {
         let message = format!(
             "Cannot add partitions to '{name}': it is a table (kv.enable=true). A table's partition count is fixed, because it \
