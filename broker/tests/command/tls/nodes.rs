@@ -117,6 +117,13 @@ async fn a_cluster_is_moved_to_tls_while_it_serves() {
             .ends_with("behind the markers\n")
     });
 
+    // A view pulls from another node. It skips the seven committed records, which have no keys.
+    brokers[0].ok(&["view", "create", "v", "--from", "t", "-p", "3"], "");
+    assert_eq!(
+        brokers[1].json(&["view", "wait", "v", "--max-wait", "2m"])["skipped"],
+        7
+    );
+
     // A replica goes to another node by its files.
     brokers[0].ok(&["topic", "create", "single", "-p", "1", "-r", "1"], "");
     brokers[0].ok(&["produce", "single"], &written);
