@@ -322,6 +322,13 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
             answer.body
         );
     }
+    let mut redis = Client::connect(&weir);
+    redis.check(&[
+        ("SELECT v", "+OK"),
+        ("PING", "+PONG"),
+        ("GET c", "view 'v' is stopped"),
+        ("DBSIZE", "view 'v' is stopped"),
+    ]);
     assert_eq!(rows_at(&weir, "/kv/v?stale"), json!({"a": {}}));
     let health = weir.say(&["cluster", "health", "--output", "json"]);
     assert!(
@@ -334,6 +341,7 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
     run(&weir, "view resume v --accept-loss");
     assert_eq!(rows(&weir, "v"), json!({"a": {}, "c": {}}));
     assert_eq!(wait(&weir, "v")["skipped"], 1);
+    redis.check(&[("GET c", "{}"), ("DBSIZE", ":2")]);
 
     run(&weir, "topic delete t --yes");
     run(&weir, "topic create t");

@@ -22,6 +22,7 @@ mod session;
 mod session_commands;
 mod sweep;
 mod timer;
+mod view;
 mod watched;
 
 use std::pin::Pin;

@@ -166,6 +166,14 @@ impl Runner {
         if self.session.listener.is_some() && !out.is_3 && self.answer_listener(command, words, out) {
             return 1;
         }
+        let reads_view = self.reads_view();
+        if reads_view
+            && matches!(command.does, Handler::Rows(_) | Handler::Whole(_))
+            && let Err(error) = Box::pin(self.check_view(commands, first)).await
+        {
+            self.refuse_command(Halt::Error(told(&error).into()), out);
+            return 1;
+        }
         if let Some(patience) = patience(command, words)
             && self.session.queue.is_none()
             && !self.session.is_forwarded
@@ -175,7 +183,7 @@ impl Runner {
         let done = match (command.does, &mut self.session.queue) {
             (Handler::Talk(does), None) if has_lua(command) => Box::pin(self.run_in_pool(does, words, out)).await,
             // It is about this connection, or about no rows at all: no other node is asked, and no table is needed.
-            (Handler::Talk(does), None) if self.forwarder.is_some() => {
+            (Handler::Talk(does), None) if self.forwarder.is_some() || reads_view => {
                 self.run_server_command(does, words, out);
                 return 1;
             }

@@ -1,0 +1,32 @@
+//! Reads of materialized views. One that is building or stopped returns an error, not missing or outdated keys.
+
+use model::Result;
+use tables::{Freshness, is_view};
+
+use super::commands::{Command, Handler};
+use super::parse::Commands;
+use super::runner::Runner;
+
+impl Runner {
+    /// Whether this node has to check a view's state. The node that forwards a command has done so.
+    pub(super) fn reads_view(&self) -> bool {
+        !self.session.is_forwarded && is_view(&self.inner.node.image(), self.session.topic.name())
+    }
+
+    /// Checks the partitions of the commands from `first` on, which may run as one batch.
+    pub(super) async fn check_view(&mut self, commands: &Commands, first: usize) -> Result<()> {
+        let Some(views) = self.inner.tables.views() else {
+            return Ok(());
+        };
+        let mut keys = Some(Vec::new());
+        for words in (first..commands.len()).map(|index| commands.get(index)) {
+            match (Command::of(words), &mut keys) {
+                (Ok(command), _) if command.is_script() || matches!(command.does, Handler::Whole(_)) => keys = None,
+                (Ok(command), Some(keys)) => keys.extend(command.keys(words).cloned()),
+                _ => {}
+            }
+        }
+        let name = self.session.topic.name().to_owned();
+        views.await_readable(name, keys, Freshness::default()).await
+    }
+}
