@@ -322,6 +322,9 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
             answer.body
         );
     }
+    assert_eq!(rows_at(&weir, "/kv/v?follower"), json!({"a": {}}));
+    let export = format!("kv export v {}", weir.data.path().join("v.jsonl").display());
+    assert!(refused(&weir, &export).contains("is stopped"));
     let mut redis = Client::connect(&weir);
     redis.check(&[
         ("SELECT v", "+OK"),

@@ -18,7 +18,7 @@ use super::transfer::{self, FormatName, STANDARD, counted, now_ms, schema_rows, 
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::error::{ToolError, did_you_mean};
-use crate::http_client::HttpClient;
+use crate::http_client::{self, HttpClient, HttpRequest};
 use crate::output::human_bytes;
 use crate::signals;
 
@@ -169,6 +169,11 @@ impl TableCopy {
 
     /// The same with values that have schemas as JSON. Those are read one after the other, and are of a table of JSON then.
     pub(super) async fn of_rows(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
+        if log.is_view {
+            // Fails if the view is building or stopped, which its log does not show.
+            let count = format!("{}?count", http_client::table(&log.topic.name));
+            HttpClient::new(cluster)?.ask(HttpRequest::get(count)).await?;
+        }
         if !has_schemas(&log.settings) {
             return TableCopy::of(log, folder).await;
         }

@@ -1,6 +1,7 @@
 //! `weir kv watch`: changes as they are written.
 
 use std::io::Write;
+use std::time::Duration;
 
 use axum::http::Method;
 use clap::Args;
@@ -9,7 +10,10 @@ use serde_json::json;
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{self, HttpClient, HttpRequest, escaped};
+use crate::http_client::{self, HttpClient, HttpRequest, LineStream, escaped};
+
+/// The pause before a watch that has ended is resumed.
+const RESUME_AFTER: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(super) struct WatchArgs {
@@ -45,41 +49,63 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
     }
     path.extend(args.from.iter().map(|from| format!("&from={}", escaped(from))));
     path.extend(args.group.iter().map(|group| format!("&group={}", escaped(group))));
-    let asked = HttpRequest::get(path);
     let http = HttpClient::new(&args.cluster)?;
-    let (mut events, mut ended) = (http.listen(asked).await?, 0_u64);
-    let (mut left, mut event, mut id) = (args.limit.unwrap_or(u64::MAX), String::new(), String::new());
-    while left > 0
-        && let Some(line) = events.next_line().await?
+    let mut events = http.listen(HttpRequest::get(path.clone())).await?;
+    let (mut left, mut id) = (args.limit.unwrap_or(u64::MAX), String::new());
+    loop {
+        print(args, &http, events, &mut left, &mut id).await?;
+        if left == 0 {
+            break;
+        }
+        if id.is_empty() {
+            return Err(ToolError::Failed(
+                "the broker closed the watch; it may have stopped".to_owned(),
+            ));
+        }
+        // A watch also ends if a replica moves, or if another broker fails that serves some of its partitions.
+        tokio::time::sleep(RESUME_AFTER).await;
+        let resumed = http.listen(HttpRequest::get(format!("{path}&from={id}"))).await;
+        events = resumed.inspect_err(|_| eprintln!("the broker closed the watch; to resume: --from {id}"))?;
+    }
+    if args.group.is_none() {
+        eprintln!("to resume: --from {id}");
+    }
+    confirm(args, &http, &id).await
+}
+
+/// Prints events until none is `left` or the stream ends. `id` is that of the last complete one.
+async fn print(
+    args: &WatchArgs,
+    http: &HttpClient,
+    mut events: LineStream,
+    left: &mut u64,
+    id: &mut String,
+) -> Result<(), ToolError> {
+    let (mut event, mut next_id, mut ended) = (String::new(), String::new(), 0_u64);
+    while *left > 0
+        && let Ok(Some(line)) = events.next_line().await
     {
         if let Some(name) = line.strip_prefix("event: ") {
             event = name.to_owned();
         } else if let Some(place) = line.strip_prefix("id: ") {
-            id = place.to_owned();
+            next_id = place.to_owned();
         } else if let Some(data) = line.strip_prefix("data: ") {
             let mut stdout = std::io::stdout().lock();
             writeln!(stdout, "{event}\t{data}")
                 .and_then(|()| stdout.flush())
                 .map_err(ToolError::from_output)?;
-            left -= 1;
+            id.clone_from(&next_id);
+            *left -= 1;
         } else if line.is_empty() {
+            id.clone_from(&next_id);
             ended += 1;
             // The first event only says where the watch begins. Those that come together are confirmed together.
             if ended > 1 && events.is_drained() {
-                confirm(args, &http, &id).await?;
+                confirm(args, http, id).await?;
             }
         }
     }
-    match left {
-        0 if args.group.is_some() => confirm(args, &http, &id).await,
-        0 => {
-            eprintln!("to resume: --from {id}");
-            Ok(())
-        }
-        _ => Err(ToolError::Failed(
-            "the broker closed the watch; it may have stopped".to_owned(),
-        )),
-    }
+    Ok(())
 }
 
 /// Has the group, if there is one, go on behind the event with this id.

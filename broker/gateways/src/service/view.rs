@@ -27,7 +27,9 @@ impl TableService {
         let freshness = freshness(context.original.and_then(|(head, _)| head.uri.query()))?;
         // A topic that this broker does not know may be a view that was just created.
         let is_plain = || self.authorizer.exists(&table.name) && !is_view(&self.authorizer.node.image(), &table.name);
-        if (freshness.is_none() && is_plain()) || context.headers.contains_key(&FORWARDED) {
+        // A follower read needs no leader, and promises no freshness.
+        let is_unchecked = || table.reading == Reading::Follower || is_plain();
+        if (freshness.is_none() && is_unchecked()) || context.headers.contains_key(&FORWARDED) {
             return Ok(());
         }
         let keys = match operation {

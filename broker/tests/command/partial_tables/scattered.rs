@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
+use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::{check_by_key, cluster, create, eventually, redis, served};
 use crate::redis::Client;
-use crate::starter::Weir;
+use crate::starter::{Weir, weir_with};
 use crate::tables::ask;
 
 const ROWS: usize = 300;
@@ -266,12 +267,23 @@ fn results_do_not_depend_on_placement_and_are_never_partial() {
 
     // Broker 6 has no replica now.
     let (_, before, _) = watch(&brokers[5], "").next().unwrap();
+    let mut command = weir_with(
+        &brokers[5],
+        &["kv", "watch", "p", "--current", "--prefix", "r299", "-n", "2"],
+    );
+    let mut watcher = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut printed = BufReader::new(watcher.stdout.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    assert!(printed.next().unwrap().contains(r#""key":"r299""#));
     drop(brokers.remove(4));
     check_queries(&brokers[4], &single);
     check_redis(&brokers);
     check_by_key(&brokers[0], 1);
-    served(&brokers[0], "PATCH /kv/p/r1", r#"{"age":1}"#);
-    assert_eq!(follow(&brokers[4], &before, 1).0, ["r1"]);
+    served(&brokers[0], "PATCH /kv/p/r299", r#"{"age":1}"#);
+    assert_eq!(follow(&brokers[4], &before, 1).0, ["r299"]);
+    assert!(printed.next().unwrap().contains(r#""age":1,"#));
+    assert!(watcher.wait().unwrap().success());
     check_unique(&brokers[4]);
 
     // Some partitions are left without a majority.

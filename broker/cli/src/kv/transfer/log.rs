@@ -29,6 +29,7 @@ pub(in crate::kv) struct Log {
     pub(in crate::kv) settings: Settings,
     /// False only for a topic that [`Log::find_topic`] has returned.
     pub(in crate::kv) is_table: bool,
+    pub(in crate::kv) is_view: bool,
     /// For how long a deletion stays in it.
     deletions_ms: i64,
     /// What all reads so far have left out.
@@ -82,6 +83,7 @@ impl Log {
                 .filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)))
                 .collect(),
             is_table: value("kv.enable") == Some("true"),
+            is_view: value(weir_view::SETTING).is_some_and(|it| !it.is_empty()),
             deletions_ms: value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
             skipped: Mutex::default(),
         }))
