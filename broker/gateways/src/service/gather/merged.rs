@@ -1,6 +1,6 @@
 //! Interleaves the streams of all parts.
 //!
-//! If a part fails, a stream of rows fails, because it cannot be resumed. A watch ends, and its client resumes at the last cursor,
+//! If a part fails, a stream of rows ends with the error, because it cannot be resumed. A watch ends, and its client resumes at the last cursor,
 //! which covers only what was delivered.
 
 use std::collections::VecDeque;
@@ -136,7 +136,11 @@ impl Merged {
                     self.parts.open -= 1;
                     self.has_ended = self.parts.open == 0;
                 }
-                Err(error) => return Err(error),
+                Err(error) => {
+                    return self
+                        .deliver(index, Chunk(vec![Item::Error(error)]))
+                        .map(|it| Some(Chunk(it)));
+                }
             }
         }
         Ok(None)
