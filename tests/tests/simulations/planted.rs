@@ -240,8 +240,8 @@ caught! {
 caught! {
     with_rebalancing, Defect:
     rebalance_overrides_reassignment: RebalanceOverridesReassignment in 1,
-    rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 8,
-    further_ring_not_replayed: FurtherRingNotReplayed in 26,
+    rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 10,
+    further_ring_not_replayed: FurtherRingNotReplayed in 8,
 }
 
 caught! {
