@@ -115,7 +115,7 @@ impl Table {
         ))
     }
 
-    /// Has all in this replica that anybody can have been told of, and the other rows of its transactions.
+    /// Applies every acknowledged write to this replica, including the other rows of its transactions.
     async fn have_all(&self) -> Result<()> {
         self.current(None).await?;
         self.all_released().await?;
