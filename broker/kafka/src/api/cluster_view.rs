@@ -106,8 +106,9 @@ impl PartitionLeaders for LocalLeaders<'_> {
                 let last_epoch = last_epoch();
                 let is_new = || index as usize >= self.cluster.map_or(0, |it| it.partitions_at_start(topic.id));
                 if known.is_none() && last_epoch.is_none() && self.can_be_led(partition) && is_new() {
-                    // It is being made.
-                    told = told.min(index as usize);
+                    // It is being created. Producers hash keys by the count, so it must be one that the topic has had.
+                    let before = self.node.partition_count_before(topic.id, index as usize);
+                    told = told.min(before.unwrap_or(told));
                 }
                 let told = known.map(leader_and_epoch);
                 let likely = self.likely(group, partition).filter(|_| self.can_be_led(partition));

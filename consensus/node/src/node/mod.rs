@@ -175,6 +175,12 @@ impl Node {
         Ok(proposal)
     }
 
+    /// How many partitions a topic had before this one was added, if that was within the last few seconds. 0 for a new topic.
+    pub fn partition_count_before(&self, topic_id: uuid::Uuid, partition: usize) -> Option<usize> {
+        let now_ms = self.context.clock.monotonic_ms();
+        self.reconciler.recent.lock().count_before(topic_id, partition, now_ms)
+    }
+
     /// Who is told of topics. Set once; it is told of every partition that is open already.
     pub fn set_observer(&self, observer: Arc<dyn TopicObserver>) {
         self.reconciler.set_observer(observer);

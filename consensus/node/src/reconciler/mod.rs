@@ -8,6 +8,7 @@ pub(crate) mod metadata_repair;
 pub(crate) mod metadata_snapshot;
 mod open_backoff;
 pub(crate) mod placement;
+mod recent_partitions;
 mod remove;
 
 use std::io;
@@ -43,6 +44,7 @@ use metadata_cache::Metadata;
 use metadata_log::MetadataError;
 use open_backoff::OpenBackoff;
 use placement::{Placer, Preferred};
+use recent_partitions::RecentPartitions;
 
 const LOG_TARGET: &str = "broker::node::metadata::reconcile";
 /// A released target, which lacks the usual prefix.
@@ -92,6 +94,7 @@ pub(crate) struct Reconciler {
     /// This boot's id, while the journal has an earlier one because some partition could not be read yet.
     pub(crate) boot_to_note: Mutex<Option<String>>,
     pub(crate) preferred: Preferred,
+    pub(crate) recent: Mutex<RecentPartitions>,
 }
 
 /// Applies the metadata whenever more of it is committed.
@@ -158,6 +161,9 @@ impl Reconciler {
         if before.has_any_tie_breakers() || after.has_any_tie_breakers() {
             self.hosted.each(|partition| partition.note_tie_breaker(&after));
         }
+        self.recent
+            .lock()
+            .note(&before, &after, self.context.clock.monotonic_ms());
         self.metadata.publish(after);
         Ok(())
     }

@@ -258,6 +258,7 @@ impl OpenNode {
             has_predecessors: meta.place.is_some().into(),
             boot_to_note: Mutex::default(),
             preferred: Mutex::default(),
+            recent: Mutex::default(),
             space: space.clone(),
         };
         Ok(Node {

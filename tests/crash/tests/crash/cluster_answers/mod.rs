@@ -9,16 +9,14 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crash_tests::client::Connection;
-use crash_tests::cluster::{Cluster, without_rebalancing};
+use crash_tests::cluster::{Cluster, create_topic, without_rebalancing};
 use crash_tests::payload;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiKey, CreateTopicsRequest, ElectLeadersRequest, FetchRequest, ProduceRequest, TopicName, fetch_response,
-    produce_response,
+    ApiKey, ElectLeadersRequest, FetchRequest, ProduceRequest, TopicName, fetch_response, produce_response,
 };
 use kafka_protocol::protocol::StrBytes;
 use storage::compression::Codec;
@@ -35,21 +33,7 @@ fn name(name: &str) -> TopicName {
 }
 
 fn create(cluster: &Cluster, topic: &str, partitions: i32, replicas: i16, configs: &[(&str, &str)]) {
-    let configs = configs.iter().map(|(name, value)| {
-        CreatableTopicConfig::default()
-            .with_name(text(name))
-            .with_value(Some(text(value)))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(name(topic))
-        .with_num_partitions(partitions)
-        .with_replication_factor(replicas)
-        .with_configs(configs.collect());
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(30_000);
-    let answer = cluster.connect(1).call(&request).expect("an answer");
-    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+    create_topic(cluster.address(1), topic, (partitions, replicas), configs);
 }
 
 /// The first partition of the topic, once it has a leader and so many replicas in sync.

@@ -1,14 +1,21 @@
 //! What producers are answered while replicas are away, and leaders change.
 
-use crash_tests::client::{Acks, ClientError, LATEST};
-use crash_tests::cluster::Cluster;
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use crash_tests::client::{Acks, ClientError, Connection, LATEST};
+use crash_tests::cluster::{Cluster, PATIENCE, create_topic};
 use crash_tests::payload;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::CreatePartitionsRequest;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use storage::compression::Codec;
 
 use super::{
-    TIMESTAMP, TOPIC, await_in_sync, await_leader, batch, code_of, create, elect, produce, text, without_rebalancing,
+    TIMESTAMP, TOPIC, await_in_sync, await_leader, batch, code_of, create, elect, name, produce, text,
+    without_rebalancing,
 };
 
 fn set(cluster: &Cluster, at: i32, setting: &str, value: &str) {
@@ -142,4 +149,40 @@ fn a_batch_behind_one_that_went_with_an_earlier_lead_is_told_to_come_again() {
     let mut offset = |it| cluster.await_that("it is taken", || send(it).map_err(|code| code.to_string()));
     assert_eq!(offset(1) + 1, offset(2));
     cluster.stop();
+}
+
+/// Producers hash keys by the partition count. With one replica each, most partitions are remote at every broker.
+#[test]
+fn metadata_never_has_only_some_of_the_partitions_that_are_being_created() {
+    let cluster = Cluster::start(3, without_rebalancing);
+    for topic in ["a", "b", "c", "d"] {
+        let counts_until = |last: usize, change: &(dyn Fn() + Sync)| {
+            let (mut counts, begun) = (BTreeSet::new(), Instant::now());
+            std::thread::scope(|scope| {
+                scope.spawn(change);
+                loop {
+                    let now = [1, 2, 3].map(|at| cluster.describe(at, topic).partitions.len());
+                    counts.extend(now);
+                    if now == [last; 3] {
+                        break counts;
+                    }
+                    assert!(begun.elapsed() < PATIENCE, "{now:?}");
+                }
+            })
+        };
+        let address = cluster.address(1);
+        let counts = counts_until(12, &|| create_topic(address, topic, (12, 1), &[]));
+        assert!(counts.is_subset(&[0, 12].into()), "{counts:?}");
+
+        let grown = CreatePartitionsTopic::default()
+            .with_name(name(topic))
+            .with_count(24)
+            .with_assignments(None);
+        let request = CreatePartitionsRequest::default()
+            .with_topics(vec![grown])
+            .with_timeout_ms(30_000);
+        let grow = || Connection::open(address).unwrap().call(&request).unwrap().results[0].error_code;
+        let counts = counts_until(24, &|| while grow() == ResponseError::NotController.code() {});
+        assert!(counts.is_subset(&[12, 24].into()), "{counts:?}");
+    }
 }
