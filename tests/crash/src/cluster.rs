@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -359,27 +360,30 @@ fn free_addresses(nodes: i32) -> Vec<SocketAddr> {
 }
 
 /// Makes a topic whose partitions have so many replicas.
-pub fn create_topic(
-    address: SocketAddr,
-    name: &'static str,
-    (partitions, replicas): (i32, i16),
-    configs: &[(&'static str, &'static str)],
-) {
+pub fn create_topic(address: SocketAddr, name: &str, (partitions, replicas): (i32, i16), configs: &[(&str, &str)]) {
+    let text = |text: &str| StrBytes::from_string(text.to_owned());
     let configs = configs.iter().map(|(name, value)| {
         CreatableTopicConfig::default()
-            .with_name(StrBytes::from_static_str(name))
-            .with_value(Some(StrBytes::from_static_str(value)))
+            .with_name(text(name))
+            .with_value(Some(text(value)))
     });
     let topic = CreatableTopic::default()
-        .with_name(StrBytes::from_static_str(name).into())
+        .with_name(text(name).into())
         .with_num_partitions(partitions)
         .with_replication_factor(replicas)
         .with_configs(configs.collect());
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(30_000);
-    let answer = Connection::open(address)
-        .and_then(|mut any| any.call(&request))
-        .expect("an answer");
-    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+    let begun = Instant::now();
+    loop {
+        let answer = Connection::open(address)
+            .and_then(|mut any| any.call(&request))
+            .expect("an answer");
+        // Kafka's admin client retries this too. On a busy machine an election takes longer than the broker waits.
+        if answer.topics[0].error_code != ResponseError::NotController.code() || begun.elapsed() > PATIENCE {
+            return assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+        }
+        sleep(Duration::from_millis(50));
+    }
 }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
@@ -49,6 +49,15 @@ const IN_FORCE_EVERYWHERE: [ApiKey; 7] = [
     ApiKey::AlterConfigs,
     ApiKey::IncrementalAlterConfigs,
 ];
+/// Those of [`OF_CONTROLLER`] that usually append nothing.
+const NEVER_DELAYED: [ApiKey; 3] = [
+    ApiKey::ListPartitionReassignments,
+    ApiKey::DescribeQuorum,
+    ApiKey::InitProducerId,
+];
+/// How long a change waits for a controller that cannot append, and how often it checks.
+const MAX_TRANSFER_WAIT: Duration = Duration::from_secs(3);
+const TRANSFER_POLL: Duration = Duration::from_millis(10);
 /// Where what is passed on has arrived.
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Kafka's number of a broker's loggers, which are its own.
@@ -79,14 +88,40 @@ pub(super) fn where_it_belongs(context: &Arc<Context>, request: Request, handler
     };
     let cluster = context.cluster.as_ref().filter(must_propagate);
     let propagation = cluster.map(|cluster| (cluster.clone(), *context.node.applied().borrow()));
-    let outcome = match is_for_other(context, &request) {
-        true => forward(context, request, handler),
-        false => handler(context, request),
+    let outcome = match is_mid_transfer(context, &request) {
+        true => Outcome::later(after_transfer(context.clone(), request, handler)),
+        false => dispatch(context, request, handler),
     };
     match propagation {
         Some((cluster, before)) => Outcome::later(once_in_force(context.clone(), cluster, before, outcome)),
         None => outcome,
     }
+}
+
+fn dispatch(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
+    match is_for_other(context, &request) {
+        true => forward(context, request, handler),
+        false => handler(context, request),
+    }
+}
+
+/// Whether a request would change the metadata while this node is the controller but cannot append, as during a leadership transfer.
+fn is_mid_transfer(context: &Context, request: &Request) -> bool {
+    let is_any = |keys: &[ApiKey]| keys.iter().any(|key| request.header.api.is(*key));
+    is_any(&OF_CONTROLLER)
+        && !is_any(&NEVER_DELAYED)
+        && context.cluster.is_some()
+        && context.node.is_controller()
+        && !context.node.metadata_partition().is_writable()
+}
+
+/// Kafka's brokers retry in this case, so not every client retries `NOT_CONTROLLER`.
+async fn after_transfer(context: Arc<Context>, request: Request, handler: Handler) -> Outcome {
+    let begun = Instant::now();
+    while is_mid_transfer(&context, &request) && begun.elapsed() < MAX_TRANSFER_WAIT {
+        tokio::time::sleep(TRANSFER_POLL).await;
+    }
+    dispatch(&context, request, handler)
 }
 
 /// Delays a response until the other brokers have what was applied here after the metadata offset `before`.
