@@ -245,7 +245,7 @@ async fn check_drained(cluster: &Cluster, node: i32, stay: &[String]) -> Result<
 
 pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let topics = cluster.topics().await?;
+    let mut topics = cluster.topics().await?;
     let nodes = cluster.describe().await?.nodes;
     let states = cluster.tie_breakers().await?;
     let tie_breakers: Vec<_> = states.iter().filter(|(_, it)| it.broker == Some(args.node)).collect();
@@ -260,6 +260,8 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
     // One that is away cannot be asked, and gets no replicas anyway.
     if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
         cordon(&cluster, args.node, true).await?;
+        // Until now, new topics could get replicas there.
+        topics = cluster.topics().await?;
     }
     let topics = after_moves(with_listed(topics, &states), &cluster.reassigned().await?);
     let features = cluster.describe().await?.features;

@@ -57,13 +57,12 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
         if left == 0 {
             break;
         }
-        if id.is_empty() {
-            return Err(ToolError::Failed(
-                "the broker closed the watch; it may have stopped".to_owned(),
-            ));
-        }
         // A watch also ends if a replica moves, or if another broker fails that serves some of its partitions.
         tokio::time::sleep(RESUME_AFTER).await;
+        if id.is_empty() {
+            events = http.listen(HttpRequest::get(path.clone())).await?;
+            continue;
+        }
         let resumed = http.listen(HttpRequest::get(format!("{path}&from={id}"))).await;
         events = resumed.inspect_err(|_| eprintln!("the broker closed the watch; to resume: --from {id}"))?;
     }
