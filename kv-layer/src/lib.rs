@@ -55,11 +55,11 @@ pub use store::{
     SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,
     check_list_indexes, check_partitions, check_settings, says_end,
 };
-pub use store::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
+pub use store::{RowBlock, VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub use table::{Network, RpcError, Scan, Search, Table, Walk};
 pub use topic::{
-    BatchMark, BatchPause, CommandBatch, DeclaredIndexes, GatheredPlace, LedPartitions, Rows, Settling, Snapshot,
-    Stats, Topic, Watch, check_together, commit_all,
+    BatchMark, BatchPause, Blocks, CommandBatch, DeclaredIndexes, GatheredPlace, LedPartitions, Rows, Settling,
+    Snapshot, Stats, Topic, Watch, check_together, commit_all,
 };
 pub use transaction::{COMMIT_HEADER, Decision, DecisionPart};
 pub use write::skip_reused_offsets;

@@ -30,5 +30,5 @@ mod types;
 
 pub use engine::{Engine, Limits};
 pub use error::{Error, Fault, Result};
-pub use source::{At, Chunks, Record, Source, Topic, Wanted};
+pub use source::{At, Chunks, Record, Records, SharedRows, Source, Topic, Wanted};
 pub use statement::MAX_QUERY_BYTES;

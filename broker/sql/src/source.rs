@@ -35,7 +35,47 @@ pub trait Source: Send + Sync + 'static {
 }
 
 /// Records, some megabytes at a time at most.
-pub type Chunks = BoxStream<'static, Result<Vec<Record>>>;
+pub type Chunks = BoxStream<'static, Result<Records>>;
+
+/// One chunk.
+pub enum Records {
+    /// Each with its own key and value.
+    Owned(Vec<Record>),
+    /// Rows of a table that are not copied out of the buffers that they were read into.
+    Shared(Box<dyn SharedRows>),
+}
+
+/// Rows that share their buffers.
+pub trait SharedRows: Send {
+    /// Their keys and values.
+    fn rows(&self) -> Vec<(&[u8], &[u8])>;
+
+    /// The approximate memory that they hold.
+    fn size(&self) -> usize;
+}
+
+impl Records {
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Records::Owned(records) => records.iter().map(Record::size).sum(),
+            Records::Shared(rows) => rows.size(),
+        }
+    }
+
+    pub(crate) fn into_owned(self) -> Vec<Record> {
+        let copy = |(key, value)| Record::row(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        match self {
+            Records::Owned(records) => records,
+            Records::Shared(rows) => rows.rows().into_iter().map(copy).collect(),
+        }
+    }
+}
+
+impl FromIterator<Record> for Records {
+    fn from_iter<I: IntoIterator<Item = Record>>(records: I) -> Self {
+        Records::Owned(Vec::from_iter(records))
+    }
+}
 
 /// What is known of a topic without reading it.
 #[derive(Debug, Clone)]

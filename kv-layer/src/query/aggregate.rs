@@ -21,7 +21,7 @@ impl Topic {
     pub async fn groups<'s>(&self, find: &Find, shape: AsStored, summary: &'s Summary) -> Result<Groups<'s>> {
         if let Some(mut blocks) = self.blocks_for(&find.as_set(), &shape).await? {
             let mut groups = Groups::filtered(summary, &find.condition);
-            while let Some((_, block)) = blocks.next()? {
+            while let Some((_, block)) = blocks.next_block()? {
                 groups.add_valid(block.iter().map(|row| (row.key, row.value)))?;
                 yield_now().await;
             }

@@ -66,6 +66,14 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
         self.next_as(|row| row, copy).await
     }
 
+    /// The candidates, before any is read, if they come in blocks. They are not filtered.
+    pub fn blocks(&mut self) -> Option<&mut Blocks> {
+        match &mut self.candidates {
+            Candidates::Blocks(blocks) if self.read == 0 => Some(blocks),
+            _ => None,
+        }
+    }
+
     /// Counts the remaining rows, up to `limit`.
     pub(super) async fn count(mut self, limit: u64) -> Result<u64> {
         let mut count = 0;
@@ -98,7 +106,11 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
                     json.map(|json| json.map(|json| of_block(self.partition, row, json)))
                 }
                 (Candidates::Blocks(blocks), None) => {
-                    let Some(next) = blocks.next()? else { return Ok(None) };
+                    // The scan can then reuse its buffer.
+                    self.block = RowBlock::default();
+                    let Some(next) = blocks.next_block()? else {
+                        return Ok(None);
+                    };
                     ((self.partition, self.block), self.next_row) = (next, 0);
                     yield_now().await;
                     continue;

@@ -5,7 +5,7 @@ use model::Result;
 use storage::compression::Codec;
 use storage::disk::{DiskFile, read_exact_at};
 use storage::log::{LogPosition, LogReader};
-use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, LoneRecord, Record, RecordHeader, Records};
+use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, RecordHeader, Records};
 
 use super::expiry::EXPIRES;
 use super::{FileLocation, Location, unavailable};
@@ -119,12 +119,9 @@ pub(crate) fn each_key(
             offset: header.base_offset + i64::from(record.offset_delta),
             bytes: at.and_then(in_file),
         };
-        let value = record.has_value.then(|| {
-            let whole = LoneRecord::read(&records[record.start..], EXPIRES).ok();
-            Value {
-                bytes: whole.and_then(|whole| whole.value).unwrap_or_default(),
-                ends_ms: end_of(whole.and_then(|whole| whole.header)),
-            }
+        let value = record.has_value.then(|| Value {
+            bytes: record.value.unwrap_or_default(),
+            ends_ms: end_of(record.header(EXPIRES)),
         });
         tell(key, place, value);
     }

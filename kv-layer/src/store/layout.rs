@@ -83,7 +83,7 @@ impl Layout {
     pub(crate) fn is_row(&self, partition: i32, key: &[u8], value: &[u8]) -> bool {
         let is_value = || match self.by_schema {
             true => is_framed(value),
-            false => self.values == Values::Bytes || Picker::new([]).pick(value).is_ok(),
+            false => self.values == Values::Bytes || model::json::is_object(value),
         };
         self.has_key(partition, key) && is_value()
     }

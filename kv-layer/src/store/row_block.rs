@@ -8,7 +8,7 @@ use super::Row;
 
 /// The rows of one read from the log, or of one decompressed batch.
 #[derive(Debug, Default)]
-pub(crate) struct RowBlock {
+pub struct RowBlock {
     keys: Bytes,
     /// Usually the same buffer as `keys`.
     values: Bytes,
@@ -100,6 +100,18 @@ impl RowBlock {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = RowRef<'_>> {
         (0..).map_while(|number| self.get(number))
+    }
+
+    /// The key and value of each row.
+    #[inline]
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = (&[u8], &[u8])> {
+        let rows = self.rows.iter();
+        rows.map(|row| (&self.keys[row.key.clone()], &self.values[row.value.clone()]))
+    }
+
+    /// The approximate memory that it holds.
+    pub fn size(&self) -> usize {
+        self.values.len() + self.rows.capacity() * size_of::<RowSpan>()
     }
 }
 

@@ -12,7 +12,7 @@ use crate::table::Scan;
 const MAX_SAMPLE_ROWS: usize = 10_000;
 
 /// All rows of a topic, one partition after the other. Every value is a valid JSON object.
-pub(crate) struct Blocks {
+pub struct Blocks {
     scans: VecDeque<(i32, Scan)>,
 }
 
@@ -58,7 +58,7 @@ fn is_sample(rows: usize) -> bool {
 
 impl Blocks {
     /// The next block and its partition, with keys in display form.
-    pub(crate) fn next(&mut self) -> Result<Option<(i32, RowBlock)>> {
+    pub fn next_block(&mut self) -> Result<Option<(i32, RowBlock)>> {
         while let Some((partition, scan)) = self.scans.front_mut() {
             let Some(mut block) = scan.next_block()? else {
                 self.scans.pop_front();

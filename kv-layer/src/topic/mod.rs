@@ -31,7 +31,7 @@ use crate::runtime::{yield_now, yield_sometimes};
 use crate::store::{UniqueState, WriteId, expiry_of};
 use crate::table::Table;
 
-pub(crate) use blocks::Blocks;
+pub use blocks::Blocks;
 pub use command_batch::{BatchMark, BatchPause, CommandBatch, LedPartitions, Settling};
 pub use declared_indexes::DeclaredIndexes;
 pub use distributed::Snapshot;

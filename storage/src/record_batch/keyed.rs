@@ -1,7 +1,7 @@
 //! The keys of a batch's records, without a copy and without a look at values and headers: for who reads all of a log.
 
-use super::record::MALFORMED_LENGTH;
-use super::records::at;
+use super::record::{MALFORMED_LENGTH, nullable};
+use super::records::{at, timestamp};
 use super::source::{ReadError, SliceSource, Source};
 use super::{BatchError, BatchHeader};
 
@@ -23,8 +23,30 @@ pub struct KeyedRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// Whether it is no tombstone.
     pub has_value: bool,
-    /// The value, if nothing but a header count of zero follows it.
-    pub value_without_headers: Option<&'a [u8]>,
+    /// Its value. Also `None` if the value extends beyond the record.
+    pub value: Option<&'a [u8]>,
+    /// The header count and the headers.
+    headers: &'a [u8],
+}
+
+impl<'a> KeyedRecord<'a> {
+    /// Its timestamp, given the header of its batch.
+    pub fn timestamp(&self, batch: &BatchHeader) -> i64 {
+        timestamp(batch, self.timestamp_delta)
+    }
+
+    /// The value of its last header with this name. `None` also if the headers are malformed.
+    #[inline]
+    pub fn header(&self, name: &str) -> Option<&'a [u8]> {
+        let (mut source, mut found) = (SliceSource::new(self.headers, 0), None);
+        for _ in 0..source.varint().ok()? {
+            let (key, value) = (nullable(&mut source).ok()??, nullable(&mut source).ok()?);
+            if key == name.as_bytes() {
+                found = value;
+            }
+        }
+        found
+    }
 }
 
 /// Iterates over decompressed records. Ends after the first error.
@@ -47,7 +69,7 @@ impl<'a> KeyedRecords<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn read(&mut self) -> Result<KeyedRecord<'a>, ReadError> {
         let start = self.position;
         let mut source = SliceSource::new(self.bytes, start);
@@ -65,13 +87,10 @@ impl<'a> KeyedRecords<'a> {
             Err(_) => None,
         };
         let value_len = usize::try_from(source.varint()?);
-        let value_without_headers = match self.bytes.get(source.position()..end) {
-            Some([value @ .., 0]) if value_len == Ok(value.len()) => Some(value),
-            _ => None,
-        };
-        if source.position() > end {
+        let Some(rest) = self.bytes.get(source.position()..end) else {
             return Err(ReadError::Malformed("its declared length does not match its content"));
-        }
+        };
+        let parts = rest.split_at_checked(value_len.unwrap_or(0));
         self.position = end;
         Ok(KeyedRecord {
             start,
@@ -82,7 +101,8 @@ impl<'a> KeyedRecords<'a> {
             offset_delta,
             key,
             has_value: value_len.is_ok(),
-            value_without_headers,
+            value: value_len.ok().and(parts).map(|(value, _)| value),
+            headers: parts.unwrap_or_default().1,
         })
     }
 }
@@ -90,7 +110,7 @@ impl<'a> KeyedRecords<'a> {
 impl<'a> Iterator for KeyedRecords<'a> {
     type Item = Result<KeyedRecord<'a>, BatchError>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.next >= self.count {
             return None;

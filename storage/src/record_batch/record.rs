@@ -50,7 +50,8 @@ pub(super) fn read_record<S: Source>(
 }
 
 /// A length and that many bytes; any negative length is null, as Java reads it.
-fn nullable<S: Source>(source: &mut S) -> Result<Option<S::Field>, ReadError> {
+#[inline(always)]
+pub(super) fn nullable<S: Source>(source: &mut S) -> Result<Option<S::Field>, ReadError> {
     match usize::try_from(source.varint()?) {
         Ok(len) => source.take(len).map(Some),
         Err(_) => Ok(None),

@@ -76,6 +76,9 @@ mod tests {
                 assert_eq!(LoneRecord::size(&alone[..3]), Some(record.end - record.start));
                 assert!(record.end - record.start >= LoneRecord::MIN_LEN);
                 let read = LoneRecord::read(&records[record.start..], "h").unwrap();
+                assert_eq!((record.value, record.header("h")), (read.value, read.header));
+                assert_eq!(record.header("g"), None);
+                assert_eq!(record.timestamp(&header), 5 + i64::from(record.offset_delta));
                 (read.key, read.value, read.header)
             })
             .collect();

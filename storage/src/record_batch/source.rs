@@ -33,7 +33,7 @@ pub(super) trait Source {
     fn at_end(&mut self) -> Result<bool, ReadError>;
 
     /// A zigzag number of at most 5 bytes. Bits beyond 32 are dropped, as Java does.
-    #[inline]
+    #[inline(always)]
     fn varint(&mut self) -> Result<i32, ReadError> {
         let mut value = 0u32;
         for shift in (0..32).step_by(7) {
@@ -47,7 +47,7 @@ pub(super) trait Source {
     }
 
     /// A zigzag number of at most 10 bytes. Bits beyond 64 are dropped, as Java does.
-    #[inline]
+    #[inline(always)]
     fn varlong(&mut self) -> Result<i64, ReadError> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
@@ -69,6 +69,7 @@ pub(super) struct SliceSource<'a> {
 
 impl<'a> SliceSource<'a> {
     /// Reads from `position` on.
+    #[inline]
     pub(super) fn new(bytes: &'a [u8], position: usize) -> Self {
         Self { bytes, position }
     }
@@ -77,14 +78,14 @@ impl<'a> SliceSource<'a> {
 impl<'a> Source for SliceSource<'a> {
     type Field = &'a [u8];
 
-    #[inline]
+    #[inline(always)]
     fn byte(&mut self) -> Result<u8, ReadError> {
         let byte = *self.bytes.get(self.position).ok_or(ENDS_EARLY)?;
         self.position += 1;
         Ok(byte)
     }
 
-    #[inline]
+    #[inline(always)]
     fn take(&mut self, len: usize) -> Result<&'a [u8], ReadError> {
         let rest = self.bytes.get(self.position..).unwrap_or_default();
         let field = rest.get(..len).ok_or(ENDS_EARLY)?;
@@ -92,6 +93,7 @@ impl<'a> Source for SliceSource<'a> {
         Ok(field)
     }
 
+    #[inline]
     fn position(&self) -> usize {
         self.position
     }

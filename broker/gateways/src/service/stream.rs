@@ -23,6 +23,9 @@ use super::{Outcome, RequestContext, Result, offload, panicked};
 
 /// A chunk of rows ends with the row that reaches this size.
 const CHUNK_BYTES: usize = 256 << 10;
+/// The same for blocks, which are not copied.
+#[cfg(feature = "sql")]
+const BLOCKS_BYTES: usize = 768 << 10;
 /// Or after this time, so that other queries get the slot and a cancellation is noticed.
 const CHUNK_TIME: Duration = Duration::from_millis(100);
 /// Reading the clock costs a tenth of reading a row.
@@ -54,6 +57,9 @@ pub(super) struct RowReader {
     values: Values,
     left: usize,
     select: Option<Select>,
+    /// Whether the query has no condition, limit or projection, and takes values as they are stored.
+    #[cfg(feature = "sql")]
+    is_whole: bool,
 }
 
 enum RowSource {
@@ -72,6 +78,11 @@ pub(super) struct Watcher {
 
 pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Result<Source> {
     let limit = search.find.limit.unwrap_or(usize::MAX);
+    #[cfg(feature = "sql")]
+    let is_whole = search.find.condition == Condition::All
+        && search.find.limit.is_none()
+        && search.select.is_none()
+        && shape.is_plain_json();
     let rows = if search.is_unfiltered {
         RowSource::Unfiltered(topic.scan_for(limit).await?)
     } else {
@@ -83,6 +94,8 @@ pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Res
         values: topic.values(),
         left: limit,
         select: search.select.clone(),
+        #[cfg(feature = "sql")]
+        is_whole,
     })))
 }
 
@@ -187,6 +200,42 @@ impl ReplyStream {
     }
 }
 
+/// Reading a whole local table without copying its rows.
+#[cfg(feature = "sql")]
+impl ReplyStream {
+    /// Whether [`ReplyStream::next_blocks`] can be used instead of [`ReplyStream::next`].
+    pub(crate) fn has_blocks(&mut self) -> bool {
+        match &mut self.source {
+            Some(Source::Rows(reader)) => reader.blocks().is_some(),
+            _ => false,
+        }
+    }
+
+    /// The rows of the next chunk; `None` at the end.
+    pub(crate) async fn next_blocks(&mut self) -> Result<Option<Vec<tables::RowBlock>>> {
+        let Some(Source::Rows(mut reader)) = self.source.take() else {
+            return Ok(None);
+        };
+        let _slot = SearchSlots::for_chunk(self.slots.as_deref()).await;
+        let read = spawn_blocking(move || {
+            let (mut chunk, mut bytes, started) = (Vec::new(), 0, Instant::now());
+            while bytes < BLOCKS_BYTES && started.elapsed() < CHUNK_TIME {
+                let blocks = reader.blocks().expect("the caller has checked `has_blocks`");
+                let Some((_, block)) = blocks.next_block()? else {
+                    return Ok((None, chunk));
+                };
+                bytes += block.size();
+                chunk.push(block);
+            }
+            Ok::<_, model::Error>((Some(Source::Rows(reader)), chunk))
+        });
+        let chunk;
+        (self.source, chunk) = read.await.map_err(|_| panicked())??;
+        self.guard.as_ref().map_or(Ok(()), |guard| guard())?;
+        Ok(Some(chunk))
+    }
+}
+
 async fn wait_for_memory(memory: Option<&ResponseReservation>) {
     if let Some(memory) = memory {
         memory.free().await;
@@ -207,6 +256,14 @@ impl RowSource {
 }
 
 impl RowReader {
+    #[cfg(feature = "sql")]
+    fn blocks(&mut self) -> Option<&mut tables::Blocks> {
+        match &mut self.rows {
+            RowSource::Matching(matches) if self.is_whole => matches.blocks(),
+            _ => None,
+        }
+    }
+
     /// The next rows, and whether they are the last. An error is the last item.
     async fn read(&mut self) -> (Vec<Item>, bool) {
         let (mut items, mut bytes, started) = (Vec::new(), 0, Instant::now());

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
 use model::{Find, KvRow};
-use sql::{Chunks, Fault, Record, Result};
+use sql::{Chunks, Fault, Record, Records, Result, SharedRows};
 use table_api::{ApiError, Chunk, Item, Operation, Reply, Request, Search, Table};
+use tables::RowBlock;
 use weir_network::authentication::Caller;
 
 use super::source::unavailable;
@@ -15,8 +16,11 @@ use crate::service::{Outcome, ReplyStream, TableService, unexpected_reply};
 enum Next {
     Request(Box<Find>),
     Stream(Box<ReplyStream>),
+    Blocks(Box<ReplyStream>),
     End,
 }
+
+struct Blocks(Vec<RowBlock>);
 
 struct Scan {
     service: Arc<TableService>,
@@ -42,13 +46,20 @@ pub(super) async fn read(service: Arc<TableService>, caller: Caller, table: Stri
 }
 
 impl Scan {
-    async fn advance(&self, mut next: Next) -> Result<Option<(Vec<Record>, Next)>, ApiError> {
+    async fn advance(&self, mut next: Next) -> Result<Option<(Records, Next)>, ApiError> {
         loop {
             let mut find = match next {
                 Next::End => return Ok(None),
                 Next::Stream(mut stream) => {
                     let records = stream.next(records).await?.transpose()?;
                     return Ok(records.map(|records| (records, Next::Stream(stream))));
+                }
+                Next::Blocks(mut stream) => {
+                    let rows = stream
+                        .next_blocks()
+                        .await?
+                        .map(|it| Records::Shared(Box::new(Blocks(it))));
+                    return Ok(rows.map(|rows| (rows, Next::Blocks(stream))));
                 }
                 Next::Request(find) => find,
             };
@@ -61,7 +72,12 @@ impl Scan {
             };
             let request = Request::Table(Table::named(&self.table), operation);
             match self.service.read(&self.caller, &request).await? {
-                Outcome::Stream(stream) => next = Next::Stream(stream),
+                Outcome::Stream(mut stream) => {
+                    next = match stream.has_blocks() {
+                        true => Next::Blocks(stream),
+                        false => Next::Stream(stream),
+                    }
+                }
                 Outcome::Reply(Reply::Rows(rows, _)) => {
                     return Ok(Some((
                         rows.into_iter().flatten().map(|(row, _)| record(row)).collect(),
@@ -81,7 +97,19 @@ impl Scan {
     }
 }
 
-fn records(chunk: Chunk) -> Result<Vec<Record>, ApiError> {
+impl SharedRows for Blocks {
+    fn rows(&self) -> Vec<(&[u8], &[u8])> {
+        let mut rows = Vec::with_capacity(self.0.iter().map(|block| block.rows().len()).sum());
+        self.0.iter().for_each(|block| rows.extend(block.rows()));
+        rows
+    }
+
+    fn size(&self) -> usize {
+        self.0.iter().map(RowBlock::size).sum()
+    }
+}
+
+fn records(chunk: Chunk) -> Result<Records, ApiError> {
     let records = chunk.0.into_iter().map(|item| match item {
         Item::Row(row, _) => Ok(record(row)),
         Item::Error(error) => Err(error),

@@ -13,7 +13,7 @@ use client::consume::{Consumer, FetchOptions, Position};
 use futures_util::{StreamExt, stream};
 use node::metadata::decide::says_table;
 use node::metadata::image::{self, Image, ResourceType};
-use sql::{At, Chunks, Error, Fault, Record, Result, Source, Topic, Wanted};
+use sql::{At, Chunks, Error, Fault, Record, Records, Result, Source, Topic, Wanted};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use weir_network::authentication::Caller;
@@ -194,7 +194,7 @@ fn may_read(authorizer: &TableAuthorizer, caller: &Caller, name: &str, audits: b
 
 type Reading = (Consumer, SchemaDecoder);
 
-async fn next_records((mut consumer, mut values): Reading) -> Result<Option<(Vec<Record>, Reading)>> {
+async fn next_records((mut consumer, mut values): Reading) -> Result<Option<(Records, Reading)>> {
     let Some(chunk) = consumer.next().await.map_err(unavailable)? else {
         return Ok(None);
     };
@@ -209,7 +209,7 @@ async fn next_records((mut consumer, mut values): Reading) -> Result<Option<(Vec
     });
     let mut records: Vec<_> = records.collect();
     values.read(&mut records).await?;
-    Ok(Some((records, (consumer, values))))
+    Ok(Some((Records::Owned(records), (consumer, values))))
 }
 
 pub(super) fn unavailable(problem: impl Display) -> Error {

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    ArrayRef, BooleanArray, Float64Array, Int32Array, Int64Array, RecordBatch, RecordBatchOptions, StringArray,
-    TimestampMillisecondArray,
+    ArrayRef, BooleanArray, Float64Array, Int32Array, Int64Array, Int64Builder, RecordBatch, RecordBatchOptions,
+    StringArray, StringBuilder, TimestampMillisecondArray,
 };
 use datafusion::arrow::datatypes::SchemaRef;
 use model::json::{FieldFinder, Scanner};
 use serde_json::{Map, Value};
 
 use super::{Kind, RecordPart, Relation};
-use crate::{Fault, Record, Result, json};
+use crate::{Fault, Record, Records, Result, json};
 
 /// Makes batches of some columns of a relation.
 #[derive(Debug)]
@@ -57,11 +57,26 @@ impl Decoder {
         }
     }
 
-    pub(super) fn decode(&self, records: &[Record]) -> Result<RecordBatch> {
-        let mut found = vec!["null"; records.len() * self.fields];
+    pub(super) fn decode(&self, chunk: &Records) -> Result<RecordBatch> {
+        match chunk {
+            Records::Owned(records) => self.batch(records, records, |it| (it.key.as_deref(), it.value.as_deref())),
+            Records::Shared(rows) => self.batch(&rows.rows(), &[], |(key, value)| (Some(key), Some(value))),
+        }
+    }
+
+    /// `records` has the columns that only logs have. `parts` returns a row's key and value.
+    fn batch<'r, R>(
+        &self,
+        rows: &'r [R],
+        records: &[Record],
+        parts: impl Fn(&'r R) -> (Option<&'r [u8]>, Option<&'r [u8]>),
+    ) -> Result<RecordBatch> {
+        let mut found = vec!["null"; rows.len() * self.fields];
         if self.fields > 0 {
-            for (record, found) in records.iter().zip(found.chunks_mut(self.fields)) {
-                if !self.pick_valid(record, found) && !self.wanted.pick(record.json().unwrap_or_default(), found) {
+            for (row, found) in rows.iter().zip(found.chunks_mut(self.fields)) {
+                let value = parts(row).1.unwrap_or_default();
+                let text = || str::from_utf8(value).unwrap_or_default();
+                if !self.pick_valid(value, found) && !self.wanted.pick(text(), found) {
                     found.fill("null");
                 }
             }
@@ -77,20 +92,20 @@ impl Decoder {
                     Arc::new(TimestampMillisecondArray::from_iter(times).with_timezone(self.relation.zone.as_str()))
                 }
                 RecordPart::Key => Arc::new(StringArray::from_iter(
-                    each.map(|it| it.key.as_deref().map(json::shown)),
+                    rows.iter().map(|it| parts(it).0.map(json::shown)),
                 )),
                 RecordPart::Value => Arc::new(StringArray::from_iter(
-                    each.map(|it| it.value.as_deref().map(json::shown)),
+                    rows.iter().map(|it| parts(it).1.map(json::shown)),
                 )),
                 RecordPart::Headers => Arc::new(StringArray::from_iter_values(each.map(headers))),
                 RecordPart::Field(path, kind) => {
-                    let values: Vec<_> = found.iter().copied().skip(slot).step_by(self.fields).collect();
+                    let values = found.chunks_exact(self.fields).map(move |row| row[slot]);
                     slot += 1;
-                    self.field(path, *kind, &values)?
+                    self.field(path, *kind, values)?
                 }
             });
         }
-        let options = RecordBatchOptions::new().with_row_count(Some(records.len()));
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
         Ok(RecordBatch::try_new_with_options(
             self.schema.clone(),
             columns,
@@ -99,28 +114,60 @@ impl Decoder {
     }
 
     /// Takes the wanted fields without validating the rest of the value. Returns false if that is not possible.
-    fn pick_valid<'j>(&self, record: &'j Record, found: &mut [&'j str]) -> bool {
+    fn pick_valid<'j>(&self, row: &'j [u8], found: &mut [&'j str]) -> bool {
         let take = |number: usize, mut value: Scanner<'j>| {
-            if let Some(Ok(value)) = value.value().map(str::from_utf8) {
-                self.wanted.inner[number].1.take(value, found);
+            let Some(Ok(value)) = value.value().map(str::from_utf8) else {
+                return;
+            };
+            match &self.wanted.inner[number].1 {
+                Node {
+                    slot: Some(slot),
+                    inner,
+                } if inner.is_empty() => found[*slot] = value,
+                node => node.take(value, found),
             }
         };
-        let row = self.finder.as_ref().zip(record.value.as_deref());
-        row.is_some_and(|(finder, row)| finder.find(row, take))
+        self.finder.as_ref().is_some_and(|finder| finder.find(row, take))
     }
 
-    fn field(&self, path: &[String], kind: Kind, values: &[&str]) -> Result<ArrayRef> {
-        for value in values {
-            self.check(path, kind, value)?;
-        }
-        let values = values.iter();
+    fn field<'j>(
+        &self,
+        path: &[String],
+        kind: Kind,
+        values: impl ExactSizeIterator<Item = &'j str>,
+    ) -> Result<ArrayRef> {
+        let check = |value: &str| self.check(path, kind, value);
         // As in conditions on rows: the last number that there is stands for those beyond, and there is one zero.
         let float = |number: f64| number.clamp(f64::MIN, f64::MAX) + 0.0;
         Ok(match kind {
-            Kind::Bool => Arc::new(BooleanArray::from_iter(values.map(|it| it.parse::<bool>().ok()))),
-            Kind::Int => Arc::new(Int64Array::from_iter(values.map(|it| it.parse::<i64>().ok()))),
-            Kind::Float => Arc::new(Float64Array::from_iter(values.map(|it| it.parse().ok().map(float)))),
-            _ => Arc::new(StringArray::from_iter(values.map(|it| json::text(it)))),
+            Kind::Bool => {
+                let values = values.map(|it| check(it).map(|()| it.parse::<bool>().ok()));
+                Arc::new(values.collect::<Result<BooleanArray>>()?)
+            }
+            Kind::Int => {
+                let mut column = Int64Builder::with_capacity(values.len());
+                for value in values {
+                    match value.parse() {
+                        Ok(integer) => column.append_value(integer),
+                        Err(_) => check(value).map(|()| column.append_null())?,
+                    }
+                }
+                Arc::new(column.finish())
+            }
+            Kind::Float => {
+                let values = values.map(|it| check(it).map(|()| it.parse().ok().map(float)));
+                Arc::new(values.collect::<Result<Float64Array>>()?)
+            }
+            _ => {
+                let mut column = StringBuilder::with_capacity(values.len(), 16 * values.len());
+                for value in values {
+                    if kind != Kind::Text || !value.starts_with('"') {
+                        check(value)?;
+                    }
+                    column.append_option(json::text(value));
+                }
+                Arc::new(column.finish())
+            }
         })
     }
 

@@ -193,6 +193,7 @@ async fn look(source: &dyn Source, topic: &Topic, wanted: Wanted) -> Result<Infe
         && bytes < SAMPLE_BYTES
         && let Some(chunk) = chunks.try_next().await?
     {
+        let chunk = chunk.into_owned();
         for record in chunk.iter().take(SAMPLE - rows) {
             shape.look_at(record.json().unwrap_or_default(), &mut Vec::new());
             bytes += record.size();

@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use super::Relation;
 use super::decode::Decoder;
 use crate::pushdown::{AccessPath, Bounds, IndexScan, OrderedLimit};
-use crate::{At, Chunks, Fault, Record, Result, Wanted, json};
+use crate::{At, Chunks, Fault, Record, Records, Result, Wanted, json};
 
 /// The step of a plan that reads a topic.
 #[derive(Debug)]
@@ -111,7 +111,10 @@ impl Reader {
             AccessPath::All(limit) => {
                 let mut find = Find::all(Condition::All);
                 find.limit = *limit;
-                self.pass(rows(find), |_| true).await?;
+                let mut chunks = self.read(rows(find)).await?;
+                while let Some(chunk) = chunks.try_next().await? {
+                    self.decode(chunk).await?;
+                }
             }
             AccessPath::Keys(keys) => {
                 for key in keys {
@@ -130,7 +133,8 @@ impl Reader {
 
     async fn by_index(&mut self, indexed: &IndexScan) -> Result<()> {
         for probe in &indexed.probes {
-            let found: Vec<Record> = self.read(rows(probe.find.clone())).await?.try_concat().await?;
+            let chunks = self.read(rows(probe.find.clone())).await?;
+            let found: Vec<Record> = chunks.map_ok(Records::into_owned).try_concat().await?;
             for value in found.iter().filter_map(|row| field(row, &probe.path)) {
                 self.decoder.check(&probe.path, probe.kind, value)?;
             }
@@ -175,18 +179,22 @@ impl Reader {
     /// Reads, and has decoded what is to be kept.
     async fn pass(&mut self, wanted: Wanted, mut keep: impl FnMut(&Record) -> bool) -> Result<()> {
         let mut chunks = self.read(wanted).await?;
-        let at_once = Handle::current().metrics().num_workers();
-        while let Some(mut chunk) = chunks.try_next().await? {
+        while let Some(mut chunk) = chunks.try_next().await?.map(Records::into_owned) {
             chunk.retain(&mut keep);
-            let (decoder, memory) = (self.decoder.clone(), self.memory.new_empty());
-            memory.try_grow(chunk.iter().map(Record::size).sum())?;
-            self.decoding.push_back(SpawnedTask::spawn(async move {
-                let _memory = memory;
-                decoder.decode(&chunk)
-            }));
-            self.hand_on(at_once).await?;
+            self.decode(Records::Owned(chunk)).await?;
         }
         Ok(())
+    }
+
+    /// Decodes a chunk in a task of its own.
+    async fn decode(&mut self, chunk: Records) -> Result<()> {
+        let (decoder, memory) = (self.decoder.clone(), self.memory.new_empty());
+        memory.try_grow(chunk.size())?;
+        self.decoding.push_back(SpawnedTask::spawn(async move {
+            let _memory = memory;
+            decoder.decode(&chunk)
+        }));
+        self.hand_on(Handle::current().metrics().num_workers()).await
     }
 
     /// Hands on batches until so many are left in the works.

@@ -131,7 +131,10 @@ impl Source for Memory {
         if matches!(wanted, Wanted::Rows(find) if find.scan) {
             self.read.fetch_add(records.len(), Relaxed);
         }
-        let chunks: Vec<_> = records.chunks(300).map(|chunk| Ok(chunk.to_vec())).collect();
+        let chunks: Vec<_> = records
+            .chunks(300)
+            .map(|chunk| Ok(chunk.iter().cloned().collect()))
+            .collect();
         Ok(stream::iter(chunks).boxed())
     }
 }

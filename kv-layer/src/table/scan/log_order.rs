@@ -11,12 +11,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use model::{Error, Result};
 use storage::compression::Codec;
 use storage::disk::read_exact_at;
 use storage::log::Segment;
-use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, LoneRecord, Records, verify_crc};
+use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Records, verify_crc};
 
 use crate::planted::PlantedBug;
 use crate::store::{EXPIRES, LiveOffsets, RowBlock, RowRef, decompress_records, end_of, unavailable};
@@ -26,6 +26,8 @@ use crate::table::Table;
 const READ_BYTES: usize = if cfg!(test) { 400 } else { 256 << 10 };
 /// A batch of at least this size is read by itself, and not at all if it has no row.
 const LARGE_BATCH_BYTES: usize = READ_BYTES / 2;
+/// How many bytes of earlier reads are kept for reuse while the caller still has their rows.
+const MAX_RECENT_BYTES: usize = 8 << 20;
 /// How often the scan starts again because compaction overtook it.
 const MAX_ATTEMPTS: usize = 16;
 
@@ -36,6 +38,8 @@ pub(super) struct LogOrderReader {
     next_offset: i64,
     /// The bytes from `position` on that have been read already.
     buffer: Bytes,
+    /// The buffers of the latest reads, oldest first. Reusing one saves clearing it and faulting its pages in.
+    recent: VecDeque<Bytes>,
     /// The lowest offset that is still wanted, or `i64::MAX`.
     wanted: i64,
     later: LiveOffsets,
@@ -85,6 +89,7 @@ impl LogOrderReader {
                 position: 0,
                 next_offset: 0,
                 buffer: Bytes::new(),
+                recent: VecDeque::new(),
                 wanted: live.next().unwrap_or(i64::MAX),
                 later: live,
             });
@@ -186,22 +191,14 @@ impl LogOrderReader {
                 continue;
             }
             self.wanted = self.later.next().unwrap_or(i64::MAX);
-            let whole = match record.value_without_headers {
-                value @ Some(_) => LoneRecord {
-                    key: record.key,
-                    value,
-                    header: None,
-                },
-                None => LoneRecord::read(&records[record.start..record.end], EXPIRES).map_err(unavailable)?,
-            };
-            let (Some(key), Some(value)) = (whole.key, whole.value) else {
+            let (Some(key), Some(value)) = (record.key, record.value) else {
                 return Err(self.corrupt(table, format!("the record at offset {offset} is not a row")));
             };
             let row = RowRef {
                 key,
                 value,
                 offset,
-                ends_ms: end_of(whole.header),
+                ends_ms: end_of(record.header(EXPIRES)),
             };
             if is_shown(&row) {
                 block.push(row);
@@ -238,11 +235,25 @@ impl LogOrderReader {
 
     /// Reads `len` bytes from `position`, or the rest of the segment.
     fn fill(&mut self, len: usize) -> Result<()> {
-        let pinned = &self.segments[0];
-        let mut bytes = vec![0; (pinned.size - self.position).min(len as u64) as usize];
-        read_exact_at(&**pinned.segment.file(), &mut bytes, self.position).map_err(unavailable)?;
-        self.buffer = bytes.into();
+        let len = (self.segments[0].size - self.position).min(len as u64) as usize;
+        let mut bytes = self.unused_buffer();
+        bytes.resize(len.max(bytes.len()), 0);
+        read_exact_at(&**self.segments[0].segment.file(), &mut bytes[..len], self.position).map_err(unavailable)?;
+        let bytes = bytes.freeze();
+        self.buffer = bytes.slice(..len);
+        self.recent.push_back(bytes);
         Ok(())
+    }
+
+    /// The latest buffer that no block refers to, or a new one.
+    fn unused_buffer(&mut self) -> BytesMut {
+        self.buffer = Bytes::new();
+        let place = self.recent.iter().rposition(Bytes::is_unique);
+        let unused = place.and_then(|place| self.recent.remove(place));
+        while self.recent.iter().map(Bytes::len).sum::<usize>() > MAX_RECENT_BYTES {
+            self.recent.pop_front();
+        }
+        unused.map(BytesMut::from).unwrap_or_default()
     }
 
     /// Reports corruption to the log, which then verifies the segment and has the replica repaired.
