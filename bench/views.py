@@ -6,6 +6,7 @@ It fails if a view's sum is not exact.
 
 import argparse
 import json
+import os
 import random
 import statistics
 import subprocess
@@ -23,6 +24,14 @@ from one_table import RELEASE, Broker, serve, write_rows
 
 VIEWS = {"latest value": [], "sum by city": ["--group-by", "city", "--sum", "age"]}
 TICKS_PER_SECOND = 100
+
+
+@contextmanager
+def fresh_broker(weir: Path) -> Iterator[Broker]:
+    """Starts a broker on an empty directory, after the disk has written what earlier runs left."""
+    os.sync()
+    with tempfile.TemporaryDirectory() as name, serve(weir, Path(name)) as broker:
+        yield broker
 
 
 def backfill(broker: Broker, rows: Path, count: int) -> None:
@@ -126,16 +135,18 @@ def main() -> None:
     parser.add_argument("--weir", type=Path, default=RELEASE)
     parser.add_argument("--rows", type=int, default=2_000_000, help="for the backfill; 0 also leaves out the lag")
     parser.add_argument("--rate", type=int, default=50_000, help="records per second for the lag")
-    parser.add_argument("--seconds", type=int, default=20, help="duration of the lag measurement")
+    parser.add_argument("--seconds", type=int, default=20, help="duration of each lag measurement")
     parser.add_argument("--kills", type=int, default=20)
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as name:
         if options.rows:
             write_rows(rows := Path(name, "rows"), options.rows)
-            with serve(options.weir, Path(name)) as broker:
+            for _ in range(3):
+                with fresh_broker(options.weir) as broker:
+                    lag(broker, rows, options.rate, options.seconds)
+            with fresh_broker(options.weir) as broker:
                 backfill(broker, rows, options.rows)
-                lag(broker, rows, options.rate, options.seconds)
         if options.kills:
             kills(options.weir, Path(name, "cluster"), options.kills, options.seed)
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use node::config::topic::TopicKind;
 use node::metadata::image::{ResourceType, Topic};
 use storage::compression::Codec;
@@ -14,7 +15,7 @@ use storage::record_batch::BatchBuilder;
 use tables::Table;
 use tokio::task::{JoinSet, block_in_place};
 use tokio::time::sleep;
-use weir_view::{Batch, FoldContext, Paused, STATE_HEADER, Share, Writer, decode_shares};
+use weir_view::{Batch, FoldContext, Paused, STATE_HEADER, Share, ViewRecord, Writer, decode_shares};
 
 use super::replica::{Replica, Task};
 use super::rpc::{Query, Request, each_or_all};
@@ -70,8 +71,10 @@ impl Task {
             let batch = block_in_place(|| self.fold(&mut writer, table, &metadata));
             let batch = batch.map_err(|it| it.to_string())?;
             pulls.start(&views, &replica, &metadata.source, &writer);
-            if let Some(batch) = batch {
-                self.append(table, epoch, &batch).await.map_err(|it| it.to_string())?;
+            if let Some((bytes, batch)) = batch {
+                self.append(table, epoch, &bytes, &batch)
+                    .await
+                    .map_err(|it| it.to_string())?;
             }
             self.catch_up().await?;
             let is_stopped = !writer.has_input() && writer.wanted().next().is_none();
@@ -90,34 +93,33 @@ impl Task {
         Ok(())
     }
 
-    fn fold(&self, writer: &mut Writer, table: &Table, metadata: &Metadata) -> Result<Option<Batch>, Paused> {
+    fn fold(&self, writer: &mut Writer, table: &Table, metadata: &Metadata) -> Result<Option<(Bytes, Batch)>, Paused> {
         let read_row = |key: &[u8]| match table.get(key) {
             Ok(row) => Ok(row.map(|row| row.value)),
             Err(error) => Err(Paused(error.to_string())),
         };
-        writer.fold(FoldContext {
+        let (mut builder, now_ms) = (BatchBuilder::new(Codec::None), self.views.now_ms());
+        let mut emit = |record: ViewRecord<'_>| {
+            let header = record.header.map(|state| (STATE_HEADER, Some(state)));
+            builder.push(now_ms, Some(record.key), record.value, header.as_slice());
+        };
+        let context = FoldContext {
             mapper: &self.replica.view.mapper,
             state: &self.state,
             read_row: &read_row,
-            now_ms: self.views.now_ms(),
+            now_ms,
             source_partitions: metadata.source.partitions.len(),
             source_tombstone_ms: metadata.source_tombstone_ms,
             resume: metadata.resume,
             max_bytes: table.partition().settings().rules.max_message_bytes.min(BATCH_BYTES),
             is_awaited: self.replica.waiting.load(Ordering::Acquire) > 0,
-        })
+        };
+        Ok(writer.fold(context, &mut emit)?.map(|batch| (builder.build(), batch)))
     }
 
     /// Appends a batch unless the log has changed since it was folded, and waits for its commit.
-    async fn append(&self, table: &Arc<Table>, epoch: i32, batch: &Batch) -> model::Result<()> {
-        let (mut builder, now_ms) = (BatchBuilder::new(Codec::None), self.views.now_ms());
-        for record in &batch.records {
-            let header = record.header.as_deref().map(|state| (STATE_HEADER, Some(state)));
-            builder.push(now_ms, Some(&record.key), record.value.as_deref(), header.as_slice());
-        }
-        let decided = table
-            .append_to_view(&builder.build(), epoch, self.applied, batch.grows)
-            .await?;
+    async fn append(&self, table: &Arc<Table>, epoch: i32, bytes: &Bytes, batch: &Batch) -> model::Result<()> {
+        let decided = table.append_to_view(bytes, epoch, self.applied, batch.grows).await?;
         table.settled(decided).await.map(drop)
     }
 }

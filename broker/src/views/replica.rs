@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use node::Partition;
-use storage::record_batch::{BatchHeader, Records, verify_crc};
+use storage::record_batch::{BatchHeader, KeyedRecords};
 use tables::{Table, ViewMemory};
 use tokio::sync::{Notify, watch};
 use tokio::task::{block_in_place, yield_now};
@@ -14,6 +13,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 use weir_view::{Checkpoint, PartitionStatus, STATE_HEADER, State, ViewRecord};
 
+use super::source::checked_records;
 use super::{View, Views};
 
 /// How often a follower applies its log and checks whether it leads.
@@ -201,21 +201,21 @@ impl Task {
             self.applied = limit.offset;
             return Ok(());
         };
-        let mut rest = Bytes::from(fetched.slice.read()?);
+        let bytes = fetched.slice.read()?;
+        let mut rest = &bytes[..];
         while !rest.is_empty() {
-            let header = BatchHeader::parse(&rest)?;
-            let batch = rest.split_to(header.size().min(rest.len()));
-            verify_crc(&batch, &header)?;
-            let records = Records::new(&batch, partition.settings().rules.max_decompressed_bytes)?;
-            for record in records.filter(|_| !header.attributes.is_control()) {
+            let header = BatchHeader::parse(rest)?;
+            let batch;
+            (batch, rest) = rest.split_at(header.size().min(rest.len()));
+            let records = checked_records(partition, &header, batch)?;
+            for record in KeyedRecords::new(&header, &records).filter(|_| !header.attributes.is_control()) {
                 let record = record?;
-                let state = record.headers.into_iter().find(|it| it.key == STATE_HEADER);
                 let stored = ViewRecord {
                     key: record.key.unwrap_or_default(),
                     value: record.value,
-                    header: state.and_then(|it| it.value),
+                    header: record.header(STATE_HEADER),
                 };
-                self.state.apply(&stored, record.timestamp)?;
+                self.state.apply(stored, record.timestamp(&header))?;
             }
             self.applied = header.next_offset();
         }

@@ -1,10 +1,12 @@
 //! Serves pulls on the leader of a source partition. It only reads: a view never delays or retains its source.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use node::{Isolation, Partition, Visible};
-use storage::record_batch::{BatchHeader, Records, verify_crc};
+use storage::compression::{Codec, decompress};
+use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords, verify_crc};
 use storage::txn_index::AbortedSet;
 use tables::{SchemaError, Schemas};
 use tokio::sync::Notify;
@@ -15,11 +17,13 @@ use weir_view::{DecodeError, Loss, MappedBatch, Position, Share, ShareBuilder, S
 use super::rpc::MAX_WAIT;
 use super::{View, Views};
 
-/// Bytes of one partition's log that a pull reads, and of the changes that it returns for it. One batch or change can be larger.
-const PARTITION_BYTES: usize = 1 << 20;
+/// A pull reads a partition until it has this many bytes of log or of changes, and finishes that batch.
+const PARTITION_BYTES: usize = 512 << 10;
+/// It stops within the batch at this many bytes of changes.
+const MAX_SHARE_BYTES: usize = 4 * PARTITION_BYTES;
 /// After this many bytes of log and changes, the remaining partitions wait for the next pull.
-const PULL_BYTES: usize = 8 << 20;
-/// Bytes of a cache entry beyond its records.
+const PULL_BYTES: usize = 4 << 20;
+/// Bytes of a cache entry beyond its changes.
 const ENTRY_BYTES: usize = 256;
 
 impl Views {
@@ -41,7 +45,7 @@ impl Views {
         let mut budget = PULL_BYTES;
         let read = |(source, (index, from)): (Result<_, String>, &(i32, Position))| {
             let (partition, visible, bounds): (Arc<Partition>, _, _) = source?;
-            let mut share = ShareBuilder::new(*index, *from, bounds, view_partition, PARTITION_BYTES);
+            let mut share = ShareBuilder::new(*index, *from, bounds, view_partition, MAX_SHARE_BYTES);
             if budget > 0 {
                 budget = budget.saturating_sub(self.read(view, &partition, visible, &mut share)? + share.bytes());
             }
@@ -111,7 +115,10 @@ impl Views {
         let bytes = fetched.slice.read().map_err(|it| it.to_string())?;
         let (aborted, mut rest) = (AbortedSet::new(fetched.aborted), &bytes[..]);
         let _one_reader = self.cache.lock_source(view.id, partition.id.partition);
-        while let Some(from) = share.wanted().filter(|_| !rest.is_empty()) {
+        while let Some(from) = share
+            .wanted()
+            .filter(|_| !rest.is_empty() && share.bytes() < PARTITION_BYTES)
+        {
             let corrupt = |problem: &dyn std::fmt::Display| format!("corrupt batch at offset {from}: {problem}");
             let header = BatchHeader::parse(rest).map_err(|it| corrupt(&it))?;
             let batch;
@@ -139,38 +146,39 @@ impl Views {
             return Ok(cached);
         }
         let corrupt = |error| format!("cannot read the batch at offset {}: {error}", header.base_offset);
-        verify_crc(batch, header).map_err(corrupt)?;
-        let mut mapped = MappedBatch {
-            base_offset: header.base_offset,
-            next_offset: header.next_offset(),
-            epoch: partition.reader().epoch_of(header.base_offset).unwrap_or(-1),
-            has_gaps: !is_hidden && header.record_count <= header.last_offset_delta && !header.is_skipping(),
-            changes: Vec::new(),
-        };
+        let epoch = partition.reader().epoch_of(header.base_offset).unwrap_or(-1);
+        let has_gaps = !is_hidden && header.record_count <= header.last_offset_delta && !header.is_skipping();
+        let mut mapped = MappedBatch::new(header.base_offset..header.next_offset(), epoch, has_gaps);
         if is_hidden {
+            verify_crc(batch, header).map_err(corrupt)?;
             return Ok(Arc::new(mapped));
         }
-        let max_decompressed = partition.settings().rules.max_decompressed_bytes;
-        // A copy, so that a cached change does not keep the whole read in memory.
-        let records = Records::new(&Bytes::copy_from_slice(batch), max_decompressed).map_err(corrupt)?;
-        let mut bytes = ENTRY_BYTES + batch.len();
-        for record in records {
+        let records = checked_records(partition, header, batch).map_err(corrupt)?;
+        if !view.mapper.definition().is_aggregate() {
+            mapped.reserve(records.len() + records.len() / 4);
+        }
+        for record in KeyedRecords::new(header, &records) {
             let record = record.map_err(corrupt)?;
-            bytes += record.value.as_ref().map_or(0, Bytes::len);
+            if record.has_value && record.value.is_none() {
+                return Err(format!(
+                    "a record of the batch at offset {} is cut off",
+                    header.base_offset
+                ));
+            }
             let record = SourceRecord {
-                offset: record.offset,
-                epoch: mapped.epoch,
-                timestamp: record.timestamp,
+                offset: header.base_offset + i64::from(record.offset_delta),
+                timestamp: record.timestamp(header),
                 key: record.key,
                 value: record.value,
             };
-            let change = view.mapper.map(&record, &|value| self.decode(value));
-            mapped.changes.extend(change.map_err(|it| it.to_string())?);
+            let decode = |value: &[u8]| self.decode(value);
+            view.mapper
+                .map(&record, &decode, &mut mapped)
+                .map_err(|it| it.to_string())?;
         }
-        bytes += mapped.changes.iter().map(|(_, change)| change.size()).sum::<usize>();
-        let mapped = Arc::new(mapped);
+        let (bytes, mapped) = (ENTRY_BYTES + mapped.bytes(), Arc::new(mapped));
         // A view of one partition reads a batch again only if its share was cut.
-        if view.readable_until_ms.len() > 1 || bytes > PARTITION_BYTES {
+        if view.readable_until_ms.len() > 1 || bytes > MAX_SHARE_BYTES - PARTITION_BYTES {
             self.cache.insert(key, mapped.clone(), bytes);
         }
         Ok(mapped)
@@ -185,6 +193,21 @@ impl Views {
             SchemaError::NoSchema(reason) | SchemaError::Unfit(reason) => DecodeError::Invalid(reason),
         })
     }
+}
+
+/// The decompressed records of a batch whose CRC is right.
+pub(super) fn checked_records<'b>(
+    partition: &Partition,
+    header: &BatchHeader,
+    batch: &'b [u8],
+) -> Result<Cow<'b, [u8]>, BatchError> {
+    verify_crc(batch, header)?;
+    let records = &batch[HEADER_LEN..];
+    Ok(match header.attributes.codec()? {
+        // A batch that compaction has emptied may not even have an empty stream.
+        codec if codec == Codec::None || header.record_count == 0 => records.into(),
+        codec => decompress(codec, records, partition.settings().rules.max_decompressed_bytes)?.into(),
+    })
 }
 
 fn bounds(partition: &Partition, from: Position) -> (Visible, SourceBounds) {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! response  length u32 | JSON: for each source partition its share without the changes, or an error | changes of each share
-//! changes   count u32 | change...
+//! changes   length u32 | change...
 //! change    kind u8 | offset i64 | epoch i32 | timestamp i64 | length u32 | key | length u32 | value
 //! ```
 
@@ -11,8 +11,8 @@ use bytes::{Buf, BufMut, Bytes, TryGetError};
 use crate::Share;
 
 /// The effect of one source record.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Change<'a> {
     /// What it does.
     pub kind: ChangeKind,
     /// The record's offset.
@@ -22,9 +22,9 @@ pub struct Change {
     /// The record's timestamp.
     pub timestamp: i64,
     /// The key of the view's row.
-    pub key: Bytes,
+    pub key: &'a [u8],
     /// See [`ChangeKind`].
-    pub value: Bytes,
+    pub value: &'a [u8],
 }
 
 /// What a change does. The numbers are part of the wire format.
@@ -63,22 +63,19 @@ impl From<serde_json::Error> for FormatError {
     }
 }
 
-impl Change {
-    /// Its approximate size in memory and on the wire.
-    pub fn size(&self) -> usize {
-        size_of::<Change>() + self.key.len() + self.value.len()
-    }
-
-    fn encode(&self, out: &mut Vec<u8>) {
+impl<'a> Change<'a> {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.put_u8(self.kind as u8);
         out.put_i64(self.offset);
         out.put_i32(self.epoch);
         out.put_i64(self.timestamp);
-        put_bytes(out, &self.key);
-        put_bytes(out, &self.value);
+        put_bytes(out, self.key);
+        put_bytes(out, self.value);
     }
 
-    fn decode(bytes: &mut Bytes) -> Result<Self, FormatError> {
+    /// Takes the first change from `bytes`.
+    #[inline]
+    pub(crate) fn decode(bytes: &mut &'a [u8]) -> Result<Self, FormatError> {
         use ChangeKind::{Add, Delete, Invalid, InvalidRow, Put, PutPartial, Truncate};
         let code = bytes.try_get_u8()?;
         let mut kinds = [Put, PutPartial, Delete, Add, InvalidRow, Invalid, Truncate].into_iter();
@@ -96,25 +93,19 @@ impl Change {
 
 /// Encodes a source leader's response.
 pub fn encode_shares(shares: &[Result<Share, String>]) -> Bytes {
-    let mut out = Vec::new();
-    put_bytes(
-        &mut out,
-        &serde_json::to_vec(shares).expect("shares have only strings and integers"),
-    );
-    for share in shares.iter().flatten() {
-        out.put_u32(share.changes.len() as u32);
-        share.changes.iter().for_each(|change| change.encode(&mut out));
-    }
+    let head = serde_json::to_vec(shares).expect("shares have only strings and integers");
+    let parts = std::iter::once(&head[..]).chain(shares.iter().flatten().map(|share| &share.changes[..]));
+    let mut out = Vec::with_capacity(parts.clone().map(|part| 4 + part.len()).sum());
+    parts.for_each(|part| put_bytes(&mut out, part));
     out.into()
 }
 
-/// The inverse of [`encode_shares`].
-pub fn decode_shares(mut bytes: Bytes) -> Result<Vec<Result<Share, String>>, FormatError> {
-    let mut shares: Vec<Result<Share, String>> = serde_json::from_slice(&get_bytes(&mut bytes)?)?;
+/// The inverse of [`encode_shares`]. The changes are decoded when they are folded.
+pub fn decode_shares(response: Bytes) -> Result<Vec<Result<Share, String>>, FormatError> {
+    let mut bytes = &response[..];
+    let mut shares: Vec<Result<Share, String>> = serde_json::from_slice(get_bytes(&mut bytes)?)?;
     for share in shares.iter_mut().flatten() {
-        for _ in 0..bytes.try_get_u32()? {
-            share.changes.push_back(Change::decode(&mut bytes)?);
-        }
+        share.changes = response.slice_ref(get_bytes(&mut bytes)?);
     }
     Ok(shares)
 }
@@ -124,10 +115,9 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-fn get_bytes(bytes: &mut Bytes) -> Result<Bytes, FormatError> {
-    let length = bytes.try_get_u32()? as usize;
-    match length <= bytes.len() {
-        true => Ok(bytes.split_to(length)),
-        false => Err(FormatError(format!("{length} bytes expected, {} found", bytes.len()))),
-    }
+#[inline]
+fn get_bytes<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], FormatError> {
+    let (length, found) = (bytes.try_get_u32()? as usize, bytes.len());
+    let taken = bytes.split_off(..length);
+    taken.ok_or_else(|| FormatError(format!("{length} bytes expected, {found} found")))
 }

@@ -1,15 +1,17 @@
 //! Maps a source record to a [`Change`]: decode, unwrap, filter, key, partition. The result depends on no other record.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use jiff::Timestamp;
 use model::{FieldPath, Filter, Found, KeyFormat, KeyPartitioner, Picker, json};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::definition::{Measure, column, fields};
 use crate::planted::PlantedBug;
-use crate::tally::{Amount, Event};
+use crate::tally::Event;
 use crate::unwrap::{self, Unwrap};
-use crate::{CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format};
+use crate::{CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format, MappedBatch};
 
 /// The longest reason for skipping a record. Checkpoints carry a few.
 const MAX_REASON_BYTES: usize = 200;
@@ -24,20 +26,21 @@ pub struct Mapper {
     partitions: i32,
     filter: Option<Filter>,
     key_fields: Vec<FieldPath>,
+    /// Their names in the rows of an aggregate.
+    key_columns: Vec<String>,
     pub(crate) measures: Vec<Measure>,
     /// Picks the key fields, then those of the measures, then the time field.
     picker: Picker,
 }
 
 /// A committed record of the source.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy)]
 #[expect(missing_docs, reason = "these are a Kafka record's fields")]
-pub struct SourceRecord {
+pub struct SourceRecord<'r> {
     pub offset: i64,
-    pub epoch: i32,
     pub timestamp: i64,
-    pub key: Option<Bytes>,
-    pub value: Option<Bytes>,
+    pub key: Option<&'r [u8]>,
+    pub value: Option<&'r [u8]>,
 }
 
 /// The view partitions that get a change.
@@ -65,8 +68,12 @@ pub struct Paused(pub String);
 
 /// Decodes the schema registry's format to JSON.
 type Decode<'a> = &'a dyn Fn(&[u8]) -> Result<Bytes, DecodeError>;
-/// A change's kind, key and value; `None` if the record has no effect.
-type Effect = Option<(ChangeKind, Bytes, Bytes)>;
+/// A key or value, often the source record's own.
+type Field<'r> = Cow<'r, [u8]>;
+/// A change's kind, key and value.
+type Effect<'r> = (ChangeKind, Field<'r>, Field<'r>);
+
+const EMPTY: Field<'static> = Cow::Borrowed(&[]);
 
 fn invalid(reason: impl ToString) -> DecodeError {
     DecodeError::Invalid(reason.to_string())
@@ -88,6 +95,7 @@ impl Mapper {
             definition,
             keys,
             partitions,
+            key_columns: key_fields.iter().map(column).collect(),
             key_fields,
             measures,
         })
@@ -103,18 +111,18 @@ impl Mapper {
         Some(self.partition(&self.keys.stored(key).ok()?))
     }
 
-    /// The change that a record makes, if any.
-    pub fn map(&self, record: &SourceRecord, decode: Decode<'_>) -> Result<Option<(Target, Change)>, Paused> {
+    /// Adds the change that a record makes, if any, to the changes of its batch.
+    pub fn map(&self, record: &SourceRecord<'_>, decode: Decode<'_>, batch: &mut MappedBatch) -> Result<(), Paused> {
         let (kind, key, value) = match self.effect(record, decode) {
             Ok(Some(effect)) => effect,
-            Ok(None) => return Ok(None),
+            Ok(None) => return Ok(()),
             Err(DecodeError::Unavailable(reason)) => return Err(Paused(reason)),
             Err(DecodeError::Invalid(mut reason)) => {
                 reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));
                 match self.keeps_key().then(|| self.record_key(record, decode)) {
-                    Some(Ok(key)) => (ChangeKind::InvalidRow, key, reason.into()),
+                    Some(Ok(key)) => (ChangeKind::InvalidRow, key, reason.into_bytes().into()),
                     Some(Err(DecodeError::Unavailable(reason))) => return Err(Paused(reason)),
-                    _ => (ChangeKind::Invalid, Bytes::new(), reason.into()),
+                    _ => (ChangeKind::Invalid, EMPTY, reason.into_bytes().into()),
                 }
             }
         };
@@ -127,12 +135,13 @@ impl Mapper {
         let change = Change {
             kind,
             offset: record.offset,
-            epoch: record.epoch,
+            epoch: batch.epoch,
             timestamp: record.timestamp,
-            key,
-            value,
+            key: &key,
+            value: &value,
         };
-        Ok(Some((target, change)))
+        batch.push(target, change);
+        Ok(())
     }
 
     /// Whether a row meets the condition. Fails unless it is a JSON object.
@@ -158,17 +167,17 @@ impl Mapper {
         })
     }
 
-    fn effect(&self, record: &SourceRecord, decode: Decode<'_>) -> Result<Effect, DecodeError> {
+    fn effect<'r>(&self, record: &SourceRecord<'r>, decode: Decode<'_>) -> Result<Option<Effect<'r>>, DecodeError> {
         let keyed = |kind, value| Ok(Some((kind, self.record_key(record, decode)?, value)));
         let delete = || match self.keeps_key() {
-            true => keyed(ChangeKind::Delete, Bytes::new()),
+            true => keyed(ChangeKind::Delete, EMPTY),
             false => Err(invalid("the record has no value")),
         };
-        let json = match (&record.value, self.definition.format) {
+        let json: Field<'r> = match (record.value, self.definition.format) {
             (None, _) => return delete(),
-            (Some(value), Format::Bytes) => return keyed(ChangeKind::Put, value.clone()),
-            (Some(value), Format::Json) => value.clone(),
-            (Some(value), Format::Schema) => decode(value)?,
+            (Some(value), Format::Bytes) => return keyed(ChangeKind::Put, value.into()),
+            (Some(value), Format::Json) => value.into(),
+            (Some(value), Format::Schema) => Vec::from(decode(value)?).into(),
         };
         let row = match self.envelope().map(|it| it.value(&json)).transpose().map_err(invalid)? {
             None => json,
@@ -177,7 +186,7 @@ impl Mapper {
             }
             Some(unwrap::Event::Row { json, .. }) => json.into(),
             Some(unwrap::Event::Delete) => return delete(),
-            Some(unwrap::Event::Truncate) => return Ok(Some((ChangeKind::Truncate, Bytes::new(), Bytes::new()))),
+            Some(unwrap::Event::Truncate) => return Ok(Some((ChangeKind::Truncate, EMPTY, EMPTY))),
             Some(unwrap::Event::Ignore) => return Ok(None),
         };
         if self.definition.is_aggregate() {
@@ -193,87 +202,105 @@ impl Mapper {
             (false, _) if PlantedBug::FilterSkips.is_planted() => Ok(None),
             // A record that is filtered out need not have a key.
             (false, Err(DecodeError::Invalid(_))) => Ok(None),
-            (false, key) => Ok(Some((ChangeKind::Delete, key?, Bytes::new()))),
+            (false, key) => Ok(Some((ChangeKind::Delete, key?, EMPTY))),
         }
     }
 
-    fn record_key(&self, record: &SourceRecord, decode: Decode<'_>) -> Result<Bytes, DecodeError> {
-        let key = record.key.clone().ok_or_else(|| invalid("the record has no key"))?;
+    fn record_key<'r>(&self, record: &SourceRecord<'r>, decode: Decode<'_>) -> Result<Field<'r>, DecodeError> {
+        let key = record.key.ok_or_else(|| invalid("the record has no key"))?;
         let Some(envelope) = self.envelope() else {
-            return self.checked(key);
+            return self.checked(key.into());
         };
         let is_framed = self.definition.format == Format::Schema && key.first() == Some(&0);
-        let json = if is_framed { decode(&key)? } else { key };
-        self.stored(&envelope.key(&json).map_err(invalid)?)
+        let decoded = is_framed.then(|| decode(key)).transpose()?;
+        self.stored(&envelope.key(decoded.as_deref().unwrap_or(key)).map_err(invalid)?)
     }
 
-    fn field_key(&self, row: &[u8]) -> Result<Bytes, DecodeError> {
+    fn field_key(&self, row: &[u8]) -> Result<Field<'static>, DecodeError> {
         let found = self.picker.pick(row).map_err(invalid)?;
         let part = |(field, found): (&FieldPath, &Found<'_>)| match scalar(row, field, found)? {
             Value::Null => Err(invalid(format!("the key field {field} is missing or null"))),
-            value => Ok(key_text(&value)),
+            value => Ok(key_text(&value).into()),
         };
         let parts: Result<Vec<_>, _> = self.key_fields.iter().zip(&found).map(part).collect();
         self.stored(join(&parts?).as_bytes())
     }
 
-    fn stored(&self, key: &[u8]) -> Result<Bytes, DecodeError> {
+    fn stored(&self, key: &[u8]) -> Result<Field<'static>, DecodeError> {
         self.checked(self.keys.stored(key).map_err(invalid)?.into_owned().into())
     }
 
-    fn checked(&self, key: Bytes) -> Result<Bytes, DecodeError> {
+    fn checked<'r>(&self, key: Field<'r>) -> Result<Field<'r>, DecodeError> {
         self.keys.check(&key).map_err(invalid)?;
-        match key == CHECKPOINT_KEY {
+        match *key == *CHECKPOINT_KEY {
             true => Err(invalid("the key __weir_checkpoint is reserved")),
             false => Ok(key),
         }
     }
 
     /// The change that adds a record to its group.
-    fn event(&self, record: &SourceRecord, row: &[u8]) -> Result<(ChangeKind, Bytes, Bytes), DecodeError> {
+    fn event(&self, record: &SourceRecord<'_>, row: &[u8]) -> Result<Effect<'static>, DecodeError> {
         let found = self.picker.pick(row).map_err(invalid)?;
         let (groups, rest) = found.split_at(self.key_fields.len());
         let (amounts, time) = rest.split_at(self.measures.len());
-        let (mut parts, mut group, mut window_end_ms) = (Vec::new(), Map::new(), None);
-        for (field, found) in self.key_fields.iter().zip(groups) {
-            let value = scalar(row, field, found)?;
-            parts.push(key_text(&value));
-            group.insert(column(field), value);
-        }
-        if let Some(length) = self.definition.window_ms {
-            let time = event_time(record, time.first())?.as_millisecond();
-            let start_ms = time - time.rem_euclid(length);
-            let text = |ms| {
-                Timestamp::from_millisecond(ms)
-                    .map(|it| it.to_string())
-                    .map_err(invalid)
-            };
-            parts.push(text(start_ms)?);
-            group.insert("window_start".to_owned(), text(start_ms)?.into());
-            group.insert("window_end".to_owned(), text(start_ms + length)?.into());
-            window_end_ms = Some(start_ms + length);
-        }
-        let amount = |(measure, found): (&Measure, &Found<'_>)| match found {
-            Found::Null => Ok(None),
-            Found::Number(number) => Ok(Some(Amount::of(*number))),
-            _ => Err(invalid(format!("the field {} is not a number", measure.field))),
+        let window = self.window(record, time.first())?;
+        let mut value = Vec::with_capacity(128);
+        let number = |found: &Found<'_>| match found {
+            Found::Number(number) => Some(*number),
+            _ => None,
         };
-        let event = Event {
-            group: &serde_json::value::to_raw_value(&group).map_err(invalid)?,
-            window_end_ms,
-            amounts: self
-                .measures
-                .iter()
-                .zip(amounts)
-                .map(amount)
-                .collect::<Result<_, _>>()?,
+        Event::encode(window.map(|(_, end_ms)| end_ms), amounts.iter().map(number), &mut value);
+
+        let (mut parts, group_start) = (Vec::new(), value.len());
+        let name = |name: &str, out: &mut Vec<u8>| {
+            if out.len() > group_start + 1 {
+                out.push(b',');
+            }
+            json::push_text(name, out);
+            out.push(b':');
         };
-        let value = serde_json::to_vec(&event).map_err(invalid)?;
+        value.push(b'{');
+        for ((field, column), found) in self.key_fields.iter().zip(&self.key_columns).zip(groups) {
+            name(column, &mut value);
+            if let Found::Text(text) = found {
+                json::push_text(text, &mut value);
+                parts.push(Cow::Borrowed(&**text));
+            } else {
+                let scalar = scalar(row, field, found)?;
+                serde_json::to_writer(&mut value, &scalar).map_err(invalid)?;
+                parts.push(key_text(&scalar).into());
+            }
+        }
+        if let Some((start_ms, end_ms)) = window {
+            let text = |ms| Timestamp::from_millisecond(ms).map(|it| it.to_string());
+            let (start, end) = (text(start_ms).map_err(invalid)?, text(end_ms).map_err(invalid)?);
+            for (column, text) in [("window_start", &start), ("window_end", &end)] {
+                name(column, &mut value);
+                json::push_text(text, &mut value);
+            }
+            parts.push(start.into());
+        }
+        value.push(b'}');
+
+        let mut measured = self.measures.iter().zip(amounts);
+        if let Some((measure, _)) = measured.find(|(_, found)| !matches!(found, Found::Null | Found::Number(_))) {
+            return Err(invalid(format!("the field {} is not a number", measure.field)));
+        }
         Ok((ChangeKind::Add, self.stored(join(&parts).as_bytes())?, value.into()))
+    }
+
+    /// The start and end of a record's window, if the view has windows.
+    fn window(&self, record: &SourceRecord<'_>, time: Option<&Found<'_>>) -> Result<Option<(i64, i64)>, DecodeError> {
+        let Some(length) = self.definition.window_ms else {
+            return Ok(None);
+        };
+        let time = event_time(record, time)?.as_millisecond();
+        let start_ms = time - time.rem_euclid(length);
+        Ok(Some((start_ms, start_ms + length)))
     }
 }
 
-fn event_time(record: &SourceRecord, field: Option<&Found<'_>>) -> Result<Timestamp, DecodeError> {
+fn event_time(record: &SourceRecord<'_>, field: Option<&Found<'_>>) -> Result<Timestamp, DecodeError> {
     let time = match field {
         None if record.timestamp < 0 => return Err(invalid("the record has no timestamp")),
         None => Timestamp::from_millisecond(record.timestamp).ok(),
@@ -320,11 +347,11 @@ fn key_text(value: &Value) -> String {
 }
 
 /// Joins the parts of a key as tables do.
-fn join(parts: &[String]) -> String {
-    let escaped = |part: &String| part.replace('%', "%25").replace('/', "%2F");
+fn join<'p>(parts: &'p [Cow<'_, str>]) -> Cow<'p, str> {
+    let escaped = |part: &Cow<'_, str>| part.replace('%', "%25").replace('/', "%2F");
     match parts {
-        [] => ONLY_GROUP.to_owned(),
-        [only] => only.clone(),
-        _ => parts.iter().map(escaped).collect::<Vec<_>>().join("/"),
+        [] => ONLY_GROUP.into(),
+        [only] => Cow::Borrowed(only),
+        _ => parts.iter().map(escaped).collect::<Vec<_>>().join("/").into(),
     }
 }

@@ -1,7 +1,8 @@
 //! The source's side of a pull: which records a view partition gets next, and whether some are lost. It keeps no state.
 
-use std::collections::VecDeque;
+use std::ops::Range;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::planted::PlantedBug;
@@ -24,9 +25,9 @@ pub struct Share {
     pub has_gaps: bool,
     /// Why the source cannot be read from `from`. Then `next` is the nearest position that can be read.
     pub loss: Option<Loss>,
-    /// In offset order.
+    /// Encoded [`Change`]s, in offset order.
     #[serde(skip)]
-    pub changes: VecDeque<Change>,
+    pub(crate) changes: Bytes,
 }
 
 /// Why a source partition does not continue at a position.
@@ -54,18 +55,27 @@ pub struct SourceBounds {
 }
 
 /// The changes of one source batch, for all view partitions. Markers and aborted batches have none.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct MappedBatch {
     /// Its first offset.
-    pub base_offset: i64,
+    base_offset: i64,
     /// The position after it.
-    pub next_offset: i64,
+    next_offset: i64,
     /// The source's leader epoch.
-    pub epoch: i32,
+    pub(crate) epoch: i32,
     /// Whether compaction has removed some of its records.
-    pub has_gaps: bool,
+    has_gaps: bool,
+    encoded: Vec<u8>,
     /// In offset order.
-    pub changes: Vec<(Target, Change)>,
+    entries: Vec<Entry>,
+}
+
+/// One change of a [`MappedBatch`].
+#[derive(Debug)]
+struct Entry {
+    target: Target,
+    offset: i64,
+    encoded: Range<usize>,
 }
 
 /// Collects a [`Share`] from consecutive batches.
@@ -75,7 +85,7 @@ pub struct ShareBuilder {
     view_partition: i32,
     /// The offset below which records are read.
     limit: i64,
-    bytes: usize,
+    changes: Vec<u8>,
     max_bytes: usize,
 }
 
@@ -107,6 +117,40 @@ impl SourceBounds {
     }
 }
 
+impl MappedBatch {
+    /// A batch of these offsets, without changes yet.
+    pub fn new(offsets: Range<i64>, epoch: i32, has_gaps: bool) -> Self {
+        MappedBatch {
+            base_offset: offsets.start,
+            next_offset: offsets.end,
+            epoch,
+            has_gaps,
+            encoded: Vec::new(),
+            entries: Vec::new(),
+        }
+    }
+
+    /// Makes room for changes of about this size.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.encoded.reserve(bytes);
+    }
+
+    /// The approximate memory in use.
+    pub fn bytes(&self) -> usize {
+        size_of::<Self>() + self.encoded.capacity() + self.entries.capacity() * size_of::<Entry>()
+    }
+
+    pub(crate) fn push(&mut self, target: Target, change: Change<'_>) {
+        let start = self.encoded.len();
+        change.encode(&mut self.encoded);
+        self.entries.push(Entry {
+            target,
+            offset: change.offset,
+            encoded: start..self.encoded.len(),
+        });
+    }
+}
+
 impl ShareBuilder {
     /// An empty share of `view_partition`. It is full after the first change that reaches `max_bytes`.
     pub fn new(partition: i32, from: Position, bounds: SourceBounds, view_partition: i32, max_bytes: usize) -> Self {
@@ -124,20 +168,20 @@ impl ShareBuilder {
             high_watermark: bounds.high_watermark,
             has_gaps: false,
             loss: loss.map(|(loss, _)| loss),
-            changes: VecDeque::new(),
+            changes: Bytes::new(),
         };
         ShareBuilder {
             share,
             view_partition,
             limit: if loss.is_some() { next.next } else { bounds.limit() },
-            bytes: 0,
+            changes: Vec::new(),
             max_bytes,
         }
     }
 
     /// The offset to read next, unless the share is complete.
     pub fn wanted(&self) -> Option<i64> {
-        Some(self.share.next.next).filter(|next| *next < self.limit && self.bytes < self.max_bytes)
+        Some(self.share.next.next).filter(|next| *next < self.limit && self.bytes() < self.max_bytes)
     }
 
     /// Adds the first batch that ends after [`wanted`](Self::wanted).
@@ -147,14 +191,13 @@ impl ShareBuilder {
         let at = |next| Position::from((next, batch.epoch));
         self.share.has_gaps |= batch.has_gaps || batch.base_offset > from;
         self.share.next = at(batch.next_offset);
-        for (target, change) in &batch.changes {
-            if change.offset < from || ![Target::All, Target::One(self.view_partition)].contains(target) {
+        for entry in &batch.entries {
+            if entry.offset < from || ![Target::All, Target::One(self.view_partition)].contains(&entry.target) {
                 continue;
             }
-            self.bytes += change.size();
-            self.share.changes.push_back(change.clone());
-            if self.bytes >= self.max_bytes {
-                self.share.next = at(change.offset + 1);
+            self.changes.extend_from_slice(&batch.encoded[entry.encoded.clone()]);
+            if self.bytes() >= self.max_bytes {
+                self.share.next = at(entry.offset + 1);
                 return;
             }
         }
@@ -168,11 +211,14 @@ impl ShareBuilder {
 
     /// The size of the changes so far.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.changes.len()
     }
 
     /// The share.
     pub fn finish(self) -> Share {
-        self.share
+        Share {
+            changes: self.changes.into(),
+            ..self.share
+        }
     }
 }

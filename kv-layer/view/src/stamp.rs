@@ -34,8 +34,11 @@ impl Stamp {
         }
     }
 
-    pub(crate) fn encode(self) -> Vec<u8> {
-        [&self.timestamp.to_be_bytes()[..], &self.partition.to_be_bytes()].concat()
+    pub(crate) fn encode(self) -> [u8; 12] {
+        let mut header = [0; 12];
+        header[..8].copy_from_slice(&self.timestamp.to_be_bytes());
+        header[8..].copy_from_slice(&self.partition.to_be_bytes());
+        header
     }
 
     pub(crate) fn decode(mut bytes: &[u8]) -> Result<Self, FormatError> {

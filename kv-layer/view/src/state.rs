@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use twox_hash::XxHash3_128;
 
 use crate::stamp::Stamp;
@@ -16,14 +17,14 @@ pub const STATE_HEADER: &str = "weir.view";
 const SHARDS: usize = 64;
 
 /// A record of a view's log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ViewRecord {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ViewRecord<'a> {
     /// Its key.
-    pub key: Bytes,
+    pub key: &'a [u8],
     /// The row, or `None` for a tombstone.
-    pub value: Option<Bytes>,
+    pub value: Option<&'a [u8]>,
     /// The value of [`STATE_HEADER`]. The tombstone of an expired window has none.
-    pub header: Option<Bytes>,
+    pub header: Option<&'a [u8]>,
 }
 
 /// The stamps or tallies of one view partition, and its last checkpoint.
@@ -33,7 +34,7 @@ pub struct State {
     /// Keeps producers from choosing keys whose hashes collide.
     seed: u64,
     /// By the hash of the key. Deleted keys have one too, so that an older record cannot recreate the row.
-    stamps: Vec<HashMap<u128, Slot>>,
+    stamps: Vec<HashMap<u128, Slot, RandomState>>,
     tallies: HashMap<Bytes, Tally>,
     /// The keys of `tallies` by the end of their window.
     windows: BTreeSet<(i64, Bytes)>,
@@ -57,7 +58,7 @@ impl State {
         State {
             is_aggregate,
             seed,
-            stamps: vec![HashMap::new(); SHARDS],
+            stamps: vec![HashMap::default(); SHARDS],
             tallies: HashMap::new(),
             windows: BTreeSet::new(),
             heap_bytes: 0,
@@ -67,10 +68,10 @@ impl State {
     }
 
     /// Applies the next committed record, which was appended at `appended_ms`.
-    pub fn apply(&mut self, record: &ViewRecord, appended_ms: i64) -> Result<(), FormatError> {
+    pub fn apply(&mut self, record: ViewRecord<'_>, appended_ms: i64) -> Result<(), FormatError> {
         let header = || {
             let missing = || FormatError("a record was not written by the view".to_owned());
-            record.header.as_deref().ok_or_else(missing)
+            record.header.ok_or_else(missing)
         };
         self.has_rows_after_checkpoint = true;
         if record.key == CHECKPOINT_KEY {
@@ -84,11 +85,11 @@ impl State {
                 partition,
                 deleted_s: deleted_s.filter(|_| record.value.is_none()).unwrap_or(u32::MAX),
             };
-            let hash = self.hash(&record.key);
+            let hash = self.hash(record.key);
             self.stamps[hash as usize % SHARDS].insert(hash, slot);
         } else if record.value.is_some() {
-            self.put_tally(&record.key, serde_json::from_slice(header()?)?);
-        } else if let Some((key, tally)) = self.tallies.remove_entry(&record.key) {
+            self.put_tally(record.key, serde_json::from_slice(header()?)?);
+        } else if let Some((key, tally)) = self.tallies.remove_entry(record.key) {
             self.heap_bytes -= key.len() + tally.heap_bytes();
             self.windows.remove(&(tally.window_end_ms.unwrap_or_default(), key));
         }

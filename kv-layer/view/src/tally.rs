@@ -1,25 +1,32 @@
 //! The state of one group of an aggregate. It is stored as JSON in a header of the group's row, so integer sums stay exact.
 
+use bytes::{Buf, BufMut};
 use model::Number;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
+use crate::FormatError;
 use crate::definition::{Function, Measure};
 
+const AMOUNT_BYTES: usize = 17;
+
 /// What one source record adds to its group.
-#[derive(Debug, Serialize, Deserialize)]
+///
+/// ```text
+/// event   has a window u8 | window end i64 | amount... | group
+/// amount  0 and 16 zeros if the field is missing, 1 and an i128, or 2, an f64 and 8 zeros
+/// ```
+#[derive(Debug)]
 pub(crate) struct Event<'a> {
-    /// The fields that identify the group, as a JSON object.
-    #[serde(borrow)]
-    pub(crate) group: &'a RawValue,
     pub(crate) window_end_ms: Option<i64>,
     /// One for each measure.
-    pub(crate) amounts: Vec<Option<Amount>>,
+    amounts: &'a [[u8; AMOUNT_BYTES]],
+    /// The fields that identify the group, as a JSON object.
+    pub(crate) group: &'a [u8],
 }
 
 /// A number of a source record.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Amount {
+enum Amount {
     #[serde(rename = "i")]
     Integer(i128),
     #[serde(rename = "f")]
@@ -59,13 +66,41 @@ fn finite(number: f64) -> f64 {
     number.clamp(f64::MIN, f64::MAX)
 }
 
+impl<'a> Event<'a> {
+    /// Appends an event up to its group.
+    pub(crate) fn encode(window_end_ms: Option<i64>, amounts: impl Iterator<Item = Option<Number>>, out: &mut Vec<u8>) {
+        out.put_u8(window_end_ms.is_some().into());
+        out.put_i64(window_end_ms.unwrap_or_default());
+        for amount in amounts {
+            let (kind, bits) = match amount.map(|number| number.as_integer().ok_or(number.as_f64())) {
+                None => (0, 0),
+                Some(Ok(integer)) => (1, integer),
+                Some(Err(float)) => (2, i128::from(float.to_bits()) << 64),
+            };
+            out.put_u8(kind);
+            out.put_i128(bits);
+        }
+    }
+
+    pub(crate) fn decode(mut bytes: &'a [u8], measures: usize) -> Result<Self, FormatError> {
+        let (has_window, window_end_ms) = (bytes.try_get_u8()? != 0, bytes.try_get_i64()?);
+        let amounts = bytes.split_off(..measures * AMOUNT_BYTES);
+        let amounts = amounts.ok_or_else(|| FormatError("an event lacks some amounts".to_owned()))?;
+        Ok(Event {
+            window_end_ms: has_window.then_some(window_end_ms),
+            amounts: amounts.as_chunks().0,
+            group: bytes,
+        })
+    }
+}
+
 impl Amount {
-    pub(crate) fn of(number: Number) -> Self {
-        let text = number.to_string();
-        let integer = text.parse::<i64>().map(i128::from);
-        match integer.or_else(|_| text.parse::<u64>().map(i128::from)) {
-            Ok(integer) => Amount::Integer(integer),
-            Err(_) => Amount::Float(text.parse().expect("a number is displayed as one")),
+    fn decode([kind, bits @ ..]: &[u8; AMOUNT_BYTES]) -> Option<Self> {
+        let mut bits = &bits[..];
+        match kind {
+            1 => Some(Amount::Integer(bits.get_i128())),
+            2 => Some(Amount::Float(finite(bits.get_f64()))),
+            _ => None,
         }
     }
 
@@ -96,9 +131,9 @@ impl Tally {
         self.window_end_ms = event.window_end_ms;
         self.count += 1;
         self.measures.resize_with(measures.len(), Accumulator::default);
-        for ((accumulator, measure), amount) in self.measures.iter_mut().zip(measures).zip(&event.amounts) {
-            if let Some(amount) = amount {
-                accumulator.add(measure.function, *amount);
+        for ((accumulator, measure), amount) in self.measures.iter_mut().zip(measures).zip(event.amounts) {
+            if let Some(amount) = Amount::decode(amount) {
+                accumulator.add(measure.function, amount);
             }
         }
     }

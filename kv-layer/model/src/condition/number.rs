@@ -72,7 +72,7 @@ impl Number {
 
     /// The value, if it fits an `i64` or a `u64`.
     #[inline]
-    pub(crate) fn as_integer(self) -> Option<i128> {
+    pub fn as_integer(self) -> Option<i128> {
         if self.floor.abs() < GAPS_FROM {
             let integer = self.floor as i64;
             return (integer as f64 == self.floor).then_some(integer.into());
@@ -81,7 +81,7 @@ impl Number {
     }
 
     /// Exact unless [`Number::as_integer`] has a value.
-    pub(crate) fn as_f64(self) -> f64 {
+    pub fn as_f64(self) -> f64 {
         self.floor
     }
 

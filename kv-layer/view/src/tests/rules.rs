@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use model::KeyFormat;
 
+use super::view::fold;
 use crate::{
     Checkpoint, DecodeError, Definition, FoldContext, MappedBatch, Mapper, Position, Share, ShareBuilder, SourceBounds,
     SourceRecord, State, Writer, decode_shares, encode_shares,
@@ -48,25 +49,21 @@ impl Rig {
             end,
             epoch_end: Some(end),
         };
-        let map = |(offset, line): (i64, &String)| {
+        let mut batch = MappedBatch::new(0..end, 0, false);
+        for (offset, line) in (0..).zip(&self.log) {
             let (key, value) = line.split_once('=').unwrap();
-            let field = |text: &str| (!text.is_empty()).then(|| Bytes::from(text.to_owned()));
+            let [key, value] = [key, value].map(|text| (!text.is_empty()).then_some(text.as_bytes()));
             let record = SourceRecord {
                 offset,
-                epoch: 0,
                 timestamp: offset,
-                key: field(key),
-                value: field(value),
+                key,
+                value,
             };
-            self.mapper.map(&record, &|_| unreachable!()).unwrap()
-        };
+            self.mapper.map(&record, &|_| unreachable!(), &mut batch).unwrap();
+        }
         let mut share = ShareBuilder::new(0, from, bounds, 0, usize::MAX);
         if share.wanted().is_some() {
-            share.push(&MappedBatch {
-                next_offset: end,
-                changes: (0..).zip(&self.log).filter_map(map).collect(),
-                ..MappedBatch::default()
-            });
+            share.push(&batch);
         }
         share.finish()
     }
@@ -79,7 +76,7 @@ impl Rig {
             for share in Vec::from_iter(writer.wanted().map(|(_, from)| self.share(from))) {
                 writer.receive(share, 0);
             }
-            let folded = writer.fold(FoldContext {
+            let context = FoldContext {
                 mapper: &self.mapper,
                 state: &self.state,
                 read_row: &|key| Ok(self.rows.get(key).cloned()),
@@ -89,9 +86,9 @@ impl Rig {
                 resume: self.resume,
                 max_bytes: 1 << 20,
                 is_awaited: true,
-            });
-            for record in folded.unwrap().into_iter().flat_map(|it| it.records) {
-                self.state.apply(&record, 0).unwrap();
+            };
+            for record in fold(&mut writer, context).into_iter().flatten() {
+                self.state.apply(record.borrowed(), 0).unwrap();
                 self.rows.remove(&record.key);
                 self.rows.extend(record.value.map(|value| (record.key, value)));
             }
@@ -258,14 +255,15 @@ fn resuming_accepts_one_loss_and_not_the_next() {
 fn an_unavailable_registry_skips_nothing() {
     let record = SourceRecord {
         offset: 0,
-        epoch: 0,
         timestamp: 0,
-        key: Some("k".into()),
-        value: Some("\0\0\0\0\x01".into()),
+        key: Some(b"k"),
+        value: Some(b"\0\0\0\0\x01"),
     };
-    let mapped = Rig::new(r#""format":"schema""#)
-        .mapper
-        .map(&record, &|_| Err(DecodeError::Unavailable("down".into())));
+    let mapped = Rig::new(r#""format":"schema""#).mapper.map(
+        &record,
+        &|_| Err(DecodeError::Unavailable("down".into())),
+        &mut MappedBatch::new(0..1, 0, false),
+    );
     assert_eq!(mapped.unwrap_err().to_string(), "down");
 }
 

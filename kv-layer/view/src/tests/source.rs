@@ -1,7 +1,5 @@
 //! A simulated source partition, with transactions, leader changes, retention and compaction.
 
-use bytes::Bytes;
-
 use crate::{DecodeError, MappedBatch, Mapper, Position, Share, ShareBuilder, SourceBounds, SourceRecord};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,19 +36,21 @@ impl Entry {
         matches!(self.content, Content::Commit | Content::Abort)
     }
 
-    fn record(&self, offset: usize) -> SourceRecord {
+    fn map(&self, offset: usize, mapper: &Mapper, batch: &mut MappedBatch) {
+        let key = format!("k{}", self.key);
         let value = match self.content {
-            Content::Number(n) => Some(format!(r#"{{"k":"k{}","n":{n}}}"#, self.key).into()),
+            Content::Number(n) => Some(format!(r#"{{"k":"{key}","n":{n}}}"#)),
             Content::Tombstone => None,
-            _ => Some(Bytes::from_static(b"oops")),
+            _ => Some("oops".to_owned()),
         };
-        SourceRecord {
+        let record = SourceRecord {
             offset: offset as i64,
-            epoch: self.epoch,
             timestamp: self.timestamp,
-            key: Some(format!("k{}", self.key).into()),
-            value,
-        }
+            key: Some(key.as_bytes()),
+            value: value.as_deref().map(str::as_bytes),
+        };
+        let no_registry = |_: &[u8]| Err(DecodeError::Unavailable(String::new()));
+        mapper.map(&record, &no_registry, batch).unwrap();
     }
 }
 
@@ -126,19 +126,12 @@ impl SourceLog {
             let entry = &self.entries[*offset];
             !entry.is_compacted_away && !entry.is_marker() && (pull.reads_aborted || !self.is_aborted(*offset))
         };
-        let no_registry = |_: &[u8]| Err(DecodeError::Unavailable(String::new()));
-        let map = |offset: usize| {
-            pull.mapper
-                .map(&self.entries[offset].record(offset), &no_registry)
-                .unwrap()
-        };
-        MappedBatch {
-            base_offset: first as i64,
-            next_offset: offsets.end as i64,
-            epoch,
-            has_gaps: self.entries[offsets.clone()].iter().any(|it| it.is_compacted_away),
-            changes: offsets.filter(is_read).filter_map(map).collect(),
+        let has_gaps = self.entries[offsets.clone()].iter().any(|it| it.is_compacted_away);
+        let mut batch = MappedBatch::new(first as i64..offsets.end as i64, epoch, has_gaps);
+        for offset in offsets.filter(is_read) {
+            self.entries[offset].map(offset, pull.mapper, &mut batch);
         }
+        batch
     }
 }
 

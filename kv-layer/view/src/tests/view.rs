@@ -25,8 +25,39 @@ pub(super) enum ShellBug {
     MinOffsetOnUncommitted,
 }
 
+pub(super) struct OwnedRecord {
+    pub(super) key: Bytes,
+    pub(super) value: Option<Bytes>,
+    header: Option<Bytes>,
+}
+
+impl OwnedRecord {
+    pub(super) fn borrowed(&self) -> ViewRecord<'_> {
+        ViewRecord {
+            key: &self.key,
+            value: self.value.as_deref(),
+            header: self.header.as_deref(),
+        }
+    }
+}
+
+/// The records of the next batch, if there is one.
+pub(super) fn fold(writer: &mut Writer, context: FoldContext<'_>) -> Option<Vec<OwnedRecord>> {
+    let mut records = Vec::new();
+    let mut keep = |record: ViewRecord<'_>| {
+        records.push(OwnedRecord {
+            key: Bytes::copy_from_slice(record.key),
+            value: record.value.map(Bytes::copy_from_slice),
+            header: record.header.map(Bytes::copy_from_slice),
+        });
+    };
+    let batch = writer.fold(context, &mut keep).unwrap();
+    assert_eq!(batch.is_none(), records.is_empty());
+    batch.map(|_| records)
+}
+
 struct Stored {
-    record: ViewRecord,
+    record: OwnedRecord,
     appended_ms: i64,
     /// When the cleaner may drop it, once it has seen this tombstone.
     horizon_ms: Option<i64>,
@@ -135,7 +166,7 @@ impl ViewLog {
         }
         leader.catch_up(&self.batches[..self.committed.min(leader.appended)]);
         let now_ms = now_ms + self.skew_ms;
-        let folded = leader.writer.fold(FoldContext {
+        let context = FoldContext {
             mapper,
             state: &leader.state,
             read_row: &|_| unreachable!("only Debezium's placeholders need a row"),
@@ -145,8 +176,10 @@ impl ViewLog {
             resume: 0,
             max_bytes,
             is_awaited: now_ms % 2 == 0,
-        });
-        let Some(batch) = folded.unwrap() else { return };
+        };
+        let Some(batch) = fold(&mut leader.writer, context) else {
+            return;
+        };
         if self.batches.len() != leader.appended && self.bug != Some(ShellBug::NoEndCheck) {
             self.leader = None;
             return;
@@ -156,7 +189,7 @@ impl ViewLog {
             appended_ms: now_ms,
             horizon_ms: None,
         };
-        let mut records: Vec<_> = batch.records.into_iter().map(stored).collect();
+        let mut records: Vec<_> = batch.into_iter().map(stored).collect();
         if self.bug == Some(ShellBug::CheckpointInOwnBatch) && records.len() > 1 {
             self.batches.push(records.drain(..records.len() - 1).collect());
         }
@@ -211,7 +244,7 @@ impl ViewLog {
 impl Leader {
     fn catch_up(&mut self, committed: &[Vec<Stored>]) {
         for stored in committed[self.applied..].iter().flatten() {
-            self.state.apply(&stored.record, stored.appended_ms).unwrap();
+            self.state.apply(stored.record.borrowed(), stored.appended_ms).unwrap();
         }
         self.applied = committed.len();
     }

@@ -7,7 +7,7 @@ mod output;
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use crate::checkpoint::MAX_RECENT_SKIPS;
 use crate::planted::PlantedBug;
@@ -60,11 +60,12 @@ pub struct FoldContext<'a> {
     pub is_awaited: bool,
 }
 
-/// Records to append as one batch. The last is the checkpoint.
+/// Receives the records to append as one batch. The last is the checkpoint.
+type Emit<'a> = &'a mut dyn FnMut(ViewRecord<'_>);
+
+/// What is known about the records that a fold has emitted.
 #[derive(Debug)]
 pub struct Batch {
-    /// The records.
-    pub records: Vec<ViewRecord>,
     /// Whether it adds keys, and so needs memory.
     pub grows: bool,
 }
@@ -117,24 +118,25 @@ impl Writer {
         }
     }
 
-    /// Folds as much input as fits a batch. `None` if nothing needs to be written yet.
-    pub fn fold(&mut self, context: FoldContext<'_>) -> Result<Option<Batch>, Paused> {
+    /// Folds as much input as fits a batch. `None` if nothing needs to be written yet. Only with `Some` are records emitted.
+    pub fn fold(&mut self, context: FoldContext<'_>, emit: Emit<'_>) -> Result<Option<Batch>, Paused> {
         self.follow_metadata(context);
         let checkpoint_bytes = 1024 + 32 * self.draft.positions.len();
+        let changes = Vec::from_iter(self.input.iter().map(|(share, _)| share.changes.clone()));
         let mut output = Output::new(context, context.max_bytes.saturating_sub(checkpoint_bytes));
         if self.draft.stop.is_none() {
             self.expire_windows(context, &mut output);
-            self.fold_input(context, &mut output)?;
+            self.fold_input(context, &changes, &mut output)?;
             self.note_caught_up();
         }
-        let mut batch = output.finish();
-        if batch.records.is_empty() && !self.is_checkpoint_due(context) {
+        if output.is_empty() && !self.is_checkpoint_due(context) {
             return Ok(None);
         }
-        batch.records.push(ViewRecord {
-            key: Bytes::from_static(CHECKPOINT_KEY),
+        let batch = output.finish(emit);
+        emit(ViewRecord {
+            key: CHECKPOINT_KEY,
             value: None,
-            header: Some(self.draft.encode().into()),
+            header: Some(&self.draft.encode()),
         });
         self.written = Some((self.draft.clone(), context.now_ms));
         Ok(Some(batch))
@@ -171,15 +173,25 @@ impl Writer {
         output.expire(horizon_ms);
     }
 
-    fn fold_input(&mut self, context: FoldContext<'_>, output: &mut Output<'_>) -> Result<(), Paused> {
-        while let Some((mut share, asked_ms)) = self.input.pop_front() {
+    /// `changes` are those of the shares in the input. The output borrows from them.
+    fn fold_input<'a>(
+        &mut self,
+        context: FoldContext<'_>,
+        changes: &'a [Bytes],
+        output: &mut Output<'a>,
+    ) -> Result<(), Paused> {
+        for mut rest in changes.iter().map(|it| &it[..]) {
+            let (mut share, asked_ms) = self.input.pop_front().expect("one share for each");
             let partition = share.partition as usize;
             if let Some(reason) = self.loss(context, &share).filter(|_| !self.draft.accepts_loss) {
                 self.stop(reason, None);
                 return Ok(());
             }
-            while let Some(change) = share.changes.front() {
+            while !rest.is_empty() {
+                let folded = share.changes.len() - rest.len();
+                let change = &Change::decode(&mut rest).map_err(undecodable)?;
                 if !output.has_room(change) && !PlantedBug::CutOutput.is_planted() {
+                    share.changes.advance(folded);
                     self.input.push_front((share, asked_ms));
                     return Ok(());
                 }
@@ -195,7 +207,6 @@ impl Writer {
                     output.apply(share.partition, change, &mut self.draft)?;
                 }
                 self.draft.positions[partition] = Position::from((change.offset + 1, change.epoch));
-                share.changes.pop_front();
             }
             self.draft.positions[partition] = share.next;
             self.progress[partition].advance(&share, asked_ms);
@@ -238,7 +249,7 @@ impl Writer {
         self.input.clear();
     }
 
-    fn count_skip(&mut self, partition: i32, change: &Change) {
+    fn count_skip(&mut self, partition: i32, change: &Change<'_>) {
         if !matches!(change.kind, ChangeKind::Invalid | ChangeKind::InvalidRow) {
             return;
         }
@@ -247,7 +258,7 @@ impl Writer {
         recent.push(Skip {
             partition,
             offset: change.offset,
-            reason: String::from_utf8_lossy(&change.value).into_owned(),
+            reason: String::from_utf8_lossy(change.value).into_owned(),
         });
         recent.drain(..recent.len().saturating_sub(MAX_RECENT_SKIPS));
     }
@@ -275,13 +286,17 @@ impl Writer {
     }
 }
 
+fn undecodable(error: impl std::fmt::Display) -> Paused {
+    Paused(format!("cannot decode a change from the source's leader: {error}"))
+}
+
 /// Why a record stops the view.
-fn objection(context: FoldContext<'_>, partition: i32, change: &Change) -> Option<String> {
+fn objection(context: FoldContext<'_>, partition: i32, change: &Change<'_>) -> Option<String> {
     let definition = context.mapper.definition();
     let cause = match change.kind {
         ChangeKind::Truncate => "the source table was truncated, and the view still has its rows".to_owned(),
         ChangeKind::Invalid | ChangeKind::InvalidRow if definition.on_error == OnError::Stop => {
-            format!("invalid record: {}", String::from_utf8_lossy(&change.value))
+            format!("invalid record: {}", String::from_utf8_lossy(change.value))
         }
         _ => return None,
     };

@@ -1,10 +1,11 @@
 //! The rows of the batch that is being folded. Each key is written once, with its last state.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
-use bytes::Bytes;
+use foldhash::fast::RandomState;
 
-use super::{Batch, FoldContext};
+use super::{Batch, Emit, FoldContext, undecodable};
 use crate::planted::PlantedBug;
 use crate::stamp::Stamp;
 use crate::tally::{Event, Tally};
@@ -18,17 +19,17 @@ const MEASURE_BYTES: usize = 200;
 pub(super) struct Output<'a> {
     context: FoldContext<'a>,
     /// In the order of each key's first change.
-    rows: Vec<(Bytes, Row)>,
-    places: HashMap<Bytes, usize>,
+    rows: Vec<(&'a [u8], Row<'a>)>,
+    places: HashMap<&'a [u8], usize, RandomState>,
     bytes: usize,
     max_bytes: usize,
     grows: bool,
 }
 
-enum Row {
-    Latest(Stamp, Option<Bytes>),
+enum Row<'a> {
+    Latest(Stamp, Option<Cow<'a, [u8]>>),
     /// With the JSON object of the group's fields.
-    Group(Tally, String),
+    Group(Tally, &'a str),
     Expired,
 }
 
@@ -37,15 +38,19 @@ impl<'a> Output<'a> {
         Output {
             context,
             rows: Vec::new(),
-            places: HashMap::new(),
+            places: HashMap::default(),
             bytes: 0,
             max_bytes,
             grows: false,
         }
     }
 
-    pub(super) fn has_room(&self, change: &Change) -> bool {
-        self.fits(self.size(&change.key, change.value.len()))
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    pub(super) fn has_room(&self, change: &Change<'_>) -> bool {
+        self.fits(self.size(change.key, change.value.len()))
     }
 
     /// Deletes as many expired windows as fit.
@@ -59,7 +64,7 @@ impl<'a> Output<'a> {
     }
 
     /// Applies a change from a source partition, and updates the counters in `draft`.
-    pub(super) fn apply(&mut self, partition: i32, change: &Change, draft: &mut Checkpoint) -> Result<(), Paused> {
+    pub(super) fn apply(&mut self, partition: i32, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
         match change.kind {
             ChangeKind::Invalid | ChangeKind::Truncate => Ok(()),
             ChangeKind::Add => self.add(change, draft),
@@ -67,58 +72,54 @@ impl<'a> Output<'a> {
         }
     }
 
-    pub(super) fn finish(self) -> Batch {
+    pub(super) fn finish(self, emit: Emit<'_>) -> Batch {
         let measures = &self.context.mapper.measures;
-        let record = |(key, row)| {
-            let (value, header) = match row {
-                Row::Latest(stamp, value) => (value, Some(stamp.encode())),
+        for (key, row) in &self.rows {
+            let mut emit = |value: Option<&[u8]>, header: Option<&[u8]>| emit(ViewRecord { key, value, header });
+            match row {
+                Row::Latest(stamp, value) => emit(value.as_deref(), Some(&stamp.encode())),
                 Row::Group(tally, group) => {
-                    let header = serde_json::to_vec(&tally).expect("a tally has only finite numbers");
-                    (Some(tally.row(&group, measures).into()), Some(header))
+                    let header = serde_json::to_vec(tally).expect("a tally has only finite numbers");
+                    emit(Some(tally.row(group, measures).as_bytes()), Some(&header));
                 }
-                Row::Expired => (None, None),
-            };
-            let header = header.map(Bytes::from);
-            ViewRecord { key, value, header }
-        };
-        Batch {
-            records: self.rows.into_iter().map(record).collect(),
-            grows: self.grows,
+                Row::Expired => emit(None, None),
+            }
         }
+        Batch { grows: self.grows }
     }
 
-    fn replace(&mut self, partition: i32, change: &Change, draft: &mut Checkpoint) -> Result<(), Paused> {
-        let current = match self.get(&change.key) {
+    fn replace(&mut self, partition: i32, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
+        let current = match self.get(change.key) {
             Some(Row::Latest(stamp, _)) => Some(*stamp),
-            _ => self.context.state.stamp(&change.key),
+            _ => self.context.state.stamp(change.key),
         };
         let timestamp = change.timestamp;
         let Some(stamp) = Stamp { timestamp, partition }.replacing(current) else {
             return Ok(());
         };
         let value = match change.kind {
-            ChangeKind::Put => Some(change.value.clone()),
-            ChangeKind::PutPartial => self.complete(change, draft)?,
+            ChangeKind::Put => Some(change.value.into()),
+            ChangeKind::PutPartial => self.complete(change, draft)?.map(Cow::Owned),
             _ => None,
         };
         if value.is_none() && current.is_none() && PlantedBug::NoTombstoneForAbsentRow.is_planted() {
             return Ok(());
         }
         self.grows |= current.is_none();
-        self.put(&change.key, Row::Latest(stamp, value));
+        self.put(change.key, Row::Latest(stamp, value));
         Ok(())
     }
 
     /// Replaces Debezium's placeholders from the current row, and then applies the filter.
-    fn complete(&self, change: &Change, draft: &mut Checkpoint) -> Result<Option<Bytes>, Paused> {
-        let old = match self.get(&change.key) {
+    fn complete(&self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<Option<Vec<u8>>, Paused> {
+        let old = match self.get(change.key) {
             Some(Row::Latest(_, value)) => value.clone(),
-            _ => (self.context.read_row)(&change.key)?,
+            _ => (self.context.read_row)(change.key)?.map(|row| Cow::Owned(row.into())),
         };
-        let (row, unfilled) = fill_unavailable(&change.value, old.as_deref());
+        let (row, unfilled) = fill_unavailable(change.value, old.as_deref());
         draft.unfilled += unfilled as u64;
         match self.context.mapper.passes(&row) {
-            Ok(passes) => Ok(passes.then(|| row.into())),
+            Ok(passes) => Ok(passes.then_some(row)),
             Err(_) => {
                 draft.skipped += 1;
                 Ok(None)
@@ -126,9 +127,9 @@ impl<'a> Output<'a> {
         }
     }
 
-    fn add(&mut self, change: &Change, draft: &mut Checkpoint) -> Result<(), Paused> {
-        let event: Event<'_> = serde_json::from_slice(&change.value)
-            .map_err(|error| Paused(format!("cannot decode a change from the source's leader: {error}")))?;
+    fn add(&mut self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
+        let measures = &self.context.mapper.measures;
+        let event = Event::decode(change.value, measures.len()).map_err(undecodable)?;
         if event
             .window_end_ms
             .zip(draft.horizon_ms)
@@ -137,35 +138,35 @@ impl<'a> Output<'a> {
             draft.late += 1;
             return Ok(());
         }
-        let measures = &self.context.mapper.measures;
-        if let Some(place) = self.places.get(&change.key)
+        if let Some(place) = self.places.get(change.key)
             && let Row::Group(tally, _) = &mut self.rows[*place].1
         {
             tally.add(&event, measures);
             return Ok(());
         }
-        let known = self.context.state.tally(&change.key);
+        let known = self.context.state.tally(change.key);
         self.grows |= known.is_none();
         let mut tally = known.cloned().unwrap_or_default();
         tally.add(&event, measures);
-        self.put(&change.key, Row::Group(tally, event.group.get().to_owned()));
+        let group = str::from_utf8(event.group).map_err(undecodable)?;
+        self.put(change.key, Row::Group(tally, group));
         Ok(())
     }
 
-    fn get(&self, key: &[u8]) -> Option<&Row> {
+    fn get(&self, key: &[u8]) -> Option<&Row<'a>> {
         self.places.get(key).map(|place| &self.rows[*place].1)
     }
 
-    fn put(&mut self, key: &Bytes, row: Row) {
-        let value_len = |row: &Row| match row {
-            Row::Latest(_, value) => value.as_ref().map_or(0, Bytes::len),
+    fn put(&mut self, key: &'a [u8], row: Row<'a>) {
+        let value_len = |row: &Row<'_>| match row {
+            Row::Latest(_, value) => value.as_deref().map_or(0, <[u8]>::len),
             Row::Group(_, group) => group.len(),
             Row::Expired => 0,
         };
         self.bytes += self.size(key, value_len(&row));
-        let place = *self.places.entry(key.clone()).or_insert(self.rows.len());
+        let place = *self.places.entry(key).or_insert(self.rows.len());
         if place == self.rows.len() {
-            return self.rows.push((key.clone(), row));
+            return self.rows.push((key, row));
         }
         let replaced = std::mem::replace(&mut self.rows[place].1, row);
         self.bytes -= self.size(key, value_len(&replaced));
