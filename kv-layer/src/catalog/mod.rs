@@ -421,10 +421,11 @@ async fn open(
     needs_no_leader: &Notify,
 ) -> Result<Arc<Table>> {
     if !leaderless::is_due(partition, needs_no_leader).await {
-        let reason = partition
-            .out_of_service()
-            .unwrap_or_else(|| "the partition was removed".to_owned());
-        return Err(Error::Unavailable(format!("{partition}: {reason}")));
+        return Err(match partition.out_of_service() {
+            Some(reason) => Error::Unavailable(format!("{partition}: {reason}")),
+            None if partition.has_company() => crate::table::removed(partition),
+            None => Error::Unavailable(format!("{partition}: the partition was removed")),
+        });
     }
     Table::open_at(node, partition, setup, participant).await
 }

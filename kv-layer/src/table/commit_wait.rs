@@ -51,7 +51,7 @@ impl Table {
     /// Waits until some of what is under way has come into the table.
     pub(crate) async fn make_room(&self) -> Result<()> {
         if self.partition.writable().await.is_err() {
-            return Err(self.out_of_service());
+            return Err(self.cannot_serve());
         }
         self.settle_all().await?;
         self.apply_to(self.reader.high_watermark().offset)

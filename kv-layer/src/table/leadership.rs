@@ -12,6 +12,7 @@
 use std::sync::atomic::Ordering;
 
 use model::{Error, Result};
+use node::Partition;
 
 use super::Table;
 use crate::runtime::{Task, on_own_thread};
@@ -19,6 +20,10 @@ use crate::store::Blocked;
 
 /// In no epoch.
 pub(crate) const NO_EPOCH: i64 = -1;
+
+pub(crate) fn removed(partition: &Partition) -> Error {
+    Error::Elsewhere(format!("this node no longer has a replica of {partition}: retry"))
+}
 
 impl Table {
     /// Whether other nodes have replicas, and may lead.
@@ -105,13 +110,16 @@ impl Table {
     pub(crate) async fn fresh(&self) -> Result<()> {
         match self.partition.readable() {
             None => Ok(()),
-            Some(told) => told.await.map_err(|_| match self.partition.out_of_service() {
-                Some(_) => self.out_of_service(),
-                None => Error::Unavailable(format!(
-                    "{} has no leader with a quorum: retry when a majority of its replicas is online",
-                    self.partition
-                )),
-            }),
+            Some(told) => told.await.map_err(|_| self.cannot_serve()),
+        }
+    }
+
+    /// The error of a request that has had no effect, because this replica has failed or was removed. After a reassignment the request
+    /// is routed again.
+    pub(crate) fn cannot_serve(&self) -> Error {
+        match self.has_company() && self.partition.out_of_service().is_none() {
+            true => removed(&self.partition),
+            false => self.out_of_service(),
         }
     }
 

@@ -55,6 +55,7 @@ pub(crate) use index::{Indexes, catch_all_range, value_range};
 pub(crate) use kafka_transactions::KafkaTransactions;
 pub(crate) use kafka_transactions::expired::MAX_CLOCK_SKEW_MS;
 pub(crate) use leadership::NO_EPOCH;
+pub(crate) use leadership::removed;
 pub(crate) use multi_get::PinnedRow;
 pub(crate) use participant::{Participant, PreparedPart, Term, TxnId};
 pub(crate) use point_in_time::{HistoryCache, TableAsOf};

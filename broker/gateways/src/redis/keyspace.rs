@@ -62,8 +62,12 @@ pub(super) async fn run(what: KeyspaceCommand, words: &[Bytes], topic: &Topic, o
         .map_err(halt)
 }
 
+/// A pause if the command has to be routed again.
 pub(super) fn halt(error: Error) -> Halt {
-    Halt::Error(told(&error).into())
+    match error {
+        Error::Elsewhere(_) => Halt::Pause(error.into()),
+        _ => Halt::Error(told(&error).into()),
+    }
 }
 
 /// Whether a table may have records that are no keys.

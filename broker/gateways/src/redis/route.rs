@@ -12,7 +12,6 @@ use tables::{Route, Topic};
 
 use super::commands::{Command, Handler, KeyspaceCommand};
 use super::forward::{AT, ELSEWHERE, ForwardOutcome, OFFSET, elements};
-use super::number;
 use super::parse::Commands;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
@@ -20,6 +19,7 @@ use super::runner::{BatchInput, Runner};
 use super::script_pool::has_lua;
 use super::session::MultiQueue;
 use super::watched::{KeyState, WatchedKeys};
+use super::{keyspace, number};
 use crate::service::Retry;
 
 /// So many commands are passed on at once.
@@ -151,15 +151,33 @@ impl Runner {
         }
     }
 
-    /// Takes a turn that depends only on the partitions of its keys.
+    /// Executes a batch that depends only on the partitions of its keys. Returns 0 if it has to be routed again.
     async fn run_locally(&mut self, asked: &BatchInput<'_>, run: CommandGroup, out: &mut Replies) -> usize {
-        let Some(keys) = run.keys.filter(|keys| !keys.is_empty()) else {
-            return self.run_batch(asked, run.count, out).await;
-        };
-        let whole = self.limit_to(keys);
-        let done = self.run_batch(asked, run.count, out).await;
-        self.session.topic = whole;
+        let (begin, earlier) = (out.len(), self.led.take());
+        let whole = run.keys.filter(|keys| !keys.is_empty()).map(|keys| self.limit_to(keys));
+        let mut done = self.run_batch(asked, run.count, out).await;
+        if let Some(whole) = whole {
+            self.session.topic = whole;
+        }
+        if done > 0 && !self.continues_here(asked, done) && self.undo_if_overruled(begin, out).await {
+            done = 0;
+        }
+        if let Some(earlier) = earlier {
+            self.led.get_or_insert_default().add(earlier);
+        }
         done
+    }
+
+    /// Whether this node also executes the command after the `done` ones, without waiting for their commit.
+    fn continues_here(&self, asked: &BatchInput<'_>, done: usize) -> bool {
+        let BatchInput::Commands(commands, first) = asked else {
+            return false;
+        };
+        let words = (first + done < commands.len()).then(|| commands.get(first + done));
+        let next = words.and_then(|words| Some((Command::of(words).ok()?, words)));
+        next.is_some_and(|(command, words)| {
+            !command.is_on_rows() || self.served(command, &self.keys(command, words)) == Ok((Route::Here, false))
+        })
     }
 
     /// Watches keys whose partitions this node has.
@@ -205,39 +223,39 @@ impl Runner {
         }
     }
 
-    /// Has another node go through all keys, where this one lacks some. Whether it has.
-    pub(super) async fn keyspace_in_cluster(
-        &mut self,
-        kind: KeyspaceCommand,
-        words: &[Bytes],
-        out: &mut Replies,
-    ) -> bool {
+    /// Goes through all keys, on the nodes that have them.
+    pub(super) async fn keyspace_in_cluster(&mut self, kind: KeyspaceCommand, words: &[Bytes], out: &mut Replies) {
         let mut retry = Retry::start();
         loop {
             if self.must_gather(kind, words) {
                 self.gather(kind, words, out).await;
-                return true;
+                return;
             }
             match self.inner.tables.read_at(self.session.topic.name()) {
-                Route::Here => return false,
+                Route::Here => match keyspace::run(kind, words, &self.session.topic, out).await {
+                    Ok(()) => return,
+                    Err(Halt::Error(error)) => return out.error(&error),
+                    // The replica was removed.
+                    Err(Halt::Pause(_)) => {}
+                },
                 _ if self.session.is_forwarded => {
                     self.refuse(out);
-                    return true;
+                    return;
                 }
                 Route::Node(node) => {
                     if self.forward(node, &[words], &retry, out).await.is_some() {
-                        return true;
+                        return;
                     }
                 }
                 Route::Nowhere if retry.again(true).await => continue,
                 Route::Nowhere => {
                     let reason = self.inner.tables.why_unreadable(self.session.topic.name(), None);
                     out.error(&told(&Error::Unavailable(reason)));
-                    return true;
+                    return;
                 }
             }
             if !self.back_off(&mut retry, out).await {
-                return true;
+                return;
             }
         }
     }
@@ -245,11 +263,7 @@ impl Runner {
     /// Watches keys. Where this node lacks their partitions, another one tells which states they have.
     pub(super) async fn watch_in_cluster(&mut self, keys: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
         let mut retry = Retry::start();
-        let at_once = match self.read_at(keys) {
-            Route::Nowhere => 1,
-            _ => AT_ONCE,
-        };
-        for keys in keys.chunks(at_once) {
+        for keys in keys.chunks(AT_ONCE) {
             let asked: Vec<_> = keys
                 .iter()
                 .map(|key| [Bytes::from_static(OFFSET), key.clone()])
@@ -257,16 +271,22 @@ impl Runner {
             let asked: Vec<&[Bytes]> = asked.iter().map(|words| &words[..]).collect();
             loop {
                 match self.read_at(keys) {
-                    Route::Here => {
-                        self.watch_here(keys).await?;
-                        break;
-                    }
+                    Route::Here => match self.watch_here(keys).await {
+                        Err(Halt::Pause(_)) => {}
+                        watched => break watched?,
+                    },
                     Route::Node(node) => {
                         let answers = self.ask(node, &asked, &retry, out).await.answers;
                         if answers.len() == keys.len() {
                             self.watch_as_told(keys, &answers)?;
                             break;
                         }
+                    }
+                    Route::Nowhere if keys.len() > 1 => {
+                        for key in keys.chunks(1) {
+                            Box::pin(self.watch_in_cluster(key, out)).await?;
+                        }
+                        break;
                     }
                     Route::Nowhere => {}
                 }

@@ -207,7 +207,8 @@ impl Runner {
                 if self.session.quits {
                     return 1;
                 }
-                if self.forwarder.is_some() && Box::pin(self.keyspace_in_cluster(kind, words, out)).await {
+                if self.forwarder.is_some() {
+                    Box::pin(self.keyspace_in_cluster(kind, words, out)).await;
                     return 1;
                 }
                 Box::pin(keyspace::run(kind, words, &self.session.topic, out)).await
@@ -279,15 +280,7 @@ impl Runner {
         // The last one's wait is that of all.
         while let Some(part) = self.settling.pop() {
             if let Err(error) = self.timer.limit(pin!(part.settling.done())).await {
-                let told = match error {
-                    // Another leader has overruled it: it says that it was not done.
-                    Error::Elsewhere(_) => told(&error),
-                    _ => in_doubt(&error),
-                };
-                let mut errors = Replies::default();
-                (0..part.count).for_each(|_| errors.error(&told));
-                self.published.forget(part.answers.start);
-                out.replace(part.answers, errors.bytes());
+                self.fail_replies(part.answers, part.count, &error, out);
             }
         }
         if self.published.bytes > 0 {
@@ -303,16 +296,61 @@ impl Runner {
             settled = in_time(led.still()).await;
         }
         if let Err(error) = settled {
-            // Nobody knows which answers are true.
-            out.truncate(0);
-            match error {
-                // That is about what was read: what was written may have been committed before.
-                Error::Elsewhere(_) => out.error(NOT_KNOWN),
-                _ => out.error(&in_doubt(&error)),
-            }
-            self.session.quits = true;
-            self.lost = Some(error);
+            self.fail_all(error, out);
         }
+    }
+
+    /// Waits for the last batch alone, whose replies start at `begin` and whose reads are in `led`. If a change of leader has left it
+    /// without effect, its replies are removed, and it can be executed again: Redis clients do not retry errors.
+    pub(super) async fn undo_if_overruled(&mut self, begin: usize, out: &mut Replies) -> bool {
+        if let Some(part) = self.settling.pop_if(|part| part.answers.start == begin) {
+            match self.timer.limit(pin!(part.settling.done())).await {
+                Ok(()) => return false,
+                Err(Error::Elsewhere(_)) => self.led = None,
+                Err(error) => {
+                    self.fail_replies(part.answers, part.count, &error, out);
+                    return false;
+                }
+            }
+        } else {
+            let Some(led) = self.led.take() else { return false };
+            match in_time(led.still()).await {
+                Ok(()) => return false,
+                Err(Error::Elsewhere(_)) => {}
+                Err(error) => {
+                    Box::pin(self.settle(out)).await;
+                    self.fail_all(error, out);
+                    return false;
+                }
+            }
+        }
+        self.published.forget(begin);
+        out.truncate(begin);
+        true
+    }
+
+    fn fail_replies(&mut self, replies: Range<usize>, count: usize, error: &Error, out: &mut Replies) {
+        let told = match error {
+            // Another leader has overruled it: it says that it was not done.
+            Error::Elsewhere(_) => told(error),
+            _ => in_doubt(error),
+        };
+        let mut errors = Replies::default();
+        (0..count).for_each(|_| errors.error(&told));
+        self.published.forget(replies.start);
+        out.replace(replies, errors.bytes());
+    }
+
+    /// Nobody knows which answers are true.
+    fn fail_all(&mut self, error: Error, out: &mut Replies) {
+        out.truncate(0);
+        match error {
+            // That is about what was read: what was written may have been committed before.
+            Error::Elsewhere(_) => out.error(NOT_KNOWN),
+            _ => out.error(&in_doubt(&error)),
+        }
+        self.session.quits = true;
+        self.lost = Some(error);
     }
 }
 

@@ -12,7 +12,7 @@ use tables::{BatchPause, Route, Topic, Values};
 
 use super::batch::{head_of, read_in};
 use super::forward::AT;
-use super::rows::{Halt, told};
+use super::rows::Halt;
 use super::runner::{Runner, TIME_ALLOWED, in_time};
 
 /// Bytes of all keys that a client watches.
@@ -142,7 +142,7 @@ impl Runner {
     pub(super) async fn watch(&mut self, keys: &[Bytes]) -> Result<(), Halt> {
         let topic = self.session.topic.clone();
         let states = in_time(self.states(&topic, keys)).await;
-        for (key, state) in states.map_err(|error| Halt::Error(told(&error).into()))? {
+        for (key, state) in states.map_err(super::keyspace::halt)? {
             if !self.session.watched.has(&topic, &key) {
                 self.session.watched.push(&topic, &key, state)?;
             }

@@ -1,7 +1,8 @@
 //! Routing and retries. A node with replicas of the rows reads them, and the leader of their partition writes them.
 //!
 //! A request is forwarded at most one hop. A node that receives one and cannot serve it does nothing and responds 421. The first node
-//! then routes again until the timeout, because an election takes only moments.
+//! then routes again until the timeout, because an election takes only moments. Only a node that has applied part of a batch forwards the
+//! rest itself.
 
 use std::fmt::Display;
 use std::slice;
@@ -74,13 +75,10 @@ impl TableService {
         if let Some(part) = Part::of(context.headers)? {
             return Ok((Box::pin(self.serve_part(context, request, part)).await?, None));
         }
-        match self.split(forwarder, context, request).await {
-            Some(reply) => Ok((Outcome::Reply(reply?), None)),
-            None => self.serve_on_one_node(forwarder, context, request).await,
-        }
+        self.route_in_cluster(forwarder, context, request).await
     }
 
-    pub(super) async fn serve_on_one_node(
+    pub(super) async fn route_in_cluster(
         &self,
         forwarder: &Forwarder,
         context: RequestContext<'_>,
@@ -95,18 +93,16 @@ impl TableService {
             {
                 return Box::pin(self.gather(forwarder, context, table, operation)).await;
             }
+            if let Some(reply) = self.split(forwarder, context, request).await {
+                return Ok((Outcome::Reply(reply?), None));
+            }
             let at = served_at(request, &self.tables)?;
             let problem = match at {
-                Route::Here => match self.execute(context, request, &form).await {
+                Route::Here => match self.execute_here(forwarder, context, request, &form).await {
                     Err(error) if error.is_misdirected() && !is_forwarded => error.reason().to_owned(),
                     served => return served,
                 },
-                _ if is_forwarded => {
-                    return Err(Error::Elsewhere(
-                        "the rows have moved to another node, and nothing was done".to_owned(),
-                    )
-                    .into());
-                }
+                _ if is_forwarded => return Err(moved()),
                 Route::Nowhere => why_unserved(request, &self.tables),
                 Route::Node(node) => {
                     let encoded = form.get(context, request).await?;
@@ -132,6 +128,22 @@ impl TableService {
                 return Err(ApiError::unavailable(problem));
             }
         }
+    }
+
+    async fn execute_here(
+        &self,
+        forwarder: &Forwarder,
+        context: RequestContext<'_>,
+        request: &Request,
+        form: &HttpForm,
+    ) -> Result<Served> {
+        let mut served = self.execute(context, request, form).await?;
+        if let Request::Table(table, Operation::Batch(writes)) = request
+            && let Outcome::Reply(Reply::Results(results)) = &mut served.0
+        {
+            Box::pin(self.resend_misdirected(forwarder, context, (table, writes), results)).await?;
+        }
+        Ok(served)
     }
 
     /// The inner result is the other node's.
@@ -188,6 +200,10 @@ impl TableService {
             }
         }
     }
+}
+
+pub(super) fn moved() -> ApiError {
+    Error::Elsewhere("the rows have moved to another node, and nothing was done".to_owned()).into()
 }
 
 /// The node that can serve a request now. If a key is invalid, this node reports it.

@@ -1,20 +1,21 @@
 //! Splits a batch or a multi-get whose rows no single node serves, and merges the results in the order of the request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::slice;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use model::Values;
-use table_api::{Operation, Reply, Request, Table, Write, Written};
+use table_api::{ApiError, Operation, Reply, Request, Table, Write, Written};
 use tables::Route;
 
 use super::forward::{FORWARDED, Forwarder};
+use super::route::moved;
 use super::{RequestContext, Result, TableService, unexpected_reply};
 
 impl TableService {
-    /// `None` if the request needs no splitting.
+    /// `None` if the request needs no splitting. A forwarded one is sent back instead, because its leaders have changed since.
     pub(super) async fn split(
         &self,
         forwarder: &Forwarder,
@@ -40,6 +41,9 @@ impl TableService {
                 if groups.len() < 2 {
                     return None;
                 }
+                if context.headers.contains_key(&FORWARDED) {
+                    return Some(Err(moved()));
+                }
                 Some(Ok(Box::pin(parts.write(writes, groups)).await))
             }
             Operation::Get { keys, written }
@@ -51,11 +55,62 @@ impl TableService {
                     keys.iter()
                         .map(|key| self.tables.keys_read_at(&table.name, slice::from_ref(key))),
                 );
+                if groups.len() < 2 {
+                    return None;
+                }
                 Some(Box::pin(parts.get(keys, *written, groups)).await)
             }
             _ => None,
         }
     }
+
+    /// Routes those writes of a batch again that this node has not applied because it lost their partitions' leadership. If that
+    /// concerns all, it returns their error, and the caller routes the whole request again.
+    pub(super) async fn resend_misdirected(
+        &self,
+        forwarder: &Forwarder,
+        context: RequestContext<'_>,
+        (table, writes): (&Table, &[Write]),
+        results: &mut [Result<Written>],
+    ) -> Result<()> {
+        let indexes = resendable(writes.iter().map(|write| &write.key.0).zip(&*results));
+        if indexes.is_empty() {
+            return Ok(());
+        }
+        if indexes.len() == writes.len() {
+            return Err(moved());
+        }
+        let mut headers = context.headers.clone();
+        headers.remove(&FORWARDED);
+        let context = RequestContext {
+            original: None,
+            headers: &headers,
+            ..context
+        };
+        let parts = Parts {
+            service: self,
+            forwarder,
+            context,
+            table,
+        };
+        for (index, result) in indexes.iter().zip(parts.write_some(writes, &indexes).await) {
+            results[*index] = result;
+        }
+        Ok(())
+    }
+}
+
+/// The indexes of the writes of those keys whose writes were all misdirected. The order of a key's writes, and the idempotency ids
+/// that follow from it, thus stay the same.
+fn resendable<'a>(results: impl Iterator<Item = (&'a Bytes, &'a Result<Written>)> + Clone) -> Vec<usize> {
+    let is_misdirected = |result: &Result<Written>| result.as_ref().is_err_and(ApiError::is_misdirected);
+    if !results.clone().any(|(_, result)| is_misdirected(result)) {
+        return Vec::new();
+    }
+    let others = results.clone().filter(|(_, result)| !is_misdirected(result));
+    let others: HashSet<_> = others.map(|(key, _)| key).collect();
+    let resent = results.enumerate().filter(|(_, (key, _))| !others.contains(key));
+    resent.map(|(index, _)| index).collect()
 }
 
 /// The indexes of the rows of each node.
@@ -75,34 +130,33 @@ struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    async fn serve(&self, operation: Operation) -> Result<Reply> {
-        let request = Request::Table(self.table.clone(), operation);
-        let served = self
-            .service
-            .serve_on_one_node(self.forwarder, self.context, &request)
-            .await;
-        served?.0.into_reply()
+    /// A part is split again if its rows move apart. That recursion needs a boxed future.
+    fn serve(&self, operation: Operation) -> BoxFuture<'_, Result<Reply>> {
+        Box::pin(async move {
+            let request = Request::Table(self.table.clone(), operation);
+            let served = self.service.route_in_cluster(self.forwarder, self.context, &request);
+            served.await?.0.into_reply()
+        })
     }
 
-    /// If a part fails, each of its writes gets the error.
     async fn write(&self, writes: &[Write], groups: Vec<Vec<usize>>) -> Reply {
-        let part = |indexes: &Vec<usize>| Arc::new(indexes.iter().map(|index| writes[*index].clone()).collect());
-        let parts: Vec<_> = groups
-            .iter()
-            .map(|indexes| self.serve(Operation::Batch(part(indexes))))
-            .collect();
+        let parts: Vec<_> = groups.iter().map(|indexes| self.write_some(writes, indexes)).collect();
         let mut results = vec![Ok(Written::default()); writes.len()];
-        for (reply, indexes) in join_all(parts).await.into_iter().zip(groups) {
-            let part = match reply {
-                Ok(Reply::Results(part)) if part.len() == indexes.len() => part,
-                reply => vec![Err(reply.err().unwrap_or_else(unexpected_reply)); indexes.len()],
-            };
-            indexes
-                .into_iter()
-                .zip(part)
-                .for_each(|(index, result)| results[index] = result);
+        for (part, indexes) in join_all(parts).await.into_iter().zip(&groups) {
+            for (index, result) in indexes.iter().zip(part) {
+                results[*index] = result;
+            }
         }
         Reply::Results(results)
+    }
+
+    /// If the part fails, each of its writes gets the error.
+    async fn write_some(&self, writes: &[Write], indexes: &[usize]) -> Vec<Result<Written>> {
+        let part = indexes.iter().map(|index| writes[*index].clone()).collect();
+        match self.serve(Operation::Batch(Arc::new(part))).await {
+            Ok(Reply::Results(results)) if results.len() == indexes.len() => results,
+            reply => vec![Err(reply.err().unwrap_or_else(unexpected_reply)); indexes.len()],
+        }
     }
 
     /// If a part fails, the request fails. Parts are read one at a time to limit memory.
@@ -125,5 +179,18 @@ impl Parts<'_> {
         self.context.wait_for_memory().await?;
         // End before the first key that a truncated part left out: `None` would mean that the row does not exist.
         Ok(Reply::Rows(found.into_iter().map_while(|row| row).collect(), values))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_are_sent_again_only_with_all_others_of_their_key() {
+        let keys = ["a", "b", "a", "b", "c", "c"].map(Bytes::from);
+        let (done, in_doubt) = (|| Ok(Written::default()), Err(ApiError::unavailable("no response")));
+        let results = [Err(moved()), Err(moved()), done(), Err(moved()), Err(moved()), in_doubt];
+        assert_eq!(resendable(keys.iter().zip(&results)), [1, 3]);
     }
 }

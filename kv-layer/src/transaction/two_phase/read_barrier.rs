@@ -61,7 +61,7 @@ impl Cluster {
     async fn catch_up(self: &Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<()> {
         let id = table.partition.id;
         if !table.serves() {
-            return Err(table.out_of_service());
+            return Err(table.cannot_serve());
         }
         let epoch = match table.partition.leader_epoch() {
             Some(_) => self.released(id, key).await?,

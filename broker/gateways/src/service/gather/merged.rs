@@ -177,3 +177,49 @@ impl Merged {
         Ok(items)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use model::{KvRow, Revision, Values};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn rows_end_with_an_error_if_a_part_fails() {
+        let (sender, chunks) = mpsc::channel(4);
+        let row = || {
+            let row = KvRow {
+                key: "k".into(),
+                value: "{}".into(),
+                revision: Revision {
+                    partition: 0,
+                    offset: 0,
+                },
+                expires: None,
+            };
+            Ok(Some(Chunk(vec![Item::Row(row, Values::Json)])))
+        };
+        let failure = Err(ApiError::unavailable("node 2 has stopped responding"));
+        for message in [(0, row()), (1, failure), (0, row())] {
+            sender.try_send(message).unwrap();
+        }
+        let parts = Parts {
+            sets: Vec::new(),
+            chunks,
+            open: 2,
+            _tasks: JoinSet::new(),
+        };
+        let mut merged = Merged {
+            parts,
+            kind: Kind::Rows { left: usize::MAX },
+            has_ended: false,
+        };
+        assert!(matches!(merged.next().await.unwrap().unwrap().0[..], [Item::Row(..)]));
+        let last = String::from_utf8(merged.next().await.unwrap().unwrap().into_json()).unwrap();
+        assert!(
+            last.contains(r#""error":"unavailable""#) && last.contains("node 2"),
+            "{last}"
+        );
+        assert!(merged.next().await.unwrap().is_none());
+    }
+}
