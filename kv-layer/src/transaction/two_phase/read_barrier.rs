@@ -31,7 +31,16 @@ impl Table {
 impl Cluster {
     async fn make_current(self: Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<()> {
         match self.is_in_use() && !PlantedBug::FollowerReadsHeldRow.is_planted() {
-            true => self.retry(|| self.catch_up(table, key)).await?,
+            true => {
+                // Retrying does not help a replica that was removed: its error ends the loop.
+                let attempt = || async {
+                    match table.serves() {
+                        true => self.catch_up(table, key).await.map(Ok),
+                        false => Ok(Err(table.cannot_serve())),
+                    }
+                };
+                self.retry(attempt).await??
+            }
             false => table.fresh().await?,
         }
         // The clock here only says when it is worth while to ask.
@@ -60,9 +69,6 @@ impl Cluster {
 
     async fn catch_up(self: &Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<()> {
         let id = table.partition.id;
-        if !table.serves() {
-            return Err(table.cannot_serve());
-        }
         let epoch = match table.partition.leader_epoch() {
             Some(_) => self.released(id, key).await?,
             None => match self
