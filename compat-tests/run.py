@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from faults import load
-from harness import behind_proxy, brokers, install, paths, quick, readme, recordings, suites
+from harness import behind_proxy, brokers, install, paths, quick, readme, recordings, scattered, suites
 from harness.process import Failure
 from harness.replicated import matrix
 from harness.results import Result, Results
@@ -51,6 +51,9 @@ def _prepare(options: argparse.Namespace, results: Results) -> list[Suite]:
     if options.cluster:
         chosen = [suite for suite in chosen if suite.name in matrix.CLIENTS]
         install.libs()
+    if options.scattered:
+        chosen = [suite for suite in chosen if suite.scattered]
+        install.libs()
     run = Run(_kinds(options)[-1], paths.TARGET, _settings(options), results)
     ready = suites.prepare(chosen, run)
     if options.prepare and not options.suite:
@@ -76,13 +79,13 @@ def _run(options: argparse.Namespace, chosen: list, directory: Path, results: Re
     settings = _settings(options)
     inputs = recordings.input_hashes() if options.record else {}
     stages = quick.STAGES if options.quick or options.record else suites.STAGES
-    for kind in [] if options.cluster else _kinds(options):
+    for kind in [] if options.cluster or options.scattered else _kinds(options):
         begin = time.monotonic()
         is_reference = kind == "kafka" and options.broker == "compared"
         own = [suite for suite in chosen if suite.is_compared or not is_reference]
         suites.run_all(own, Run(kind, directory / kind, settings, results), stages)
         print(f"{kind}: {time.monotonic() - begin:.0f} s", flush=True)
-    replicated = _run_replicated(options, chosen, directory, settings)
+    replicated = (_run_scattered if options.scattered else _run_replicated)(options, chosen, directory, settings)
     failures = results.failures() + replicated.failures()
     for part in (results, replicated):
         if part.all:
@@ -115,8 +118,23 @@ def _run_replicated(options: argparse.Namespace, chosen: list, directory: Path, 
     return results
 
 
+def _run_scattered(options: argparse.Namespace, chosen: list, directory: Path, settings: Options) -> Results:
+    """Runs the suites of tables on six brokers."""
+    results = Results()
+    for suite in chosen:
+        for reason, checks in suite.not_scattered.items():
+            print(f"left out of {suite.name}: {checks} ({reason})", flush=True)
+    for mode in dict.fromkeys(options.scattered):
+        run = Run("weir", directory / f"weir-{mode}", settings, results)
+        run.directory.mkdir()
+        for suite in chosen:
+            with run.timed(f"{suite.name}+{mode}"), run.guard(f"{suite.name}+{mode}"):
+                suite.scattered(run, mode)
+    return results
+
+
 def _is_whole(options: argparse.Namespace) -> bool:
-    return not (options.suite or options.check or options.cluster or options.quick)
+    return not (options.suite or options.check or options.cluster or options.scattered or options.quick)
 
 
 def _prove(options: argparse.Namespace, chosen: list, directory: Path, results: Results) -> int:
@@ -178,6 +196,9 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--cluster", action="append", choices=matrix.MODES, metavar="MODE",
                         help="run only the clients, on three brokers (Weir's, unless --broker kafka): steady, or with kills "
                              "of a leader in each check; may be repeated")
+    mode.add_argument("--scattered", action="append", choices=scattered.MODES, metavar="MODE",
+                      help="Weir only: the suites of tables on six brokers, none of which has a whole table; one of "
+                           + ", ".join(scattered.MODES) + "; may be repeated")
     parser.add_argument("--proxy", action="append", choices=behind_proxy.MODES, metavar="MODE",
                         help="run suites behind a proxy that spoils records, one of " + ", ".join(behind_proxy.MODES)
                              + "; succeeds if each suite notices (with none: if it passes); may be repeated")
@@ -205,6 +226,11 @@ def _options() -> argparse.Namespace:
         options.broker, options.suite = "kafka", list(recordings.PROFILES)
     if options.cluster and (options.proxy or not set(options.suite or []) <= set(matrix.CLIENTS)):
         parser.error("--cluster goes without --proxy, and with these suites: " + ", ".join(matrix.CLIENTS))
+    if options.scattered:
+        options.broker = "weir"
+        names = [suite.name for suite in suites.SUITES.values() if suite.scattered]
+        if options.cluster or options.proxy or not set(options.suite or []) <= set(names):
+            parser.error("--scattered cannot be combined with --cluster or --proxy, and has these suites: " + ", ".join(names))
     return options
 
 

@@ -10,6 +10,7 @@ from cases import CASES, Driver
 from harness.brokers import COMMON, Broker, Weir
 from harness.cluster import SETTINGS, Cluster
 from harness.grpc_clients import NODE, PACKAGES, PYTHON
+from harness.scattered import Scattered
 from rig import SECONDS, weir
 
 GENERATED = ("python/weir_kv/kv_pb2*", "typescript/src/generated/*", "go/kvpb/*")
@@ -30,6 +31,18 @@ def alone(broker: Broker, driver: Driver) -> str:
     for name, steps in CASES.items():
         driver.play(name, steps)
     return f"{len(CASES)} cases, {sum(map(len, CASES.values()))} steps"
+
+
+def scattered(six: Scattered, driver: Driver) -> str:
+    """All cases, without the steps that expect a missing table or start a watch after a revision, which needs a single partition."""
+    kept = {"searches": slice(1, None), "watches": slice(1, None), "ends": slice(6)}
+    six.create(*(f"{driver.language}-{name}" for name in CASES if name != "bytes"))
+    six.create(f"{driver.language}-bytes", f"{driver.language}-transactions-counters", values="bytes")
+    six.disturb()
+    driver.connect(six.entry.bootstrap)
+    for name, steps in CASES.items():
+        driver.play(name, steps[kept.get(name, slice(None))])
+    return f"{len(CASES)} cases"
 
 
 def examples(broker: Broker) -> str:

@@ -28,7 +28,8 @@ def streams(broker: Broker) -> str:
     with Client(broker.bootstrap) as db:
         table, keys = db.table("many"), [f"{number:05}".encode() for number in range(ROWS)]
         for part in (keys[:5_000], keys[5_000:]):
-            table.put_many((key, {"n": int(key), "odd": int(key) % 2}) for key in part)
+            results = table.put_many((key, {"n": int(key), "odd": int(key) % 2}) for key in part)
+            assert not (failures := {str(result) for result in results if not isinstance(result, str)}), failures
         assert [row.key for row in table.find()] == keys
         assert sorted(row.key for row in table.find(any_order=True)) == keys
         query = pb.Query(table="many")

@@ -34,17 +34,17 @@ class _KafkaMember(Kafka):
 
 
 class Cluster:
-    """Three brokers that know each other."""
+    """Brokers that know each other."""
 
-    def __init__(self, kind: str, directory: Path, common: dict[str, str] = SETTINGS):
+    def __init__(self, kind: str, directory: Path, common: dict[str, str] = SETTINGS, nodes: tuple[int, ...] = NODES):
         self.directory = directory
         directory.mkdir(parents=True, exist_ok=True)
         # Of each node the one for the others, and one for clients.
         self._reserved = ExitStack()
-        ports = self._reserved.enter_context(reserved_ports(2 * len(NODES)))
-        voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in zip(NODES, ports))
+        ports = self._reserved.enter_context(reserved_ports(2 * len(nodes)))
+        voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in zip(nodes, ports))
         self.brokers: dict[int, Broker] = {}
-        for place, node in enumerate(NODES):
+        for place, node in enumerate(nodes):
             settings = common | {"node.id": str(node), "controller.quorum.voters": voters, "broker.rack": f"rack-{node}"}
             if kind == "weir":
                 secret = directory / "secret"
@@ -52,10 +52,10 @@ class Cluster:
                 secret.chmod(0o600)
                 settings |= {"weir.cluster.secret.file": str(secret)}
                 self.brokers[node] = Weir(directory / str(node), settings)
-                self.brokers[node].listens = f"127.0.0.1:{ports[len(NODES) + place]}"
+                self.brokers[node].listens = f"127.0.0.1:{ports[len(nodes) + place]}"
             else:
                 broker = _KafkaMember(directory / str(node), settings)
-                broker._ports = [ports[len(NODES) + place], ports[place]]
+                broker._ports = [ports[len(nodes) + place], ports[place]]
                 self.brokers[node] = broker
 
     def __enter__(self) -> "Cluster":

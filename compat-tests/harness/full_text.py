@@ -3,7 +3,6 @@
 import json
 import random
 import sqlite3
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 from urllib.request import urlopen
@@ -67,29 +66,28 @@ def _compare(brokers: list[Broker], oracle: sqlite3.Connection) -> int:
     return count
 
 
-def beside_sqlite(directory: Path) -> str:
+def beside_sqlite(cluster: Cluster, partitions: int = 4) -> str:
     """Every broker finds what was just written at another, also after a kill."""
     chance, oracle = random.Random(SEED), sqlite3.connect(":memory:")
     oracle.execute("create virtual table posts using fts5(body)")
-    with Cluster("weir", directory) as cluster:
-        brokers = list(cluster.brokers.values())
+    brokers, directory = list(cluster.brokers.values()), cluster.directory
 
-        def weir(*arguments: str) -> str:
-            with open(directory / "printed.txt", "wb") as printed:
-                run([str(Weir.binary), *arguments, "-b", brokers[0].bootstrap], directory / "weir.log", " ".join(arguments), stdout=printed)
-            return (directory / "printed.txt").read_text()
+    def weir(*arguments: str) -> str:
+        with open(directory / "printed.txt", "wb") as printed:
+            run([str(Weir.binary), *arguments, "-b", brokers[0].bootstrap], directory / "weir.log", " ".join(arguments), stdout=printed)
+        return (directory / "printed.txt").read_text()
 
-        weir("topic", "create", "posts", "--partitions=4", *(f"--config={setting}" for setting in SETTINGS))
-        _write(brokers[0], oracle, chance, list(range(ROWS)))
-        best = [int(line.split("\t")[0]) for line in weir("kv", "find", "posts", "oolong", "-n", "5").splitlines()]
-        expected = [key for (key,) in oracle.execute("select rowid from posts where posts match 'oolong' order by rank, rowid limit 5")]
-        if best != expected:
-            raise AssertionError(f"the best rows are {best}, in SQLite {expected} (seed {SEED})")
-        count = 0
-        for turn, size in enumerate((3, 700, 10)):
-            if turn == 2:
-                brokers[2].kill()
-                brokers[2].start()
-            _write(brokers[turn], oracle, chance, chance.sample(range(ROWS), size))
-            count += _compare(brokers[turn + 1:] + brokers[:turn + 1], oracle)
+    weir("topic", "create", "posts", f"--partitions={partitions}", *(f"--config={setting}" for setting in SETTINGS))
+    _write(brokers[0], oracle, chance, list(range(ROWS)))
+    best = [int(line.split("\t")[0]) for line in weir("kv", "find", "posts", "oolong", "-n", "5").splitlines()]
+    expected = [key for (key,) in oracle.execute("select rowid from posts where posts match 'oolong' order by rank, rowid limit 5")]
+    if best != expected:
+        raise AssertionError(f"the best rows are {best}, in SQLite {expected} (seed {SEED})")
+    count = 0
+    for turn, size in enumerate((3, 700, 10)):
+        if turn == 2:
+            brokers[2].kill()
+            brokers[2].start()
+        _write(brokers[turn], oracle, chance, chance.sample(range(ROWS), size))
+        count += _compare(brokers[turn + 1:] + brokers[:turn + 1], oracle)
     return f"{count} rows found as by SQLite"

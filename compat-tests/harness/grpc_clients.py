@@ -6,7 +6,7 @@ import sys
 import tarfile
 from pathlib import Path
 
-from . import install, paths
+from . import install, paths, scattered
 from .brokers import Broker, Weir
 from .process import Failure, run
 from .suite import Run, Suite
@@ -74,12 +74,27 @@ def _go() -> None:
     run(["sh", "-c", '! gofmt -l "$@" | grep .', "sh", str(driver), str(PACKAGES / "go")], log, "gofmt")
 
 
+def _run_scattered(pass_: Run, mode: str) -> None:
+    pass_.program(f"grpc+{mode}", ["env", f"{scattered.VARIABLE}={mode}", *_command()])
+
+
+def _command() -> list[str]:
+    return ["env", f"PYTHONPATH={paths.SOURCES}", PYTHON, "-B", str(SOURCES / "main.py"), str(Weir.binary)]
+
+
 def _run(pass_: Run, _: Broker) -> None:
     """Apache Kafka has no tables, so there is nothing to ask of it."""
     if pass_.kind == "weir":
-        pass_.program("grpc", ["env", f"PYTHONPATH={paths.SOURCES}", PYTHON, "-B", str(SOURCES / "main.py"), str(Weir.binary)])
+        pass_.program("grpc", _command())
 
+
+NOT_SCATTERED = {
+    "they test one broker's listener or the packages, not placement": "generated, examples, refusals, resets, ends, malformed, secured",
+    "it expects the revisions of a single partition": "together",
+    "they start their own brokers": "cluster, restarts",
+}
 
 SUITES = [
-    Suite("grpc", "Tables over gRPC: the clients for Python, TypeScript and Go", lambda: "this tree", _prepare, body=_run, restarts=False),
+    Suite("grpc", "Tables over gRPC: the clients for Python, TypeScript and Go", lambda: "this tree", _prepare, body=_run, restarts=False,
+          scattered=_run_scattered, not_scattered=NOT_SCATTERED),
 ]

@@ -3,7 +3,7 @@
 import shutil
 import sys
 
-from . import install, java, paths
+from . import install, java, paths, scattered
 from .brokers import Broker, Weir
 from .process import Failure, run
 from .suite import Run, Suite
@@ -65,6 +65,17 @@ def _run(pass_: Run, broker: Broker) -> None:
         pass_.program("redis", ["env", f"WEIR_BINARY={Weir.binary}", sys.executable, "-B", str(SOURCES / "main.py"), broker.bootstrap])
 
 
+def _run_scattered(pass_: Run, mode: str) -> None:
+    pass_.program(f"redis+{mode}", ["env", f"WEIR_BINARY={Weir.binary}", f"{scattered.VARIABLE}={mode}", sys.executable, "-B",
+                                    str(SOURCES / "main.py"), ""])
+
+
+NOT_SCATTERED = {
+    "collections need a single partition": "types, with_lua, celery, sidekiq, bullmq, limits, waiting, imported, killed, cluster",
+    "it configures its own broker": "readers",
+}
+
 SUITES = [
-    Suite("redis", "Redis' clients and commands", lambda: "7.0 (Debian 12)", _prepare, body=_run, profile="tools", restarts=False),
+    Suite("redis", "Redis' clients and commands", lambda: "7.0 (Debian 12)", _prepare, body=_run, profile="tools", restarts=False,
+          scattered=_run_scattered, not_scattered=NOT_SCATTERED),
 ]

@@ -32,8 +32,9 @@ Answer = tuple[int, Any]
 class Nodes:
     """Brokers of which any is asked."""
 
-    def __init__(self, brokers: list[Broker]):
+    def __init__(self, brokers: list[Broker], partitions: int = 3):
         self.brokers = brokers
+        self.partitions = partitions
 
     def weir(self, *arguments: str, given: str = "") -> str:
         """What a command prints."""
@@ -43,10 +44,10 @@ class Nodes:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    def table(self, name: str, *settings: str, partitions: int = 3) -> None:
-        """Makes a table with a replica at each."""
+    def table(self, name: str, *settings: str) -> None:
+        """Creates a table with up to three replicas."""
         configs = [f"--config={setting}" for setting in ("cleanup.policy=compact", "kv.enable=true", *settings)]
-        self.weir("topic", "create", name, f"--partitions={partitions}", f"--replication-factor={len(self.brokers)}", *configs)
+        self.weir("topic", "create", name, f"--partitions={self.partitions}", f"--replication-factor={min(len(self.brokers), 3)}", *configs)
 
     def send(self, node: int, request: str, body: Any, headers: dict[str, str], *, loses: bool = False) -> Answer:
         """One try. The status is 0 where the answer is lost."""
@@ -173,7 +174,7 @@ def _kills(nodes: Nodes) -> str:
 
 def _ttl(nodes: Nodes) -> Callable[[], None]:
     """Has rows end by the setting. Gives the check that the same ones are there at every node."""
-    nodes.table("only-produced", "kv.ttl.ms=1", partitions=1)
+    nodes.table("only-produced", "kv.ttl.ms=1")
     nodes.weir("produce", "only-produced", "-K", ":", given="a:{}\n")
     _await("a table that nobody asks deletes its row", lambda: nodes.weir("consume", "only-produced", "-e", "-f", "%k\\n") == "a\na\n")
 
@@ -212,7 +213,6 @@ def alone(directory: Path) -> str:
         return _all(Nodes([broker]))
 
 
-def among_three(directory: Path) -> str:
+def in_cluster(cluster: Cluster, partitions: int = 3) -> str:
     """In a cluster."""
-    with Cluster("weir", directory) as cluster:
-        return _all(Nodes(list(cluster.brokers.values())))
+    return _all(Nodes(list(cluster.brokers.values()), partitions))

@@ -7,12 +7,15 @@ import socket
 import struct
 import subprocess
 import sys
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from . import install, java, paths
+from . import install, java, paths, scattered
 from .brokers import COMMON, Broker, Weir
 from .cluster import Cluster
 from .process import Failure, run
+from .scattered import Scattered
 from .suite import Run, Suite
 
 SOURCES = paths.SOURCES / "sql"
@@ -59,11 +62,11 @@ def _same(found: object, expected: object) -> None:
         raise AssertionError(f"expected {expected!r}, found {found!r}")
 
 
-def _fill(broker: Broker, *options: str, **environment: str) -> None:
+def _fill(broker: Broker, *options: str, partitions: int = 3, **environment: str) -> None:
     """A table with an index, and a topic with a record each ten seconds."""
     table = [f"--config={setting}" for setting in ("cleanup.policy=compact", "kv.enable=true", "kv.indexes=city+age age")]
     _weir(broker, "topic", "create", "users", *table, *options, **environment)
-    _weir(broker, "topic", "create", VIEWS, "--partitions=3", "--config=retention.ms=-1", *options, **environment)
+    _weir(broker, "topic", "create", VIEWS, f"--partitions={partitions}", "--config=retention.ms=-1", *options, **environment)
     _weir(broker, "produce", "users", "-K", "\t", given="".join(f"{key}\t{json.dumps(row)}\n" for key, row in USERS.items()), **environment)
     views = [{"key": f"u{at}", "value": json.dumps({"ms": at}), "timestamp": 1_700_000_000_000 + 10_000 * at} for at in range(60)]
     _weir(broker, "produce", VIEWS, "--input=json", given="".join(json.dumps(view) + "\n" for view in views), **environment)
@@ -94,10 +97,10 @@ def _command(broker: Broker) -> str:
     return "as JSON and CSV"
 
 
-def _odd_rows(broker: Broker) -> str:
+def _odd_rows(broker: Broker, partitions: int = 2) -> str:
     """A value of another kind is found though the sample lacks it, and the index has it elsewhere."""
     for name, odd in {"text": '"5"', "list": "[7]", "object": "{}", "bool": "true"}.items():
-        _weir(broker, "topic", "create", name, "--partitions=2", "--config=cleanup.policy=compact", "--config=kv.enable=true", "--config=kv.indexes=n")
+        _weir(broker, "topic", "create", name, f"--partitions={partitions}", "--config=cleanup.policy=compact", "--config=kv.enable=true", "--config=kv.indexes=n")
         # The sample is the first 1,000 rows of the first partition, and `odd` lies in the second.
         rows = "".join(f'k{at}\t{{"n":{at + 10}}}\n' for at in range(2400)) + f'odd\t{{"n":{odd}}}\n'
         _weir(broker, "produce", name, "-K", "\t", given=rows)
@@ -167,19 +170,44 @@ def _secured(directory: Path) -> str:
     return "TLS, a login, rules, the audit log, and a query called off"
 
 
+def _psycopg(name: str, broker: Broker) -> str:
+    return _call([str(PYTHON), "-B", str(SOURCES / "driver.py"), name, _place(broker)])
+
+
+def _jdbc(broker: Broker) -> str:
+    return _call([java.binary("java"), *java.SHORT_LIVED, "-cp", f"{TARGET / 'jars'}/*:{TARGET / 'classes'}", "Jdbc", broker.bootstrap])
+
+
+# The checks of a broker that `_fill` has filled.
+CHECKS: dict[str, Callable[[Broker], str]] = {
+    "psql": _answers, "psql_catalogs": _catalogs, "command": _command,
+    **{f"psycopg_{name}": partial(_psycopg, name) for name in ("types", "session", "grafana")},
+    "jdbc": _jdbc, "odd_rows": _odd_rows,
+}
+NOT_SCATTERED = {"it tests one broker's query slots, and reads no table": "leaving", "it configures its own broker": "secured"}
+
+
+def _run_scattered(pass_: Run, mode: str) -> None:
+    def filled(check: Callable[[Broker], str], six: Scattered) -> str:
+        _fill(six.entry, partitions=scattered.PARTITIONS)
+        six.disturb()
+        return check(six.entry)
+
+    def everywhere(six: Scattered) -> str:
+        return filled(lambda _: ", ".join(_answers(broker) for broker in six.brokers.values() if broker.process), six)
+
+    checks = CHECKS | {"odd_rows": partial(_odd_rows, partitions=scattered.PARTITIONS)}
+    scattered.run_checks(pass_, "sql", mode, {name: partial(filled, check) for name, check in checks.items()} | {"cluster": everywhere})
+
+
 def _run(pass_: Run, _: Broker) -> None:
     """Apache Kafka has no SQL, so there is nothing to ask of it."""
     if pass_.kind != "weir":
         return
     with Weir(pass_.directory / "sql", COMMON | {"weir.sql.max.queries": "1", "weir.sql.timeout.ms": str(2000 * SECONDS)}) as broker:
         _fill(broker)
-        for name, check in {"psql": _answers, "psql_catalogs": _catalogs, "command": _command, "leaving": _leaving}.items():
+        for name, check in (CHECKS | {"leaving": _leaving}).items():
             pass_.check("sql", f"sql.{name}", lambda: check(broker))
-        for name in ("types", "session", "grafana"):
-            pass_.check("sql", f"sql.psycopg_{name}", lambda: _call([str(PYTHON), "-B", str(SOURCES / "driver.py"), name, _place(broker)]))
-        jdbc = [java.binary("java"), *java.SHORT_LIVED, "-cp", f"{TARGET / 'jars'}/*:{TARGET / 'classes'}", "Jdbc", broker.bootstrap]
-        pass_.check("sql", "sql.jdbc", lambda: _call(jdbc))
-        pass_.check("sql", "sql.odd_rows", lambda: _odd_rows(broker))
     pass_.check("sql", "sql.cluster", lambda: _cluster(pass_.directory / "sql-cluster"))
     pass_.check("sql", "sql.secured", lambda: _secured(pass_.directory / "sql-secured"))
 
@@ -201,5 +229,6 @@ def _prepare() -> None:
 
 
 SUITES = [
-    Suite("sql", "SQL: psql, psycopg, JDBC", lambda: "this tree", _prepare, body=_run, restarts=False, is_by_hand=True),
+    Suite("sql", "SQL: psql, psycopg, JDBC", lambda: "this tree", _prepare, body=_run, restarts=False, is_by_hand=True,
+          scattered=_run_scattered, not_scattered=NOT_SCATTERED),
 ]

@@ -160,6 +160,10 @@ class Suite:
     before: Callable[[Run, brokers.Broker], None] | None = None
     # What is done once the broker has stopped, with the files it left.
     after: Callable[[Run, brokers.Broker], None] | None = None
+    # Runs its checks on six brokers, in a mode of `scattered.py`.
+    scattered: Callable[[Run, str], None] | None = None
+    # The checks that do not run there, by reason.
+    not_scattered: dict[str, str] = field(default_factory=dict)
 
     def run(self, run: Run, broker: brokers.Broker) -> None:
         """Runs all but the restart checks."""

@@ -5,13 +5,16 @@ import subprocess
 import time
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Iterator
+from typing import Callable, Iterator
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
-from . import full_text, go, install, java, paths, repeats, tables_past, unique
+from . import full_text, go, install, java, paths, repeats, scattered, scattered_reads, tables_past, unique
 from .brokers import PROFILES, Broker, Weir
+from .cluster import SETTINGS as CLUSTER_SETTINGS
+from .cluster import Cluster
 from .process import await_line, run, start, stop, tail
+from .scattered import Scattered
 from .suite import Run, Suite
 
 WATCHER = paths.TARGET / "tables"
@@ -59,10 +62,10 @@ class Program:
 
 
 @contextmanager
-def _table(broker: Broker, name: str, writer: list[str]) -> Iterator[tuple[Program, Program]]:
+def _table(broker: Broker, name: str, writer: list[str], partitions: int) -> Iterator[tuple[Program, Program]]:
     """Makes a table of several partitions, with a producer for it and an EventSource that watches it."""
     configs = [f"--config={setting}" for setting in SETTINGS]
-    run([str(Weir.binary), "topic", "create", name, "--partitions=4", *configs, "-b", broker.bootstrap],
+    run([str(Weir.binary), "topic", "create", name, f"--partitions={partitions}", *configs, "-b", broker.bootstrap],
         broker.directory / "tables.log", f"making the table {name}")
     watch = ["node", str(WATCHER / "watch.js"), f"http://{broker.bootstrap}/kv/{name}?watch"]
     with (Program(watch, broker.directory / f"{name}-seen.txt") as watcher,
@@ -94,7 +97,7 @@ def _told(row: dict) -> Change:
 def _check_seen(written: list[Change], watcher: Program) -> None:
     """The watcher was told each change once, and those of a partition in their order."""
     seen = [_told(json.loads(line)) for line in watcher.lines(len(written))]
-    _same(written, sorted(seen, key=lambda change: change[0].split(":")[0]), "seen")
+    _same(written, sorted(seen, key=lambda change: int(change[0].split(":")[0])), "seen")
 
 
 def _same(expected: list[Change], found: list[Change], what: str) -> None:
@@ -105,15 +108,20 @@ def _same(expected: list[Change], found: list[Change], what: str) -> None:
         raise AssertionError(f"{len(expected)} were written, {what} {len(found)}")
 
 
-def _producer(broker: Broker, name: str, writer: list[str], refusal: str) -> str:
+def _producer(broker: Broker, name: str, writer: list[str], refusal: str, partitions: int = 4,
+              disturb: Callable[[], None] = lambda: None) -> str:
     """What a producer writes is told to a watcher and found by an index; a record that is no row is refused."""
-    with _table(broker, name, writer) as (producer, watcher):
+    with _table(broker, name, writer, partitions) as (producer, watcher):
         producer.tell("wrong\t[1]\n")
         [answer] = producer.lines(1)
         if refusal not in answer:
             raise AssertionError(f"a value that is no JSON object was answered {answer}")
+        # A producer's first batch for a partition can be overtaken by its second if the leader changes, and then expires.
         _write(producer, 0)
-        written = _written(producer.lines(1 + CHANGES)[1:])
+        producer.lines(1 + CHANGES)
+        disturb()
+        _write(producer, 1)
+        written = _written(producer.lines(1 + 2 * CHANGES)[1:])
         _check_seen(written, watcher)
 
     def ask(**words: str) -> dict:
@@ -130,9 +138,9 @@ def _producer(broker: Broker, name: str, writer: list[str], refusal: str) -> str
     return f"{len(written)} changes seen, {len(in_oslo)} of {len(rows)} rows found by the index"
 
 
-def _event_source(directory: Path) -> str:
+def _event_source(broker: Broker, partitions: int = 4) -> str:
     """An EventSource misses nothing and hears nothing twice when the broker is killed or stopped, and comes back."""
-    with Weir(directory, PROFILES["matrix"]) as broker, _table(broker, "tables-watched", FRANZ_GO) as (producer, watcher):
+    with _table(broker, "tables-watched", FRANZ_GO, partitions) as (producer, watcher):
         for turn, end in enumerate((broker.kill, broker.stop)):
             _write(producer, 3 * turn)
             end()
@@ -146,18 +154,58 @@ def _event_source(directory: Path) -> str:
 
 def _run(run: Run, broker: Broker) -> None:
     """Apache Kafka has no tables, so there is nothing to ask of it."""
+    def alone(name: str, check: Callable[[Broker], str]) -> str:
+        with Weir(run.directory / name, PROFILES["matrix"]) as own:
+            return check(own)
+
+    def on_three(name: str, check: Callable[[Cluster], str], settings: dict[str, str] = CLUSTER_SETTINGS) -> str:
+        with Cluster("weir", run.directory / name, settings) as cluster:
+            return check(cluster)
+
     if run.kind == "weir":
-        run.check("tables", "tables.full_text", lambda: full_text.beside_sqlite(run.directory / "full-text"))
+        run.check("tables", "tables.full_text", lambda: on_three("full-text", full_text.beside_sqlite))
         run.check("tables", "tables.java", lambda: _producer(broker, "tables-java", java.ours("write-rows"), "InvalidRecordException"))
         run.check("tables", "tables.franz_go", lambda: _producer(broker, "tables-franz-go", FRANZ_GO, "INVALID_RECORD"))
-        run.check("tables", "tables.event_source", lambda: _event_source(run.directory / "tables"))
+        run.check("tables", "tables.event_source", lambda: alone("tables", _event_source))
         run.check("tables", "tables.past", lambda: tables_past.past(run.directory / "past"))
         run.check("tables", "tables.groups", lambda: tables_past.groups(run.directory / "groups"))
         run.check("tables", "tables.replicas", lambda: tables_past.replicas(run.directory / "replicas"))
         run.check("tables", "tables.unique", lambda: unique.on_one_node(run.directory / "unique"))
-        run.check("tables", "tables.unique_cluster", lambda: unique.on_three_nodes(run.directory / "unique-cluster"))
+        run.check("tables", "tables.unique_cluster", lambda: on_three("unique-cluster", unique.in_cluster, PROFILES["tools"]))
         run.check("tables", "tables.repeats_alone", lambda: repeats.alone(run.directory / "repeats-alone"))
-        run.check("tables", "tables.repeats_among_three", lambda: repeats.among_three(run.directory / "repeats-among-three"))
+        run.check("tables", "tables.repeats_among_three", lambda: on_three("repeats-among-three", repeats.in_cluster))
+
+
+def _run_scattered(run: Run, mode: str) -> None:
+    partitions = scattered.PARTITIONS
+
+    def with_own_kills(check: Callable[[Scattered], str]) -> Callable[[Scattered], str]:
+        """The check kills brokers in every mode. A further kill would leave partitions without a majority."""
+        def moving(six: Scattered) -> str:
+            six.start_moving()
+            return check(six)
+        return moving
+
+    def races(six: Scattered) -> str:
+        six.create("log")
+        return unique.in_cluster(six, partitions)
+
+    scattered.run_checks(run, "tables", mode, {
+        "java": lambda six: _producer(six.entry, "tables-java", java.ours("write-rows"), "InvalidRecordException", partitions, six.disturb),
+        "franz_go": lambda six: _producer(six.entry, "tables-franz-go", FRANZ_GO, "INVALID_RECORD", partitions, six.disturb),
+        "reads": scattered_reads.check,
+        "full_text": with_own_kills(lambda six: full_text.beside_sqlite(six, partitions)),
+        "event_source": with_own_kills(lambda six: _event_source(six.entry, partitions)),
+        "history": with_own_kills(lambda six: tables_past.history(six, partitions)),
+        "unique": with_own_kills(races),
+        "repeats": with_own_kills(lambda six: repeats.in_cluster(six, partitions)),
+    })
+
+
+NOT_SCATTERED = {
+    "they name offsets of a single partition; `history` reads the past and resumes a group": "past, groups",
+    "its second half reads a whole table from the last broker; `history` is its first half": "replicas",
+}
 
 
 def _prepare() -> None:
@@ -167,5 +215,6 @@ def _prepare() -> None:
 
 
 SUITES = [
-    Suite("tables", "Tables: Kafka's producers, and an EventSource", lambda: "this tree", _prepare, body=_run, restarts=False),
+    Suite("tables", "Tables: Kafka's producers, and an EventSource", lambda: "this tree", _prepare, body=_run, restarts=False,
+          scattered=_run_scattered, not_scattered=NOT_SCATTERED),
 ]

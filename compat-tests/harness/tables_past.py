@@ -170,23 +170,30 @@ def _described(address: str, directory: Path) -> str:
     return log.read_text()
 
 
+def history(cluster: Cluster, partitions: int) -> str:
+    """Each node reads the past, and a group resumes after the first node is killed."""
+    first, second, *_, last = (broker.bootstrap for broker in cluster.brokers.values())
+    for table in ("t", "unread"):
+        _weir(first, "topic", "create", table, f"-p{partitions}", "-r3", *TABLE, f"--config={LAG}=3600000")
+    _write(first, "t", range(20), 0)
+    then, rows = _moment(), _turns(first, "t")
+    told = _watched(first, "t", 8, "--current")
+    _write(second, "t", range(20, 30), 1)
+    for broker in cluster.brokers.values():
+        assert _turns(broker.bootstrap, f"t?as_of={then}") == rows
+    revision = _good(last, "t")["rows"][0]["revision"]
+    _refused(_ask(last, f"t?as_of={revision}"), 400, "use a time")
+
+    cluster.brokers[1].kill()
+    told += _watched(last, "t", 22)
+    assert sorted(told) == [f"k{key:03}" for key in range(30)], told
+    return f"{len(told)} changes told once"
+
+
 def replicas(directory: Path) -> str:
     """Each node tells the past, a group goes on when a node is gone, and the last node answers from its replica."""
     with Cluster("weir", directory) as cluster:
-        first, second, last = (broker.bootstrap for broker in cluster.brokers.values())
-        for table in ("t", "unread"):
-            _weir(first, "topic", "create", table, "-p3", "-r3", *TABLE, f"--config={LAG}=3600000")
-        _write(first, "t", range(20), 0)
-        then, rows = _moment(), _turns(first, "t")
-        told = _watched(first, "t", 8, "--current")
-        _write(second, "t", range(20, 30), 1)
-        for at in (first, second, last):
-            assert _turns(at, f"t?as_of={then}") == rows
-        _refused(_ask(last, "t?as_of=0:0"), 400, "use a time")
-
-        cluster.brokers[1].kill()
-        told += _watched(last, "t", 22)
-        assert sorted(told) == [f"k{key:03}" for key in range(30)], told
+        resumed, last = history(cluster, 3), cluster.brokers[3].bootstrap
         _write(last, "t", range(30), 2)
         rows = _turns(last, "t")
         cluster.brokers[2].kill()
@@ -198,7 +205,7 @@ def replicas(directory: Path) -> str:
             assert _good(last, "t", {"get": ["k029"], "follower": True})["rows"][0]["value"]["turn"] == 2
             assert _good(last, "unread?follower&count") == {"count": 0} and _ask(last, "none?follower")[0] == 404
             lost.kill()
-    return f"{len(told)} changes told once, {len(rows)} rows read without a leader"
+    return f"{resumed}, {len(rows)} rows read without a leader"
 
 
 def _has_no_leader(address: str) -> bool:

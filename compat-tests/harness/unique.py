@@ -78,12 +78,12 @@ WAYS = [_put, _each, _transaction, _redis, _produce, _import]
 class Races:
     """A table, and who was told that his row has which value."""
 
-    def __init__(self, brokers: list[Broker]):
+    def __init__(self, brokers: list[Broker], partitions: int = PARTITIONS):
         self.brokers = brokers
         self.winners: dict[str, str] = {}
         self.rounds = 0
         settings = ["--config=cleanup.policy=compact", "--config=kv.enable=true"]
-        made = _weir(brokers[0], "topic", "create", TABLE, f"--partitions={PARTITIONS}", *settings)
+        made = _weir(brokers[0], "topic", "create", TABLE, f"--partitions={partitions}", *settings)
         assert made.returncode == 0, made.stderr
 
     def add_index(self) -> None:
@@ -165,17 +165,16 @@ def on_one_node(directory: Path) -> str:
         return races.check()
 
 
-def on_three_nodes(directory: Path) -> str:
+def in_cluster(cluster: Cluster, partitions: int = PARTITIONS) -> str:
     """Races while each node leads some partitions, while one is killed, and without it."""
-    with Cluster("weir", directory, PROFILES["tools"]) as cluster:
-        races = Races(list(cluster.brokers.values()))
-        races.add_index()
-        for broker in races.brokers[:1 + ROUNDS // 10]:
-            for _ in range(ROUNDS):
-                races.race()
-            races.race(broker.kill)
+    races = Races(list(cluster.brokers.values()), partitions)
+    races.add_index()
+    for broker in races.brokers[:1 + ROUNDS // 10]:
+        for _ in range(ROUNDS):
             races.race()
-            races.check()
-            broker.start()
+        races.race(broker.kill)
         races.race()
-        return races.check()
+        races.check()
+        broker.start()
+    races.race()
+    return races.check()

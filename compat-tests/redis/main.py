@@ -4,6 +4,8 @@ import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -15,7 +17,8 @@ import scripts  # noqa: E402
 import sharing  # noqa: E402
 import waits  # noqa: E402
 from common.checks import Checks, equal, true  # noqa: E402
-from harness import process, redis_clients  # noqa: E402
+from harness import process, redis_clients, scattered  # noqa: E402
+from harness.brokers import Weir  # noqa: E402
 
 # Ways in which a script is sent: version of the protocol, and whether a connection sends all it has at once.
 WAYS = [(2, False), (3, False), (2, True)]
@@ -34,7 +37,10 @@ def main() -> None:
                                 "--dir", folder], Path(folder) / "redis.log")
         try:
             process.await_line(server, Path(folder) / "redis.log", "Ready to accept connections", 30)
-            _checks(f"127.0.0.1:{port}", weir).run(4, sys.argv[2:])
+            if mode := os.environ.get(scattered.VARIABLE):
+                _scattered_checks(f"127.0.0.1:{port}", mode).run(1, sys.argv[2:])
+            else:
+                _checks(f"127.0.0.1:{port}", weir).run(4, sys.argv[2:])
         finally:
             process.stop(server, 5)
 
@@ -59,11 +65,41 @@ def _checks(redis: str, weir: str) -> Checks:
     return checks
 
 
+def _scattered_checks(redis: str, mode: str) -> Checks:
+    """The checks that use only strings, each on six brokers of its own."""
+    Weir.binary, checks = Path(os.environ["WEIR_BINARY"]), Checks()
+
+    def add(name: str, databases: list[int], check: Callable[[str], str]) -> None:
+        def body(six: scattered.Scattered) -> str:
+            six.create(*(f"redis-{number}" if number else "redis" for number in databases), values="bytes")
+            six.disturb()
+            return check(six.entry.bootstrap)
+
+        directory = Path(os.environ["WEIR_COMPAT_DIRECTORY"]) / f"redis.{name}"
+        checks.add(f"redis.{name}", lambda: scattered.Scattered(directory, mode).run(body))
+
+    for number, path in enumerate(sorted(scripts.FOLDER.glob("*.txt"))):
+        if path.stem not in ("types", "with_lua"):
+            add(path.stem, _databases(number), partial(_script, path, number, redis))
+    for seed in SEEDS:
+        add(f"random_{seed}", [100 + seed], partial(randoms.run, seed, COMMANDS, redis, database=str(100 + seed)))
+    for name, database in {"redis_py": 21, "ioredis": 22, "jedis": 23, "redis_rs": 24, "redis_cli": 25}.items():
+        add(name, [database], partial(_program, redis_clients.COMMANDS[name], redis))
+    add("benchmark", [0], partial(_benchmark, tests=("ping_mbulk", "set", "get", "incr", "mset")))
+    add("typed", [0], waits.typed)
+    add("channels", [int(waits.DATABASE)], lambda weir: waits.channels([weir] * 3))
+    return checks
+
+
+def _databases(script: int) -> list[int]:
+    """One for each way of sending the script."""
+    return [30 + script * len(WAYS) + way for way in range(len(WAYS))]
+
+
 def _script(path: Path, number: int, redis: str, weir: str) -> str:
     """Every answer of a script, in each way of sending it."""
     lines, differences, problems = scripts.read(path), scripts.Differences(path.stem), []
-    for way, (version, at_once) in enumerate(WAYS):
-        database = str(30 + number * len(WAYS) + way)
+    for database, (version, at_once) in zip(map(str, _databases(number)), WAYS):
         expected, found = (scripts.run(address, lines, database, version, at_once) for address in (redis, weir))
         compared = map(differences.compare, lines, expected, found)
         problems += [f"{problem} (RESP {version}{', at once' if at_once else ''})" for problem in compared if problem]
@@ -88,15 +124,16 @@ def _program(command: list[str], redis: str, weir: str) -> str:
     return f"{len(outputs[0])} lines"
 
 
-def _benchmark(weir: str) -> str:
+def _benchmark(weir: str, tests: tuple[str, ...] = ()) -> str:
     """Redis' own load generator comes to its end."""
     host, port = weir.rsplit(":", 1)
-    ended = subprocess.run(["redis-benchmark", "-h", host, "-p", port, "-n", "400", "-c", "10", "-P", "8", "--csv"],
+    chosen = ["-t", ",".join(tests)] if tests else []
+    ended = subprocess.run(["redis-benchmark", "-h", host, "-p", port, "-n", "400", "-c", "10", "-P", "8", "--csv", *chosen],
                            capture_output=True, text=True, timeout=SECONDS, preexec_fn=process.die_with_parent)
     true(ended.returncode == 0 and "error" not in ended.stderr.lower(), f"it ended with {ended.returncode}: {ended.stderr}")
     lines = ended.stdout.splitlines()
-    equal(21, len(lines), f"lines of {lines}")
-    return "all its tests"
+    equal(1 + (len(tests) or 20), len(lines), f"lines of {lines}")
+    return ", ".join(tests) or "all its tests"
 
 
 if __name__ == "__main__":

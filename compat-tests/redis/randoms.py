@@ -78,7 +78,7 @@ def run(seed: int, count: int, redis: str, weir: str, database: str) -> str:
             group = sent[at:at + choose.choice([1, 1, 5, 50])]
             answers = zip(one.ask_all(group), other.ask_all(group))
             for number, (words, (expected, found)) in enumerate(zip(group, answers), at):
-                if words[0] == b"KEYS":
+                if words[0] == b"KEYS" and isinstance(found, list):
                     expected, found = sorted(expected), sorted(found)
                 if not _same(expected, found):
                     raise AssertionError(f"seed {seed}, command {number} {b' '.join(words)!r}: Redis answers {expected!r}, Weir {found!r}")

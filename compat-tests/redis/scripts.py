@@ -8,6 +8,7 @@ import re
 import time
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from talk import Connection, Error
 
@@ -61,7 +62,9 @@ def run(address: str, lines: list[Line], database: str, version: int, at_once: b
 
         def send() -> None:
             if group:
-                answers.extend(connections[group[0].by].ask_all([line.words for line in group]))
+                connection = connections[group[0].by]
+                replies = connection.ask_all([line.words for line in group])
+                answers.extend(_whole_scan(connection, line.words, reply) for line, reply in zip(group, replies))
                 group.clear()
 
         for line in lines:
@@ -74,6 +77,14 @@ def run(address: str, lines: list[Line], database: str, version: int, at_once: b
                 group.append(line)
         send()
     return answers
+
+
+def _whole_scan(connection: Connection, words: list[bytes], answer: Any) -> Any:
+    """Follows the cursor of a `SCAN`: a page has keys of only one partition. Other answers are returned unchanged."""
+    while words[0].upper() == b"SCAN" and isinstance(answer, list) and answer[0] != b"0":
+        cursor, keys = connection.ask([words[0], answer[0], *words[2:]])
+        answer = [cursor, answer[1] + keys]
+    return answer
 
 
 class Differences:

@@ -29,6 +29,15 @@ part_compat() {
     check mypy --follow-imports silent --python-executable target/compat/grpc/venv/bin/python kv-layer/clients/python/weir_kv
 }
 
+part_scattered() {
+    local mode modes=()
+    need_node
+    need sidekiq:ruby-sidekiq redis-server psql:postgresql-client
+    for mode in ${WEIR_SCATTERED_MODES:-steady reassign drain kill}; do modes+=(--scattered "$mode"); done
+    check python3 compat-tests/run.py --weir "$optimized_weir" "${modes[@]}"
+    check python3 compat-tests/run.py --weir "$sql_binary" "${modes[@]}" --suite sql
+}
+
 part_reference() {
     check in_folder tests/docs python3 -B -m unittest -q
     check tests/docs/reference.py --weir "$weir"

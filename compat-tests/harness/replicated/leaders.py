@@ -3,7 +3,7 @@
 import base64
 import functools
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Callable, TypeVar
 from uuid import UUID
@@ -18,9 +18,12 @@ from ..cluster import NODES, SECONDS, Cluster
 from ..process import Failure
 
 NOBODY = -1
+UNKNOWN_TOPIC_OR_PARTITION = 3
 PAUSE_SECONDS = 0.1
 
 T = TypeVar("T")
+# The replicas of each partition, by topic.
+Placement = dict[str, list[list[int]]]
 
 
 @dataclass(frozen=True)
@@ -124,6 +127,40 @@ def await_whole(cluster: Cluster) -> str:
 
     _await("all replicas are in sync", lambda: lacking()[:3], lambda found: not found)
     return f"every partition has {len(NODES)} replicas in sync"
+
+
+def placement(cluster: Cluster) -> Placement:
+    """The replicas as a running broker sees them."""
+    return {topic["Name"]: [part["ReplicaNodes"] for part in sorted(topic["Partitions"], key=lambda part: part["PartitionIndex"])]
+            for topic in _ask_any(cluster, "Metadata", 12, {"Topics": None})["Topics"] if topic["Partitions"]}
+
+
+def reassign(cluster: Cluster, target: Placement) -> None:
+    """Starts to move replicas. Topics that have been deleted are ignored."""
+    topics = [{"Name": name, "Partitions": [{"PartitionIndex": index, "Replicas": nodes} for index, nodes in enumerate(partitions)]}
+              for name, partitions in target.items()]
+
+    def errors() -> list[Message]:
+        answer = _ask_any(cluster, "AlterPartitionReassignments", 0, {"TimeoutMs": 30_000, "Topics": topics})
+        parts = [answer, *(part for topic in answer["Responses"] for part in topic["Partitions"])]
+        return [part for part in parts if part["ErrorCode"] not in (0, UNKNOWN_TOPIC_OR_PARTITION)][:1]
+
+    _await("the reassignment is accepted", errors, lambda found: not found)
+
+
+def await_placement(cluster: Cluster, target: Placement) -> None:
+    """Waits until those of the topics that still exist have these replicas."""
+    _await("the replicas have moved", lambda: {name: found for name, found in placement(cluster).items() if found != target.get(name, found)},
+           lambda differing: not differing)
+
+
+def _ask_any(cluster: Cluster, api: str, version: int, request: Message) -> Message:
+    """Tries one broker after another, since a check may kill one at any time."""
+    *others, last = [broker for broker in cluster.brokers.values() if broker.process]
+    for broker in others:
+        with suppress(Failure):
+            return _ask(broker, api, version, request)
+    return _ask(last, api, version, request)
 
 
 def _await(what: str, look: Callable[[], T], is_good: Callable[[T], bool]) -> T:
