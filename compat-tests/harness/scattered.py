@@ -9,6 +9,7 @@ import subprocess
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -25,6 +26,7 @@ SETTINGS = COMMON | {"num.partitions": str(PARTITIONS), "default.replication.fac
 # Tells a suite's program the mode.
 VARIABLE = "WEIR_COMPAT_SCATTERED"
 PAUSE_SECONDS = 0.1
+DRAIN_ATTEMPTS = 4
 
 _turns = itertools.count()
 
@@ -104,14 +106,19 @@ class Scattered(Cluster):
 
     def _drain(self, _: leaders.Placement) -> None:
         """Drains another broker each time. The previous one receives most of its replicas."""
-        node = str(NODES[(self.victim + self._rounds) % len(NODES)])
         self._moving.set()
-        try:
-            self._weir("cluster", "drain", node)
-        except AssertionError:
-            # It asks for a second run if a topic was created as it began.
-            self._weir("cluster", "drain", node)
-        self._weir("cluster", "drain", node, "--undo")
+        # The command fails if a topic is created or a broker is killed as it begins.
+        for attempts_left in reversed(range(DRAIN_ATTEMPTS)):
+            running = [node for node, broker in self.brokers.items() if broker.process]
+            node = str(running[(self.victim + self._rounds) % len(running)])
+            try:
+                self._weir("cluster", "drain", node)
+                return self._weir("cluster", "drain", node, "--undo")
+            except AssertionError:
+                if not attempts_left:
+                    raise
+                with suppress(AssertionError):
+                    self._weir("cluster", "drain", node, "--undo")
 
     def _tables(self) -> leaders.Placement:
         return {name: partitions for name, partitions in leaders.placement(self).items() if not name.startswith("__")}

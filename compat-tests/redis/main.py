@@ -24,8 +24,8 @@ from harness.brokers import Weir  # noqa: E402
 WAYS = [(2, False), (3, False), (2, True)]
 SEEDS = range(int(os.environ.get("WEIR_REDIS_SEEDS", "6")))
 COMMANDS = 1_500
-# Programs and benchmarks take a second or two.
-SECONDS = 120
+# Programs and benchmarks take a second or two on one broker, and up to a minute or two while replicas move.
+SECONDS = 300
 
 
 def main() -> None:

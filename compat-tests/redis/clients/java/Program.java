@@ -1,6 +1,7 @@
 import java.util.ArrayList;
 import java.util.List;
 import java.util.TreeSet;
+import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.HostAndPort;
 import redis.clients.jedis.Jedis;
 import redis.clients.jedis.exceptions.JedisDataException;
@@ -9,9 +10,13 @@ import redis.clients.jedis.params.SetParams;
 
 /** Sessions, counters and stock with jedis: `java Program HOST PORT`. */
 public class Program {
+    // The default of two seconds is too short for a pipeline while replicas move.
+    static final int TIMEOUT_MS = 60_000;
+
     public static void main(String[] args) {
         var address = new HostAndPort(args[0], Integer.parseInt(args[1]));
-        try (var db = new Jedis(address); var other = new Jedis(address)) {
+        var config = DefaultJedisClientConfig.builder().socketTimeoutMillis(TIMEOUT_MS).build();
+        try (var db = new Jedis(address, config); var other = new Jedis(address, config)) {
             db.select(23);
             other.select(23);
             say(db.ping(), db.set("session:7", "ana", SetParams.setParams().ex(3600)), db.get("session:7"), db.ttl("session:7") > 3590);
