@@ -34,7 +34,7 @@ def alone(broker: Broker, driver: Driver) -> str:
 
 
 def scattered(six: Scattered, driver: Driver) -> str:
-    """All cases, without the steps that expect a missing table or start a watch after a revision, which needs a single partition."""
+    """All cases, without the steps that need a missing table, or a single partition (a watch after a revision)."""
     kept = {"searches": slice(1, None), "watches": slice(1, None), "ends": slice(6)}
     six.create(*(f"{driver.language}-{name}" for name in CASES if name != "bytes"))
     six.create(f"{driver.language}-bytes", f"{driver.language}-transactions-counters", values="bytes")

@@ -89,7 +89,7 @@ def _run(pass_: Run, _: Broker) -> None:
 
 
 NOT_SCATTERED = {
-    "they test one broker's listener or the packages, not placement": "generated, examples, refusals, resets, ends, malformed, secured",
+    "they test a listener or the packages": "generated, examples, refusals, resets, ends, malformed, secured",
     "it expects the revisions of a single partition": "together",
     "they start their own brokers": "cluster, restarts",
 }

@@ -47,7 +47,8 @@ class Nodes:
     def table(self, name: str, *settings: str) -> None:
         """Creates a table with up to three replicas."""
         configs = [f"--config={setting}" for setting in ("cleanup.policy=compact", "kv.enable=true", *settings)]
-        self.weir("topic", "create", name, f"--partitions={self.partitions}", f"--replication-factor={min(len(self.brokers), 3)}", *configs)
+        replicas = min(len(self.brokers), 3)
+        self.weir("topic", "create", name, f"--partitions={self.partitions}", f"--replication-factor={replicas}", *configs)
 
     def send(self, node: int, request: str, body: Any, headers: dict[str, str], *, loses: bool = False) -> Answer:
         """One try. The status is 0 where the answer is lost."""

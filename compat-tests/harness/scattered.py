@@ -22,7 +22,11 @@ from .suite import Run
 MODES = ("steady", "reassign", "drain", "kill")
 NODES = (1, 2, 3, 4, 5, 6)
 PARTITIONS = 24
-SETTINGS = COMMON | {"num.partitions": str(PARTITIONS), "default.replication.factor": "3", "offsets.topic.replication.factor": "3"}
+SETTINGS = COMMON | {
+    "num.partitions": str(PARTITIONS),
+    "default.replication.factor": "3",
+    "offsets.topic.replication.factor": "3",
+}
 # Tells a suite's program the mode.
 VARIABLE = "WEIR_COMPAT_SCATTERED"
 PAUSE_SECONDS = 0.1
@@ -66,7 +70,8 @@ class Scattered(Cluster):
 
     def create(self, *tables: str, values: str = "json") -> None:
         """Creates tables. One that a write creates would have a single partition."""
-        self._weir("topic", "create", *tables, "--config=cleanup.policy=compact", "--config=kv.enable=true", f"--config=kv.value={values}")
+        configs = ("cleanup.policy=compact", "kv.enable=true", f"kv.value={values}")
+        self._weir("topic", "create", *tables, *(f"--config={config}" for config in configs))
         if self.mode == "kill":
             # A cluster's first multi-partition transaction needs all brokers. This one deletes rows that do not exist.
             writes = [{"topic": tables[0], "key": f"absent-{number}", "delete": True} for number in range(PARTITIONS)]
@@ -88,7 +93,7 @@ class Scattered(Cluster):
         step = {"reassign": self._reassign, "drain": self._drain}.get(self.mode)
         while step and not self._done.wait(PAUSE_SECONDS):
             tables = self._tables() if self._may_move.is_set() else {}
-            # Metadata can list a topic that is being created with only some of its partitions.
+            # A topic with another partition count fails the check at its end.
             if tables := {name: partitions for name, partitions in tables.items() if len(partitions) == PARTITIONS}:
                 self._assert_scattered(tables)
                 self._rounds += 1
@@ -130,8 +135,8 @@ class Scattered(Cluster):
             assert not set(NODES).intersection(*partitions), f"a broker has all of {name}: {partitions}"
 
     def _weir(self, *words: str) -> None:
-        done = subprocess.run([str(Weir.binary), *words, "-b", self.bootstrap()], capture_output=True, text=True, timeout=2 * SECONDS,
-                              check=False)
+        done = subprocess.run([str(Weir.binary), *words, "-b", self.bootstrap()], capture_output=True, text=True,
+                              timeout=2 * SECONDS, check=False)
         assert done.returncode == 0, f"weir {' '.join(words)}: {done.stdout} {done.stderr}"
 
 

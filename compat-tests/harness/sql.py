@@ -175,7 +175,8 @@ def _psycopg(name: str, broker: Broker) -> str:
 
 
 def _jdbc(broker: Broker) -> str:
-    return _call([java.binary("java"), *java.SHORT_LIVED, "-cp", f"{TARGET / 'jars'}/*:{TARGET / 'classes'}", "Jdbc", broker.bootstrap])
+    classes = f"{TARGET / 'jars'}/*:{TARGET / 'classes'}"
+    return _call([java.binary("java"), *java.SHORT_LIVED, "-cp", classes, "Jdbc", broker.bootstrap])
 
 
 # The checks of a broker that `_fill` has filled.
@@ -197,7 +198,8 @@ def _run_scattered(pass_: Run, mode: str) -> None:
         return filled(lambda _: ", ".join(_answers(broker) for broker in six.brokers.values() if broker.process), six)
 
     checks = CHECKS | {"odd_rows": partial(_odd_rows, partitions=scattered.PARTITIONS)}
-    scattered.run_checks(pass_, "sql", mode, {name: partial(filled, check) for name, check in checks.items()} | {"cluster": everywhere})
+    on_six = {name: partial(filled, check) for name, check in checks.items()}
+    scattered.run_checks(pass_, "sql", mode, on_six | {"cluster": everywhere})
 
 
 def _run(pass_: Run, _: Broker) -> None:

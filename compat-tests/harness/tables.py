@@ -191,7 +191,8 @@ def _run_scattered(run: Run, mode: str) -> None:
         return unique.in_cluster(six, partitions)
 
     scattered.run_checks(run, "tables", mode, {
-        "java": lambda six: _producer(six.entry, "tables-java", java.ours("write-rows"), "InvalidRecordException", partitions, six.disturb),
+        "java": lambda six: _producer(six.entry, "tables-java", java.ours("write-rows"), "InvalidRecordException", partitions,
+                                      six.disturb),
         "franz_go": lambda six: _producer(six.entry, "tables-franz-go", FRANZ_GO, "INVALID_RECORD", partitions, six.disturb),
         "reads": scattered_reads.check,
         "full_text": with_own_kills(lambda six: full_text.beside_sqlite(six, partitions)),

@@ -137,8 +137,8 @@ def placement(cluster: Cluster) -> Placement:
 
 def reassign(cluster: Cluster, target: Placement) -> None:
     """Starts to move replicas. Topics that have been deleted are ignored."""
-    topics = [{"Name": name, "Partitions": [{"PartitionIndex": index, "Replicas": nodes} for index, nodes in enumerate(partitions)]}
-              for name, partitions in target.items()]
+    topics = [{"Name": name, "Partitions": [{"PartitionIndex": index, "Replicas": nodes} for index, nodes in enumerate(lists)]}
+              for name, lists in target.items()]
 
     def errors() -> list[Message]:
         answer = _ask_any(cluster, "AlterPartitionReassignments", 0, {"TimeoutMs": 30_000, "Topics": topics})
@@ -150,7 +150,8 @@ def reassign(cluster: Cluster, target: Placement) -> None:
 
 def await_placement(cluster: Cluster, target: Placement) -> None:
     """Waits until those of the topics that still exist have these replicas."""
-    _await("the replicas have moved", lambda: {name: found for name, found in placement(cluster).items() if found != target.get(name, found)},
+    _await("the replicas have moved",
+           lambda: {name: found for name, found in placement(cluster).items() if found != target.get(name, found)},
            lambda differing: not differing)
 
 
