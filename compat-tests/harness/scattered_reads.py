@@ -14,7 +14,7 @@ from urllib.request import urlopen
 from .cluster import SECONDS
 from .scattered import Scattered
 
-ROWS = {f"k{number:03}": {"n": number * 7 % 600, "city": f"c{number % 3}"} for number in range(600)}
+ROWS: dict[str, Any] = {f"k{number:03}": {"n": number * 7 % 600, "city": f"c{number % 3}"} for number in range(600)}
 # Long enough for a killed broker to be fenced.
 READ_SECONDS = 8
 
