@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -92,9 +92,12 @@ fn watch(broker: &Weir, params: &str) -> impl Iterator<Item = (String, String, V
 /// Reads until this many rows have been put, and resumes if the watch ends. Returns their keys and the last cursor.
 fn follow(broker: &Weir, cursor: &str, rows: usize) -> (Vec<String>, String) {
     let (mut keys, mut cursor) = (Vec::new(), cursor.to_owned());
+    let begun = Instant::now();
     while keys.len() < rows {
         for (name, id, data) in watch(broker, &format!("from={cursor}")) {
             assert_ne!(name, "restart");
+            // Heartbeats keep a watch open that has skipped rows.
+            assert!(begun.elapsed().as_secs() < 120, "only {} of {rows} rows", keys.len());
             cursor = id;
             keys.extend(data["key"].as_str().map(str::to_owned));
             if keys.len() == rows {
