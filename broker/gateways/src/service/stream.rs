@@ -57,7 +57,7 @@ pub(super) struct RowReader {
     values: Values,
     left: usize,
     select: Option<Select>,
-    /// Whether the query has no condition, limit or projection, and takes values as they are stored.
+    /// Whether SQL reads the whole table, with values as they are stored.
     #[cfg(feature = "sql")]
     is_whole: bool,
 }
@@ -78,16 +78,16 @@ pub(super) struct Watcher {
 
 pub(super) async fn rows(topic: &Topic, search: &Search, shape: AsStored) -> Result<Source> {
     let limit = search.find.limit.unwrap_or(usize::MAX);
-    #[cfg(feature = "sql")]
-    let is_whole = search.find.condition == Condition::All
-        && search.find.limit.is_none()
-        && search.select.is_none()
-        && shape.is_plain_json();
-    let rows = if search.is_unfiltered {
+    let is_whole = search.is_unfiltered && limit == usize::MAX && search.select.is_none() && shape.is_plain_json();
+    let rows = if search.is_unfiltered && !is_whole {
         RowSource::Unfiltered(topic.scan_for(limit).await?)
     } else {
         let matcher = Arc::new(Matcher::new(&search.find.condition, shape));
-        RowSource::Matching(Box::new(topic.matches(&search.find, matcher).await?))
+        let mut matches = topic.matches(&search.find, matcher).await?;
+        match is_whole && matches.blocks().is_none() {
+            true => RowSource::Unfiltered(topic.scan_for(limit).await?),
+            false => RowSource::Matching(Box::new(matches)),
+        }
     };
     Ok(Source::Rows(Box::new(RowReader {
         rows,
