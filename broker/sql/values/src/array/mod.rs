@@ -1,0 +1,19 @@
+//! Arrays and records.
+
+use crate::{Aggregate, Error, Function, Result, Session, Type, Value};
+
+pub(crate) static FUNCTIONS: &[&[Function]] = &[];
+pub(crate) static AGGREGATES: &[Aggregate] = &[];
+
+pub(crate) fn from_text(of: Type, _: &str, _: &Session) -> Result<Value> {
+    Err(Error::unsupported(of))
+}
+pub(crate) fn to_text(of: Type, _: &Value, _: &Session) -> Result<String> {
+    Err(Error::unsupported(of))
+}
+pub(crate) fn from_binary(of: Type, _: &[u8], _: &Session) -> Result<Value> {
+    Err(Error::unsupported(of))
+}
+pub(crate) fn to_binary(of: Type, _: &Value, _: &Session, _: &mut Vec<u8>) -> Result<()> {
+    Err(Error::unsupported(of))
+}

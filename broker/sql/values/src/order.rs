@@ -1,0 +1,81 @@
+//! Equality and order.
+
+use std::cmp::Ordering;
+
+use crate::{Type, Value, json};
+
+/// Whether values of the type can be compared.
+pub fn is_ordered(of: Type) -> bool {
+    of.element().unwrap_or(of) != Type::Json
+}
+
+/// Whether values of the type order as their [`Value`]s' contents do, so that equal values are identical.
+pub fn is_canonical(of: Type) -> bool {
+    use Type::{Array, Bpchar, Float4, Float8, Interval, Jsonb, Numeric, Record};
+    !matches!(
+        of,
+        Array(_) | Bpchar | Float4 | Float8 | Interval | Jsonb | Numeric | Record
+    )
+}
+
+/// Compares two values of one type. NULL equals NULL, and comes last.
+pub fn compare(of: Type, left: &Value, right: &Value) -> Ordering {
+    match (left, right) {
+        (Value::Int(left), Value::Int(right)) => left.cmp(right),
+        (Value::Float(left), Value::Float(right)) => float_key(*left).cmp(&float_key(*right)),
+        (Value::Numeric(left), Value::Numeric(right)) => left.compare(right),
+        (Value::Text(left), Value::Text(right)) if is_canonical(of) => left.cmp(right),
+        _ => {
+            let mut keys = [Vec::new(), Vec::new()];
+            sort_key(of, left, &mut keys[0]);
+            sort_key(of, right, &mut keys[1]);
+            keys[0].cmp(&keys[1])
+        }
+    }
+}
+
+/// Appends bytes that order as the values do, and are identical for equal values. No key is a prefix of another.
+pub fn sort_key(of: Type, value: &Value, out: &mut Vec<u8>) {
+    out.push(if value.is_null() { 2 } else { 1 });
+    match value {
+        Value::Null => {}
+        Value::Bool(truth) => out.push(u8::from(*truth)),
+        Value::Int(number) => out.extend((number.cast_unsigned() ^ (1 << 63)).to_be_bytes()),
+        Value::Float(number) => out.extend(float_key(*number).to_be_bytes()),
+        Value::Numeric(number) => number.sort_key(out),
+        Value::Text(text) if of == Type::Jsonb => json::sort_key(text, out),
+        Value::Text(text) if of == Type::Bpchar => bytes_key(text.trim_end_matches(' ').as_bytes(), out),
+        Value::Text(text) => bytes_key(text.as_bytes(), out),
+        Value::Bytes(bytes) => bytes_key(bytes, out),
+        Value::Interval(interval) => out.extend((interval.length().cast_unsigned() ^ (1 << 127)).to_be_bytes()),
+        Value::Array(elements) => {
+            let element = of.element().unwrap_or(Type::Unknown);
+            elements.iter().for_each(|it| sort_key(element, it, out));
+            out.push(0);
+        }
+        Value::Record(fields) => {
+            fields.iter().for_each(|it| sort_key(it.of, &it.value, out));
+            out.push(0);
+        }
+    }
+}
+
+/// Zero has no sign, and NaN is greater than all numbers.
+fn float_key(number: f64) -> u64 {
+    let bits = (number + 0.0).to_bits();
+    match number {
+        _ if number.is_nan() => u64::MAX,
+        _ if number < 0.0 => !bits,
+        _ => bits | (1 << 63),
+    }
+}
+
+pub(crate) fn bytes_key(bytes: &[u8], out: &mut Vec<u8>) {
+    for byte in bytes {
+        match byte {
+            0 => out.extend([0, 1]),
+            _ => out.push(*byte),
+        }
+    }
+    out.extend([0, 0]);
+}
