@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use datafusion::arrow::array::ArrayRef;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result as Planned;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -15,7 +16,7 @@ use futures_util::StreamExt;
 type Step = Arc<dyn ExecutionPlan>;
 
 /// The same steps, with one that counts before each window.
-pub(crate) fn count(steps: Step) -> Planned<Step> {
+pub(super) fn count(steps: Step) -> Planned<Step> {
     let counted = steps.transform_up(|step| {
         if !step.name().ends_with("WindowAggExec") {
             return Ok(Transformed::no(step));
@@ -64,9 +65,15 @@ impl ExecutionPlan for Kept {
             let batch = batch?;
             // Each row also gets a result, even one without columns.
             let results = batch.num_rows() * size_of::<u64>();
-            memory.try_grow(results + batch.columns().iter().map(super::size).sum::<usize>())?;
+            memory.try_grow(results + batch.columns().iter().map(size).sum::<usize>())?;
             Ok(batch)
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.0.schema(), batches)))
     }
+}
+
+/// The bytes of a column, without those of others that it shares its buffers with.
+fn size(column: &ArrayRef) -> usize {
+    let own = column.to_data().get_slice_memory_size();
+    own.unwrap_or_else(|_| column.get_array_memory_size())
 }

@@ -1,0 +1,96 @@
+//! Converts expressions to the types that their contexts need.
+
+use values::{Type, Value};
+
+use super::{Binder, invalid};
+use crate::tree::{Kind, Scalar};
+use crate::{Fault, Result};
+
+/// The type of an unknown literal that no context decides.
+pub(super) fn or_text(of: Type) -> Type {
+    if of == Type::Unknown { Type::Text } else { of }
+}
+
+impl Binder<'_> {
+    /// Applies any cast that exists. Callers decide whether it may be implicit.
+    pub(super) fn convert(&mut self, scalar: Scalar, to: Type) -> Result<Scalar> {
+        match &scalar.kind {
+            _ if scalar.of == to => Ok(scalar),
+            Kind::Parameter(number) if self.parameter_types[*number] == Type::Unknown => {
+                self.parameter_types[*number] = to;
+                self.parameter(*number)
+            }
+            Kind::Parameter(number) => self.parameter(*number).and_then(|typed| self.convert(typed, to)),
+            Kind::Constant(value) if scalar.of == Type::Unknown => {
+                let value = values::cast(value, Type::Unknown, to, &self.runtime.session)?;
+                self.count_copied(value.size() / 1_024)?;
+                Ok(Scalar::constant(to, value))
+            }
+            _ if values::coercion(scalar.of, to).is_none() => {
+                Err(invalid("42846", format!("cannot cast type {} to {to}", scalar.of)))
+            }
+            _ => Ok(self.make(to, Kind::Cast(Vec::new()), [scalar])),
+        }
+    }
+
+    /// Gives an unknown literal the type `text`.
+    pub(super) fn typed(&mut self, scalar: Scalar) -> Result<Scalar> {
+        let to = or_text(scalar.of);
+        self.convert(scalar, to)
+    }
+
+    pub(super) fn cast(&mut self, scalar: Scalar, to: Type, modifiers: Vec<i64>) -> Result<Scalar> {
+        let converted = self.convert(scalar, to)?;
+        Ok(if modifiers.is_empty() { converted } else { self.make(to, Kind::Cast(modifiers), [converted]) })
+    }
+
+    pub(super) fn boolean(&mut self, scalar: Scalar, context: &str) -> Result<Scalar> {
+        match scalar.of {
+            Type::Bool | Type::Unknown => self.convert(scalar, Type::Bool),
+            other => Err(invalid("42804", format!("argument of {context} must be type boolean, not type {other}"))),
+        }
+    }
+
+    /// Converts the parts of a `CASE`, an array or the like to their common type.
+    pub(super) fn unify(&mut self, scalars: Vec<Scalar>, context: &str) -> Result<(Type, Vec<Scalar>)> {
+        let to = common_type(scalars.iter().map(|scalar| scalar.of), context)?;
+        let converted = scalars.into_iter().map(|scalar| self.convert(scalar, to));
+        Ok((to, converted.collect::<Result<_>>()?))
+    }
+
+    /// A parameter's value, once the client or an earlier use has decided its type. It is never read as SQL.
+    pub(super) fn parameter(&mut self, number: usize) -> Result<Scalar> {
+        let missing = || invalid("42P02", format!("there is no parameter ${}", number + 1));
+        let (parameter, session) = (self.parameters.get(number).ok_or_else(missing)?, &self.runtime.session);
+        let value = match (self.parameter_types[number], &parameter.bytes) {
+            (Type::Unknown, _) => return Ok(Scalar::new(Type::Unknown, Kind::Parameter(number), [])),
+            (_, None) => Value::Null,
+            (of, Some(bytes)) if parameter.is_binary => values::from_binary(of, bytes, session)?,
+            (of, Some(bytes)) => {
+                let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+                let invalid = || Fault::Data.with_code("22021", "invalid byte sequence for encoding \"UTF8\"");
+                values::from_text(of, text.ok_or_else(invalid)?, session)?
+            }
+        };
+        self.count_copied(value.size() / 1_024)?;
+        Ok(Scalar::constant(self.parameter_types[number], value))
+    }
+}
+
+pub(super) fn common_type(types: impl IntoIterator<Item = Type>, context: &str) -> Result<Type> {
+    let mut types: Vec<_> = types.into_iter().collect();
+    values::common_type(&types).ok_or_else(|| {
+        types.retain(|of| *of != Type::Unknown);
+        types.dedup();
+        let names: Vec<_> = types.iter().take(4).map(Type::to_string).collect();
+        invalid("42804", format!("{context} types {} cannot be matched", names.join(" and ")))
+    })
+}
+
+/// Fails for a type that cannot be sorted or grouped.
+pub(super) fn require_order(of: Type) -> Result<()> {
+    match values::is_ordered(of) {
+        true => Ok(()),
+        false => Err(invalid("42883", format!("values of type {of} cannot be compared; cast them to jsonb"))),
+    }
+}

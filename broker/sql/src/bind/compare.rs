@@ -1,0 +1,214 @@
+//! Binds comparisons of values, rows, lists and subqueries.
+
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use values::Type;
+
+use super::call::plain_arguments;
+use super::coerce::{or_text, require_order};
+use super::expression::array_of;
+use super::{Binder, invalid, names};
+use crate::tree::{Cache, Comparison, Kind, Mode, Scalar, Subquery};
+use crate::{Fault, Result};
+
+/// The type in which PostgreSQL's operators compare two types.
+fn comparison_type(left: Type, right: Type) -> Option<Type> {
+    let is_string = |of: Type| matches!(of.category(), 'S' | 'Z');
+    let of = match (left, right) {
+        (Type::Unknown, other) | (other, Type::Unknown) => or_text(other),
+        _ if left == right => left,
+        (Type::Bpchar, Type::Varchar) | (Type::Varchar, Type::Bpchar) => Type::Bpchar,
+        _ if is_string(left) && is_string(right) => Type::Text,
+        (oid, other) | (other, oid) if oid.is_oid() && (other.is_oid() || other.is_integer()) => Type::Oid,
+        (Type::Float4, other) | (other, Type::Float4) if other.category() == 'N' && !other.is_oid() => Type::Float8,
+        (Type::Time, Type::Interval) | (Type::Interval, Type::Time) => Type::Interval,
+        (Type::Array(_), _) | (_, Type::Array(_)) => return None,
+        _ => values::common_type(&[left, right])?,
+    };
+    // Topic names can be longer than a `name`.
+    Some(if matches!(of, Type::Name | Type::Varchar) { Type::Text } else { of }).filter(|of| values::is_ordered(*of))
+}
+
+impl Binder<'_> {
+    /// The fields of a row constructor, or else the one value.
+    pub(super) fn row(&mut self, expression: &Expr) -> Result<Vec<Scalar>> {
+        match expression {
+            Expr::Nested(inner) => self.row(inner),
+            Expr::Tuple(fields) => self.expressions(fields),
+            Expr::Function(function) if names::last(&function.name) == "row" => {
+                let fields = self.expressions(plain_arguments(function)?)?;
+                if fields.len() > 1 { Ok(fields) } else { Ok(vec![self.record(fields)?]) }
+            }
+            _ => Ok(vec![self.expression(expression)?]),
+        }
+    }
+
+    fn single(&mut self, mut row: Vec<Scalar>) -> Result<Scalar> {
+        if row.len() == 1 { Ok(row.remove(0)) } else { self.record(row) }
+    }
+
+    pub(super) fn operator(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<Scalar> {
+        match Comparison::of(symbol) {
+            Some(comparison) => self.comparable(symbol, left, right).map(|pair| self.make(Type::Bool, Kind::Compare(comparison), pair)),
+            None => self.call(symbol, vec![left, right]),
+        }
+    }
+
+    /// Converts both sides of a comparison to one type.
+    pub(super) fn comparable(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<[Scalar; 2]> {
+        let of = self.comparison_type(symbol, &left, &right)?;
+        Ok([self.convert(left, of)?, self.convert(right, of)?])
+    }
+
+    fn comparison_type(&self, symbol: &str, left: &Scalar, right: &Scalar) -> Result<Type> {
+        let missing = || invalid("42883", format!("operator does not exist: {} {symbol} {}", left.of, right.of));
+        self.inferred_comparison_type(left, right).or(comparison_type(left.of, right.of)).ok_or_else(missing)
+    }
+
+    pub(super) fn row_operator(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Scalar> {
+        let comparison = Comparison::of(symbol).filter(|_| left.len() > 1 && right.len() > 1);
+        let Some(comparison) = comparison else {
+            if symbol == "OVERLAPS" {
+                return self.call("overlaps", [left, right].concat());
+            }
+            let (left, right) = (self.single(left)?, self.single(right)?);
+            return self.operator(symbol, left, right);
+        };
+        let mut pairs = self.pairs(symbol, left, right)?;
+        let compare = |comparison, pair: [Scalar; 2]| Scalar::test(Kind::Compare(comparison), pair);
+        if let Comparison::Equal | Comparison::NotEqual = comparison {
+            let tests: Vec<_> = pairs.into_iter().map(|pair| compare(comparison, pair)).collect();
+            return Ok(Scalar::test(if comparison == Comparison::Equal { Kind::And } else { Kind::Or }, tests));
+        }
+        // The first pair that is unequal or has a NULL decides.
+        let (last, mut operands) = (pairs.pop().expect("a row has fields"), Vec::new());
+        for [left, right] in pairs {
+            let is_equal = compare(Comparison::Equal, [self.copy(&left)?, self.copy(&right)?]);
+            operands.push(Scalar::test(Kind::Not, [Scalar::test(Kind::NotDistinct, [is_equal, Scalar::truth(true)])]));
+            operands.push(compare(comparison, [left, right]));
+        }
+        operands.push(compare(comparison, last));
+        Ok(Scalar::test(Kind::Case, operands))
+    }
+
+    fn pairs(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Vec<[Scalar; 2]>> {
+        if left.len() != right.len() {
+            return Err(Fault::Syntax.because("unequal number of entries in row expressions"));
+        }
+        left.into_iter().zip(right).map(|(left, right)| self.comparable(symbol, left, right)).collect()
+    }
+
+    pub(super) fn not_distinct(&mut self, left: &Expr, right: &Expr) -> Result<Scalar> {
+        let (mut left, mut right) = (self.row(left)?, self.row(right)?);
+        if left.len() == 1 || right.len() == 1 {
+            (left, right) = (vec![self.single(left)?], vec![self.single(right)?]);
+        }
+        let pairs = self.pairs("=", left, right)?.into_iter();
+        Ok(Scalar::all(pairs.map(|pair| self.make(Type::Bool, Kind::NotDistinct, pair))))
+    }
+
+    /// Uses a value or a row several times.
+    fn with_row(&mut self, value: &Expr, build: impl FnOnce(&mut Self, &[Scalar]) -> Result<Scalar>) -> Result<Scalar> {
+        match <[_; 1]>::try_from(self.row(value)?) {
+            Ok([value]) => self.once(value, |this, value| build(this, &[value])),
+            Err(row) => build(self, &row),
+        }
+    }
+
+    fn compare_copy(&mut self, symbol: &str, left: &[Scalar], right: Vec<Scalar>) -> Result<Scalar> {
+        let left = left.iter().map(|field| self.copy(field)).collect::<Result<_>>()?;
+        self.row_operator(symbol, left, right)
+    }
+
+    pub(super) fn between(&mut self, value: &Expr, low: &Expr, high: &Expr) -> Result<Scalar> {
+        self.with_row(value, |this, value| {
+            let (low, high) = (this.row(low)?, this.row(high)?);
+            let tests = [this.compare_copy(">=", value, low)?, this.compare_copy("<=", value, high)?];
+            Ok(this.make(Type::Bool, Kind::And, tests))
+        })
+    }
+
+    pub(super) fn in_list(&mut self, value: &Expr, list: &[Expr]) -> Result<Scalar> {
+        self.with_row(value, |this, value| {
+            let items = list.iter().map(|item| this.row(item)).collect::<Result<Vec<_>>>()?;
+            let is_fixed = |item: &Vec<Scalar>| item.len() == 1 && !item[0].has_columns();
+            let (fixed, mut others): (Vec<_>, Vec<_>) = items.into_iter().partition(is_fixed);
+            // Several constants become an array of their common type with the value.
+            let types: Vec<_> = value.iter().chain(fixed.iter().flatten()).map(|it| it.of).collect();
+            let is_listed = value.len() == 1 && value[0].kind != Kind::JsonText && fixed.len() > 1;
+            let element = values::common_type(&types).filter(|of| is_listed && *of != Type::Record);
+            let mut tests = Vec::new();
+            match element.and_then(|of| comparison_type(of, of)).and_then(|of| Some((of, of.array()?))) {
+                Some((element, array)) => {
+                    let elements = fixed.into_iter().flatten().map(|item| this.convert(item, element));
+                    let elements = elements.collect::<Result<Vec<_>>>()?;
+                    let (value, array) = (this.copy(&value[0])?, this.make(array, Kind::Array, elements));
+                    tests.push(this.quantified_array(value, "=", false, array)?);
+                }
+                None => others.extend(fixed),
+            }
+            for item in others {
+                tests.push(this.compare_copy("=", value, item)?);
+            }
+            Ok(if tests.len() == 1 { tests.remove(0) } else { this.make(Type::Bool, Kind::Or, tests) })
+        })
+    }
+
+    /// `ANY` and `ALL`.
+    pub(super) fn quantified(&mut self, value: &Expr, symbol: &str, is_all: bool, among: &Expr) -> Result<Scalar> {
+        if let Expr::Subquery(query) = among {
+            return self.quantified_subquery(value, symbol, is_all, query);
+        }
+        let (value, mut array) = (self.expression(value)?, self.expression(among)?);
+        if array.of == Type::Unknown {
+            array = self.convert(array, array_of(comparison_type(value.of, Type::Unknown).unwrap_or(value.of))?)?;
+        }
+        self.quantified_array(value, symbol, is_all, array)
+    }
+
+    fn quantified_array(&mut self, value: Scalar, symbol: &str, is_all: bool, array: Scalar) -> Result<Scalar> {
+        let element = array.of.element().ok_or_else(|| invalid("42809", "op ANY/ALL (array) requires array on right side"))?;
+        let element = Scalar::new(element, Kind::Local(0), []);
+        let is_comparison = Comparison::of(symbol).is_some();
+        let of = if is_comparison { self.comparison_type(symbol, &value, &element)? } else { or_text(value.of) };
+        let value = self.convert(value, of)?;
+        if let (Some(Comparison::Equal), false) | (Some(Comparison::NotEqual), true) = (Comparison::of(symbol), is_all) {
+            let array = self.convert(array, array_of(of)?)?;
+            let varies = array.has_columns() || array.is_volatile() || array.contains(|it| it.is_aggregate() || it.is_window() || it.returns_set());
+            let test = self.make(Type::Bool, Kind::In((!varies).then(Cache::default)), [value, array]);
+            return Ok(self.negate_if(is_all, test));
+        }
+        let element = if is_comparison { self.convert(element, of)? } else { element };
+        let test = self.operator(symbol, Scalar::new(of, Kind::Local(1), []), element)?;
+        let test = self.boolean(test, "ANY or ALL")?;
+        Ok(self.make(Type::Bool, Kind::Quantified { is_all }, [value, array, test]))
+    }
+
+    pub(super) fn quantified_subquery(&mut self, value: &Expr, symbol: &str, is_all: bool, query: &ast::Query) -> Result<Scalar> {
+        let (row, (relation, _)) = (self.row(value)?, self.subquery(query)?);
+        if row.len() != relation.columns.len() {
+            return Err(Fault::Syntax.because("subquery has the wrong number of columns"));
+        }
+        if let ([value], [column]) = (&row[..], &relation.columns[..])
+            && let Some(of) = column.of.array()
+        {
+            // Converting in the subquery does it once.
+            let to = self.comparison_type(symbol, value, &column.read()).ok().filter(|_| Comparison::of(symbol).is_some());
+            let converted = self.convert(column.read(), to.unwrap_or(column.of))?;
+            let (of, relation) = (converted.of.array().unwrap_or(of), self.project(relation, vec![converted]));
+            let array = Subquery::scalar(of, Mode::Array, relation, &mut self.next_id);
+            return self.quantified_array(value.clone(), symbol, is_all, array);
+        }
+        let field = |local, at, of| Scalar::new(of, Kind::Field(at), [Scalar::new(Type::Record, Kind::Local(local), [])]);
+        let (mut values, mut left, mut right) = (Vec::new(), Vec::new(), Vec::new());
+        for (at, (value, column)) in row.into_iter().zip(&relation.columns).enumerate() {
+            require_order(column.of)?;
+            let of = self.comparison_type(symbol, &value, &column.read())?;
+            values.push(self.convert(value, of)?);
+            left.push(field(1, at, of));
+            right.push(self.convert(field(0, at, column.of), of)?);
+        }
+        let (values, test) = (self.record(values)?, self.row_operator(symbol, left, right)?);
+        let rows = Subquery::scalar(Type::Array(&Type::Record), Mode::Rows, relation, &mut self.next_id);
+        Ok(Scalar::test(Kind::Quantified { is_all }, [values, rows, self.boolean(test, "ANY or ALL")?]))
+    }
+}

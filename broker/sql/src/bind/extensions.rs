@@ -1,0 +1,141 @@
+//! What is accepted although PostgreSQL rejects it. None of it changes a query that PostgreSQL answers, except `strftime` patterns.
+//!
+//! A topic's column types are inferred: JSON and timestamps are `text`, and numbers are `bigint` or `double precision`. If no overload
+//! fits, such operands are converted. The other extensions keep queries working that were written for released versions.
+
+use datafusion::sql::sqlparser::ast::Expr;
+use values::Type::{Float8, Int4, Int8, Json, Jsonb, Numeric, Text, TimestampTz, Unknown, Varchar};
+use values::{Type, Value};
+
+use super::Binder;
+use crate::Result;
+use crate::execute::LibraryCall;
+use crate::tree::{Kind, Scalar};
+
+/// DataFusion's scalar functions that PostgreSQL lacks.
+const LIBRARY_FUNCTIONS: &str = "contains date_format ends_with find_in_set from_unixtime instr isnan iszero levenshtein log2 nanvl \
+    signum substr_index substring_index to_local_time to_time to_timestamp_micros to_timestamp_millis to_timestamp_nanos \
+    to_timestamp_seconds to_unixtime";
+
+pub(super) fn function_alias(name: &str) -> &str {
+    match name {
+        "nvl" | "ifnull" => "coalesce",
+        "datepart" => "date_part",
+        "datetrunc" => "date_trunc",
+        "today" => "current_date",
+        "rand" => "random",
+        "uuid" => "gen_random_uuid",
+        "mean" => "avg",
+        "var" | "var_sample" => "var_samp",
+        "var_population" => "var_pop",
+        "covar" => "covar_samp",
+        "quantile_cont" => "percentile_cont",
+        _ => name,
+    }
+}
+
+pub(super) fn type_alias(name: &str) -> Option<Type> {
+    Some(match name {
+        "double" => Float8,
+        "string" => Text,
+        "tinyint" => Type::Int2,
+        "datetime" => Type::Timestamp,
+        _ => return None,
+    })
+}
+
+impl Binder<'_> {
+    /// Whether its type may come from a topic's data, or from a driver that sends every parameter as a string.
+    fn is_inferred(&self, scalar: &Scalar) -> bool {
+        let has_string_parameters = self.parameters.iter().any(|parameter| matches!(parameter.of, Text | Varchar));
+        scalar.value().is_none() || (has_string_parameters && matches!(scalar.of, Text | Varchar))
+    }
+
+    /// Argument types to try in order if no overload fits.
+    pub(super) fn inferred_types(&self, name: &str, operands: &[Scalar]) -> Vec<Vec<Type>> {
+        let is_json = name.starts_with("json") || matches!(name, "->" | "->>" | "#>" | "#>>" | "@>" | "<@" | "?" | "?|" | "?&");
+        let is_time = matches!(name, "date_trunc" | "date_part" | "date_bin" | "extract" | "to_char" | "timezone");
+        let takes_text = name.contains('~') || (name.starts_with(char::is_alphabetic) && !is_json && !is_time);
+        let rules: [(bool, &[(Type, Type)]); 7] = [
+            (is_json, &[(Text, Json), (Int8, Int4)]),
+            (is_json, &[(Text, Jsonb), (Int8, Int4)]),
+            (is_time, &[(Text, TimestampTz)]),
+            (true, &[(Int8, Int4)]),
+            (true, &[(Float8, Numeric), (Int8, Int4)]),
+            (takes_text, &[(Int8, Text), (Int4, Text), (Float8, Text)]),
+            (!self.parameters.is_empty(), &[(Varchar, Unknown)]),
+        ];
+        let mut attempts = Vec::new();
+        for (_, rule) in rules.into_iter().filter(|(applies, _)| *applies) {
+            let relaxed = |it: &Scalar| rule.iter().find(|(from, _)| *from == it.of && self.is_inferred(it)).map_or(it.of, |(_, to)| *to);
+            // One operand, then all.
+            for only in (0..operands.len().min(4)).map(Some).chain([None]) {
+                let each = operands.iter().enumerate();
+                attempts.push(each.map(|(at, it)| if only.is_none_or(|only| only == at) { relaxed(it) } else { it.of }).collect());
+            }
+        }
+        attempts
+    }
+
+    /// Converts an argument. Text that is not JSON is NULL for a JSON function, because a topic can hold anything.
+    pub(super) fn argument(&mut self, mut scalar: Scalar, to: Type) -> Result<Scalar> {
+        match (scalar.of, to) {
+            (Text, Json | Jsonb) if scalar.kind == Kind::JsonText => self.convert(scalar.operands.remove(0), to),
+            (Text, Json | Jsonb) => Ok(self.make(to, Kind::TryCast, [scalar])),
+            _ => self.convert(scalar, to),
+        }
+    }
+
+    /// The type in which to compare inferred text with a value that is not a string.
+    pub(super) fn inferred_comparison_type(&self, left: &Scalar, right: &Scalar) -> Option<Type> {
+        [(left, right), (right, left)].into_iter().find_map(|(text, other)| match (text.of, other.of.category()) {
+            _ if text.kind == Kind::JsonText && (other.of == Unknown || other.kind == Kind::JsonText) => Some(Jsonb),
+            (Text | Varchar, 'N') if self.is_inferred(text) && other.of.is_integer() && text.value().is_none() => Some(Numeric),
+            (Text | Varchar, 'N' | 'B' | 'D' | 'T') if self.is_inferred(text) && !other.of.is_oid() => Some(other.of),
+            (Text | Varchar, _) if self.is_inferred(text) && matches!(other.of, Type::Uuid | Jsonb) => Some(other.of),
+            _ => None,
+        })
+    }
+
+    pub(super) fn try_cast(&mut self, value: &Expr, to: Type) -> Result<Scalar> {
+        let value = self.expression(value).and_then(|value| self.typed(value))?;
+        Ok(self.make(to, Kind::TryCast, [value]))
+    }
+
+    pub(super) fn extension_call(&mut self, name: &str, operands: &[Scalar]) -> Result<Option<Scalar>> {
+        let is_strftime = |pattern: &Scalar| match pattern.value() {
+            Some(Value::Text(pattern)) => pattern.split('%').skip(1).any(|rest| rest.starts_with(char::is_alphabetic)),
+            _ => false,
+        };
+        let is_library = match (name, operands) {
+            ("nvl2", [value, present, absent]) => {
+                let (of, mut operands) = self.unify(vec![present.clone(), absent.clone()], "NVL2")?;
+                operands.insert(0, Scalar::test(Kind::IsNull { negated: true }, [self.typed(value.clone())?]));
+                return Ok(Some(self.make(of, Kind::Case, operands)));
+            }
+            ("date_bin", [stride, time]) => {
+                let stride = self.convert(stride.clone(), Type::Interval)?;
+                if !matches!(stride.value(), Some(Value::Interval(stride)) if stride.months != 0) {
+                    let epoch = Scalar::constant(if time.of == Type::Timestamp { time.of } else { TimestampTz }, 0);
+                    return self.call(name, vec![stride, time.clone(), epoch]).map(Some);
+                }
+                let operands = vec![stride, self.typed(time.clone())?];
+                return LibraryCall::bind(name, operands, &self.runtime.session).map(Some);
+            }
+            ("to_char", [value, pattern]) => value.of.category() != 'N' && is_strftime(pattern),
+            ("to_timestamp" | "to_date", [_, pattern, ..]) => is_strftime(pattern),
+            ("to_timestamp", [value]) => match value.value() {
+                Some(Value::Text(text)) => text.trim().parse::<f64>().is_err(),
+                _ => matches!(value.of.category(), 'S' | 'D'),
+            },
+            ("to_date", [_]) => true,
+            _ => LIBRARY_FUNCTIONS.split(' ').any(|it| it == name),
+        };
+        if !is_library {
+            return Ok(None);
+        }
+        let operands = operands.iter().map(|operand| self.typed(operand.clone())).collect::<Result<_>>()?;
+        let call = LibraryCall::bind(name, operands, &self.runtime.session)?;
+        Ok(Some(self.make(call.of, call.kind, call.operands)))
+    }
+}

@@ -1,0 +1,137 @@
+//! Finds the column that a name means.
+//!
+//! Fields can be called `userId` or `address.zip`. If no column has a name as SQL reads it, they are found without quotes.
+
+use datafusion::sql::sqlparser::ast::Ident;
+use values::Type;
+
+use super::names::{normalized, table_name};
+use super::{Binder, invalid};
+use crate::tree::{Kind, Scalar};
+use crate::{Fault, Result};
+
+/// A column as a query sees it.
+#[derive(Debug, Clone)]
+pub(super) struct Named {
+    pub(super) name: String,
+    pub(super) value: Scalar,
+}
+
+/// A table, subquery or function in `FROM`.
+#[derive(Debug, Clone)]
+pub(super) struct Range {
+    pub(super) name: String,
+    pub(super) columns: Vec<Named>,
+    /// NULL in the rows that an outer join adds.
+    pub(super) is_present: Scalar,
+    /// A function without OUT parameters: its name means its value, not a record.
+    pub(super) is_scalar: bool,
+}
+
+/// The names that one `FROM` provides.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Scope {
+    pub(super) ranges: Vec<Range>,
+    /// What `*` and unqualified names mean.
+    pub(super) columns: Vec<Named>,
+    /// Tried only if no column has the name.
+    pub(super) fallbacks: Vec<Named>,
+}
+
+impl Scope {
+    pub(super) fn of(name: String, columns: Vec<Named>) -> Self {
+        let range = Range { name, columns: columns.clone(), is_present: Scalar::truth(true), is_scalar: false };
+        Scope { ranges: vec![range], columns, fallbacks: Vec::new() }
+    }
+
+    fn range(&self, path: &[Ident]) -> Option<&Range> {
+        let name = table_name(path).name;
+        self.ranges.iter().find(|range| range.name == name)
+    }
+
+    fn column(&self, path: &[Ident], is_exact: bool) -> Result<Option<&Named>> {
+        let qualified = (1..path.len()).rev().find_map(|at| Some((self.range(&path[..at])?, &path[at..])));
+        match qualified {
+            Some((range, name)) if is_exact => find(&range.columns, name, true),
+            // A table can have the name of one of its fields.
+            Some((range, name)) => Ok(find(&range.columns, name, false)?.or(find(&self.columns, path, false)?)),
+            None => find(&self.columns, path, is_exact),
+        }
+    }
+}
+
+pub(super) fn find<'c>(columns: &'c [Named], path: &[Ident], is_exact: bool) -> Result<Option<&'c Named>> {
+    let by_rule = path.iter().map(normalized).collect::<Vec<_>>().join(".");
+    let mut found: Vec<_> = columns.iter().filter(|column| column.name == by_rule).collect();
+    if found.is_empty() && !is_exact && path.iter().all(|part| part.quote_style.is_none()) {
+        let written = path.iter().map(|part| part.value.as_str()).collect::<Vec<_>>().join(".");
+        found.extend(columns.iter().filter(|column| column.name.eq_ignore_ascii_case(&written)));
+        if found.iter().any(|column| column.name == written) {
+            found.retain(|column| column.name == written);
+        }
+    }
+    match found[..] {
+        [first, ..] if found.iter().any(|other| other.value != first.value) => {
+            Err(invalid("42702", format!("column reference \"{by_rule}\" is ambiguous")))
+        }
+        _ => Ok(found.first().copied()),
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn in_scope<T>(&mut self, scope: &mut Scope, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.scopes.push(std::mem::take(scope));
+        let result = work(self);
+        *scope = self.scopes.pop().expect("scopes are balanced");
+        result
+    }
+
+    pub(super) fn find_column(&self, path: &[Ident]) -> Result<Option<Named>> {
+        for is_exact in [true, false] {
+            for scope in self.scopes.iter().rev() {
+                if let Some(column) = scope.column(path, is_exact)? {
+                    return Ok(Some(column.clone()));
+                }
+                // An inner table hides an outer one with its name.
+                if path.len() > 1 && scope.range(&path[..path.len() - 1]).is_some() {
+                    break;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// A column, else a table's whole row, else a fallback.
+    pub(super) fn reference(&mut self, path: &[Ident]) -> Result<Scalar> {
+        if let Some(column) = self.find_column(path)? {
+            return Ok(column.value);
+        }
+        if self.range(path).is_ok() {
+            return self.whole_row(path);
+        }
+        let name = &path[path.len() - 1..];
+        if let Some(scope) = self.scopes.last().filter(|scope| path.len() == 1 || scope.range(&path[..1]).is_some())
+            && let Some(fallback) = find(&scope.fallbacks, name, false)?
+        {
+            return self.copy(&fallback.value.clone());
+        }
+        let name = path.iter().map(normalized).collect::<Vec<_>>().join(".");
+        let advice = "To read a field that the sampled rows lack, use value ->> 'NAME'.";
+        Err(Fault::NoColumn.because(format!("column \"{name}\" does not exist. {advice}")))
+    }
+
+    pub(super) fn range(&self, path: &[Ident]) -> Result<&Range> {
+        let missing = || Fault::NoTopic.because(format!("missing FROM-clause entry for table \"{}\"", table_name(path).name));
+        self.scopes.iter().rev().find_map(|scope| scope.range(path)).ok_or_else(missing)
+    }
+
+    pub(super) fn whole_row(&mut self, path: &[Ident]) -> Result<Scalar> {
+        let range = self.range(path)?;
+        if range.is_scalar {
+            return Ok(range.columns[0].value.clone());
+        }
+        let (names, values): (_, Vec<_>) = range.columns.iter().map(|it| (it.name.clone(), it.value.clone())).unzip();
+        let row = Scalar::new(Type::Record, Kind::Record(names), values).only_if(range.is_present.clone());
+        self.copy(&row)
+    }
+}

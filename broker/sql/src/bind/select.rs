@@ -1,0 +1,240 @@
+//! Binds one `SELECT`, with the `ORDER BY` that follows it.
+
+use datafusion::logical_expr::{JoinType, WindowFrame};
+use datafusion::sql::sqlparser::ast::{
+    self, BinaryOperator, Distinct, ExcludeSelectItem, Expr, GroupByExpr, Ident, NamedWindowDefinition, NamedWindowExpr, OrderByExpr,
+    Select, SelectItem, SelectItemQualifiedWildcardKind, WildcardAdditionalOptions, WindowSpec,
+};
+use values::{Type, Value};
+
+use super::aggregate::direction;
+use super::names::{self, normalized};
+use super::query::Output;
+use super::scope::{Named, Scope, find};
+use super::window::Over;
+use super::{Binder, MAX_COLUMNS, invalid, reject, unsupported};
+use crate::tree::{Comparison, Direction, Kind, Op, Relation, Scalar};
+use crate::{Fault, Result};
+
+/// The expressions that are computed after `WHERE`.
+struct Computed {
+    outputs: Vec<Named>,
+    sort_keys: Vec<Scalar>,
+    distinct_on: Vec<Scalar>,
+    having: Scalar,
+    qualify: Scalar,
+}
+
+impl Computed {
+    fn all(&mut self) -> Vec<&mut Scalar> {
+        let outputs = self.outputs.iter_mut().map(|output| &mut output.value);
+        outputs.chain(&mut self.sort_keys).chain(&mut self.distinct_on).chain([&mut self.having, &mut self.qualify]).collect()
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn select(&mut self, select: &Select, order: &[OrderByExpr]) -> Result<Output> {
+        if select.into.is_some() {
+            return Err(Fault::ReadOnly.because("cannot execute SELECT INTO: SQL is read-only"));
+        }
+        reject([
+            (select.top.is_some(), "TOP"),
+            (select.exclude.is_some() || select.value_table_mode.is_some() || select.select_modifiers.is_some(), "this SELECT"),
+            (!select.lateral_views.is_empty(), "LATERAL VIEW"),
+            (select.prewhere.is_some(), "PREWHERE"),
+            (!select.connect_by.is_empty(), "CONNECT BY"),
+            (!select.cluster_by.is_empty() || !select.distribute_by.is_empty() || !select.sort_by.is_empty(), "this BY clause"),
+        ])?;
+        let (input, mut scope) = self.from(&select.from)?;
+        self.in_scope(&mut scope, |this| {
+            let input = this.selection(input, select.selection.as_ref())?;
+            this.after_where(input, select, order)
+        })
+    }
+
+    fn scope(&mut self) -> &mut Scope {
+        self.scopes.last_mut().expect("a SELECT has a scope")
+    }
+
+    fn after_where(&mut self, mut relation: Relation, select: &Select, order: &[OrderByExpr]) -> Result<Output> {
+        for NamedWindowDefinition(name, definition) in &select.named_window {
+            let spec = match definition {
+                NamedWindowExpr::WindowSpec(spec) => self.inherit(spec)?,
+                NamedWindowExpr::NamedWindow(base) => {
+                    self.inherit(&WindowSpec { window_name: Some(base.clone()), partition_by: Vec::new(), order_by: Vec::new(), window_frame: None })?
+                }
+            };
+            self.scope().windows.push((normalized(name), spec));
+        }
+        let mut outputs = self.outputs(&select.projection)?;
+        let is_distinct = select.distinct == Some(Distinct::Distinct);
+        if is_distinct {
+            for output in &mut outputs {
+                output.value = self.key(output.value.clone())?;
+            }
+        }
+        self.scope().fallbacks.extend(outputs.iter().cloned());
+        let grouping = self.grouping(&select.group_by, &outputs)?;
+        let (sort_keys, directions) = self.order_by(order, &outputs)?;
+        let on = if let Some(Distinct::On(keys)) = &select.distinct { &keys[..] } else { &[] };
+        let on = on.iter().map(|key| self.output_or_expression(key, &outputs, "DISTINCT ON").and_then(|key| self.key(key)));
+        let distinct_on = on.collect::<Result<Vec<_>>>()?;
+        let (having, qualify) = (self.condition(select.having.as_ref(), "HAVING")?, self.condition(select.qualify.as_ref(), "QUALIFY")?);
+        if having.contains(|kind| kind.is_window() || kind.returns_set()) || qualify.contains(Kind::returns_set) {
+            return Err(invalid("42P20", "window and set-returning functions are not allowed in HAVING"));
+        }
+        if is_distinct && !sort_keys.iter().all(|key| outputs.iter().any(|output| output.value == *key)) {
+            return Err(invalid("42P10", "for SELECT DISTINCT, ORDER BY expressions must appear in select list"));
+        }
+        let leading = sort_keys.iter().take_while(|key| distinct_on.contains(key)).count();
+        if leading < sort_keys.len() && !distinct_on.iter().all(|key| sort_keys[..leading].contains(key)) {
+            return Err(invalid("42P10", "SELECT DISTINCT ON expressions must match initial ORDER BY expressions"));
+        }
+        let mut computed = Computed { outputs, sort_keys, distinct_on, having, qualify };
+        let has_keys = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+        if has_keys || select.having.is_some() || computed.all().iter().any(|it| it.contains(Kind::is_aggregate)) {
+            relation = self.group(relation, grouping, &mut computed.all())?.filter(computed.having.clone());
+        }
+        relation = self.apply_windows(relation, &mut computed.all()).filter(computed.qualify.clone());
+        relation = self.expand_sets(relation, &mut computed.all());
+        self.finish_select(relation, computed, directions, is_distinct)
+    }
+
+    /// Computes the outputs, then applies `DISTINCT` and sorts.
+    fn finish_select(&mut self, input: Relation, mut computed: Computed, order: Vec<Direction>, is_distinct: bool) -> Result<Output> {
+        let mut columns: Vec<(_, Scalar)> = Vec::new();
+        let (outputs, mut scalars) = (computed.outputs.len(), computed.all());
+        scalars.truncate(scalars.len() - 2);
+        // An unknown literal stays one until a UNION or the client gives it a type.
+        for (at, scalar) in scalars.into_iter().enumerate().filter(|(_, scalar)| scalar.of != Type::Unknown) {
+            let known = columns.iter().position(|(_, known)| at >= outputs && known == scalar);
+            if known.is_none() {
+                columns.push(self.column_for(scalar.clone()));
+            }
+            *scalar = columns[known.unwrap_or(columns.len() - 1)].0.read();
+        }
+        let mut relation = input.compute(Op::Project, columns);
+        if is_distinct {
+            relation = distinct(relation);
+        }
+        if !computed.distinct_on.is_empty() {
+            let keys = [&computed.distinct_on[..], &computed.sort_keys].concat();
+            let mut number = Over { keys, order: order.clone(), frame: WindowFrame::new(None), ignores_nulls: false }.row_number()?;
+            relation = self.apply_windows(relation, &mut [&mut number]);
+            relation = relation.filter(Scalar::test(Kind::Compare(Comparison::Equal), [number, Scalar::constant(Type::Int8, 1)]));
+        }
+        if !order.is_empty() {
+            relation = relation.then(Op::Sort(order), computed.sort_keys, &[]);
+        }
+        Ok(Output { relation, columns: computed.outputs })
+    }
+
+    fn condition(&mut self, condition: Option<&Expr>, clause: &str) -> Result<Scalar> {
+        condition.map_or(Ok(Scalar::truth(true)), |it| self.expression(it).and_then(|it| self.boolean(it, clause)))
+    }
+
+    /// Applies `WHERE`. Its `EXISTS` and `IN` conditions become joins where they can.
+    fn selection(&mut self, mut input: Relation, condition: Option<&Expr>) -> Result<Relation> {
+        let (mut pending, mut filters, mut joins) = (Vec::from_iter(condition), Vec::new(), Vec::new());
+        while let Some(condition) = pending.pop() {
+            match condition {
+                Expr::Nested(inner) => pending.push(inner),
+                Expr::BinaryOp { left, op: BinaryOperator::And, right } => pending.extend([&**right, &**left]),
+                _ => {
+                    let bound = self.row_expression(condition, "WHERE").and_then(|it| self.boolean(it, "WHERE"))?;
+                    match super::semi_join::of(&bound, &input) {
+                        Some(join) => joins.push(join),
+                        None => filters.push(bound),
+                    }
+                }
+            }
+        }
+        input = input.filter(Scalar::all(filters));
+        Ok(joins.into_iter().fold(input, |input, (right, kind, on): (_, JoinType, _)| input.join(right, kind, on)))
+    }
+
+    fn outputs(&mut self, items: &[SelectItem]) -> Result<Vec<Named>> {
+        let mut outputs = Vec::new();
+        for item in items {
+            match item {
+                SelectItem::UnnamedExpr(expression) => {
+                    let column = match expression {
+                        Expr::Identifier(name) => self.find_column(std::slice::from_ref(name))?,
+                        Expr::CompoundIdentifier(path) => self.find_column(path)?,
+                        _ => None,
+                    };
+                    let name = column.map_or_else(|| names::of_column(expression), |column| column.name);
+                    outputs.push(Named { name, value: self.expression(expression)? });
+                }
+                // PostgreSQL would concatenate the strings, or fail.
+                SelectItem::ExprWithAlias { expr: Expr::Value(_), alias } if alias.quote_style == Some('\'') => {
+                    return Err(Fault::Syntax.because(format!("syntax error at or near {alias}")));
+                }
+                SelectItem::ExprWithAlias { expr, alias } => {
+                    // An alias that names a mixed-case field keeps that field's case.
+                    let field = self.find_column(std::slice::from_ref(alias)).ok().flatten();
+                    outputs.push(Named { name: field.map_or_else(|| normalized(alias), |it| it.name), value: self.expression(expr)? });
+                }
+                SelectItem::Wildcard(_) if self.scope().ranges.is_empty() => {
+                    return Err(Fault::Syntax.because("SELECT * with no tables specified is not valid"));
+                }
+                SelectItem::Wildcard(options) => outputs.extend(without_excluded(self.scope().columns.clone(), options)?),
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), options) => {
+                    outputs.extend(without_excluded(self.range(&names::parts(table))?.columns.clone(), options)?);
+                }
+                other => return Err(unsupported(format!("the select item {other}"))),
+            }
+            if outputs.len() > MAX_COLUMNS {
+                return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_COLUMNS} columns")));
+            }
+        }
+        Ok(outputs)
+    }
+
+    pub(super) fn order_by(&mut self, keys: &[OrderByExpr], outputs: &[Named]) -> Result<(Vec<Scalar>, Vec<Direction>)> {
+        let bound = |key: &OrderByExpr| {
+            let scalar = self.output_or_expression(&key.expr, outputs, "ORDER BY")?;
+            Ok((self.key(scalar)?, direction(key)?))
+        };
+        keys.iter().map(bound).collect()
+    }
+
+    /// An output column by its position or name, or else an expression.
+    pub(super) fn output_or_expression(&mut self, key: &Expr, outputs: &[Named], clause: &str) -> Result<Scalar> {
+        let output = match key {
+            Expr::Nested(inner) => return self.output_or_expression(inner, outputs, clause),
+            Expr::Identifier(name) => find(outputs, std::slice::from_ref(name), false)?,
+            Expr::Value(literal) if !matches!(literal.value, ast::Value::Placeholder(_) | ast::Value::Boolean(_)) => {
+                let constant = self.expression(key)?;
+                let Some(Value::Int(position)) = constant.value() else {
+                    return Err(Fault::Syntax.because(format!("non-integer constant in {clause}")));
+                };
+                let output = usize::try_from(position - 1).ok().and_then(|at| outputs.get(at));
+                Some(output.ok_or_else(|| invalid("42P10", format!("{clause} position {position} is not in select list")))?)
+            }
+            _ => None,
+        };
+        output.map_or_else(|| self.expression(key), |output| Ok(output.value.clone())).and_then(|key| self.copy(&key))
+    }
+}
+
+pub(super) fn distinct(relation: Relation) -> Relation {
+    let keys: Vec<_> = relation.columns.iter().map(|column| (*column, column.read())).collect();
+    relation.compute(Op::Aggregate, keys)
+}
+
+fn without_excluded(mut columns: Vec<Named>, options: &WildcardAdditionalOptions) -> Result<Vec<Named>> {
+    let has_others = options.opt_ilike.is_some() || options.opt_replace.is_some() || options.opt_rename.is_some();
+    reject([(has_others || options.opt_except.is_some(), "this option of *")])?;
+    let excluded: Vec<Vec<Ident>> = match &options.opt_exclude {
+        Some(ExcludeSelectItem::Single(name)) => vec![names::parts(name)],
+        Some(ExcludeSelectItem::Multiple(all)) => all.iter().map(names::parts).collect(),
+        None => Vec::new(),
+    };
+    for path in excluded {
+        let missing = || Fault::NoColumn.because("a column in EXCLUDE does not exist");
+        let name = find(&columns, &path, false)?.ok_or_else(missing)?.name.clone();
+        columns.retain(|column| column.name != name);
+    }
+    Ok(columns)
+}

@@ -1,0 +1,40 @@
+//! Turns `[NOT] EXISTS` and `IN` conditions into joins, which need no memory for the subquery's rows.
+
+use datafusion::logical_expr::JoinType;
+
+use crate::tree::{Column, Comparison, Kind, Mode, Op, Relation, Scalar};
+
+/// The right side, kind and condition of the join that filters `input` as this condition does.
+pub(super) fn of(condition: &Scalar, input: &Relation) -> Option<(Relation, JoinType, Scalar)> {
+    let (kind, subquery, value) = match (&condition.kind, &condition.operands[..]) {
+        (Kind::Not, [operand]) => (JoinType::LeftAnti, operand, None),
+        (Kind::In(_), [value, array]) => (JoinType::LeftSemi, array, Some(value)),
+        _ => (JoinType::LeftSemi, condition, None),
+    };
+    let Kind::Subquery(subquery) = &subquery.kind else { return None };
+    let is_joined = |scalar: &Scalar| scalar.columns().iter().any(|id| input.has(*id));
+    let is_correlated = |relation: &Relation| relation.outer_columns().keys().any(|id| input.has(*id));
+    if subquery.mode != if value.is_some() { Mode::Array } else { Mode::Exists } || subquery.is_volatile {
+        return None;
+    }
+    // Skips projections, and keeps what they compute for the compared column.
+    let (mut relation, mut compared) = (&subquery.relation, subquery.relation.columns.first().map(|it| it.read()));
+    while matches!(relation.op, Op::Project) {
+        compared.iter_mut().for_each(|compared| inline(compared, &relation.columns, &relation.scalars));
+        relation = &relation.inputs[0];
+    }
+    let (mut on, mut right) = (Vec::new(), relation.clone());
+    if matches!(relation.op, Op::Filter) {
+        let (correlated, others): (Vec<_>, Vec<_>) = relation.scalars[0].clone().conjuncts().into_iter().partition(is_joined);
+        (on, right) = (correlated, relation.inputs[0].clone().filter(Scalar::all(others)));
+    }
+    on.extend(value.zip(compared).map(|(value, compared)| Scalar::test(Kind::Compare(Comparison::Equal), [value.clone(), compared])));
+    (!is_correlated(&right) && on.iter().any(is_joined)).then(|| (right, kind, Scalar::all(on)))
+}
+
+fn inline(scalar: &mut Scalar, columns: &[Column], computed: &[Scalar]) {
+    match columns.iter().position(|column| scalar.kind == Kind::Column(column.id)) {
+        Some(at) => *scalar = computed[at].clone(),
+        None => scalar.operands.iter_mut().for_each(|operand| inline(operand, columns, computed)),
+    }
+}

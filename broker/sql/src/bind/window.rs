@@ -1,0 +1,206 @@
+//! Binds calls of window functions.
+
+use datafusion::functions_window::{cume_dist, lead_lag, nth_value, ntile, rank, row_number};
+use datafusion::logical_expr::{WindowFrame, WindowFrameBound, WindowFrameUnits};
+use datafusion::scalar::ScalarValue;
+use datafusion::sql::sqlparser::ast::{self, Expr, FunctionArguments, Ident, NullTreatment, WindowSpec, WindowType};
+use values::{Type, Value};
+
+use super::aggregate::is_aggregate;
+use super::call::positional;
+use super::names::normalized;
+use super::{Binder, invalid, unsupported};
+use crate::tree::{AggregateCall, Direction, Kind, Reducer, Scalar, WindowCall};
+use crate::{Fault, Result};
+
+const DAY_MICROS: i64 = 86_400_000_000;
+
+/// A bound `OVER` clause.
+pub(super) struct Over {
+    /// The partition keys, then the sort keys.
+    pub(super) keys: Vec<Scalar>,
+    pub(super) order: Vec<Direction>,
+    pub(super) frame: WindowFrame,
+    pub(super) ignores_nulls: bool,
+}
+
+impl Over {
+    fn call(&self, of: Type, function: AggregateCall, mut operands: Vec<Scalar>) -> Result<Scalar> {
+        operands.extend(self.keys.iter().cloned());
+        if operands.iter().any(|it| it.contains(|kind| kind.is_window() || kind.returns_set())) {
+            return Err(invalid("42P20", "window function calls cannot contain window or set-returning functions"));
+        }
+        let call = WindowCall {
+            function,
+            partitions: self.keys.len() - self.order.len(),
+            order: self.order.clone(),
+            frame: self.frame.clone(),
+            ignores_nulls: self.ignores_nulls,
+        };
+        Ok(Scalar::new(of, Kind::Window(Box::new(call)), operands))
+    }
+
+    fn function(&self, of: Type, function: std::sync::Arc<datafusion::logical_expr::WindowUDF>, arguments: &[Scalar]) -> Result<Scalar> {
+        let call = AggregateCall { reducer: Reducer::Window(function), is_distinct: false, order: Vec::new() };
+        self.call(of, call, [arguments, &[Scalar::truth(true)]].concat())
+    }
+
+    pub(super) fn row_number(&self) -> Result<Scalar> {
+        self.function(Type::Int8, row_number::row_number_udwf(), &[])
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn window_call(&mut self, name: &str, function: &ast::Function) -> Result<Scalar> {
+        let mut over = self.over(function)?;
+        let FunctionArguments::List(list) = &function.args else { return Err(unsupported(function)) };
+        if is_aggregate(name) && !name.ends_with("t_value") {
+            let (of, call, operands) = self.aggregate_parts(name, function)?;
+            if !call.order.is_empty() || (call.is_distinct && name != "count") {
+                return Err(unsupported("DISTINCT or ORDER BY in a window aggregate"));
+            }
+            return over.call(of, call, operands);
+        }
+        if function.filter.is_some() || list.duplicate_treatment.is_some() || !list.clauses.is_empty() || !function.within_group.is_empty() {
+            return Err(unsupported(function));
+        }
+        over.ignores_nulls = function.null_treatment == Some(NullTreatment::IgnoreNulls);
+        let arguments = self.expressions(list.args.iter().map(positional).collect::<Result<Vec<_>>>()?)?;
+        match (name, &arguments[..]) {
+            ("row_number", []) => over.row_number(),
+            ("rank", []) => over.function(Type::Int8, rank::rank_udwf(), &[]),
+            ("dense_rank", []) => over.function(Type::Int8, rank::dense_rank_udwf(), &[]),
+            ("percent_rank", []) => over.function(Type::Float8, rank::percent_rank_udwf(), &[]),
+            ("cume_dist", []) => over.function(Type::Float8, cume_dist::cume_dist_udwf(), &[]),
+            ("ntile", [count]) => over.function(Type::Int4, ntile::ntile_udwf(), &[self.position(name, count, 1)?]),
+            ("first_value" | "last_value", [value]) => {
+                let function = if name == "first_value" { nth_value::first_value_udwf() } else { nth_value::last_value_udwf() };
+                self.typed(value.clone()).and_then(|value| over.function(value.of, function, &[value]))
+            }
+            ("nth_value", [value, position]) => {
+                let arguments = [self.typed(value.clone())?, self.position(name, position, 1)?];
+                over.function(arguments[0].of, nth_value::nth_value_udwf(), &arguments)
+            }
+            ("lag" | "lead", [value, rest @ ..]) if rest.len() <= 2 => {
+                let offset = self.position(name, rest.first().unwrap_or(&Scalar::constant(Type::Int4, 1)), -i64::from(i32::MAX))?;
+                let (of, mut values) = self.unify([value].into_iter().chain(rest.get(1)).cloned().collect(), name)?;
+                let function = || if name == "lag" { lead_lag::lag_udwf() } else { lead_lag::lead_udwf() };
+                let value = values.remove(0);
+                let marker = if over.ignores_nulls { value.clone() } else { Scalar::truth(true) };
+                let shifted = over.function(of, function(), &[value, offset.clone()])?;
+                // DataFusion takes only a constant default.
+                let Some(default) = values.pop() else { return Ok(shifted) };
+                let is_outside = Scalar::test(Kind::IsNull { negated: false }, [over.function(marker.of, function(), &[marker, offset])?]);
+                Ok(Scalar::new(of, Kind::Case, [is_outside, default, shifted]))
+            }
+            _ => Err(invalid("42883", format!("window function {name} does not exist, or has other arguments"))),
+        }
+    }
+
+    fn position(&mut self, function: &str, argument: &Scalar, least: i64) -> Result<Scalar> {
+        let is_integer = argument.of.is_integer() || argument.of == Type::Unknown;
+        let position = self.convert(argument.clone(), Type::Int4)?;
+        match position.value() {
+            Some(Value::Int(number)) if is_integer && *number >= least => Ok(position),
+            // A parameter has no value while its statement is described.
+            Some(Value::Null) if self.parameters.iter().any(|it| it.is_unbound) => Ok(Scalar::constant(Type::Int4, 1)),
+            _ => Err(Fault::Unsupported.because(format!("{function} requires a constant integer of at least {least}"))),
+        }
+    }
+
+    fn over(&mut self, function: &ast::Function) -> Result<Over> {
+        let spec = match &function.over {
+            Some(WindowType::NamedWindow(name)) => self.named_window(name)?,
+            Some(WindowType::WindowSpec(spec)) => self.inherit(spec)?,
+            None => unreachable!("the call has an OVER clause"),
+        };
+        let partitions = spec.partition_by.iter().map(|key| self.expression(key).and_then(|key| self.key(key)));
+        let mut keys = partitions.collect::<Result<Vec<_>>>()?;
+        let (mut sort_keys, order) = self.sort_keys(&spec.order_by)?;
+        let frame = match &spec.window_frame {
+            Some(frame) => self.frame(frame, &mut sort_keys)?,
+            None => WindowFrame::new((!order.is_empty()).then_some(false)),
+        };
+        keys.extend(sort_keys);
+        Ok(Over { keys, order, frame, ignores_nulls: false })
+    }
+
+    fn named_window(&self, name: &Ident) -> Result<WindowSpec> {
+        let found = self.scopes.last().and_then(|scope| scope.windows.iter().find(|(known, _)| *known == normalized(name)));
+        found.map(|(_, spec)| spec.clone()).ok_or_else(|| invalid("42704", format!("window \"{name}\" does not exist")))
+    }
+
+    /// Completes a window that starts with the name of another.
+    pub(super) fn inherit(&self, spec: &WindowSpec) -> Result<WindowSpec> {
+        let Some(name) = &spec.window_name else { return Ok(spec.clone()) };
+        let mut base = self.named_window(name)?;
+        if !spec.partition_by.is_empty() || base.window_frame.is_some() || !(spec.order_by.is_empty() || base.order_by.is_empty()) {
+            return Err(invalid("42P20", format!("cannot override a clause of window \"{name}\"")));
+        }
+        base.order_by.extend(spec.order_by.iter().cloned());
+        base.window_frame.clone_from(&spec.window_frame);
+        Ok(base)
+    }
+
+    fn frame(&mut self, frame: &ast::WindowFrame, keys: &mut [Scalar]) -> Result<WindowFrame> {
+        use ast::WindowFrameBound::{CurrentRow, Following, Preceding};
+        let units = WindowFrameUnits::from(frame.units);
+        let (start, end) = (&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&CurrentRow));
+        if matches!((start, end), (Following(None), _) | (_, Preceding(None)) | (CurrentRow, Preceding(_)) | (Following(_), CurrentRow | Preceding(_))) {
+            return Err(invalid("42P20", "the window frame ends before it starts"));
+        }
+        let mut bound = |bound: &ast::WindowFrameBound| -> Result<_> {
+            let mut offset = |offset: &Option<Box<Expr>>| match offset {
+                Some(offset) => self.frame_offset(offset, units, keys),
+                None => Ok(ScalarValue::UInt64(None)),
+            };
+            Ok(match bound {
+                CurrentRow => WindowFrameBound::CurrentRow,
+                Preceding(rows) => WindowFrameBound::Preceding(offset(rows)?),
+                Following(rows) => WindowFrameBound::Following(offset(rows)?),
+            })
+        };
+        let (start, end) = (bound(start)?, bound(end)?);
+        match units {
+            WindowFrameUnits::Groups if keys.is_empty() => Err(invalid("42P20", "GROUPS mode requires an ORDER BY clause")),
+            // All rows are peers.
+            WindowFrameUnits::Range if keys.is_empty() => Ok(WindowFrame::new(None)),
+            _ => Ok(WindowFrame::new_bounds(units, start, end)),
+        }
+    }
+
+    fn frame_offset(&mut self, offset: &Expr, units: WindowFrameUnits, keys: &mut [Scalar]) -> Result<ScalarValue> {
+        let offset = match offset {
+            // The parser takes every string here for an interval.
+            Expr::Interval(interval) if interval.leading_field.is_none() => self.expression(&interval.value)?,
+            _ => self.expression(offset)?,
+        };
+        let (is_range, is_utc) = (units == WindowFrameUnits::Range, self.runtime.session.zone.name() == "UTC");
+        let to = match keys {
+            _ if !is_range => Type::Int8,
+            [key] if key.of.is_integer() && (offset.of.is_integer() || offset.of == Type::Unknown) => Type::Int8,
+            [key] if matches!(key.of, Type::Float4 | Type::Float8) => Type::Float8,
+            [key] if matches!(key.of, Type::Date | Type::Timestamp | Type::TimestampTz) => {
+                if key.of == Type::Date {
+                    *key = self.convert(key.clone(), Type::Timestamp)?;
+                }
+                Type::Interval
+            }
+            [key] => return Err(unsupported(format!("RANGE with an offset of type {} for type {}", offset.of, key.of))),
+            _ => return Err(invalid("42P20", "RANGE with an offset requires exactly one ORDER BY column")),
+        };
+        let offset = match self.convert(offset, to)?.value() {
+            Some(Value::Null) if self.parameters.iter().any(|it| it.is_unbound) => Some(ScalarValue::UInt64(Some(0))),
+            Some(Value::Int(count)) if !is_range => u64::try_from(*count).ok().map(|it| it.min(1 << 48).into()),
+            Some(Value::Int(distance)) if *distance >= 0 => Some((*distance).into()),
+            Some(Value::Float(distance)) if *distance >= 0.0 && distance.is_finite() => Some((*distance).into()),
+            // Months, and days with daylight saving time, have no fixed length.
+            Some(Value::Interval(it)) if it.months == 0 && (it.days == 0 || is_utc || keys[0].of == Type::Timestamp) => {
+                let micros = i64::from(it.days).checked_mul(DAY_MICROS).and_then(|days| days.checked_add(it.micros));
+                micros.filter(|micros| *micros >= 0).map(ScalarValue::from)
+            }
+            _ => None,
+        };
+        offset.ok_or_else(|| Fault::Unsupported.because("a frame offset must be a constant of fixed length that is not negative"))
+    }
+}

@@ -1,0 +1,325 @@
+//! Adapts row-wise aggregates to DataFusion, and adds `DISTINCT`, `ORDER BY`, `FILTER` and moving window frames to them.
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::error::{DataFusionError, Result as Planned};
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
+use datafusion::scalar::ScalarValue;
+use values::{Aggregate, Call, Type, Value};
+
+use super::{Runtime, arrays};
+use crate::Result;
+use crate::tree::{AggregateCall, Direction, Scalar, Shared};
+
+const ELEMENT: &[Type] = &[Type::AnyElement];
+pub(crate) static MIN: Aggregate = Aggregate::new("min", ELEMENT, Type::AnyElement, || choose(|order| order.is_le()));
+pub(crate) static MAX: Aggregate = Aggregate::new("max", ELEMENT, Type::AnyElement, || choose(|order| order.is_ge()));
+pub(crate) static FIRST: Aggregate = Aggregate::new("first_value", ELEMENT, Type::AnyElement, || choose(|_| false)).strict_in(0);
+pub(crate) static LAST: Aggregate = Aggregate::new("last_value", ELEMENT, Type::AnyElement, || choose(|_| true)).strict_in(0);
+
+/// Keeps one value. `replaces` decides by how the next value compares with it.
+struct Choice {
+    replaces: fn(Ordering) -> bool,
+    chosen: Option<(Value, usize)>,
+}
+
+fn choose(replaces: fn(Ordering) -> bool) -> Box<dyn values::Accumulator> {
+    Box::new(Choice { replaces, chosen: None })
+}
+
+impl values::Accumulator for Choice {
+    fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> values::Result<()> {
+        let next = &arguments[0];
+        if self.chosen.as_ref().is_none_or(|(chosen, _)| (self.replaces)(values::compare(call.returns, next, chosen))) {
+            self.chosen = Some((next.clone(), next.size()));
+        }
+        Ok(())
+    }
+
+    fn result(&self, _: &Call<'_>) -> values::Result<Value> {
+        Ok(self.chosen.as_ref().map(|(value, _)| value.clone()).into())
+    }
+
+    fn size(&self) -> usize {
+        self.chosen.as_ref().map_or(0, |(_, size)| *size)
+    }
+}
+
+/// One call. Its columns are the arguments, the sort keys, and the filter.
+pub(super) struct Rowwise {
+    aggregate: &'static Aggregate,
+    /// Of the arguments and the sort keys.
+    types: Vec<Type>,
+    arguments: usize,
+    returns: Type,
+    is_distinct: bool,
+    order: Vec<Direction>,
+    runtime: Arc<Runtime>,
+    signature: Signature,
+}
+
+/// The state of one group.
+struct Group {
+    state: Box<dyn values::Accumulator>,
+    /// Kept instead if they must be sorted, or can leave a window frame. Skipped rows are empty.
+    rows: VecDeque<Vec<Value>>,
+    row_bytes: usize,
+}
+
+impl Rowwise {
+    pub(super) fn function(
+        aggregate: &'static Aggregate,
+        call: &AggregateCall,
+        operands: &[Scalar],
+        returns: Type,
+        runtime: &Arc<Runtime>,
+    ) -> Arc<AggregateUDF> {
+        let types: Vec<_> = operands[..operands.len() - 1].iter().map(|operand| operand.of).collect();
+        let rowwise = Rowwise {
+            aggregate,
+            arguments: types.len() - call.order.len(),
+            types,
+            returns,
+            is_distinct: call.is_distinct,
+            order: call.order.clone(),
+            runtime: runtime.clone(),
+            signature: Signature::variadic_any(Volatility::Immutable),
+        };
+        Arc::new(AggregateUDF::from(Shared(Arc::new(rowwise))))
+    }
+
+    fn call(&self) -> Call<'_> {
+        Call { types: &self.types[..self.arguments], returns: self.returns, session: &self.runtime.session }
+    }
+
+    fn start(&self) -> Group {
+        Group { state: (self.aggregate.start)(), rows: VecDeque::new(), row_bytes: 0 }
+    }
+
+    /// Replaces `row` with the values at this position, or empties it if they are skipped.
+    fn read(&self, columns: &[ArrayRef], at: usize, row: &mut Vec<Value>) -> Result<()> {
+        row.clear();
+        let filter = columns[self.types.len()].as_boolean();
+        if filter.is_valid(at) && filter.value(at) && columns[..self.aggregate.strict_arguments].iter().all(|it| it.is_valid(at)) {
+            for (column, of) in columns.iter().zip(&self.types) {
+                row.push(arrays::get(column, *of, at)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_sorted(&self) -> bool {
+        self.is_distinct || !self.order.is_empty()
+    }
+
+    fn add(&self, group: &mut Group, row: &[Value], is_sliding: bool) -> Result<()> {
+        if is_sliding || (self.is_sorted() && !row.is_empty()) {
+            group.row_bytes += row_bytes(row);
+            group.rows.push_back(row.to_vec());
+        } else if !row.is_empty() {
+            group.state.add(row, &self.call())?;
+        }
+        Ok(())
+    }
+
+    fn result(&self, group: &Group) -> Result<Value> {
+        if group.rows.is_empty() {
+            return Ok(group.state.result(&self.call())?);
+        }
+        self.runtime.check_awaited()?;
+        let mut rows: Vec<_> = group.rows.iter().filter(|row| !row.is_empty()).collect();
+        if self.is_sorted() {
+            rows.sort_by_cached_key(|row| self.sort_key(row));
+        }
+        if self.is_distinct {
+            rows.dedup_by_key(|row| self.sort_key(row));
+        }
+        let mut state = (self.aggregate.start)();
+        rows.iter().try_for_each(|row| state.add(&row[..self.arguments], &self.call()))?;
+        Ok(state.result(&self.call())?)
+    }
+
+    fn sort_key(&self, row: &[Value]) -> Vec<u8> {
+        let mut key = Vec::new();
+        for (at, direction) in (self.arguments..).zip(&self.order) {
+            key.push(u8::from(row[at].is_null() != direction.nulls_first));
+            let start = key.len();
+            values::sort_key(self.types[at], &row[at], &mut key);
+            if direction.is_descending {
+                key[start..].iter_mut().for_each(|byte| *byte = !*byte);
+            }
+        }
+        if self.is_distinct {
+            (0..self.arguments).for_each(|at| values::sort_key(self.types[at], &row[at], &mut key));
+        }
+        key
+    }
+}
+
+fn row_bytes(row: &[Value]) -> usize {
+    size_of::<Vec<Value>>() + row.iter().map(Value::size).sum::<usize>()
+}
+
+impl Group {
+    fn size(&self) -> usize {
+        size_of::<Group>() + size_of_val(&*self.state) + self.state.size() + self.row_bytes
+    }
+}
+
+impl Shared<Rowwise> {
+    fn single(&self, is_sliding: bool) -> Box<dyn Accumulator> {
+        Box::new(Single { call: self.clone(), group: self.start(), is_sliding, results: self.runtime.reservation() })
+    }
+}
+
+impl AggregateUDFImpl for Shared<Rowwise> {
+    fn name(&self) -> &str {
+        self.aggregate.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Planned<DataType> {
+        Ok(arrays::layout(self.returns))
+    }
+
+    fn default_value(&self, _: &DataType) -> Planned<ScalarValue> {
+        Ok(arrays::literal(self.returns, &self.result(&self.start())?)?)
+    }
+
+    fn accumulator(&self, _: AccumulatorArgs<'_>) -> Planned<Box<dyn Accumulator>> {
+        Ok(self.single(false))
+    }
+
+    fn create_sliding_accumulator(&self, _: AccumulatorArgs<'_>) -> Planned<Box<dyn Accumulator>> {
+        Ok(self.single(true))
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs<'_>) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, _: AccumulatorArgs<'_>) -> Planned<Box<dyn GroupsAccumulator>> {
+        Ok(Box::new(Groups { call: self.clone(), groups: Vec::new(), bytes: 0 }))
+    }
+}
+
+/// DataFusion asks for partial states only to spill them.
+fn cannot_spill<T>() -> Planned<T> {
+    Err(DataFusionError::ResourcesExhausted("aggregate states are not spilled".to_owned()))
+}
+
+/// For a query without `GROUP BY`, or one partition of a window.
+struct Single {
+    call: Shared<Rowwise>,
+    group: Group,
+    is_sliding: bool,
+    /// A window keeps a result for each row, which DataFusion does not count.
+    results: MemoryReservation,
+}
+
+impl Accumulator for Single {
+    fn update_batch(&mut self, columns: &[ArrayRef]) -> Planned<()> {
+        let mut row = Vec::new();
+        for at in 0..columns[0].len() {
+            self.call.read(columns, at, &mut row)?;
+            self.call.add(&mut self.group, &row, self.is_sliding)?;
+        }
+        Ok(())
+    }
+
+    fn retract_batch(&mut self, columns: &[ArrayRef]) -> Planned<()> {
+        for row in self.group.rows.drain(..columns[0].len()) {
+            self.group.row_bytes -= row_bytes(&row);
+        }
+        Ok(())
+    }
+
+    fn supports_retract_batch(&self) -> bool {
+        self.is_sliding
+    }
+
+    fn evaluate(&mut self) -> Planned<ScalarValue> {
+        let result = self.call.result(&self.group)?;
+        self.results.try_grow(result.size() - size_of::<Value>())?;
+        Ok(arrays::literal(self.call.returns, &result)?)
+    }
+
+    fn size(&self) -> usize {
+        self.group.size()
+    }
+
+    fn state(&mut self) -> Planned<Vec<ScalarValue>> {
+        cannot_spill()
+    }
+
+    fn merge_batch(&mut self, _: &[ArrayRef]) -> Planned<()> {
+        cannot_spill()
+    }
+}
+
+impl fmt::Debug for Single {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.call.aggregate.name)
+    }
+}
+
+struct Groups {
+    call: Shared<Rowwise>,
+    groups: Vec<Group>,
+    bytes: usize,
+}
+
+impl GroupsAccumulator for Groups {
+    fn update_batch(&mut self, columns: &[ArrayRef], groups: &[usize], _: Option<&BooleanArray>, count: usize) -> Planned<()> {
+        while self.groups.len() < count {
+            let group = self.call.start();
+            self.bytes += group.size();
+            self.groups.push(group);
+        }
+        let mut row = Vec::new();
+        for (at, group) in groups.iter().enumerate() {
+            let group = &mut self.groups[*group];
+            self.bytes -= group.size();
+            self.call.read(columns, at, &mut row)?;
+            self.call.add(group, &row, false)?;
+            self.bytes += group.size();
+        }
+        Ok(())
+    }
+
+    fn evaluate(&mut self, emit_to: EmitTo) -> Planned<ArrayRef> {
+        let groups = emit_to.take_needed(&mut self.groups);
+        let mut results = arrays::Builder::new(self.call.returns, groups.len());
+        for group in groups {
+            self.bytes -= group.size();
+            results.push(&self.call.result(&group)?);
+        }
+        Ok(results.finish())
+    }
+
+    fn size(&self) -> usize {
+        self.bytes
+    }
+
+    fn state(&mut self, _: EmitTo) -> Planned<Vec<ArrayRef>> {
+        cannot_spill()
+    }
+
+    fn merge_batch(&mut self, _: &[ArrayRef], _: &[usize], _: usize) -> Planned<()> {
+        cannot_spill()
+    }
+
+    fn convert_to_state(&self, _: &[ArrayRef], _: Option<&BooleanArray>) -> Planned<Vec<ArrayRef>> {
+        cannot_spill()
+    }
+}

@@ -1,0 +1,203 @@
+//! Evaluates an expression for one row.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use values::{Call, Field, Type, Value};
+
+use super::Runtime;
+use crate::tree::{Cache, Id, Kind, Overload, Scalar};
+use crate::{Fault, Result};
+
+pub(super) struct Evaluator<'a> {
+    pub(super) runtime: &'a Arc<Runtime>,
+    pub(super) column: &'a dyn Fn(Id, Type) -> Result<Value>,
+    pub(super) locals: Vec<Value>,
+}
+
+impl Evaluator<'_> {
+    pub(super) fn evaluate(&mut self, scalar: &Scalar) -> Result<Value> {
+        let (operands, session) = (&scalar.operands[..], &self.runtime.session);
+        Ok(match &scalar.kind {
+            Kind::Column(id) => (self.column)(*id, scalar.of)?,
+            Kind::Constant(value) => value.clone(),
+            Kind::Function(overload) => self.call(overload, scalar)?,
+            Kind::Library(call) => call.invoke(&self.all(operands)?, scalar)?,
+            Kind::Cast(modifiers) => {
+                let value = values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session)?;
+                self.checked(values::apply_modifiers(value, scalar.of, modifiers, session)?)?
+            }
+            Kind::TryCast => values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session).unwrap_or_default(),
+            Kind::JsonText => self.evaluate(&operands[0])?,
+            Kind::Compare(comparison) => match (self.borrow(&operands[0])?, self.borrow(&operands[1])?) {
+                (left, right) if left.is_null() || right.is_null() => Value::Null,
+                (left, right) => comparison.holds(values::compare(operands[0].of, &left, &right)).into(),
+            },
+            Kind::NotDistinct => {
+                let (left, right) = (self.borrow(&operands[0])?, self.borrow(&operands[1])?);
+                values::compare(operands[0].of, &left, &right).is_eq().into()
+            }
+            Kind::And => decide(false, operands.iter().map(|operand| self.evaluate(operand)))?,
+            Kind::Or => decide(true, operands.iter().map(|operand| self.evaluate(operand)))?,
+            Kind::Not => match self.evaluate(&operands[0])? {
+                Value::Bool(truth) => Value::Bool(!truth),
+                null => null,
+            },
+            Kind::IsNull { negated } => match &*self.borrow(&operands[0])? {
+                Value::Record(fields) => fields.iter().all(|field| field.value.is_null() != *negated).into(),
+                value => (value.is_null() != *negated).into(),
+            },
+            Kind::Case => {
+                let mut rest = operands;
+                while let [condition, result, others @ ..] = rest {
+                    if self.evaluate(condition)? == Value::Bool(true) {
+                        return self.evaluate(result);
+                    }
+                    rest = others;
+                }
+                self.evaluate(&rest[0])?
+            }
+            Kind::Coalesce => {
+                let mut results = operands.iter().map(|operand| self.evaluate(operand));
+                results.find(|result| result != &Ok(Value::Null)).transpose()?.unwrap_or_default()
+            }
+            Kind::Extreme(wanted) => {
+                let present = self.all(operands)?.into_iter().filter(|value| !value.is_null());
+                let better = |best, next| if values::compare(scalar.of, &next, &best) == *wanted { next } else { best };
+                present.reduce(better).unwrap_or_default()
+            }
+            Kind::Array => {
+                let elements = self.all(operands)?;
+                self.checked(elements.into())?
+            }
+            Kind::Record(names) => {
+                let fields = self.all(operands)?.into_iter().zip(operands).zip(names);
+                let fields = fields.map(|((value, operand), name)| Field { name: name.clone(), of: operand.of, value });
+                self.checked(Value::Record(fields.collect()))?
+            }
+            Kind::Field(at) => match self.evaluate(&operands[0])? {
+                Value::Record(mut fields) => fields.swap_remove(*at).value,
+                Value::Array(mut row) => row.swap_remove(*at),
+                null => null,
+            },
+            Kind::Let => {
+                let value = self.evaluate(&operands[0])?;
+                self.with_local(value, |this| this.evaluate(&operands[1]))?
+            }
+            Kind::Local(depth) => self.locals[self.locals.len() - 1 - depth].clone(),
+            Kind::Quantified { is_all } => self.quantified(*is_all, operands)?,
+            Kind::In(keys) => self.is_in(keys.as_ref(), &operands[0], &operands[1])?,
+            Kind::SortKey => match self.evaluate(&operands[0])? {
+                Value::Null => Value::Null,
+                value => key(operands[0].of, &value).into(),
+            },
+            Kind::Subquery(subquery) => subquery.result(&self.all(operands)?, self.runtime)?.into_owned(),
+            Kind::Zip => zip(self.all(operands)?),
+            Kind::Parameter(_) | Kind::Aggregate(_) | Kind::Grouping | Kind::Window(_) => {
+                return Err(Fault::Internal.because("an expression was not fully bound"));
+            }
+        })
+    }
+
+    /// Avoids copying a value that is the same for all rows.
+    fn borrow<'s>(&mut self, scalar: &'s Scalar) -> Result<Cow<'s, Value>> {
+        match &scalar.kind {
+            Kind::Constant(value) => Ok(Cow::Borrowed(value)),
+            Kind::Subquery(subquery) if scalar.operands.is_empty() => subquery.result(&[], self.runtime),
+            _ => self.evaluate(scalar).map(Cow::Owned),
+        }
+    }
+
+    fn all(&mut self, operands: &[Scalar]) -> Result<Vec<Value>> {
+        let (mut values, mut bytes) = (Vec::with_capacity(operands.len()), 0);
+        for operand in operands {
+            let value = self.evaluate(operand)?;
+            bytes += value.size();
+            // Half, so that two values of the maximum size can be combined.
+            self.runtime.session.check_size(bytes / 2)?;
+            values.push(value);
+        }
+        Ok(values)
+    }
+
+    fn call(&mut self, overload: &Overload, scalar: &Scalar) -> Result<Value> {
+        let arguments = self.all(&scalar.operands)?;
+        if overload.function.is_strict && arguments.iter().any(Value::is_null) {
+            return Ok(Value::Null);
+        }
+        self.runtime.check_awaited()?;
+        let call = Call { types: &overload.types, returns: scalar.of, session: &self.runtime.session };
+        self.checked((overload.function.body)(&arguments, &call)?)
+    }
+
+    fn checked(&self, value: Value) -> Result<Value> {
+        self.runtime.session.check_size(value.size())?;
+        Ok(value)
+    }
+
+    fn with_local(&mut self, value: Value, work: impl FnOnce(&mut Self) -> Result<Value>) -> Result<Value> {
+        self.locals.push(value);
+        let result = work(self);
+        self.locals.pop();
+        result
+    }
+
+    fn quantified(&mut self, is_all: bool, operands: &[Scalar]) -> Result<Value> {
+        let (value, array) = (self.evaluate(&operands[0])?, self.borrow(&operands[1])?);
+        let Value::Array(elements) = &*array else { return Ok(Value::Null) };
+        self.runtime.check_awaited()?;
+        self.with_local(value, |this| {
+            let tests = elements.iter().map(|it| this.with_local(it.clone(), |this| this.evaluate(&operands[2])));
+            decide(!is_all, tests)
+        })
+    }
+
+    fn is_in(&mut self, keys: Option<&Cache<HashSet<Vec<u8>>>>, value: &Scalar, array: &Scalar) -> Result<Value> {
+        let (of, value) = (value.of, self.evaluate(value)?);
+        if keys.is_none_or(|keys| keys.0.get().is_none()) {
+            let array = self.borrow(array)?;
+            let Value::Array(elements) = &*array else { return Ok(Value::Null) };
+            if let Some(keys) = keys {
+                _ = keys.0.set(elements.iter().map(|element| key(of, element)).collect());
+            }
+            let test = |it: &Value| (!it.is_null() && !value.is_null()).then(|| values::compare(of, it, &value).is_eq());
+            return decide(true, elements.iter().map(|element| Ok(test(element).into())));
+        }
+        Ok(match keys.and_then(|keys| keys.0.get()).filter(|keys| !keys.is_empty()) {
+            Some(_) if value.is_null() => Value::Null,
+            Some(keys) if keys.contains(&key(of, &value)) => Value::Bool(true),
+            Some(keys) if keys.contains(&key(of, &Value::Null)) => Value::Null,
+            _ => Value::Bool(false),
+        })
+    }
+}
+
+/// `OR` if the decisive value is true, otherwise `AND`. Stops at the first decisive value.
+fn decide(decisive: bool, results: impl Iterator<Item = Result<Value>>) -> Result<Value> {
+    let mut otherwise = Value::Bool(!decisive);
+    for result in results {
+        match result? {
+            Value::Bool(truth) if truth == decisive => return Ok(Value::Bool(decisive)),
+            Value::Null => otherwise = Value::Null,
+            _ => {}
+        }
+    }
+    Ok(otherwise)
+}
+
+fn zip(sets: Vec<Value>) -> Value {
+    let rows_of = |set| if let Value::Array(rows) = set { rows.into_iter() } else { Vec::new().into_iter() };
+    let mut sets: Vec<_> = sets.into_iter().map(rows_of).collect();
+    let rows = (1..=sets.iter().map(ExactSizeIterator::len).max().unwrap_or(0)).map(|number| {
+        let row = sets.iter_mut().map(|set| set.next().unwrap_or_default());
+        Value::Array(row.chain([Value::Int(number as i64)]).collect())
+    });
+    Value::Array(rows.collect())
+}
+
+pub(super) fn key(of: Type, value: &Value) -> Vec<u8> {
+    let mut key = Vec::new();
+    values::sort_key(of, value, &mut key);
+    key
+}

@@ -1,0 +1,108 @@
+//! Keeps the row order that PostgreSQL's users rely on: `UNION ALL` returns its inputs one after another, and a subquery's
+//! `ORDER BY` holds for an aggregate over it.
+//!
+//! It also keeps every plan to one partition, so that aggregates never merge partial states.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::config::ConfigOptions;
+use datafusion::error::Result as Planned;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::{Distribution, EquivalenceProperties, OrderingRequirements, Partitioning, PhysicalExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+type Step = Arc<dyn ExecutionPlan>;
+
+/// Runs before DataFusion's rules, which remove sorts that no operator requires.
+#[derive(Debug)]
+pub(super) struct KeepOrder;
+
+impl PhysicalOptimizerRule for KeepOrder {
+    fn optimize(&self, plan: Step, _: &ConfigOptions) -> Planned<Step> {
+        let kept = plan.transform_up(|step| {
+            let (inputs, order) = match step.downcast_ref::<SortExec>() {
+                Some(sort) if sort.fetch().is_none() => (vec![step.clone()], Some(sort.expr().clone().into())),
+                None if step.is::<UnionExec>() => (step.children().into_iter().cloned().collect(), None),
+                _ => return Ok(Transformed::no(step)),
+            };
+            let (columns, partitioning) = (EquivalenceProperties::new(step.schema()), Partitioning::UnknownPartitioning(1));
+            let properties = Arc::new(PlanProperties::new(columns, partitioning, EmissionType::Incremental, Boundedness::Bounded));
+            Ok(Transformed::yes(Arc::new(InOrder { inputs, order, properties }) as Step))
+        });
+        Ok(kept?.data)
+    }
+
+    fn name(&self) -> &str {
+        "keep_order"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+#[derive(Debug, Clone)]
+struct InOrder {
+    inputs: Vec<Step>,
+    order: Option<OrderingRequirements>,
+    properties: Arc<PlanProperties>,
+}
+
+impl DisplayAs for InOrder {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for InOrder {
+    fn name(&self) -> &str {
+        "InOrder"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Step> {
+        self.inputs.iter().collect()
+    }
+
+    fn required_input_distribution(&self) -> Vec<Distribution> {
+        vec![Distribution::SinglePartition; self.inputs.len()]
+    }
+
+    fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
+        vec![self.order.clone(); self.inputs.len()]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Planned<TreeNodeRecursion>,
+    ) -> Planned<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, inputs: Vec<Step>) -> Planned<Step> {
+        Ok(Arc::new(InOrder { inputs, ..(*self).clone() }))
+    }
+
+    fn execute(&self, _: usize, context: Arc<TaskContext>) -> Planned<SendableRecordBatchStream> {
+        let (streams, schema) = (stream::iter(self.inputs.clone()).map(move |it| it.execute(0, context.clone())), self.schema());
+        // The inputs can differ in names and nullability.
+        let batches = streams.try_flatten().map(move |batch| {
+            let (_, columns, rows) = batch?.into_parts();
+            let options = RecordBatchOptions::new().with_row_count(Some(rows));
+            Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+}

@@ -1,0 +1,240 @@
+//! Turns relational operators into DataFusion's logical plan. Each plan has exactly its operator's columns, named by their ids.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::catalog::TableProvider;
+use datafusion::catalog::cte_worktable::CteWorkTable;
+use datafusion::common::{NullHandling, UnnestOptions};
+use datafusion::datasource::provider_as_source;
+use datafusion::functions_table::generate_series::{GenSeriesArgs, GenerateSeriesTable};
+use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, WindowFunction};
+use datafusion::logical_expr::{
+    Expr, ExprSchemable, JoinType, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition, ident, lit,
+};
+use values::{Type, Value};
+
+use super::aggregate::Rowwise;
+use super::lower_scalar::{Lowering, column, name};
+use super::{FIRST, arrays};
+use crate::tree::{AggregateCall, Column, Direction, Kind, Op, Reducer, Relation, Scalar, is_native};
+use crate::{Fault, Result};
+
+/// The operands of aggregates and window functions, which a projection computes before them.
+#[derive(Default)]
+struct Operands {
+    named: Vec<(Scalar, String)>,
+    computed: Vec<Expr>,
+}
+
+impl Lowering<'_> {
+    pub(super) fn relation(&self, relation: &Relation) -> Result<LogicalPlan> {
+        let input = |at: usize| self.relation(&relation.inputs[at]).map(LogicalPlanBuilder::new);
+        let (scalars, columns) = (&relation.scalars[..], &relation.columns[..]);
+        let plan = match &relation.op {
+            Op::Scan(table) => renamed(scan("t", table.clone())?, columns)?,
+            Op::Values(rows) => self.values(*rows, scalars, columns)?,
+            Op::Project => {
+                let computed = scalars.iter().zip(columns).map(|(it, to)| Ok(named(self.scalar(it)?, to)));
+                input(0)?.project(computed.collect::<Result<Vec<_>>>()?)?
+            }
+            Op::Filter => input(0)?.filter(self.condition(&scalars[0])?.unwrap_or(lit(true)))?,
+            Op::Join(kind) => match (input(0)?, input(1)?.build()?, self.condition(&scalars[0])?) {
+                (left, right, None) if *kind == JoinType::Inner => left.cross_join(right)?,
+                (left, right, on) => left.join_on(right, *kind, [on.unwrap_or(lit(true))])?,
+            },
+            Op::Aggregate => self.aggregate(input(0)?, scalars, columns)?,
+            Op::Window => self.window(input(0)?, relation)?,
+            Op::Unnest { is_outer } => match self.series(relation).filter(|_| !is_outer) {
+                Some(series) => series?,
+                None => self.unnest(input(0)?, relation, *is_outer)?,
+            },
+            Op::Sort(directions) => {
+                let keys = scalars.iter().zip(directions);
+                let keys = keys.map(|(key, it)| Ok(self.scalar(&key.clone().comparable())?.sort(!it.is_descending, it.nulls_first)));
+                input(0)?.sort(keys.collect::<Result<Vec<_>>>()?)?
+            }
+            Op::Limit => input(0)?.limit(self.count(&scalars[0], "OFFSET")?.unwrap_or(0), self.count(&scalars[1], "LIMIT")?)?,
+            Op::Union => renamed(input(0)?, columns)?.union(renamed(input(1)?, columns)?.build()?)?,
+            Op::Recursive { table, is_distinct } => {
+                let step = renamed(input(1)?, columns)?.build()?;
+                renamed(input(0)?, columns)?.to_recursive_query(name(*table), step, *is_distinct)?
+            }
+            Op::WorkTable(table) => {
+                let fields = columns.iter().map(|it| Field::new(name(it.id), arrays::layout(it.of), true));
+                let work_table = CteWorkTable::new(&name(*table), Arc::new(Schema::new(fields.collect::<Vec<_>>())));
+                renamed(scan(&name(*table), Arc::new(work_table))?, columns)?
+            }
+        };
+        Ok(plan.build()?)
+    }
+
+    fn values(&self, rows: usize, scalars: &[Scalar], columns: &[Column]) -> Result<LogicalPlanBuilder> {
+        if columns.is_empty() {
+            return Ok(LogicalPlanBuilder::empty(rows > 0));
+        }
+        let memory = self.runtime.reservation();
+        let value = |scalar: &Scalar| {
+            let value = self.runtime.constant_with(scalar, &self.parameters)?;
+            memory.try_grow(value.size())?;
+            Ok(value)
+        };
+        let rows = scalars.chunks(columns.len()).map(|row| row.iter().map(value).collect());
+        let names: Vec<_> = columns.iter().map(|column| (name(column.id), column.of)).collect();
+        renamed(scan("t", arrays::table(&names, &rows.collect::<Result<Vec<_>>>()?)?)?, columns)
+    }
+
+    fn count(&self, scalar: &Scalar, clause: &str) -> Result<Option<usize>> {
+        match self.runtime.constant_with(scalar, &self.parameters)? {
+            Value::Int(count) if count < 0 => Err(Fault::Data.because(format!("{clause} must not be negative"))),
+            // DataFusion adds the two.
+            Value::Int(count) => Ok(Some(count.min(i64::MAX / 4) as usize)),
+            _ => Ok(None),
+        }
+    }
+
+    fn aggregate(&self, input: LogicalPlanBuilder, scalars: &[Scalar], columns: &[Column]) -> Result<LogicalPlanBuilder> {
+        let (mut operands, mut keys, mut calls) = (Operands::default(), Vec::new(), Vec::new());
+        for (scalar, output) in scalars.iter().zip(columns) {
+            let first = AggregateCall { reducer: Reducer::Rowwise(&FIRST), is_distinct: false, order: Vec::new() };
+            let (call, arguments) = match &scalar.kind {
+                Kind::Aggregate(call) => (call, scalar.operands.clone()),
+                _ if is_native(scalar.of) => {
+                    operands.computed.push(named(self.scalar(scalar)?, output));
+                    keys.push(column(output.id));
+                    continue;
+                }
+                // Equal values can differ, as 1.0 and 1.00 do. The first represents its group.
+                _ => {
+                    operands.computed.push(self.scalar(&scalar.clone().comparable())?.alias(format!("key{}", output.id)));
+                    keys.push(ident(format!("key{}", output.id)));
+                    (&first, vec![scalar.clone(), Scalar::truth(true)])
+                }
+            };
+            let (function, arguments, is_distinct) = self.function(call, &arguments, scalar.of, output, &mut operands)?;
+            let WindowFunctionDefinition::AggregateUDF(function) = function else {
+                unreachable!("the binder requires OVER for a window function")
+            };
+            let call = AggregateFunction::new_udf(function, arguments, is_distinct, None, Vec::new(), None);
+            calls.push(named(Expr::AggregateFunction(call), output));
+        }
+        if scalars.is_empty() {
+            return Ok(LogicalPlanBuilder::empty(true));
+        }
+        converted(input.project(operands.computed)?.aggregate(keys, calls)?, columns)
+    }
+
+    fn window(&self, input: LogicalPlanBuilder, relation: &Relation) -> Result<LogicalPlanBuilder> {
+        let kept = &relation.inputs[0].columns;
+        let mut operands = Operands { named: Vec::new(), computed: kept.iter().map(|it| column(it.id)).collect() };
+        let mut calls = Vec::new();
+        for (scalar, output) in relation.scalars.iter().zip(&relation.columns[kept.len()..]) {
+            let Kind::Window(window) = &scalar.kind else { unreachable!("a window operator has only window calls") };
+            let (arguments, keys) = scalar.operands.split_at(scalar.operands.len() - window.partitions - window.order.len());
+            let (function, arguments, is_distinct) = self.function(&window.function, arguments, scalar.of, output, &mut operands)?;
+            let keys = keys.iter().map(|key| self.operand(key.clone().comparable(), output, &mut operands));
+            let mut keys = keys.collect::<Result<Vec<_>>>()?;
+            let order = keys.split_off(window.partitions).into_iter().zip(&window.order);
+            let mut call = WindowFunction::new(function, arguments);
+            call.params.order_by = order.map(|(key, it): (_, &Direction)| key.sort(!it.is_descending, it.nulls_first)).collect();
+            call.params.partition_by = keys;
+            call.params.window_frame = window.frame.clone();
+            call.params.distinct = is_distinct;
+            call.params.null_treatment = window.ignores_nulls.then_some(NullTreatment::IgnoreNulls);
+            calls.push(named(Expr::from(call), output));
+        }
+        let plan = calls.into_iter().try_fold(input.project(operands.computed)?, |plan, call| plan.window([call]))?;
+        converted(plan, &relation.columns)
+    }
+
+    /// DataFusion's function for a call, its arguments, and whether DataFusion applies `DISTINCT`.
+    fn function(
+        &self,
+        call: &AggregateCall,
+        scalars: &[Scalar],
+        returns: Type,
+        output: &Column,
+        operands: &mut Operands,
+    ) -> Result<(WindowFunctionDefinition, Vec<Expr>, bool)> {
+        let (filter, arguments) = scalars.split_last().expect("the last operand is the filter");
+        // Arguments are evaluated only for rows that pass the filter.
+        let filtered = |argument: &Scalar| argument.clone().only_if(filter.clone());
+        let (function, arguments, is_distinct): (_, Vec<_>, _) = match &call.reducer {
+            Reducer::Rowwise(aggregate) => {
+                let function = Rowwise::function(aggregate, call, scalars, returns, self.runtime);
+                (function.into(), arguments.iter().map(filtered).chain([filter.clone()]).collect(), false)
+            }
+            Reducer::Native(function) => {
+                let arguments = [filtered(&arguments[0])].into_iter().chain(arguments[1..].iter().cloned());
+                (function.clone().into(), arguments.collect(), call.is_distinct)
+            }
+            Reducer::Window(function) => (function.clone().into(), arguments.to_vec(), false),
+        };
+        let arguments = arguments.into_iter().map(|argument| self.operand(argument, output, operands));
+        Ok((function, arguments.collect::<Result<_>>()?, is_distinct))
+    }
+
+    fn operand(&self, scalar: Scalar, output: &Column, operands: &mut Operands) -> Result<Expr> {
+        if let Some((_, name)) = operands.named.iter().find(|(known, _)| *known == scalar && !scalar.is_volatile()) {
+            return Ok(ident(name));
+        }
+        let (lowered, name) = (self.scalar(&scalar)?, format!("operand{}_{}", output.id, operands.named.len()));
+        if lowered.as_literal().is_some() {
+            return Ok(lowered);
+        }
+        operands.computed.push(lowered.alias(&name));
+        operands.named.push((scalar, name.clone()));
+        Ok(ident(name))
+    }
+
+    fn unnest(&self, input: LogicalPlanBuilder, relation: &Relation, is_outer: bool) -> Result<LogicalPlanBuilder> {
+        let (kept, added) = relation.columns.split_at(relation.inputs[0].columns.len());
+        let kept = kept.iter().map(|it| column(it.id));
+        // It replaces the column that numbers the rows, until the last projection.
+        let rows = Column { id: added[added.len() - 1].id, of: Type::Record };
+        let sets = named(self.scalar(&Scalar::new(Type::Record, Kind::Zip, relation.scalars.clone()))?, &rows);
+        let nulls = if is_outer { NullHandling::PreserveAndExpandEmpty } else { NullHandling::Drop };
+        let plan = input.project(kept.clone().chain([sets]))?;
+        let list = datafusion::common::Column::new_unqualified(name(rows.id));
+        let plan = plan.unnest_columns_with_options(vec![list], UnnestOptions::new().with_null_handling(nulls))?;
+        let fields = added.iter().enumerate();
+        let fields = fields.map(|(at, it)| Ok(named(self.scalar(&Scalar::new(it.of, Kind::Field(at), [rows.read()]))?, it)));
+        Ok(plan.project(kept.chain(fields.collect::<Result<Vec<_>>>()?))?)
+    }
+
+    /// A series of consecutive integers as a stream, so that its length needs no memory.
+    fn series(&self, relation: &Relation) -> Option<Result<LogicalPlanBuilder>> {
+        let ([set], [value, number]) = (&relation.scalars[..], &relation.columns[..]) else { return None };
+        let is_series = matches!(&set.kind, Kind::Function(call) if call.function.name == "generate_series");
+        if !is_series || !set.of.is_integer() || !relation.inputs[0].is_unit() {
+            return None;
+        }
+        let bounds = set.operands.iter().map(|bound| self.runtime.constant_with(bound, &self.parameters).ok());
+        let [Value::Int(start), Value::Int(end)] = bounds.collect::<Option<Vec<_>>>()?[..] else { return None };
+        let series = GenSeriesArgs::Int64Args { start, end, step: 1, include_end: true, name: "generate_series" };
+        let schema = Arc::new(Schema::new(vec![Field::new("value", DataType::Int64, false)]));
+        let columns = [named(ident("value"), value), named(ident("value") - lit(start) + lit(1_i64), number)];
+        (start <= end && end < i64::MAX).then(|| Ok(scan("t", Arc::new(GenerateSeriesTable::new(schema, series)))?.project(columns)?))
+    }
+}
+
+fn scan(name: &str, table: Arc<dyn TableProvider>) -> Result<LogicalPlanBuilder> {
+    Ok(LogicalPlanBuilder::scan(name, provider_as_source(table), None)?)
+}
+
+fn named(expression: Expr, output: &Column) -> Expr {
+    if expression == column(output.id) { expression } else { expression.alias(name(output.id)) }
+}
+
+/// Renames a plan's columns by position.
+fn renamed(plan: LogicalPlanBuilder, columns: &[Column]) -> Result<LogicalPlanBuilder> {
+    let present = plan.schema().columns().into_iter().map(Expr::Column);
+    Ok(plan.project(present.zip(columns).map(|(it, output)| named(it, output)))?)
+}
+
+/// Selects these columns in their layouts. Some of DataFusion's functions return others, such as unsigned integers.
+fn converted(plan: LogicalPlanBuilder, columns: &[Column]) -> Result<LogicalPlanBuilder> {
+    let each = columns.iter().map(|it| Ok(named(column(it.id).cast_to(&arrays::layout(it.of), plan.schema())?, it)));
+    let each = each.collect::<Result<Vec<_>>>()?;
+    Ok(plan.project(each)?)
+}

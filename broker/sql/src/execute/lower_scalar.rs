@@ -1,0 +1,145 @@
+//! Turns expressions into DataFusion's: natively where that gives the same result and lets it push a condition down or hash a
+//! join, otherwise as a [`Program`].
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::error::Result as Planned;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Operator, binary_expr, ident, lit, when};
+use values::{Type, Value};
+
+use super::program::{Parameters, Program};
+use super::{Runtime, arrays};
+use crate::Result;
+use crate::tree::{Comparison, Id, Kind, Scalar, is_native};
+
+/// A longer list is not pushed down.
+const MAX_LIST: usize = 10_000;
+
+pub(super) struct Lowering<'a> {
+    pub(super) runtime: &'a Arc<Runtime>,
+    pub(super) parameters: Parameters,
+}
+
+pub(super) fn name(id: Id) -> String {
+    format!("c{id}")
+}
+
+pub(super) fn column(id: Id) -> Expr {
+    ident(name(id))
+}
+
+impl Lowering<'_> {
+    pub(super) fn scalar(&self, scalar: &Scalar) -> Result<Expr> {
+        if let Some(native) = self.native(scalar)? {
+            return Ok(native);
+        }
+        Ok(match (&scalar.kind, &scalar.operands[..]) {
+            (Kind::Compare(Comparison::Equal), [left, right]) => {
+                self.scalar(&left.clone().comparable())?.eq(self.scalar(&right.clone().comparable())?)
+            }
+            _ => Program::call(scalar, &self.parameters, self.runtime),
+        })
+    }
+
+    pub(super) fn condition(&self, condition: &Scalar) -> Result<Option<Expr>> {
+        let parts = condition.clone().conjuncts();
+        Ok(conjunction(parts.iter().map(|part| self.scalar(part)).collect::<Result<Vec<_>>>()?))
+    }
+
+    /// The value of an expression that is the same for all rows, unless it fails: then only a row that needs it fails.
+    fn constant(&self, scalar: &Scalar) -> Option<Value> {
+        let varies = |kind: &Kind| match kind {
+            Kind::Column(id) => !self.parameters.contains_key(id),
+            Kind::Function(call) => call.function.is_volatile || call.function.returns_set,
+            _ => matches!(kind, Kind::Subquery(_) | Kind::Zip),
+        };
+        let is_constant = !scalar.contains(varies) && (scalar.value().is_some() || scalar.has_columns());
+        is_constant.then(|| self.runtime.constant_with(scalar, &self.parameters).ok())?
+    }
+
+    /// An expression that cannot fail, and needs no program.
+    fn native(&self, scalar: &Scalar) -> Result<Option<Expr>> {
+        if let Some(value) = self.constant(scalar) {
+            return Ok(Some(lit(arrays::literal(scalar.of, &value)?)));
+        }
+        let operands = &scalar.operands[..];
+        let all = || -> Result<Option<Vec<Expr>>> {
+            let mut natives = Vec::new();
+            for operand in operands {
+                let Some(native) = self.native(operand)? else { return Ok(None) };
+                natives.push(native);
+            }
+            Ok(Some(natives))
+        };
+        let joined = |operator| Ok(all()?.and_then(|all| all.into_iter().reduce(|left, right| binary_expr(left, operator, right))));
+        match (&scalar.kind, operands) {
+            (Kind::Column(id), _) => Ok(Some(column(*id))),
+            (Kind::Cast(modifiers), [value]) if modifiers.is_empty() && keeps_value(value.of, scalar.of) => self.native(value),
+            (Kind::Compare(comparison), [left, _]) if is_native(left.of) => joined(operator(*comparison)),
+            (Kind::NotDistinct, [left, _]) if is_native(left.of) => joined(Operator::IsNotDistinctFrom),
+            (Kind::And, _) => joined(Operator::And),
+            (Kind::Or, _) => joined(Operator::Or),
+            (Kind::Not, [value]) => Ok(self.native(value)?.map(|value| !value)),
+            (Kind::IsNull { negated }, [value]) if value.of != Type::Record => {
+                Ok(self.native(value)?.map(if *negated { Expr::is_not_null } else { Expr::is_null }))
+            }
+            (Kind::In(_), [value, list]) if is_native(value.of) => match (self.native(value)?, self.constant(list)) {
+                (Some(native), Some(Value::Array(list))) if (1..=MAX_LIST).contains(&list.len()) && !list.contains(&Value::Null) => {
+                    let list = list.iter().map(|element| arrays::literal(value.of, element).map(lit));
+                    Ok(Some(native.in_list(list.collect::<Result<_>>()?, false)))
+                }
+                _ => Ok(None),
+            },
+            (Kind::Function(call), [value, pattern]) if call.function.name == "~~" && value.of == Type::Text => {
+                let is_prefix = |pattern: &str| pattern.strip_suffix('%').is_some_and(|it| !it.contains(['%', '_', '\\']));
+                Ok(match self.constant(pattern) {
+                    Some(Value::Text(pattern)) if is_prefix(&pattern) => self.native(value)?.map(|it| it.like(lit(pattern))),
+                    _ => None,
+                })
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+fn keeps_value(from: Type, to: Type) -> bool {
+    use Type::{Float4, Float8, Int2, Int4, Int8, Name, Text, Varchar};
+    matches!((from, to), (Int2, Int4 | Int8) | (Int4, Int8) | (Float4, Float8) | (Name | Varchar, Text))
+        || (from.is_oid() && (to.is_oid() || to == Int8))
+}
+
+fn operator(comparison: Comparison) -> Operator {
+    match comparison {
+        Comparison::Equal => Operator::Eq,
+        Comparison::NotEqual => Operator::NotEq,
+        Comparison::Less => Operator::Lt,
+        Comparison::LessOrEqual => Operator::LtEq,
+        Comparison::Greater => Operator::Gt,
+        Comparison::GreaterOrEqual => Operator::GtEq,
+    }
+}
+
+/// In an optimized plan, runs each program only for rows that passed the earlier conditions, as in `b <> 0 AND a / b > 1`.
+/// DataFusion evaluates both sides of `AND` for all rows.
+pub(super) fn guard_conditions(plan: LogicalPlan) -> Planned<LogicalPlan> {
+    let guarded = plan.transform_up(|plan| match plan {
+        LogicalPlan::Filter(filter) => Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(guard(filter.predicate)?, filter.input)?))),
+        LogicalPlan::Join(mut join) => {
+            join.filter = join.filter.take().map(guard).transpose()?;
+            Ok(Transformed::yes(LogicalPlan::Join(join)))
+        }
+        other => Ok(Transformed::no(other)),
+    });
+    Ok(guarded?.data)
+}
+
+fn guard(condition: Expr) -> Planned<Expr> {
+    let mut parts = split_conjunction_owned(condition);
+    parts.sort_by_cached_key(Program::last_in);
+    let programs = parts.split_off(parts.partition_point(|part| Program::last_in(part).is_none()));
+    let mut steps = conjunction(parts).into_iter().chain(programs);
+    let first = steps.next().unwrap_or(lit(true));
+    steps.try_fold(first, |earlier, next| when(earlier, next).otherwise(lit(false)))
+}

@@ -1,0 +1,23 @@
+//! Runs a bound query.
+//!
+//! DataFusion scans, filters, joins, groups and sorts: [`lower`] builds its plan. It evaluates only comparisons of types that it
+//! orders as PostgreSQL does. Every other expression is a [`program`], which [`evaluate`] interprets row by row, so that `AND` and
+//! `CASE` skip what PostgreSQL skips.
+
+mod aggregate;
+pub(crate) mod arrays;
+mod evaluate;
+mod in_order;
+mod join_cancellation;
+mod library;
+mod lower;
+mod lower_scalar;
+mod program;
+mod runtime;
+mod subquery;
+mod window_memory;
+
+pub(crate) use aggregate::{FIRST, LAST, MAX, MIN};
+pub(crate) use library::LibraryCall;
+pub(crate) use runtime::Runtime;
+pub(crate) use subquery::SubqueryResults;

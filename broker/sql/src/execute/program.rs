@@ -1,0 +1,119 @@
+//! An expression as a DataFusion function of the columns that it uses.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, ListArray};
+use datafusion::arrow::buffer::OffsetBuffer;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::error::Result as Planned;
+use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility};
+use values::{Type, Value};
+
+use super::evaluate::Evaluator;
+use super::{Runtime, arrays};
+use crate::Result;
+use crate::tree::{Id, Kind, Scalar, Shared};
+
+/// The values of outer columns during one run of a correlated subquery.
+pub(super) type Parameters = Arc<HashMap<Id, Value>>;
+
+pub(super) struct Program {
+    scalar: Scalar,
+    /// The columns that its arguments are.
+    columns: Vec<Id>,
+    parameters: Parameters,
+    runtime: Arc<Runtime>,
+    /// Increases in the order in which the query states its conditions, inner queries first.
+    number: usize,
+    name: String,
+    signature: Signature,
+}
+
+impl Program {
+    pub(super) fn call(scalar: &Scalar, parameters: &Parameters, runtime: &Arc<Runtime>) -> Expr {
+        let columns: Vec<_> = scalar.columns().into_iter().filter(|id| !parameters.contains_key(id)).collect();
+        // DataFusion would evaluate a constant subquery while it plans.
+        let is_volatile = scalar.is_volatile() || columns.is_empty();
+        let volatility = if is_volatile { Volatility::Volatile } else { Volatility::Immutable };
+        let (arguments, number) = (columns.iter().map(|id| super::lower_scalar::column(*id)).collect(), runtime.next_number());
+        let program = Program {
+            scalar: scalar.clone(),
+            columns,
+            parameters: parameters.clone(),
+            runtime: runtime.clone(),
+            number,
+            name: format!("expression{number}"),
+            signature: Signature::one_of(vec![TypeSignature::Nullary, TypeSignature::VariadicAny], volatility),
+        };
+        ScalarUDF::from(Shared(Arc::new(program))).call(arguments)
+    }
+
+    /// The highest number among the programs in an expression.
+    pub(super) fn last_in(expression: &Expr) -> Option<usize> {
+        let mut last = None;
+        _ = expression.apply(|part| {
+            if let Expr::ScalarFunction(call) = part {
+                last = last.max(call.func.inner().downcast_ref::<Shared<Program>>().map(|program| program.number));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        });
+        last
+    }
+
+    fn run(&self, arguments: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
+        self.runtime.check_deadline()?;
+        let memory = self.runtime.reservation();
+        let is_set = self.scalar.kind == Kind::Zip;
+        let (mut results, mut lengths) = (arrays::Builder::new(self.scalar.of, rows), Vec::new());
+        for row in 0..rows {
+            let column = |id: Id, of: Type| match self.columns.binary_search(&id) {
+                Ok(at) => arrays::get(&arguments[at], of, row.min(arguments[at].len() - 1)),
+                Err(_) => Ok(self.parameters[&id].clone()),
+            };
+            match (Evaluator { runtime: &self.runtime, column: &column, locals: Vec::new() }).evaluate(&self.scalar)? {
+                Value::Array(set) if is_set => {
+                    lengths.push(set.len());
+                    set.iter().for_each(|row| results.push(row));
+                }
+                value => results.push(&value),
+            }
+            if results.size() > memory.size() {
+                memory.try_resize(results.size() + results.size() / 8)?;
+            }
+        }
+        let mut results = results.finish();
+        if let DataType::List(field) = self.layout() {
+            results = Arc::new(ListArray::try_new(field, OffsetBuffer::from_lengths(lengths), results, None)?);
+        }
+        self.runtime.keep_while_used(&results, memory);
+        Ok(results)
+    }
+
+    fn layout(&self) -> DataType {
+        match self.scalar.kind {
+            Kind::Zip => DataType::new_list(DataType::Binary, true),
+            _ => arrays::layout(self.scalar.of),
+        }
+    }
+}
+
+impl ScalarUDFImpl for Shared<Program> {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Planned<DataType> {
+        Ok(self.layout())
+    }
+
+    fn invoke_with_args(&self, called: ScalarFunctionArgs) -> Planned<ColumnarValue> {
+        let arguments = called.args.into_iter().map(|argument| argument.into_array(1));
+        Ok(ColumnarValue::Array(self.run(&arguments.collect::<Planned<Vec<_>>>()?, called.number_rows)?))
+    }
+}

@@ -1,0 +1,150 @@
+//! What all parts of one running query share.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use datafusion::arrow::array::{Array, ArrayRef};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder};
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use datafusion::prelude::SessionConfig;
+use futures_util::TryStreamExt;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use values::{Session, Type, Value};
+
+use super::evaluate::Evaluator;
+use super::lower_scalar::{Lowering, guard_conditions};
+use super::program::Parameters;
+use super::{arrays, in_order, join_cancellation, window_memory};
+use crate::tree::{Id, Relation, Scalar};
+use crate::{Fault, Result, pushdown};
+
+/// How often a waiting subquery checks whether its query was canceled.
+const CANCELLATION_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(crate) struct Runtime {
+    pub(crate) session: Session,
+    state: SessionState,
+    /// Gone when no client waits for the result.
+    awaited: Weak<()>,
+    deadline: Instant,
+    memory: MemoryReservation,
+    computed: Mutex<Vec<(Weak<dyn Array>, MemoryReservation)>>,
+    numbers: AtomicUsize,
+}
+
+impl Runtime {
+    pub(crate) fn new(session: Session, environment: Arc<RuntimeEnv>, awaited: Weak<()>, deadline: Instant) -> Arc<Self> {
+        let memory = MemoryConsumer::new("Values").register(&environment.memory_pool);
+        let mut rules = PhysicalOptimizer::new().rules;
+        rules.insert(0, Arc::new(in_order::KeepOrder));
+        // Scans decode on all threads. A single stream after them keeps a topic's order.
+        let config = SessionConfig::new().with_target_partitions(1);
+        let state = SessionStateBuilder::new().with_config(config).with_runtime_env(environment);
+        Arc::new(Runtime {
+            session,
+            state: state.with_physical_optimizer_rules(rules).build(),
+            awaited,
+            deadline,
+            memory,
+            computed: Mutex::default(),
+            numbers: AtomicUsize::new(0),
+        })
+    }
+
+    /// Plans a relation that uses no outer columns.
+    pub(crate) async fn plan(self: &Arc<Self>, relation: &Relation) -> Result<Arc<dyn ExecutionPlan>> {
+        self.plan_with(relation, Parameters::default()).await
+    }
+
+    async fn plan_with(self: &Arc<Self>, relation: &Relation, parameters: Parameters) -> Result<Arc<dyn ExecutionPlan>> {
+        let plan = Lowering { runtime: self, parameters }.relation(relation)?;
+        // The analyzer is skipped: it would apply DataFusion's type coercions.
+        let plan = self.state.optimizer().optimize(plan, &self.state, |_, _| {})?;
+        let plan = join_cancellation::watch(guard_conditions(pushdown::mark_tops(plan)?)?, &self.awaited)?;
+        let steps = self.state.query_planner().create_physical_plan(&plan, &self.state).await?;
+        Ok(window_memory::count(join_cancellation::pause(steps)?)?)
+    }
+
+    pub(crate) fn execute(&self, steps: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream> {
+        Ok(execute_stream(steps, self.state.task_ctx())?)
+    }
+
+    /// Evaluates an expression without columns.
+    pub(crate) fn constant(self: &Arc<Self>, scalar: &Scalar) -> Result<Value> {
+        self.constant_with(scalar, &Parameters::default())
+    }
+
+    pub(super) fn constant_with(self: &Arc<Self>, scalar: &Scalar, parameters: &Parameters) -> Result<Value> {
+        let unbound = || Fault::Unsupported.because("this expression must be a constant");
+        let column = |id: Id, _: Type| parameters.get(&id).cloned().ok_or_else(unbound);
+        Evaluator { runtime: self, column: &column, locals: Vec::new() }.evaluate(scalar)
+    }
+
+    /// Passes a subquery's rows to `each`, until that returns false. It blocks, because expressions are evaluated synchronously.
+    pub(super) fn for_each_row(
+        self: &Arc<Self>,
+        relation: &Relation,
+        parameters: Parameters,
+        mut each: impl FnMut(Vec<Value>) -> Result<bool>,
+    ) -> Result<()> {
+        let work = async {
+            let mut batches = self.execute(self.plan_with(relation, parameters).await?)?;
+            while let Some(batch) = batches.try_next().await? {
+                self.check_deadline()?;
+                for row in 0..batch.num_rows() {
+                    let columns = batch.columns().iter().zip(&relation.columns);
+                    if !each(columns.map(|(array, it)| arrays::get(array, it.of, row)).collect::<Result<_>>()?)? {
+                        return Ok(());
+                    }
+                }
+            }
+            Ok(())
+        };
+        let watched = async {
+            let mut work = Box::pin(work);
+            loop {
+                self.check_deadline()?;
+                if let Ok(result) = tokio::time::timeout(CANCELLATION_INTERVAL, &mut work).await {
+                    return result;
+                }
+            }
+        };
+        tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(watched))
+    }
+
+    pub(super) fn check_awaited(&self) -> Result<()> {
+        match self.awaited.strong_count() {
+            0 => Err(Fault::Cancelled.because("the query was canceled")),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn check_deadline(&self) -> Result<()> {
+        match Instant::now() < self.deadline {
+            true => self.check_awaited(),
+            false => Err(Fault::Late.because("the query timed out")),
+        }
+    }
+
+    /// An empty reservation in the pool of all queries.
+    pub(super) fn reservation(&self) -> MemoryReservation {
+        self.computed.lock().retain(|(array, _)| array.strong_count() > 0);
+        self.memory.new_empty()
+    }
+
+    /// Keeps the reservation for a computed array until the array is dropped.
+    pub(super) fn keep_while_used(&self, array: &ArrayRef, memory: MemoryReservation) {
+        if memory.size() > 0 {
+            self.computed.lock().push((Arc::downgrade(array), memory));
+        }
+    }
+
+    pub(super) fn next_number(&self) -> usize {
+        self.numbers.fetch_add(1, Ordering::Relaxed)
+    }
+}

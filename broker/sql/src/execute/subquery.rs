@@ -1,0 +1,123 @@
+//! Runs subqueries, and caches their results.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use datafusion::execution::memory_pool::MemoryReservation;
+use parking_lot::Mutex;
+use values::Value;
+
+use super::{Runtime, arrays};
+use crate::tree::{Keyed, Mode, Subquery};
+use crate::{Fault, Result};
+
+/// Results for further parameters are not cached.
+const MAX_CACHED_BYTES: usize = 4 << 20;
+/// Of a hash table entry, besides its key and rows.
+const ENTRY_BYTES: usize = 64;
+
+#[derive(Default)]
+pub(crate) struct SubqueryResults {
+    /// The only result, or that for keys without rows.
+    default: OnceLock<(Value, MemoryReservation)>,
+    by_key: OnceLock<(HashMap<Vec<u8>, Vec<Value>>, MemoryReservation)>,
+    /// With their total size.
+    by_parameters: Mutex<(HashMap<Vec<u8>, Value>, usize)>,
+}
+
+impl Subquery {
+    pub(super) fn result(&self, operands: &[Value], runtime: &Arc<Runtime>) -> Result<Cow<'_, Value>> {
+        let mut key = Vec::new();
+        if let Some(keyed) = &self.keyed {
+            keyed.keys.iter().zip(operands).for_each(|(column, value)| values::sort_key(column.of, value, &mut key));
+            if let Some(rows) = get_or_try(&self.results.by_key, || self.run_keyed(keyed, runtime))?.0.get(&key) {
+                return self.combine(rows.clone()).map(Cow::Owned);
+            }
+        }
+        if self.keyed.is_some() || operands.is_empty() {
+            let nulls = vec![Value::Null; self.parameters.len()];
+            return Ok(Cow::Borrowed(&get_or_try(&self.results.default, || self.run(&nulls, runtime))?.0));
+        }
+        operands.iter().for_each(|value| arrays::encode(value, &mut key));
+        if let Some(value) = self.results.by_parameters.lock().0.get(&key) {
+            return Ok(Cow::Owned(value.clone()));
+        }
+        let (value, _) = self.run(operands, runtime)?;
+        let (cached, bytes) = &mut *self.results.by_parameters.lock();
+        *bytes += ENTRY_BYTES + key.len() + value.size();
+        if *bytes <= MAX_CACHED_BYTES && !self.is_volatile {
+            cached.insert(key, value.clone());
+        }
+        Ok(Cow::Owned(value))
+    }
+
+    fn run(&self, parameters: &[Value], runtime: &Arc<Runtime>) -> Result<(Value, MemoryReservation)> {
+        let parameters = self.parameters.iter().copied().zip(parameters.iter().cloned());
+        let (mut rows, memory) = (Vec::new(), runtime.reservation());
+        runtime.for_each_row(&self.relation, Arc::new(parameters.collect()), |row| {
+            let row = self.element(row);
+            // `IN` also keeps each element's key.
+            memory.try_grow(2 * row.size())?;
+            rows.push(row);
+            Ok(rows.len() < self.rows_needed())
+        })?;
+        Ok((self.combine(rows)?, memory))
+    }
+
+    fn run_keyed(&self, keyed: &Keyed, runtime: &Arc<Runtime>) -> Result<(HashMap<Vec<u8>, Vec<Value>>, MemoryReservation)> {
+        let (mut groups, memory) = (HashMap::<_, Vec<_>>::new(), runtime.reservation());
+        let width = self.relation.columns.len();
+        assert_eq!(keyed.relation.columns[width..], keyed.keys, "the keys follow the subquery's columns");
+        runtime.for_each_row(&keyed.relation, Arc::default(), |mut row| {
+            let (values, mut key) = (row.split_off(width), Vec::new());
+            if values.iter().any(Value::is_null) {
+                return Ok(true);
+            }
+            keyed.keys.iter().zip(&values).for_each(|(column, value)| values::sort_key(column.of, value, &mut key));
+            let key_bytes = ENTRY_BYTES + key.len();
+            let rows = groups.entry(key).or_insert_with(|| Vec::with_capacity(1));
+            if rows.len() < keyed.limit.min(self.rows_needed()) {
+                let row = self.element(row);
+                memory.try_grow(row.size() + if rows.is_empty() { key_bytes } else { 0 })?;
+                rows.push(row);
+            }
+            Ok(true)
+        })?;
+        Ok((groups, memory))
+    }
+
+    fn rows_needed(&self) -> usize {
+        match self.mode {
+            Mode::Exists => 1,
+            Mode::Scalar => 2,
+            Mode::Array | Mode::Rows => usize::MAX,
+        }
+    }
+
+    fn element(&self, mut row: Vec<Value>) -> Value {
+        match self.mode {
+            Mode::Exists => Value::Null,
+            Mode::Scalar | Mode::Array => row.swap_remove(0),
+            Mode::Rows => Value::Array(row),
+        }
+    }
+
+    fn combine(&self, mut rows: Vec<Value>) -> Result<Value> {
+        match self.mode {
+            Mode::Exists => Ok(Value::Bool(!rows.is_empty())),
+            Mode::Scalar if rows.len() > 1 => {
+                Err(Fault::Data.with_code("21000", "more than one row returned by a subquery used as an expression"))
+            }
+            Mode::Scalar => Ok(rows.pop().unwrap_or_default()),
+            Mode::Array | Mode::Rows => Ok(Value::Array(rows)),
+        }
+    }
+}
+
+fn get_or_try<T>(cell: &OnceLock<T>, compute: impl FnOnce() -> Result<T>) -> Result<&T> {
+    match cell.get() {
+        Some(value) => Ok(value),
+        None => compute().map(|value| cell.get_or_init(|| value)),
+    }
+}

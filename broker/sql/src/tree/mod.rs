@@ -1,0 +1,13 @@
+//! A query after binding: every name is a column id, and every expression has a PostgreSQL type.
+//!
+//! Ids are unique within a query. A subquery is correlated if it uses an id that it does not produce.
+
+mod relation;
+mod scalar;
+mod subquery;
+
+pub(crate) use relation::{Column, Op, Relation};
+pub(crate) use scalar::{
+    AggregateCall, Cache, Comparison, Direction, Id, Kind, Overload, Reducer, Scalar, Shared, WindowCall, is_native,
+};
+pub(crate) use subquery::{Keyed, Mode, Subquery};

@@ -1,0 +1,159 @@
+//! Relational operators.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use datafusion::catalog::TableProvider;
+use datafusion::logical_expr::JoinType;
+use values::Type;
+
+use super::{Direction, Id, Kind, Scalar};
+
+/// An operator with its inputs.
+#[derive(Debug, Clone)]
+pub(crate) struct Relation {
+    pub(crate) op: Op,
+    pub(crate) inputs: Vec<Relation>,
+    pub(crate) scalars: Vec<Scalar>,
+    /// Its output.
+    pub(crate) columns: Vec<Column>,
+}
+
+/// What an operator does with its scalars.
+#[derive(Debug, Clone)]
+pub(crate) enum Op {
+    Scan(Arc<dyn TableProvider>),
+    /// The scalars are this many rows, one after another.
+    Values(usize),
+    /// One scalar per column.
+    Project,
+    Filter,
+    Join(JoinType),
+    /// One scalar per column: an aggregate call, or else a grouping key.
+    Aggregate,
+    /// Adds one column per scalar.
+    Window,
+    /// Adds one column per set-returning scalar, and one that numbers their rows. If outer, it keeps input rows with empty sets.
+    Unnest {
+        is_outer: bool,
+    },
+    Sort(Vec<Direction>),
+    /// The scalars are the offset and the count.
+    Limit,
+    /// `UNION ALL`. The inputs' columns match by position.
+    Union,
+    /// A recursive union, whose second input reads the work table with this id.
+    Recursive {
+        table: Id,
+        is_distinct: bool,
+    },
+    WorkTable(Id),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Column {
+    pub(crate) id: Id,
+    pub(crate) of: Type,
+}
+
+impl Column {
+    pub(crate) fn read(self) -> Scalar {
+        Scalar::new(self.of, Kind::Column(self.id), [])
+    }
+}
+
+impl Relation {
+    pub(crate) fn new(op: Op, inputs: impl Into<Vec<Relation>>, scalars: Vec<Scalar>, columns: Vec<Column>) -> Self {
+        let inputs = inputs.into();
+        Relation { op, inputs, scalars, columns }
+    }
+
+    /// One row without columns: the input of a `SELECT` without `FROM`.
+    pub(crate) fn unit() -> Self {
+        Relation::new(Op::Values(1), [], Vec::new(), Vec::new())
+    }
+
+    pub(crate) fn is_unit(&self) -> bool {
+        matches!(self.op, Op::Values(1)) && self.columns.is_empty()
+    }
+
+    /// Applies an operator that keeps the columns, and adds these.
+    pub(crate) fn then(self, op: Op, scalars: Vec<Scalar>, added: &[Column]) -> Self {
+        let columns = [&self.columns, added].concat();
+        Relation::new(op, [self], scalars, columns)
+    }
+
+    pub(crate) fn filter(self, condition: Scalar) -> Self {
+        match condition == Scalar::truth(true) {
+            true => self,
+            false => self.then(Op::Filter, vec![condition], &[]),
+        }
+    }
+
+    /// Applies `Project` or `Aggregate`.
+    pub(crate) fn compute(self, op: Op, computed: impl IntoIterator<Item = (Column, Scalar)>) -> Self {
+        let (columns, scalars) = computed.into_iter().unzip();
+        Relation::new(op, [self], scalars, columns)
+    }
+
+    /// Keeps all columns, and computes more.
+    pub(crate) fn extend(self, computed: impl IntoIterator<Item = (Column, Scalar)>) -> Self {
+        let kept: Vec<_> = self.columns.iter().map(|column| (*column, column.read())).collect();
+        self.compute(Op::Project, kept.into_iter().chain(computed))
+    }
+
+    pub(crate) fn join(self, right: Relation, kind: JoinType, on: Scalar) -> Self {
+        let columns = match kind {
+            JoinType::LeftSemi | JoinType::LeftAnti => self.columns.clone(),
+            _ => [&self.columns[..], &right.columns].concat(),
+        };
+        Relation::new(Op::Join(kind), [self, right], vec![on], columns)
+    }
+
+    pub(crate) fn has(&self, id: Id) -> bool {
+        self.columns.iter().any(|column| column.id == id)
+    }
+
+    /// Visits every part of every scalar, except inside subqueries.
+    pub(crate) fn visit<'r>(&'r self, each: &mut impl FnMut(&'r Scalar)) {
+        self.scalars.iter().for_each(|scalar| scalar.visit(each));
+        self.inputs.iter().for_each(|input| input.visit(each));
+    }
+
+    pub(crate) fn contains(&self, test: impl Fn(&Op) -> bool + Copy) -> bool {
+        test(&self.op) || self.inputs.iter().any(|input| input.contains(test))
+    }
+
+    /// The columns of enclosing queries that it uses.
+    pub(crate) fn outer_columns(&self) -> BTreeMap<Id, Type> {
+        let mut outer: BTreeMap<_, _> = self.inputs.iter().flat_map(Relation::outer_columns).collect();
+        let mut note = |part: &Scalar| match part.kind {
+            Kind::Column(id) if !self.inputs.iter().any(|input| input.has(id)) => _ = outer.insert(id, part.of),
+            _ => {}
+        };
+        self.scalars.iter().for_each(|scalar| scalar.visit(&mut note));
+        outer
+    }
+
+    pub(crate) fn is_volatile(&self) -> bool {
+        let mut is_volatile = false;
+        self.visit(&mut |part| match &part.kind {
+            Kind::Function(call) => is_volatile |= call.function.is_volatile,
+            Kind::Subquery(subquery) => is_volatile |= subquery.is_volatile,
+            _ => {}
+        });
+        is_volatile
+    }
+
+    /// The number of its operators and scalar parts, with those of subqueries.
+    pub(crate) fn size(&self) -> usize {
+        let mut size = self.columns.len() + 50;
+        for scalar in &self.scalars {
+            scalar.visit(&mut |part| match &part.kind {
+                Kind::Subquery(subquery) => size += subquery.size,
+                _ => size += 1,
+            });
+        }
+        size + self.inputs.iter().map(Relation::size).sum::<usize>()
+    }
+}

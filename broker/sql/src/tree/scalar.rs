@@ -1,0 +1,337 @@
+//! Expressions.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeSet, HashSet};
+use std::fmt;
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+
+use datafusion::logical_expr::{AggregateUDF, WindowFrame, WindowUDF};
+use values::{Aggregate, Function, Type, Value};
+
+use super::Subquery;
+use crate::execute::LibraryCall;
+
+/// Identifies a column within a query.
+pub(crate) type Id = usize;
+
+/// An expression.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Scalar {
+    pub(crate) of: Type,
+    pub(crate) kind: Kind,
+    pub(crate) operands: Vec<Scalar>,
+}
+
+/// What an expression computes from its operands.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Kind {
+    Column(Id),
+    Constant(Value),
+    /// A parameter whose type is still unknown. Binding replaces it with a constant.
+    Parameter(usize),
+    Function(Overload),
+    Library(Arc<LibraryCall>),
+    /// With the type's modifiers.
+    Cast(Vec<i64>),
+    /// NULL if the cast fails.
+    TryCast,
+    /// The result of `->` on a text column: it is displayed as text, and compared as `jsonb`.
+    JsonText,
+    /// Both operands have one type.
+    Compare(Comparison),
+    NotDistinct,
+    And,
+    Or,
+    Not,
+    IsNull {
+        negated: bool,
+    },
+    /// Pairs of condition and result, then the default.
+    Case,
+    Coalesce,
+    /// The operand that compares like this with all others.
+    Extreme(Ordering),
+    Array,
+    Record(Vec<String>),
+    /// The field of a record, or the column of a row in an array.
+    Field(usize),
+    /// Evaluates the first operand once, and the second with that as `Local(0)`.
+    Let,
+    /// Counts outwards from the innermost `Let` or `Quantified`.
+    Local(usize),
+    /// A value, an array, and a test of `Local(1)`, the value, against `Local(0)`, each element.
+    Quantified {
+        is_all: bool,
+    },
+    /// A value and an array. If the array is the same for all rows, this holds the sort keys of its elements.
+    In(Option<Cache<HashSet<Vec<u8>>>>),
+    SortKey,
+    /// The operands are its parameters or keys.
+    Subquery(Shared<Subquery>),
+    /// Combines arrays of rows into one, padding the shorter with NULL, and numbers the rows.
+    Zip,
+    /// The operands are the arguments, the sort keys, and the filter.
+    Aggregate(AggregateCall),
+    /// `GROUPING()` of the operands.
+    Grouping,
+    /// The operands are those of the function, the partition keys, and the sort keys.
+    Window(Box<WindowCall>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Comparison {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+}
+
+/// A function, and the types of its arguments in one call.
+#[derive(Debug, Clone)]
+pub(crate) struct Overload {
+    pub(crate) function: &'static Function,
+    pub(crate) types: Vec<Type>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct AggregateCall {
+    pub(crate) reducer: Reducer,
+    pub(crate) is_distinct: bool,
+    pub(crate) order: Vec<Direction>,
+}
+
+/// The implementation of an aggregate or a window function.
+#[derive(Debug, Clone)]
+pub(crate) enum Reducer {
+    Rowwise(&'static Aggregate),
+    /// One of DataFusion's, which skip rows whose first argument is NULL.
+    Native(Arc<AggregateUDF>),
+    Window(Arc<WindowUDF>),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct WindowCall {
+    pub(crate) function: AggregateCall,
+    pub(crate) partitions: usize,
+    pub(crate) order: Vec<Direction>,
+    pub(crate) frame: WindowFrame,
+    pub(crate) ignores_nulls: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Direction {
+    pub(crate) is_descending: bool,
+    pub(crate) nulls_first: bool,
+}
+
+/// Equal only to its own clones.
+pub(crate) struct Shared<T>(pub(crate) Arc<T>);
+
+/// Filled during execution, and ignored when expressions are compared.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Cache<T>(pub(crate) Arc<OnceLock<T>>);
+
+/// Whether DataFusion compares, sorts and groups values of this type as PostgreSQL does. Others go through [`Kind::SortKey`].
+pub(crate) fn is_native(of: Type) -> bool {
+    values::is_canonical(of) || matches!(of, Type::Float4 | Type::Float8)
+}
+
+impl Scalar {
+    pub(crate) fn new(of: Type, kind: Kind, operands: impl Into<Vec<Scalar>>) -> Self {
+        let operands = operands.into();
+        Scalar { of, kind, operands }
+    }
+
+    pub(crate) fn constant(of: Type, value: impl Into<Value>) -> Self {
+        Scalar::new(of, Kind::Constant(value.into()), [])
+    }
+
+    pub(crate) fn null(of: Type) -> Self {
+        Scalar::constant(of, Value::Null)
+    }
+
+    pub(crate) fn truth(truth: bool) -> Self {
+        Scalar::constant(Type::Bool, truth)
+    }
+
+    pub(crate) fn test(kind: Kind, operands: impl Into<Vec<Scalar>>) -> Self {
+        Scalar::new(Type::Bool, kind, operands)
+    }
+
+    pub(crate) fn all(conditions: impl IntoIterator<Item = Scalar>) -> Self {
+        let mut conditions: Vec<_> = conditions.into_iter().flat_map(Scalar::conjuncts).collect();
+        match conditions.len() {
+            0 => Scalar::truth(true),
+            1 => conditions.remove(0),
+            _ => Scalar::test(Kind::And, conditions),
+        }
+    }
+
+    /// The conditions that must all hold.
+    pub(crate) fn conjuncts(self) -> Vec<Scalar> {
+        match self.kind {
+            Kind::And => self.operands.into_iter().flat_map(Scalar::conjuncts).collect(),
+            Kind::Constant(Value::Bool(true)) => Vec::new(),
+            _ => vec![self],
+        }
+    }
+
+    /// Itself if the condition holds, otherwise NULL.
+    pub(crate) fn only_if(self, condition: Scalar) -> Self {
+        match condition == Scalar::truth(true) {
+            true => self,
+            false => Scalar::new(self.of, Kind::Case, [condition, self.clone(), Scalar::null(self.of)]),
+        }
+    }
+
+    /// A value that DataFusion orders as PostgreSQL orders this one.
+    pub(crate) fn comparable(self) -> Self {
+        match is_native(self.of) {
+            true => self,
+            false => Scalar::new(Type::Bytea, Kind::SortKey, [self]),
+        }
+    }
+
+    pub(crate) fn value(&self) -> Option<&Value> {
+        match &self.kind {
+            Kind::Constant(value) => Some(value),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn visit<'s>(&'s self, each: &mut impl FnMut(&'s Scalar)) {
+        each(self);
+        self.operands.iter().for_each(|operand| operand.visit(each));
+    }
+
+    pub(crate) fn contains(&self, test: impl Fn(&Kind) -> bool + Copy) -> bool {
+        test(&self.kind) || self.operands.iter().any(|operand| operand.contains(test))
+    }
+
+    pub(crate) fn columns(&self) -> BTreeSet<Id> {
+        let mut ids = BTreeSet::new();
+        self.visit(&mut |part| {
+            if let Kind::Column(id) = part.kind {
+                ids.insert(id);
+            }
+        });
+        ids
+    }
+
+    pub(crate) fn has_columns(&self) -> bool {
+        self.contains(|kind| matches!(kind, Kind::Column(_)))
+    }
+
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.contains(|kind| match kind {
+            Kind::Function(call) => call.function.is_volatile,
+            Kind::Subquery(subquery) => subquery.is_volatile && !subquery.parameters.is_empty(),
+            _ => false,
+        })
+    }
+}
+
+impl Kind {
+    pub(crate) fn is_aggregate(&self) -> bool {
+        matches!(self, Kind::Aggregate(_) | Kind::Grouping)
+    }
+
+    pub(crate) fn is_window(&self) -> bool {
+        matches!(self, Kind::Window(_))
+    }
+
+    pub(crate) fn returns_set(&self) -> bool {
+        matches!(self, Kind::Function(call) if call.function.returns_set)
+    }
+}
+
+impl Comparison {
+    pub(crate) fn of(symbol: &str) -> Option<Self> {
+        Some(match symbol {
+            "=" => Comparison::Equal,
+            "<>" | "!=" => Comparison::NotEqual,
+            "<" => Comparison::Less,
+            "<=" => Comparison::LessOrEqual,
+            ">" => Comparison::Greater,
+            ">=" => Comparison::GreaterOrEqual,
+            _ => return None,
+        })
+    }
+
+    pub(crate) fn holds(self, order: Ordering) -> bool {
+        match self {
+            Comparison::Equal => order.is_eq(),
+            Comparison::NotEqual => order.is_ne(),
+            Comparison::Less => order.is_lt(),
+            Comparison::LessOrEqual => order.is_le(),
+            Comparison::Greater => order.is_gt(),
+            Comparison::GreaterOrEqual => order.is_ge(),
+        }
+    }
+}
+
+impl PartialEq for Overload {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self.function, other.function)
+    }
+}
+
+impl Reducer {
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Reducer::Rowwise(aggregate) => aggregate.name,
+            Reducer::Native(aggregate) => aggregate.name(),
+            Reducer::Window(function) => function.name(),
+        }
+    }
+}
+
+/// The operands decide among the overloads of a name.
+impl PartialEq for Reducer {
+    fn eq(&self, other: &Self) -> bool {
+        self.name() == other.name()
+    }
+}
+
+impl<T> PartialEq for Cache<T> {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl<T> Clone for Shared<T> {
+    fn clone(&self) -> Self {
+        Shared(self.0.clone())
+    }
+}
+
+impl<T> Deref for Shared<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> PartialEq for Shared<T> {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl<T> Eq for Shared<T> {}
+
+impl<T> std::hash::Hash for Shared<T> {
+    fn hash<H: std::hash::Hasher>(&self, hasher: &mut H) {
+        Arc::as_ptr(&self.0).hash(hasher);
+    }
+}
+
+impl<T> fmt::Debug for Shared<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(std::any::type_name::<T>())
+    }
+}

@@ -1,0 +1,146 @@
+//! Subqueries in expressions.
+//!
+//! A correlated subquery normally runs once per distinct set of parameters. If only equalities in its `WHERE` correlate it, it runs
+//! once for all keys instead.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use values::{Type, Value};
+
+use super::{Column, Comparison, Id, Kind, Op, Relation, Scalar, Shared};
+use crate::execute::SubqueryResults;
+
+pub(crate) struct Subquery {
+    pub(crate) mode: Mode,
+    pub(crate) relation: Relation,
+    /// The outer columns that it uses. Unless it is keyed, the operands are their values.
+    pub(crate) parameters: Vec<Id>,
+    pub(crate) keyed: Option<Keyed>,
+    pub(crate) is_volatile: bool,
+    pub(crate) size: usize,
+    pub(crate) results: SubqueryResults,
+}
+
+/// The value that a subquery's rows become.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Scalar,
+    Exists,
+    /// An array of the first column.
+    Array,
+    /// An array with an array for each row.
+    Rows,
+}
+
+/// The uncorrelated form of a subquery. The operands are the values of its keys.
+pub(crate) struct Keyed {
+    /// Has the subquery's columns, and the keys.
+    pub(crate) relation: Relation,
+    pub(crate) keys: Vec<Column>,
+    /// Rows per key.
+    pub(crate) limit: usize,
+}
+
+struct Decorrelation<'a> {
+    outer: &'a BTreeMap<Id, Type>,
+    next_id: &'a mut Id,
+    keys: Vec<Column>,
+    operands: Vec<Scalar>,
+    limit: usize,
+    /// An aggregate without `GROUP BY` returns a row even for a key that has none.
+    has_total: bool,
+}
+
+impl Subquery {
+    pub(crate) fn scalar(of: Type, mode: Mode, relation: Relation, next_id: &mut Id) -> Scalar {
+        let (outer, is_volatile) = (relation.outer_columns(), relation.is_volatile());
+        let (keys, operands, limit, has_total) = (Vec::new(), Vec::new(), usize::MAX, false);
+        let mut state = Decorrelation { outer: &outer, next_id, keys, operands, limit, has_total };
+        let keyed = (!outer.is_empty() && !is_volatile).then(|| state.pull_up(relation.clone(), true));
+        let keyed = keyed.flatten().map(|relation| Keyed { relation, keys: state.keys, limit: state.limit });
+        let operands = match keyed {
+            Some(_) => state.operands,
+            None => outer.iter().map(|(&id, &of)| Column { id, of }.read()).collect(),
+        };
+        let subquery = Subquery {
+            mode,
+            size: relation.size(),
+            relation,
+            parameters: outer.keys().copied().collect(),
+            keyed,
+            is_volatile,
+            results: SubqueryResults::default(),
+        };
+        Scalar::new(of, Kind::Subquery(Shared(Arc::new(subquery))), operands)
+    }
+}
+
+impl Decorrelation<'_> {
+    /// Removes the correlated equalities, and passes their inner sides up as columns. `is_top`: only projections follow.
+    fn pull_up(&mut self, mut relation: Relation, is_top: bool) -> Option<Relation> {
+        let [input] = <[_; 1]>::try_from(std::mem::take(&mut relation.inputs)).ok()?;
+        if input.outer_columns().is_empty() {
+            return matches!(relation.op, Op::Filter).then(|| self.split(input, relation.scalars.pop()?))?;
+        }
+        if relation.scalars.iter().any(|scalar| self.is_correlated(scalar)) {
+            return None;
+        }
+        let input = self.pull_up(input, is_top && matches!(relation.op, Op::Project))?;
+        match (&relation.op, &relation.scalars[..]) {
+            (Op::Limit, [offset, count]) if is_top && offset.value() == Some(&Value::Int(0)) => {
+                let Value::Int(count) = count.value()? else { return None };
+                self.limit = usize::try_from(*count).ok().filter(|count| *count > 0)?;
+                return Some(input);
+            }
+            (Op::Project | Op::Aggregate, scalars) => {
+                self.has_total |= matches!(relation.op, Op::Aggregate) && scalars.iter().all(|it| it.kind.is_aggregate());
+                relation.scalars.extend(self.keys.iter().map(|key| key.read()));
+            }
+            (Op::Sort(_), _) => {}
+            // A key that this removed would look like one without rows, whose total may pass.
+            (Op::Filter, _) if !self.has_total => {}
+            _ => return None,
+        }
+        relation.columns.extend(&self.keys);
+        relation.inputs.push(input);
+        Some(relation)
+    }
+
+    fn split(&mut self, input: Relation, condition: Scalar) -> Option<Relation> {
+        let (correlated, others): (Vec<_>, Vec<_>) = condition.conjuncts().into_iter().partition(|it| self.is_correlated(it));
+        let mut computed = Vec::new();
+        for condition in correlated {
+            let is_equality = condition.kind == Kind::Compare(Comparison::Equal);
+            let [mut inner, mut outer] = <[_; 2]>::try_from(condition.operands).ok().filter(|_| is_equality)?;
+            if self.is_correlated(&inner) {
+                std::mem::swap(&mut inner, &mut outer);
+            }
+            // With NULL parameters the original must then find no row: that gives the result for missing keys.
+            let is_outer = outer.columns().iter().all(|id| self.outer.contains_key(id));
+            if self.is_correlated(&inner) || !is_outer || !is_strict(&outer) {
+                return None;
+            }
+            *self.next_id += 1;
+            let key = Column { id: *self.next_id, of: inner.of };
+            self.keys.push(key);
+            self.operands.push(outer);
+            computed.push((key, inner));
+        }
+        Some(input.filter(Scalar::all(others)).extend(computed))
+    }
+
+    fn is_correlated(&self, scalar: &Scalar) -> bool {
+        scalar.contains(|kind| matches!(kind, Kind::Column(id) if self.outer.contains_key(id)))
+    }
+}
+
+/// Whether it is NULL if all columns are.
+fn is_strict(scalar: &Scalar) -> bool {
+    match &scalar.kind {
+        Kind::Column(_) => true,
+        Kind::Function(call) if !call.function.is_strict => false,
+        Kind::Function(_) | Kind::Cast(_) | Kind::TryCast | Kind::JsonText => scalar.operands.iter().any(is_strict),
+        _ => false,
+    }
+}
