@@ -1,54 +1,54 @@
 //! Booleans, integers, floats, `numeric` and OIDs.
 
-use crate::{Aggregate, Error, Function, Result, Session, Type, Value};
+mod arithmetic;
+mod convert;
+mod float;
+mod float_format;
+mod integer;
+mod numeric;
+mod numeric_functions;
 
-pub(crate) static FUNCTIONS: &[&[Function]] = &[];
+pub(crate) use convert::{apply_modifiers, cast, from_binary, from_text, to_binary, to_text};
+pub use numeric::Numeric;
+
+use crate::{Aggregate, Error, Function};
+
+pub(crate) static FUNCTIONS: &[&[Function]] = &[
+    integer::ADD,
+    integer::SUBTRACT,
+    integer::MULTIPLY,
+    integer::DIVIDE,
+    integer::OPERATORS,
+    integer::FUNCTIONS,
+    float::OPERATORS,
+    float::UNARY,
+    float::FUNCTIONS,
+    numeric_functions::FUNCTIONS,
+];
 pub(crate) static AGGREGATES: &[Aggregate] = &[];
 
-pub(crate) fn from_text(of: Type, _: &str, _: &Session) -> Result<Value> {
-    Err(Error::unsupported(of))
-}
-pub(crate) fn to_text(of: Type, _: &Value, _: &Session) -> Result<String> {
-    Err(Error::unsupported(of))
-}
-pub(crate) fn from_binary(of: Type, _: &[u8], _: &Session) -> Result<Value> {
-    Err(Error::unsupported(of))
-}
-pub(crate) fn to_binary(of: Type, _: &Value, _: &Session, _: &mut Vec<u8>) -> Result<()> {
-    Err(Error::unsupported(of))
+/// Removes the white space that input functions allow around a value.
+fn trim(text: &str) -> &str {
+    text.trim_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c'])
 }
 
-pub(crate) fn cast(_: &Value, _: Type, to: Type) -> Result<Value> {
-    Err(Error::unsupported(to))
+fn division_by_zero() -> Error {
+    Error::new("22012", "division by zero")
 }
-pub(crate) fn apply_modifiers(_: &Value, _: &[i64]) -> Result<Value> {
-    Err(Error::unsupported("numeric"))
+
+fn negative_root() -> Error {
+    Error::new("2201F", "cannot take square root of a negative number")
 }
-/// A `numeric`. `==` is identity, so 1.0 differs from 1.00; see [`Numeric::compare`].
-#[derive(Debug, Clone, PartialEq)]
-pub struct Numeric(i128);
-impl Numeric {
-    /// The input function.
-    pub fn parse(text: &str) -> Result<Self> {
-        text.parse()
-            .map(Numeric)
-            .map_err(|_| Error::syntax(Type::Numeric, text))
-    }
-    /// `unscaled / 10^scale`, displayed with `scale` decimals.
-    pub fn new(unscaled: i128, _scale: u32) -> Self {
-        Numeric(unscaled)
-    }
-    /// Compares by value.
-    pub fn compare(&self, other: &Self) -> std::cmp::Ordering {
-        self.0.cmp(&other.0)
-    }
-    pub(crate) fn sort_key(&self, _: &mut Vec<u8>) {}
-    pub(crate) fn size(&self) -> usize {
-        0
-    }
+
+fn invalid_logarithm(is_zero: bool) -> Error {
+    let what = if is_zero { "zero" } else { "a negative number" };
+    Error::new("2201E", format!("cannot take logarithm of {what}"))
 }
-impl std::fmt::Display for Numeric {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.fmt(f)
-    }
+
+fn invalid_power(is_zero: bool) -> Error {
+    let message = match is_zero {
+        true => "zero raised to a negative power is undefined",
+        false => "a negative number raised to a non-integer power yields a complex result",
+    };
+    Error::new("2201F", message)
 }

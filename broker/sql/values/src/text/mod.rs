@@ -1,25 +1,17 @@
 //! Strings, `bytea` and `uuid`.
 
-use crate::{Aggregate, Error, Function, Result, Session, Type, Value};
+mod convert;
+mod encoding;
 
-pub(crate) static FUNCTIONS: &[&[Function]] = &[];
+pub(crate) use convert::{apply_modifiers, cast, from_binary, from_text, to_binary, to_text};
+
+use crate::{Aggregate, Function};
+
+pub(crate) static FUNCTIONS: &[&[Function]] = &[encoding::FUNCTIONS];
 pub(crate) static AGGREGATES: &[Aggregate] = &[];
 
-pub(crate) fn from_text(of: Type, _: &str, _: &Session) -> Result<Value> {
-    Err(Error::unsupported(of))
-}
-pub(crate) fn to_text(of: Type, _: &Value, _: &Session) -> Result<String> {
-    Err(Error::unsupported(of))
-}
-pub(crate) fn from_binary(of: Type, _: &[u8], _: &Session) -> Result<Value> {
-    Err(Error::unsupported(of))
-}
-pub(crate) fn to_binary(of: Type, _: &Value, _: &Session, _: &mut Vec<u8>) -> Result<()> {
-    Err(Error::unsupported(of))
-}
-pub(crate) fn cast(_: &Value, _: Type, to: Type) -> Result<Value> {
-    Err(Error::unsupported(to))
-}
-pub(crate) fn apply_modifiers(_: &Value, to: Type, _: &[i64], _: &Session) -> Result<Value> {
-    Err(Error::unsupported(to))
+/// The first `count` characters, or as many as there are.
+fn prefix(text: &str, count: i64) -> &str {
+    let end = text.char_indices().nth(count.max(0) as usize);
+    end.map_or(text, |(end, _)| &text[..end])
 }

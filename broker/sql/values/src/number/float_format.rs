@@ -1,0 +1,85 @@
+//! The text format of `real` and `double precision`.
+
+use super::numeric::Numeric;
+use super::trim;
+use crate::{Error, Result, Type};
+
+pub(super) fn parse(text: &str, of: Type) -> Result<f64> {
+    let trimmed = trim(text);
+    let Some(number) = read(trimmed, of) else {
+        let unsigned = trimmed.trim_start_matches(['+', '-']).to_ascii_lowercase();
+        return Err(match unsigned.starts_with("0x") || unsigned.starts_with("nan(") {
+            true => Error::unsupported(format!("the notation \"{text}\" for type {of}")),
+            false => Error::syntax(of, text),
+        });
+    };
+    let mut mantissa = trimmed.bytes().take_while(|it| !it.is_ascii_alphabetic());
+    if (number.is_infinite() || number == 0.0) && mantissa.any(|it| matches!(it, b'1'..=b'9')) {
+        let message = format!("\"{text}\" is out of range for type {of}");
+        return Err(Error::new("22003", message));
+    }
+    Ok(positive_nan(number))
+}
+
+/// The shortest digits that are nearer to this number than to any other of its type.
+pub(super) fn show(number: f64, of: Type) -> String {
+    let sign = if number.is_sign_negative() { "-" } else { "" };
+    if number.is_nan() {
+        return "NaN".to_owned();
+    } else if number.is_infinite() {
+        return format!("{sign}Infinity");
+    }
+    let scientific = shortest(number.abs(), of);
+    let (mantissa, exponent) = split_exponent(&scientific);
+    if !(-4..if of == Type::Float4 { 6 } else { 15 }).contains(&exponent) {
+        return format!("{sign}{mantissa}e{exponent:+03}");
+    }
+    let (digits, whole) = (mantissa.replace('.', ""), (exponent + 1).unsigned_abs() as usize);
+    match exponent {
+        ..0 => format!("{sign}0.{}{digits}", "0".repeat(whole)),
+        _ if digits.len() <= whole => format!("{sign}{digits:0<whole$}"),
+        _ => format!("{sign}{}.{}", &digits[..whole], &digits[whole..]),
+    }
+}
+
+/// Splits the output of `{:e}`.
+pub(super) fn split_exponent(scientific: &str) -> (&str, i32) {
+    let (mantissa, exponent) = scientific.split_once('e').expect("a finite number has an exponent");
+    (mantissa, exponent.parse().expect("the exponent is an integer"))
+}
+
+/// The executor orders floats by their bits, so there must be only one NaN.
+pub(super) fn positive_nan(number: f64) -> f64 {
+    if number.is_nan() { f64::NAN.abs() } else { number }
+}
+
+fn read(text: &str, of: Type) -> Option<f64> {
+    match of {
+        Type::Float4 => text.parse::<f32>().ok().map(f64::from),
+        _ => text.parse().ok(),
+    }
+}
+
+/// Unlike Rust, PostgreSQL breaks a tie between two candidates toward the even one, and never prints the midpoint of two floats.
+fn shortest(size: f64, of: Type) -> String {
+    let (text, precise_digits, sparse_from) = match of {
+        Type::Float4 => (format!("{:e}", size as f32), 6, 16_777_216.0),
+        _ => (format!("{size:e}"), 15, 9_007_199_254_740_992.0),
+    };
+    let decimals = split_exponent(&text).0.len().saturating_sub(2);
+    if decimals < precise_digits && size < sparse_from {
+        return text;
+    }
+    let is_inside = |candidate: &String| {
+        // From `sparse_from` on, midpoints are integers. A step of 0.1 from one leads to the other float.
+        let is_stable = |step| {
+            let moved = Numeric::parse(candidate).map(|it| it.sum(&Numeric::new(step, 1)));
+            moved.is_ok_and(|it| read(&it.to_string(), of) == Some(size))
+        };
+        read(candidate, of) == Some(size) && (size < sparse_from || (is_stable(1) && is_stable(-1)))
+    };
+    let rounded = |decimals: usize| format!("{size:.decimals$e}");
+    let longer = (decimals + 1..17).map(rounded);
+    let mut candidates = [rounded(decimals), text.clone()].into_iter().chain(longer);
+    candidates.find(is_inside).unwrap_or(text)
+}
