@@ -148,12 +148,6 @@ pub fn functions() -> impl Iterator<Item = &'static Function> {
 
 /// All aggregates, except `count`, `min` and `max`.
 pub fn aggregates() -> impl Iterator<Item = &'static Aggregate> {
-    let modules = [
-        number::AGGREGATES,
-        text::AGGREGATES,
-        time::AGGREGATES,
-        json::AGGREGATES,
-        array::AGGREGATES,
-    ];
-    modules.into_iter().flatten()
+    let modules = [text::AGGREGATES, time::AGGREGATES, json::AGGREGATES, array::AGGREGATES];
+    number::AGGREGATES.iter().copied().chain(modules).flatten()
 }

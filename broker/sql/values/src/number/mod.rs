@@ -7,11 +7,19 @@ mod float_format;
 mod integer;
 mod numeric;
 mod numeric_functions;
+mod percentiles;
+mod powers;
+mod series;
+mod statistics;
+mod sums;
+mod template;
+mod to_char;
+mod to_number;
 
 pub(crate) use convert::{apply_modifiers, cast, from_binary, from_text, to_binary, to_text};
 pub use numeric::Numeric;
 
-use crate::{Aggregate, Error, Function};
+use crate::{Aggregate, Error, Function, Result, Type};
 
 pub(crate) static FUNCTIONS: &[&[Function]] = &[
     integer::ADD,
@@ -24,12 +32,26 @@ pub(crate) static FUNCTIONS: &[&[Function]] = &[
     float::UNARY,
     float::FUNCTIONS,
     numeric_functions::FUNCTIONS,
+    powers::FUNCTIONS,
+    series::FUNCTIONS,
+    to_char::FUNCTIONS,
+    to_number::FUNCTIONS,
 ];
-pub(crate) static AGGREGATES: &[Aggregate] = &[];
+pub(crate) static AGGREGATES: &[&[Aggregate]] = &[sums::AGGREGATES, statistics::AGGREGATES, percentiles::AGGREGATES];
 
 /// Removes the white space that input functions allow around a value.
 fn trim(text: &str) -> &str {
     text.trim_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c'])
+}
+
+fn require_order(of: Type) -> Result<()> {
+    match crate::is_ordered(of) {
+        true => Ok(()),
+        false => Err(Error::new(
+            "42883",
+            format!("could not identify an ordering operator for type {of}"),
+        )),
+    }
 }
 
 fn division_by_zero() -> Error {

@@ -1,17 +1,99 @@
 //! Strings, `bytea` and `uuid`.
 
+mod bytes;
+mod characters;
+mod concat;
 mod convert;
 mod encoding;
+mod like;
+mod quote;
+mod regex;
+mod strings;
 
 pub(crate) use convert::{apply_modifiers, cast, from_binary, from_text, to_binary, to_text};
 
-use crate::{Aggregate, Function};
+use crate::{Aggregate, Call, Error, Function, Result, Type, Value};
 
-pub(crate) static FUNCTIONS: &[&[Function]] = &[encoding::FUNCTIONS];
-pub(crate) static AGGREGATES: &[Aggregate] = &[];
+pub(crate) static FUNCTIONS: &[&[Function]] = &[
+    strings::FUNCTIONS,
+    bytes::FUNCTIONS,
+    concat::FUNCTIONS,
+    encoding::FUNCTIONS,
+    like::OPERATORS,
+    like::FUNCTIONS,
+    quote::FUNCTIONS,
+    regex::FUNCTIONS,
+];
+pub(crate) static AGGREGATES: &[Aggregate] = concat::AGGREGATES;
+
+/// The steps that are left for matching a pattern. A call cannot be cancelled, so its time must be bounded.
+struct Budget(usize);
+
+impl Budget {
+    const STEPS: usize = 50_000_000;
+    const STEPS_PER_BYTE: usize = 50;
+
+    fn new(text_bytes: usize) -> Self {
+        Budget(Budget::STEPS + Budget::STEPS_PER_BYTE * text_bytes)
+    }
+
+    fn spend(&mut self, steps: usize) -> Result<()> {
+        let left = self.0.checked_sub(steps);
+        self.0 = left.ok_or_else(|| Error::unsupported("a pattern that takes this long to match"))?;
+        Ok(())
+    }
+}
+
+fn length(text: &str) -> i64 {
+    text.chars().count() as i64
+}
 
 /// The first `count` characters, or as many as there are.
 fn prefix(text: &str, count: i64) -> &str {
-    let end = text.char_indices().nth(count.max(0) as usize);
-    end.map_or(text, |(end, _)| &text[..end])
+    match count.max(0) as usize {
+        count if count >= text.len() => text,
+        count => text.char_indices().nth(count).map_or(text, |(end, _)| &text[..end]),
+    }
+}
+
+/// What follows the first `count` characters.
+fn suffix(text: &str, count: i64) -> &str {
+    &text[prefix(text, count).len()..]
+}
+
+/// How many characters or bytes `substring` skips, and how many it takes.
+fn span(a: &[Value]) -> Result<(i64, i64)> {
+    let skipped = a[1].int() - 1;
+    match a.get(2).map_or(i64::MAX, Value::int) {
+        ..0 => Err(negative_length()),
+        count => Ok((skipped, count + skipped.min(0))),
+    }
+}
+
+/// How many characters or bytes `overlay` keeps at the start, and how many it skips for the end.
+fn overlaid(a: &[Value], default_count: i64) -> Result<(i64, i64)> {
+    let (start, count) = (a[2].int(), a.get(3).map_or(default_count, Value::int));
+    match start {
+        ..=0 => Err(negative_length()),
+        _ if start + count > i32::MAX.into() => Err(Error::out_of_range(Type::Int4)),
+        _ => Ok((start - 1, start + count - 1)),
+    }
+}
+
+fn negative_length() -> Error {
+    Error::new("22011", "negative substring length not allowed")
+}
+
+fn bits(bytes: usize) -> Result<Value> {
+    (i32::try_from(bytes * 8).map(Value::from)).map_err(|_| Error::out_of_range(Type::Int4))
+}
+
+/// An array or a set of rows, within the limit for one value.
+fn collect(values: impl Iterator<Item = Result<Value>>, call: &Call<'_>) -> Result<Value> {
+    let mut bytes = 0;
+    let checked = values.map(|value| {
+        bytes += value.as_ref().map_or(0, Value::size);
+        call.session.check_size(bytes).and(value)
+    });
+    checked.collect::<Result<_>>().map(Value::Array)
 }

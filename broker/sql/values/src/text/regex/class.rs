@@ -1,0 +1,67 @@
+//! Sets of characters.
+
+use crate::text::characters::{lower, upper};
+
+/// No character from here on has a case.
+const CASELESS: u32 = 0x1f000;
+
+#[derive(Clone, Default)]
+pub(super) struct Class {
+    pub(super) is_negated: bool,
+    /// The members below 128, one bit each.
+    ascii: u128,
+    ranges: Vec<(u32, u32)>,
+    /// A character is a member if a test has the result beside it.
+    tests: Vec<(Test, bool)>,
+}
+
+pub(super) type Test = fn(char) -> bool;
+
+impl Class {
+    pub(super) fn contains(&self, c: char) -> bool {
+        let is_listed = match u32::from(c) {
+            code @ ..128 => (self.ascii >> code) & 1 == 1,
+            code => {
+                self.ranges.iter().any(|(first, last)| (*first..=*last).contains(&code))
+                    || self.tests.iter().any(|(test, result)| test(c) == *result)
+            }
+        };
+        is_listed != self.is_negated
+    }
+
+    /// The members below 128, one bit each.
+    pub(super) fn ascii(&self) -> u128 {
+        if self.is_negated { !self.ascii } else { self.ascii }
+    }
+
+    /// The cost of [`Class::contains`], in steps.
+    pub(super) fn cost(&self) -> usize {
+        self.ranges.len() / 8 + self.tests.len()
+    }
+
+    /// Returns the cost, in steps.
+    pub(super) fn add_range(&mut self, first: u32, last: u32, ignores_case: bool) -> usize {
+        (first..=last.min(127)).for_each(|code| self.ascii |= 1 << code);
+        self.ranges.extend((last > 127).then_some((first, last)));
+        let cased = first..if ignores_case {
+            last.saturating_add(1).min(CASELESS)
+        } else {
+            0
+        };
+        for other in cased
+            .clone()
+            .filter_map(char::from_u32)
+            .flat_map(|c| [lower(c), upper(c)])
+        {
+            if !(first..=last).contains(&other.into()) {
+                self.add_range(other.into(), other.into(), false);
+            }
+        }
+        cased.len()
+    }
+
+    pub(super) fn add_test(&mut self, test: Test, result: bool) {
+        (0..128u8).for_each(|code| self.ascii |= u128::from(test(code.into()) == result) << code);
+        self.tests.push((test, result));
+    }
+}

@@ -1,0 +1,236 @@
+//! The operators and functions that take a regular expression.
+
+use std::ops::Range;
+
+use super::search::{Groups, Search};
+use super::{Options, compiled};
+use crate::Type::{Array, Bool, Bpchar, Int4, Name, Text};
+use crate::text::{collect, length, like, prefix};
+use crate::{Call, Error, Function, Result, Value};
+
+macro_rules! functions {
+    ($($of:ident),*; $($name:literal $([$($argument:ident),*])+ -> $returns:expr, $body:expr;)*) => {&[
+        $(
+            Function::new("~", &[$of, Text], Bool, |a, _| Ok(is_match(a, "")?.into())),
+            Function::new("!~", &[$of, Text], Bool, |a, _| Ok((!is_match(a, "")?).into())),
+            Function::new("~*", &[$of, Text], Bool, |a, _| Ok(is_match(a, "i")?.into())),
+            Function::new("!~*", &[$of, Text], Bool, |a, _| Ok((!is_match(a, "i")?).into())),
+        )*
+        $($(Function::new($name, &[Text, Text, $($argument),*], $returns, $body),)+)*
+        Function::new("regexp_matches", &[Text, Text], Array(&Text), regexp_matches).set(&[]),
+        Function::new("regexp_matches", &[Text, Text, Text], Array(&Text), regexp_matches).set(&[]),
+        Function::new("regexp_split_to_table", &[Text, Text], Text, split).set(&[]),
+        Function::new("regexp_split_to_table", &[Text, Text, Text], Text, split).set(&[]),
+    ]};
+}
+
+/// Each list in brackets is an overload: the arguments after the text and the pattern.
+#[rustfmt::skip]
+pub(in crate::text) const FUNCTIONS: &[Function] = functions![
+    Text, Bpchar, Name;
+    "regexp_like" [] [Text] -> Bool, |a, _| Ok(is_match(a, flags(a, 2))?.into());
+    "regexp_match" [] [Text] -> Array(&Text), regexp_match;
+    "regexp_count" [] [Int4] [Int4, Text] -> Int4, count;
+    "regexp_substr" [] [Int4] [Int4, Int4] [Int4, Int4, Text] [Int4, Int4, Text, Int4] -> Text, substr;
+    "regexp_instr" [] [Int4] [Int4, Int4] [Int4, Int4, Int4] [Int4, Int4, Int4, Text] [Int4, Int4, Int4, Text, Int4] -> Int4, instr;
+    "regexp_replace" [Text] [Text, Text] [Text, Int4] [Text, Int4, Int4] [Text, Int4, Int4, Text] -> Text, replace;
+    "regexp_split_to_array" [] [Text] -> Array(&Text), split;
+    "substring" [] -> Text, |a, _| substring(a[0].text(), a[1].text());
+    "substring" [Text] -> Text, |a, _| substring(a[0].text(), &like::similar(a[1].text(), a[2].text())?);
+];
+
+/// The successive matches in a text.
+struct Matches<'a> {
+    search: Search<'a>,
+    text: &'a str,
+    from: Option<usize>,
+}
+
+impl Iterator for Matches<'_> {
+    type Item = Result<Range<usize>>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let found = self.search.find(self.from.take()?).transpose()?;
+        self.from = match &found {
+            Ok(empty) if empty.is_empty() => self.text[empty.end..].chars().next().map(|c| empty.end + c.len_utf8()),
+            _ => found.as_ref().ok().map(|it| it.end),
+        };
+        Some(found)
+    }
+}
+
+impl Matches<'_> {
+    fn next_groups(&mut self) -> Option<Result<Groups>> {
+        Some(self.next()?.and_then(|found| self.search.groups(found)))
+    }
+}
+
+/// `start` counts characters, from 1.
+fn with_matches<T>(
+    [text, pattern]: [&str; 2],
+    options: Options,
+    start: i64,
+    consume: impl FnOnce(Matches<'_>) -> Result<T>,
+) -> Result<T> {
+    let (program, skipped) = (compiled(pattern, options)?, prefix(text, start - 1));
+    let from = (length(skipped) == start - 1).then_some(skipped.len());
+    let search = Search::new(&program, text);
+    consume(Matches { search, text, from })
+}
+
+fn subject(a: &[Value]) -> [&str; 2] {
+    [a[0].text(), a[1].text()]
+}
+
+fn flags(a: &[Value], at: usize) -> &str {
+    a.get(at).map_or("", Value::text)
+}
+
+/// An optional argument, whose default is its minimum.
+fn parameter(a: &[Value], at: usize, name: &str, min: i64) -> Result<i64> {
+    match a.get(at).map_or(min, Value::int) {
+        value if value < min => Err(Error::invalid(format!(
+            "invalid value for parameter \"{name}\": {value}"
+        ))),
+        value => Ok(value),
+    }
+}
+
+fn is_match(a: &[Value], flags: &str) -> Result<bool> {
+    Search::new(&*compiled(a[1].text(), Options::parse(flags)?)?, a[0].text()).is_match()
+}
+
+fn count(a: &[Value], _: &Call<'_>) -> Result<Value> {
+    let (start, options) = (parameter(a, 2, "start", 1)?, Options::parse(flags(a, 3))?);
+    let count = with_matches(subject(a), options, start, |all| all.map(|it| it.map(|_| 1)).sum());
+    count.map(Value::Int)
+}
+
+/// The groups, or the whole match if the pattern has none.
+fn texts(text: &str, groups: &Groups, call: &Call<'_>) -> Result<Value> {
+    let groups = groups[usize::from(groups.len() > 1)..].iter().cloned();
+    collect(groups.map(|it| Ok(it.map(|span| &text[span]).into())), call)
+}
+
+fn regexp_match(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let options = Options::parse(flags(a, 2))?;
+    let groups = with_matches(subject(a), options, 1, |mut all| all.next_groups().transpose())?;
+    groups.map_or(Ok(Value::Null), |it| texts(a[0].text(), &it, call))
+}
+
+fn regexp_matches(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let (options, is_global) = Options::parse_global(flags(a, 2))?;
+    with_matches(subject(a), options, 1, |mut all| {
+        let rows = std::iter::from_fn(|| all.next_groups()).take(if is_global { usize::MAX } else { 1 });
+        collect(rows.map(|groups| texts(a[0].text(), &groups?, call)), call)
+    })
+}
+
+fn substring(text: &str, pattern: &str) -> Result<Value> {
+    let groups = with_matches([text, pattern], Options::default(), 1, |mut all| {
+        all.next_groups().transpose()
+    })?;
+    let span = groups.and_then(|it| it.get(1).unwrap_or(&it[0]).clone());
+    Ok(span.map(|span| &text[span]).into())
+}
+
+/// A group of the nth match. The group's number follows the flags.
+fn locate(a: &[Value], flags_at: usize) -> Result<Option<Range<usize>>> {
+    let (start, nth) = (parameter(a, 2, "start", 1)?, parameter(a, 3, "n", 1)?);
+    let group = parameter(a, flags_at + 1, "subexpr", 0)? as usize;
+    with_matches(subject(a), Options::parse(flags(a, flags_at))?, start, |mut all| {
+        all.by_ref().take(nth as usize - 1).try_for_each(|it| it.map(drop))?;
+        // Without groups, group 1 is the whole match.
+        let pick = |it: Groups| it.get(if (it.len(), group) == (1, 1) { 0 } else { group })?.clone();
+        Ok(all.next_groups().transpose()?.and_then(pick))
+    })
+}
+
+fn substr(a: &[Value], _: &Call<'_>) -> Result<Value> {
+    Ok(locate(a, 4)?.map(|span| &a[0].text()[span]).into())
+}
+
+fn instr(a: &[Value], _: &Call<'_>) -> Result<Value> {
+    let wants_end = match a.get(4).map_or(0, Value::int) {
+        option @ (0 | 1) => option == 1,
+        other => {
+            return Err(Error::invalid(format!(
+                "invalid value for parameter \"endoption\": {other}"
+            )));
+        }
+    };
+    let at = locate(a, 5)?.map(|span| if wants_end { span.end } else { span.start });
+    Ok(at.map_or(0, |at| length(&a[0].text()[..at]) + 1).into())
+}
+
+/// An empty match does not split at either end of the text, or directly after another match.
+fn split(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    with_matches(subject(a), Options::parse(flags(a, 2))?, 1, |all| {
+        let (text, mut from, mut previous_end) = (a[0].text(), 0, 0);
+        let splits = all.filter(|found| {
+            (found.as_ref()).map_or(true, |it| {
+                std::mem::replace(&mut previous_end, it.end) < it.end && it.start < text.len()
+            })
+        });
+        let parts = splits.chain([Ok(text.len()..text.len())]);
+        collect(
+            parts.map(|found| found.map(|it| text[std::mem::replace(&mut from, it.end)..it.start].into())),
+            call,
+        )
+    })
+}
+
+fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let has_start = call.types.get(3) == Some(&Int4);
+    let (options, is_global) = Options::parse_global(flags(a, if has_start { 5 } else { 3 }))?;
+    let start = if has_start { parameter(a, 3, "start", 1)? } else { 1 };
+    // 0 means all.
+    let nth = if a.len() > 4 {
+        parameter(a, 4, "n", 0)?
+    } else {
+        (!is_global).into()
+    } as usize;
+    with_matches(subject(a), options, start, |mut all| {
+        let (text, template, mut out, mut from) = (a[0].text(), a[2].text(), String::new(), 0);
+        all.by_ref()
+            .take(nth.saturating_sub(1))
+            .try_for_each(|it| it.map(drop))?;
+        while let Some(found) = all.next().transpose()? {
+            out += &text[std::mem::replace(&mut from, found.end)..found.start];
+            let groups = if template.contains('\\') {
+                all.search.groups(found)?
+            } else {
+                Vec::new()
+            };
+            all.search.budget.spend(template.len())?;
+            expand(template, text, &groups, &mut out, call)?;
+            if nth > 0 {
+                break;
+            }
+        }
+        Ok((out + &text[from..]).into())
+    })
+}
+
+/// `\1` to `\9` are groups, and `\&` is the whole match.
+fn expand(mut template: &str, text: &str, groups: &Groups, out: &mut String, call: &Call<'_>) -> Result<()> {
+    let group = |number: u8| {
+        groups
+            .get(usize::from(number))
+            .cloned()
+            .flatten()
+            .map_or("", |span| &text[span])
+    };
+    while let Some((before, after)) = template.split_once('\\') {
+        let (inserted, used) = match after.bytes().next() {
+            Some(digit @ b'1'..=b'9') => (group(digit - b'0'), 1),
+            Some(b'&') => (group(0), 1),
+            other => ("\\", usize::from(other == Some(b'\\'))),
+        };
+        out.extend([before, inserted]);
+        call.session.check_size(out.len())?;
+        template = &after[used..];
+    }
+    *out += template;
+    call.session.check_size(out.len())
+}

@@ -1,0 +1,208 @@
+//! Runs an automaton on a text, in all of its states at once. Positions are byte offsets.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::compile::{Part, Program, Shape, State};
+use crate::Result;
+use crate::text::Budget;
+
+/// The whole match, and then each group that took part in it.
+pub(super) type Groups = Vec<Option<Range<usize>>>;
+
+pub(super) struct Search<'a> {
+    program: &'a Program,
+    text: &'a str,
+    /// For each state, the last step that has reached it.
+    seen: Vec<usize>,
+    step: usize,
+    /// For each lookbehind that was needed, all positions at which it matches.
+    behind: BTreeMap<usize, Vec<usize>>,
+    pub(super) budget: Budget,
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(program: &'a Program, text: &'a str) -> Self {
+        Search {
+            program,
+            text,
+            seen: vec![0; program.states.len()],
+            step: 0,
+            behind: BTreeMap::new(),
+            budget: Budget::new(text.len()),
+        }
+    }
+
+    pub(super) fn is_match(&mut self) -> Result<bool> {
+        self.reaches(&self.program.root.states, 0, false)
+    }
+
+    /// The match that starts first at or after a position: the longest there, or the shortest if the expression is not greedy.
+    pub(super) fn find(&mut self, from: usize) -> Result<Option<Range<usize>>> {
+        let (root, mut best) = (&self.program.root, None);
+        self.run(&root.states, from..self.text.len(), false, |found| {
+            best.insert(found).start + usize::from(root.is_greedy != Some(false))
+        })?;
+        Ok(best)
+    }
+
+    pub(super) fn groups(&mut self, found: Range<usize>) -> Result<Groups> {
+        let mut groups = vec![None; self.program.groups + 1];
+        groups[0] = Some(found.clone());
+        self.divide(&self.program.root, found, &mut groups)?;
+        Ok(groups)
+    }
+
+    /// Sets the groups in a part that matches exactly this span. Earlier parts choose their text first.
+    fn divide(&mut self, part: &Part, mut span: Range<usize>, groups: &mut Groups) -> Result<()> {
+        match &part.shape {
+            Shape::Plain => {}
+            Shape::Group(number, inner) => {
+                groups[*number] = Some(span.clone());
+                self.divide(inner, span, groups)?;
+            }
+            Shape::Choice(branches) => {
+                for branch in branches {
+                    if self.fits(&branch.states, span.clone())? {
+                        return self.divide(branch, span, groups);
+                    }
+                }
+            }
+            Shape::Sequence(parts) => {
+                for next in parts {
+                    for end in self.ends(next, span.clone())? {
+                        if self.fits(&(next.states.end..part.states.end), end..span.end)? {
+                            self.divide(next, span.start..end, groups)?;
+                            span.start = end;
+                            break;
+                        }
+                    }
+                }
+            }
+            Shape::Repeat(inner, max) => {
+                if let Some(last) = self.last_repetition(inner, max.map_or(usize::MAX, |it| it as usize), span)? {
+                    self.divide(inner, last, groups)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Cuts a span into at most `max` matches that are not empty. Only an empty span can have an empty one.
+    fn last_repetition(&mut self, part: &Part, max: usize, span: Range<usize>) -> Result<Option<Range<usize>>> {
+        if span.is_empty() {
+            return Ok((part.is_greedy != Some(false) && self.fits(&part.states, span.clone())?).then_some(span));
+        }
+        let mut cuts = vec![(span.start, self.ends(part, span.clone())?.into_iter())];
+        while let (count, Some((start, ends))) = (cuts.len(), cuts.last_mut()) {
+            match ends.next() {
+                None => drop(cuts.pop()),
+                Some(end) if end == span.end => return Ok(Some(*start..end)),
+                Some(end) if end == *start || count == max => {}
+                Some(end) => cuts.push((end, self.ends(part, end..span.end)?.into_iter())),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Where the matches of a part from the start of the span end, the preferred one first.
+    fn ends(&mut self, part: &Part, span: Range<usize>) -> Result<Vec<usize>> {
+        let mut ends = self.all_ends(&part.states, span, true)?;
+        if part.is_greedy != Some(false) {
+            ends.reverse();
+        }
+        Ok(ends)
+    }
+
+    fn fits(&mut self, states: &Range<usize>, span: Range<usize>) -> Result<bool> {
+        Ok(self.all_ends(states, span.clone(), true)?.last() == Some(&span.end))
+    }
+
+    fn all_ends(&mut self, states: &Range<usize>, span: Range<usize>, is_anchored: bool) -> Result<Vec<usize>> {
+        let mut ends = Vec::new();
+        self.run(states, span, is_anchored, |found| {
+            ends.extend(Some(found.end).filter(|end| ends.last() != Some(end)));
+            usize::MAX
+        })?;
+        // Ends are kept while other runs go on, so the budget bounds their memory too.
+        self.budget.spend(8 * ends.len())?;
+        Ok(ends)
+    }
+
+    fn reaches(&mut self, states: &Range<usize>, from: usize, is_anchored: bool) -> Result<bool> {
+        let mut is_found = false;
+        self.run(states, from..self.text.len(), is_anchored, |_| {
+            is_found = true;
+            0
+        })?;
+        Ok(is_found)
+    }
+
+    /// Reports matches in the order of their ends. `report` returns the position before which further matches must start.
+    ///
+    /// A thread is a state and the start of its match. Threads are ordered by start, so the earliest takes each state.
+    fn run(
+        &mut self,
+        states: &Range<usize>,
+        span: Range<usize>,
+        is_anchored: bool,
+        mut report: impl FnMut(Range<usize>) -> usize,
+    ) -> Result<()> {
+        let (program, text, mut at) = (self.program, self.text, span.start);
+        let mut starts_before = if is_anchored { at + 1 } else { usize::MAX };
+        let (mut threads, mut advanced, mut pending) = (Vec::new(), Vec::new(), Vec::new());
+        loop {
+            if threads.is_empty() && !is_anchored && *states == program.root.states {
+                let is_hopeless = |byte: &&u8| byte.is_ascii() && (program.first >> **byte) & 1 == 0;
+                at += text.as_bytes()[at..].iter().take_while(is_hopeless).count();
+            }
+            threads.push((states.start, at));
+            self.step += 1;
+            let (step, next, mut cost) = (self.step, text[at..].chars().next(), 1);
+            for (state, start) in threads.drain(..) {
+                pending.push(state);
+                while let Some(state) = pending.pop() {
+                    cost += 1;
+                    match program.states.get(state) {
+                        _ if start >= starts_before => {}
+                        _ if state == states.end => starts_before = starts_before.min(report(start..at)),
+                        _ if std::mem::replace(&mut self.seen[state], step) == step => {}
+                        Some(State::Class(class)) => {
+                            cost += class.cost();
+                            advanced.extend(next.is_some_and(|c| class.contains(c)).then_some((state + 1, start)));
+                        }
+                        Some(State::Boundary(accepts)) => {
+                            pending.extend(accepts(text[..at].chars().next_back(), next).then_some(state + 1));
+                        }
+                        Some(&State::Look {
+                            is_ahead,
+                            is_negated,
+                            end,
+                        }) => {
+                            pending.extend((self.look(state + 1..end, at, is_ahead)? != is_negated).then_some(end));
+                        }
+                        Some(State::Fork(other)) => pending.extend([state + 1, *other]),
+                        Some(State::Jump(target)) => pending.push(*target),
+                        None => unreachable!("a part is left only at its end"),
+                    }
+                }
+            }
+            self.budget.spend(cost)?;
+            std::mem::swap(&mut threads, &mut advanced);
+            match next {
+                Some(c) if at < span.end && (!threads.is_empty() || starts_before == usize::MAX) => at += c.len_utf8(),
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    fn look(&mut self, states: Range<usize>, at: usize, is_ahead: bool) -> Result<bool> {
+        if is_ahead {
+            return self.reaches(&states, at, true);
+        } else if !self.behind.contains_key(&states.start) {
+            let ends = self.all_ends(&states, 0..self.text.len(), false)?;
+            self.behind.insert(states.start, ends);
+        }
+        Ok(self.behind[&states.start].binary_search(&at).is_ok())
+    }
+}
