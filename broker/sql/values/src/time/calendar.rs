@@ -1,0 +1,111 @@
+//! The proleptic Gregorian calendar over PostgreSQL's range, which is far larger than jiff's. Year 0 is 1 BC.
+
+use super::overflow;
+use crate::{Error, Result};
+
+pub(super) const SECOND: i64 = 1_000_000;
+pub(super) const MINUTE: i64 = 60 * SECOND;
+pub(super) const HOUR: i64 = 60 * MINUTE;
+pub(super) const DAY: i64 = 24 * HOUR;
+/// The Julian day of 1970-01-01. Julian day 0 is the first valid date.
+pub(super) const JULIAN_1970: i64 = 2_440_588;
+/// PostgreSQL's epoch, which shows in binary formats and in rounding.
+pub(super) const DAYS_TO_2000: i64 = 10_957;
+/// The calendar and the weekdays repeat after 400 years.
+pub(super) const DAYS_PER_ERA: i64 = 146_097;
+
+#[rustfmt::skip]
+pub(super) const MONTHS: [&str; 12] = [
+    "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December",
+];
+#[rustfmt::skip]
+pub(super) const WEEKDAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
+
+/// What a calendar and a clock show.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Civil {
+    /// Since 1970.
+    pub(super) days: i64,
+    /// Microseconds since midnight.
+    pub(super) time: i64,
+}
+
+impl Civil {
+    /// A finite timestamp, seen from `offset` seconds east of Greenwich.
+    pub(super) fn at(timestamp: i64, offset: i64) -> Self {
+        let time = timestamp.rem_euclid(DAY) + offset * SECOND;
+        Civil {
+            days: timestamp.div_euclid(DAY) + time.div_euclid(DAY),
+            time: time.rem_euclid(DAY),
+        }
+    }
+
+    /// The inverse of [`Civil::at`].
+    pub(super) fn timestamp(self, offset: i64) -> Result<i64> {
+        checked_timestamp(i128::from(self.days) * i128::from(DAY) + i128::from(self.time - offset * SECOND))
+    }
+}
+
+pub(super) fn is_finite(value: i64) -> bool {
+    value != i64::MIN && value != i64::MAX
+}
+
+pub(super) fn checked_timestamp(micros: i128) -> Result<i64> {
+    const END: i128 = days_from_date(294_277, 1, 1) as i128 * DAY as i128;
+    if !(i128::from(-JULIAN_1970 * DAY)..END).contains(&micros) {
+        return Err(overflow("timestamp out of range"));
+    }
+    let fitting = i64::try_from(micros).ok().filter(|it| is_finite(*it));
+    fitting.ok_or_else(|| Error::unsupported("a timestamp after 294247-01-10"))
+}
+
+pub(super) fn checked_date(days: i64) -> Result<i64> {
+    const END: i64 = days_from_date(5_874_898, 1, 1);
+    let is_valid = (-JULIAN_1970..END).contains(&days);
+    is_valid.then_some(days).ok_or_else(|| overflow("date out of range"))
+}
+
+/// Days since 1970. A day beyond the end of the month counts into the next.
+pub(super) const fn days_from_date(year: i64, month: i64, day: i64) -> i64 {
+    // Years start in March here, so that the leap day comes last.
+    let (year, month) = if month > 2 {
+        (year, month - 3)
+    } else {
+        (year - 1, month + 9)
+    };
+    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
+    year * 365 + leap_days + (153 * month + 2) / 5 + day - 719_469
+}
+
+/// Year, month and day.
+pub(super) fn date_from_days(days: i64) -> (i64, i64, i64) {
+    let quarter_days = 4 * (days + 719_468) + 3;
+    let century = quarter_days.div_euclid(DAYS_PER_ERA);
+    let in_century = quarter_days.rem_euclid(DAYS_PER_ERA) | 3;
+    let (year, in_year) = (century * 100 + in_century / 1461, in_century % 1461 / 4);
+    let month = (5 * in_year + 2) / 153;
+    let day = in_year - (153 * month + 2) / 5 + 1;
+    if month < 10 {
+        (year, month + 3, day)
+    } else {
+        (year + 1, month - 9, day)
+    }
+}
+
+pub(super) fn days_in_month(year: i64, month: i64) -> i64 {
+    days_from_date(year + month / 12, month % 12 + 1, 1) - days_from_date(year, month, 1)
+}
+
+pub(super) fn is_valid_date(year: i64, month: i64, day: i64) -> bool {
+    (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day)
+}
+
+/// The year's number in its era, AD or BC.
+pub(super) fn year_of_era(year: i64) -> i64 {
+    if year > 0 { year } else { 1 - year }
+}
+
+/// Hours, minutes, and the microseconds in the minute. All have the sign of the argument.
+pub(super) fn clock(micros: i64) -> (i64, i64, i64) {
+    (micros / HOUR, micros % HOUR / MINUTE, micros % MINUTE)
+}
