@@ -100,6 +100,28 @@ pub(super) fn is_valid_date(year: i64, month: i64, day: i64) -> bool {
     (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day)
 }
 
+/// From 1 for Monday to 7 for Sunday.
+pub(super) fn iso_weekday(days: i64) -> i64 {
+    (days + 3).rem_euclid(7) + 1
+}
+
+/// The Monday of the week that has January 4.
+pub(super) fn iso_year_start(year: i64) -> i64 {
+    let days = days_from_date(year, 1, 4);
+    days + 1 - iso_weekday(days)
+}
+
+/// The ISO year and week. A week belongs to the year of its Thursday.
+pub(super) fn iso_week(days: i64) -> (i64, i64) {
+    let (year, ..) = date_from_days(days + 4 - iso_weekday(days));
+    (year, (days - iso_year_start(year)) / 7 + 1)
+}
+
+/// Numbers periods of `length` years. The first starts in 1 AD, and the one before it is -1.
+pub(super) fn period(year: i64, length: i64) -> i64 {
+    (year - 1).div_euclid(length) + i64::from(year > 0)
+}
+
 /// The year's number in its era, AD or BC.
 pub(super) fn year_of_era(year: i64) -> i64 {
     if year > 0 { year } else { 1 - year }

@@ -2,13 +2,21 @@
 
 mod abbreviations;
 mod calendar;
+mod construct;
 mod convert;
+mod extract;
+mod found;
+mod from_char;
+mod functions;
 mod input;
 mod interval;
 mod interval_input;
 mod operators;
 mod output;
+mod pattern;
+mod to_char;
 mod tokens;
+mod truncate;
 mod unit;
 mod zone;
 
@@ -22,7 +30,15 @@ pub use zone::{Zone, zone_names};
 
 use crate::{Aggregate, Error, Function};
 
-pub(crate) static FUNCTIONS: &[&[Function]] = &[operators::FUNCTIONS];
+pub(crate) static FUNCTIONS: &[&[Function]] = &[
+    operators::FUNCTIONS,
+    functions::FUNCTIONS,
+    construct::FUNCTIONS,
+    extract::FUNCTIONS,
+    truncate::FUNCTIONS,
+    to_char::FUNCTIONS,
+    from_char::FUNCTIONS,
+];
 pub(crate) static AGGREGATES: &[Aggregate] = interval::AGGREGATES;
 
 /// PostgreSQL's `datetime_field_overflow`.

@@ -1,5 +1,8 @@
 //! The names of units in intervals, and of fields in `extract` and `date_trunc`.
 
+use super::calendar::{DAY, HOUR, MINUTE, SECOND};
+use crate::{Error, Type};
+
 /// The units from `Microsecond` to `Millennium` are in order of length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Unit {
@@ -19,6 +22,12 @@ pub(super) enum Unit {
     Timezone,
     TimezoneHour,
     TimezoneMinute,
+    Epoch,
+    Weekday,
+    IsoWeekday,
+    DayOfYear,
+    IsoYear,
+    Julian,
 }
 
 impl Unit {
@@ -49,9 +58,22 @@ impl Unit {
         })
     }
 
+    /// A unit, or another field that `extract` knows.
+    pub(super) fn by_field(name: &str) -> Option<Unit> {
+        Unit::by_name(name).or_else(|| match &*name.to_ascii_lowercase() {
+            "epoch" => Some(Unit::Epoch),
+            "dow" => Some(Unit::Weekday),
+            "isodow" => Some(Unit::IsoWeekday),
+            "doy" => Some(Unit::DayOfYear),
+            "isoyear" => Some(Unit::IsoYear),
+            "julian" | "j" | "jd" => Some(Unit::Julian),
+            "mm" => Some(Unit::Minute),
+            _ => None,
+        })
+    }
+
     /// The length of a day or a shorter unit.
     pub(super) fn micros(self) -> Option<i64> {
-        use super::calendar::{DAY, HOUR, MINUTE, SECOND};
         [1, 1000, SECOND, MINUTE, HOUR, DAY].get(self as usize).copied()
     }
 
@@ -60,4 +82,18 @@ impl Unit {
         let at = (self as usize).checked_sub(Unit::Month as usize)?;
         [1, 3, 12, 120, 1200, 12_000].get(at).copied()
     }
+}
+
+pub(super) fn unknown(name: &str, of: Type) -> Error {
+    Error::invalid(format!(
+        "unit \"{}\" not recognized for type {of}",
+        name.to_ascii_lowercase()
+    ))
+}
+
+pub(super) fn inapplicable(name: &str, of: Type) -> Error {
+    Error::new(
+        "0A000",
+        format!("unit \"{}\" not supported for type {of}", name.to_ascii_lowercase()),
+    )
 }

@@ -1,0 +1,152 @@
+//! `extract` and `date_part`.
+
+use super::calendar::{self, Civil, DAY, JULIAN_1970, SECOND, clock, is_finite, period};
+use super::unit::{self, Unit};
+use super::{Interval, convert};
+use crate::Type::{Date, Float8, Text, Time, Timestamp, TimestampTz};
+use crate::{Call, Function, Numeric, Result, Type, Value, cast};
+
+#[rustfmt::skip]
+pub(super) static FUNCTIONS: &[Function] = &[
+    Function::new("extract", &[Text, Date], Type::Numeric, extract),
+    Function::new("extract", &[Text, Time], Type::Numeric, extract),
+    Function::new("extract", &[Text, Timestamp], Type::Numeric, extract),
+    Function::new("extract", &[Text, TimestampTz], Type::Numeric, extract),
+    Function::new("extract", &[Text, Type::Interval], Type::Numeric, extract),
+    Function::new("date_part", &[Text, Date], Float8, date_part),
+    Function::new("date_part", &[Text, Time], Float8, date_part),
+    Function::new("date_part", &[Text, Timestamp], Float8, date_part),
+    Function::new("date_part", &[Text, TimestampTz], Float8, date_part),
+    Function::new("date_part", &[Text, Type::Interval], Float8, date_part),
+];
+
+/// A field before its conversion to the result type. As floats, the variants differ in how they round.
+enum Part {
+    Null,
+    Infinity(f64),
+    Whole(i64),
+    /// Microseconds of a minute, in a unit with this many decimals.
+    Seconds(i64, u32),
+    /// Microseconds.
+    Epoch(i64),
+    Length(Interval),
+    Julian(Civil),
+}
+
+fn extract(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    let number = match part(arguments[0].text(), &arguments[1], call.types[1], call)? {
+        Part::Null => return Ok(Value::Null),
+        Part::Infinity(sign) => Numeric::parse(if sign < 0.0 { "-Infinity" } else { "Infinity" })?,
+        Part::Whole(number) => number.into(),
+        Part::Seconds(micros, scale) => Numeric::new(micros.into(), scale),
+        Part::Epoch(micros) => Numeric::new(micros.into(), 6),
+        // Here a year has 365.25 days instead of 360.
+        Part::Length(it) => Numeric::new(it.length() + i128::from(it.months / 12) * i128::from(21 * DAY / 4), 6),
+        Part::Julian(it) => Numeric::from(it.days + JULIAN_1970).add(&Numeric::from(it.time).divide(&DAY.into())?)?,
+    };
+    Ok(number.into())
+}
+
+fn date_part(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    let (name, value) = (arguments[0].text(), &arguments[1]);
+    let part = match call.types[1] {
+        Date => part(name, &cast(value, Date, Timestamp, call.session)?, Timestamp, call)?,
+        of => part(name, value, of, call)?,
+    };
+    let seconds = |micros: i64, per_second: f64| {
+        (micros / SECOND) as f64 * per_second + (micros % SECOND) as f64 / (1e6 / per_second)
+    };
+    Ok(Value::Float(match part {
+        Part::Null => return Ok(Value::Null),
+        Part::Infinity(sign) => sign * f64::INFINITY,
+        Part::Whole(number) => number as f64,
+        Part::Seconds(micros, scale) => seconds(micros, 10_i32.pow(6 - scale).into()),
+        Part::Epoch(micros) => micros as f64 / 1e6,
+        Part::Length(Interval { months, days, micros }) => {
+            let parts = [
+                f64::from(months / 12) * 365.25,
+                f64::from(months % 12) * 30.0,
+                days.into(),
+            ];
+            parts
+                .iter()
+                .fold(micros as f64 / 1e6, |sum, days| sum + days * 86_400.0)
+        }
+        Part::Julian(it) => (it.days + JULIAN_1970) as f64 + seconds(it.time, 1.0) / 86_400.0,
+    }))
+}
+
+fn part(name: &str, value: &Value, of: Type, call: &Call<'_>) -> Result<Part> {
+    let unit = Unit::by_field(name).ok_or_else(|| unit::unknown(name, of))?;
+    let part = match of {
+        Type::Interval => of_interval(unit, value.interval()),
+        Time if unit == Unit::Epoch => Some(Part::Epoch(value.int())),
+        Time => of_clock(unit, value.int()),
+        _ => of_point(unit, value.int(), of, call),
+    };
+    part.ok_or_else(|| unit::inapplicable(name, of))
+}
+
+fn of_clock(unit: Unit, micros: i64) -> Option<Part> {
+    let (hours, minutes, micros) = clock(micros);
+    Some(match unit {
+        Unit::Microsecond => Part::Whole(micros),
+        Unit::Millisecond => Part::Seconds(micros, 3),
+        Unit::Second => Part::Seconds(micros, 6),
+        Unit::Minute => Part::Whole(minutes),
+        Unit::Hour => Part::Whole(hours),
+        _ => return None,
+    })
+}
+
+fn of_interval(unit: Unit, interval: Interval) -> Option<Part> {
+    let months = i64::from(interval.months);
+    Some(Part::Whole(match (unit, unit.months()) {
+        (Unit::Epoch, _) => return Some(Part::Length(interval)),
+        (Unit::Day, _) => interval.days.into(),
+        (Unit::Month, _) => months % 12,
+        (Unit::Quarter, _) => months % 12 / 3 + 1,
+        (_, Some(length)) => months / length,
+        _ => return of_clock(unit, interval.micros),
+    }))
+}
+
+fn of_point(unit: Unit, value: i64, of: Type, call: &Call<'_>) -> Option<Part> {
+    let is_zone = (Unit::Timezone..=Unit::TimezoneMinute).contains(&unit);
+    if of == Date && (is_zone || unit < Unit::Day) {
+        return None;
+    }
+    if !is_finite(value) {
+        let grows = matches!(unit, Unit::Epoch | Unit::IsoYear | Unit::Julian) || unit.months() >= Some(12);
+        return Some(if grows {
+            Part::Infinity(value.signum() as f64)
+        } else {
+            Part::Null
+        });
+    }
+    let local @ Civil { days, time } = convert::local(value, of, call.session);
+    let (year, month, day) = calendar::date_from_days(days);
+    let offset = || (of == TimestampTz).then(|| call.session.zone.rules().offset_at(value));
+    Some(Part::Whole(match unit {
+        Unit::Epoch if of == Date => days * (DAY / SECOND),
+        Unit::Epoch => return Some(Part::Epoch(value)),
+        Unit::Julian if of == Date => days + JULIAN_1970,
+        Unit::Julian => return Some(Part::Julian(local)),
+        Unit::Day => day,
+        Unit::Week => calendar::iso_week(days).1,
+        Unit::Month => month,
+        Unit::Quarter => (month + 2) / 3,
+        Unit::Year => period(year, 1),
+        Unit::Decade => year.div_euclid(10),
+        Unit::Century => period(year, 100),
+        Unit::Millennium => period(year, 1000),
+        Unit::Weekday => calendar::iso_weekday(days) % 7,
+        Unit::IsoWeekday => calendar::iso_weekday(days),
+        Unit::DayOfYear => days - calendar::days_from_date(year, 1, 0),
+        Unit::IsoYear => period(calendar::iso_week(days).0, 1),
+        Unit::Timezone => offset()?,
+        Unit::TimezoneHour => offset()? / 3600,
+        Unit::TimezoneMinute => offset()? / 60 % 60,
+        _ => return of_clock(unit, time),
+    }))
+}
