@@ -1,19 +1,38 @@
 //! Arrays and records.
+//!
+//! Invariant: an array has one dimension and a lower bound of 1. Whatever would produce another shape is unsupported.
 
-use crate::{Aggregate, Error, Function, Result, Session, Type, Value};
+mod binary;
+mod functions;
+mod search;
+mod text;
 
-pub(crate) static FUNCTIONS: &[&[Function]] = &[];
-pub(crate) static AGGREGATES: &[Aggregate] = &[];
+pub(crate) use binary::{from_binary, to_binary};
+pub(crate) use functions::AGGREGATES;
+pub(crate) use text::{from_text, to_text};
 
-pub(crate) fn from_text(of: Type, _: &str, _: &Session) -> Result<Value> {
-    Err(Error::unsupported(of))
+use crate::{Error, Function, Result, Session, Value};
+
+pub(crate) static FUNCTIONS: &[&[Function]] = &[functions::FUNCTIONS, search::FUNCTIONS];
+
+/// Builds an array, or the rows of a set-returning function, within the size limit.
+pub(crate) fn collect(elements: impl Iterator<Item = Result<Value>>, session: &Session) -> Result<Value> {
+    let mut size = 0;
+    let checked = elements.map(|element| {
+        size += element.as_ref().map_or(0, Value::size);
+        session.check_size(size).and(element)
+    });
+    checked.collect::<Result<_>>().map(Value::Array)
 }
-pub(crate) fn to_text(of: Type, _: &Value, _: &Session) -> Result<String> {
-    Err(Error::unsupported(of))
+
+fn multidimensional() -> Error {
+    Error::unsupported("an array with more than one dimension")
 }
-pub(crate) fn from_binary(of: Type, _: &[u8], _: &Session) -> Result<Value> {
-    Err(Error::unsupported(of))
+
+fn other_lower_bound() -> Error {
+    Error::unsupported("an array with a lower bound other than 1")
 }
-pub(crate) fn to_binary(of: Type, _: &Value, _: &Session, _: &mut Vec<u8>) -> Result<()> {
-    Err(Error::unsupported(of))
+
+fn record_input() -> Error {
+    Error::unsupported("input of anonymous composite types")
 }

@@ -93,13 +93,18 @@ impl Generator {
                 false => (function.body)(&arguments, &call),
             };
             let expression = match (function.name.starts_with(char::is_alphabetic), &texts[..]) {
+                (false, [array, at]) if function.name == "[]" => format!("({array})[{at}]"),
+                (false, [array, from, to]) => format!("({array})[{from}:{to}]"),
+                (false, [array]) if function.name == "_pg_expandarray" => {
+                    format!("information_schema._pg_expandarray({array})")
+                }
                 (false, [only]) => format!("({} {only})", function.name),
                 (false, [left, right]) => format!("({left} {} {right})", function.name),
                 _ => format!("pg_catalog.{}({})", function.name, texts.join(", ")),
             };
             let group = format!("{}{types:?}", function.name);
             Some(match function.returns_set {
-                true => this.rows(group, function, &expression, returns, result),
+                true => this.rows(group, function, &expression, &call, result),
                 false => this.case(
                     group,
                     format!("select {}", shown(&expression)),
@@ -109,11 +114,21 @@ impl Generator {
         })
     }
 
-    fn rows(&self, group: String, function: &Function, expression: &str, returns: Type, result: Result<Value>) -> Case {
-        let columns = if function.columns.is_empty() {
-            &[("f", returns)]
-        } else {
-            function.columns
+    fn rows(
+        &self,
+        group: String,
+        function: &Function,
+        expression: &str,
+        call: &Call<'_>,
+        result: Result<Value>,
+    ) -> Case {
+        let actual = |(name, of): &(&'static str, Type)| match of {
+            Type::AnyElement => (*name, call.types[0].element().unwrap()),
+            _ => (*name, *of),
+        };
+        let columns = match function.columns {
+            [] => vec![("f", call.returns)],
+            columns => columns.iter().map(actual).collect(),
         };
         let shown: Vec<_> = columns.iter().map(|(name, _)| shown(&format!("f.{name}"))).collect();
         let query = format!(

@@ -1,0 +1,46 @@
+//! Aggregates that collect rows into a JSON array or object.
+
+use super::build::{write_member, write_value};
+use super::finish;
+use crate::Type::{Any, Array, Json, Jsonb, Record};
+use crate::{Accumulator, Aggregate, Call, Result, Value};
+
+pub(crate) static AGGREGATES: &[Aggregate] = &[
+    Aggregate::new("json_agg", &[Any], Json, start).strict_in(0),
+    Aggregate::new("jsonb_agg", &[Any], Jsonb, start).strict_in(0),
+    Aggregate::new("json_object_agg", &[Any, Any], Json, start).strict_in(0),
+    Aggregate::new("jsonb_object_agg", &[Any, Any], Jsonb, start).strict_in(0),
+];
+
+fn start() -> Box<dyn Accumulator> {
+    Box::new(Contents(String::new()))
+}
+
+/// The elements or members so far, without the brackets.
+struct Contents(String);
+
+impl Accumulator for Contents {
+    fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> Result<()> {
+        let (first, out) = ((call.types[0], &arguments[0]), &mut self.0);
+        if !out.is_empty() {
+            let starts_line = matches!(first.0, Array(_) | Record) && !first.1.is_null();
+            out.push_str(if starts_line { ", \n " } else { ", " });
+        }
+        match arguments.get(1) {
+            Some(value) => write_member(first, (call.types[1], value), call.session, out),
+            None => write_value(first, call.session, out),
+        }
+    }
+
+    fn result(&self, call: &Call<'_>) -> Result<Value> {
+        match (self.0.as_str(), call.types.len()) {
+            ("", _) => Ok(Value::Null),
+            (elements, 1) => finish(call.returns, format!("[{elements}]"), call.session),
+            (members, _) => finish(call.returns, format!("{{ {members} }}"), call.session),
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.0.capacity()
+    }
+}

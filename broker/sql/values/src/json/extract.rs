@@ -1,0 +1,182 @@
+//! Reads parts of a document: fields, elements and paths, and its contents as rows.
+
+use super::scan::{Kind, check_escapes, children, parse_index, position, unquote, values};
+use super::{TEXTS, check_depth};
+use crate::Type::{Int4, Json, Jsonb, Record, Text};
+use crate::{Call, Error, Function, Result, Type, Value};
+
+#[rustfmt::skip]
+pub(super) static FUNCTIONS: &[Function] = &[
+    Function::new("->", &[Json, Text], Json, field),
+    Function::new("->", &[Jsonb, Text], Jsonb, field),
+    Function::new("->>", &[Json, Text], Text, field),
+    Function::new("->>", &[Jsonb, Text], Text, field),
+    Function::new("->", &[Json, Int4], Json, element),
+    Function::new("->", &[Jsonb, Int4], Jsonb, element),
+    Function::new("->>", &[Json, Int4], Text, element),
+    Function::new("->>", &[Jsonb, Int4], Text, element),
+    Function::new("#>", &[Json, TEXTS], Json, path_array),
+    Function::new("#>", &[Jsonb, TEXTS], Jsonb, path_array),
+    Function::new("#>>", &[Json, TEXTS], Text, path_array),
+    Function::new("#>>", &[Jsonb, TEXTS], Text, path_array),
+    Function::new("[]", &[Jsonb, Text], Jsonb, path_arguments),
+    Function::new("[]", &[Jsonb, Int4], Jsonb, |it, call| path(&it[0], &[it[1].int().to_string().into()], call)),
+    Function::new("json_extract_path", &[Json, Text], Json, path_arguments).variadic(),
+    Function::new("jsonb_extract_path", &[Jsonb, Text], Jsonb, path_arguments).variadic(),
+    Function::new("json_extract_path_text", &[Json, Text], Text, path_arguments).variadic(),
+    Function::new("jsonb_extract_path_text", &[Jsonb, Text], Text, path_arguments).variadic(),
+    Function::new("json_typeof", &[Json], Text, type_of),
+    Function::new("jsonb_typeof", &[Jsonb], Text, type_of),
+    Function::new("json_array_length", &[Json], Int4, array_length),
+    Function::new("jsonb_array_length", &[Jsonb], Int4, array_length),
+    Function::new("json_object_keys", &[Json], Text, object_keys).set(&[]),
+    Function::new("jsonb_object_keys", &[Jsonb], Text, object_keys).set(&[]),
+    Function::new("json_each", &[Json], Record, |it, call| each(it, Json, call)).set(&[("key", Text), ("value", Json)]),
+    Function::new("jsonb_each", &[Jsonb], Record, |it, call| each(it, Jsonb, call)).set(&[("key", Text), ("value", Jsonb)]),
+    Function::new("json_each_text", &[Json], Record, |it, call| each(it, Text, call)).set(&[("key", Text), ("value", Text)]),
+    Function::new("jsonb_each_text", &[Jsonb], Record, |it, call| each(it, Text, call)).set(&[("key", Text), ("value", Text)]),
+    Function::new("json_array_elements", &[Json], Json, array_elements).set(&[("value", Json)]),
+    Function::new("jsonb_array_elements", &[Jsonb], Jsonb, array_elements).set(&[("value", Jsonb)]),
+    Function::new("json_array_elements_text", &[Json], Text, array_elements).set(&[("value", Text)]),
+    Function::new("jsonb_array_elements_text", &[Jsonb], Text, array_elements).set(&[("value", Text)]),
+];
+
+fn field(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    let mut matches = fields(document(&arguments[0], call)?, arguments[1].text());
+    let found = if call.types[0] == Json {
+        matches.last()
+    } else {
+        matches.next()
+    };
+    Ok(found.map(|it| part(it, call.returns)).into())
+}
+
+fn element(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    let (json, index) = (document(&arguments[0], call)?, arguments[1].int());
+    let found = match Kind::of(json) {
+        Kind::Array => position(json, index).and_then(|at| values(json).nth(at)),
+        // For this operator alone, a `jsonb` scalar is an array of one element.
+        kind => (kind.is_scalar() && call.types[0] == Jsonb && matches!(index, 0 | -1)).then_some(json),
+    };
+    Ok(found.map(|it| part(it, call.returns)).into())
+}
+
+fn path_array(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    path(&arguments[0], arguments[1].array(), call)
+}
+
+fn path_arguments(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    path(&arguments[0], &arguments[1..], call)
+}
+
+fn path(json: &Value, steps: &[Value], call: &Call<'_>) -> Result<Value> {
+    if steps.iter().any(Value::is_null) {
+        return Ok(Value::Null);
+    }
+    let json = document(json, call)?.trim_ascii_end();
+    // With an empty path, a scalar keeps its leading white space unless it is converted.
+    let is_trimmed = match Kind::of(json) {
+        Kind::Null | Kind::String => call.returns == Text,
+        kind => !kind.is_scalar(),
+    };
+    // Duplicate keys in `json` give several matches. The last one that has the whole path wins.
+    let mut matches = vec![if is_trimmed { json.trim_ascii_start() } else { json }];
+    for (depth, step) in steps.iter().map(Value::text).enumerate() {
+        check_depth(depth)?;
+        let mut index = parse_index(step);
+        if call.types[0] == Json {
+            index = index.map(|index| json_index(json, depth, index));
+        }
+        for parent in std::mem::take(&mut matches) {
+            match Kind::of(parent) {
+                Kind::Array => matches.extend(index.and_then(|it| values(parent).nth(position(parent, it)?))),
+                _ => matches.extend(fields(parent, step)),
+            }
+        }
+        if matches.is_empty() {
+            break;
+        }
+    }
+    Ok(matches.last().map(|it| part(it, call.returns)).into())
+}
+
+/// In a path into `json`, PostgreSQL counts a negative index from the end of the first array at that depth that is long enough,
+/// even if that array is not on the path.
+fn json_index(json: &str, depth: usize, index: i64) -> i64 {
+    fn first(json: &str, depth: usize, index: i64) -> Option<usize> {
+        match depth {
+            0 => position(json, index).filter(|_| Kind::of(json) == Kind::Array),
+            _ => values(json).find_map(|child| first(child, depth - 1, index)),
+        }
+    }
+    let resolved = (index < 0).then(|| first(json, depth, index)).flatten();
+    resolved.map_or(index, |at| at as i64)
+}
+
+fn type_of(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
+    Ok(Kind::of(arguments[0].text()).name().into())
+}
+
+fn array_length(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
+    let json = arguments[0].text();
+    require(Kind::Array, json, "get array length of")?;
+    Ok(Value::Int(values(json).count() as i64))
+}
+
+fn object_keys(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    let json = document(&arguments[0], call)?;
+    require(Kind::Object, json, "get the keys of")?;
+    rows(children(json).map(|(key, _)| part(key, Text)), call)
+}
+
+fn each(arguments: &[Value], of: Type, call: &Call<'_>) -> Result<Value> {
+    let json = document(&arguments[0], call)?;
+    require(Kind::Object, json, "deconstruct")?;
+    let row = |(key, value)| Value::Array(vec![part(key, Text), part(value, of)]);
+    rows(children(json).map(row), call)
+}
+
+fn array_elements(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    let json = match call.returns {
+        Text => document(&arguments[0], call)?,
+        _ => arguments[0].text(),
+    };
+    require(Kind::Array, json, "extract elements from")?;
+    rows(values(json).map(|it| part(it, call.returns)), call)
+}
+
+/// The first argument. PostgreSQL decodes all strings of a `json` value, so one that is not valid `text` is an error anywhere.
+fn document<'a>(value: &'a Value, call: &Call<'_>) -> Result<&'a str> {
+    if call.types[0] == Json {
+        check_escapes(value.text())?;
+    }
+    Ok(value.text())
+}
+
+/// The values with this key.
+fn fields<'a>(json: &'a str, key: &str) -> impl Iterator<Item = &'a str> {
+    // Escapes only make a key longer.
+    let matches = children(json).filter(move |(it, _)| it.len() >= key.len() + 2 && unquote(it) == key);
+    matches.map(|(_, value)| value)
+}
+
+/// A part of a document, as JSON or as `text`.
+fn part(json: &str, of: Type) -> Value {
+    match (of, json) {
+        (Text, "null") => Value::Null,
+        (Text, _) => unquote(json).into_owned().into(),
+        _ => json.into(),
+    }
+}
+
+fn require(kind: Kind, json: &str, action: &str) -> Result<()> {
+    match Kind::of(json) {
+        found if found == kind => Ok(()),
+        found if found.is_scalar() => Err(Error::invalid(format!("cannot {action} a scalar"))),
+        _ => Err(Error::invalid(format!("cannot {action} a non-{}", kind.name()))),
+    }
+}
+
+fn rows(rows: impl Iterator<Item = Value>, call: &Call<'_>) -> Result<Value> {
+    crate::array::collect(rows.map(Ok), call.session)
+}
