@@ -182,7 +182,7 @@ fn write_pretty(jsonb: &str, newline: &str, call: &Call<'_>, out: &mut String) -
         out.push_str(&jsonb[..1]);
         for (at, (key, value)) in children(jsonb).enumerate() {
             out.extend((at > 0).then_some(','));
-            out.extend([&inner, key, if key.is_empty() { "" } else { ": " }]);
+            out.extend([inner.as_str(), key, if key.is_empty() { "" } else { ": " }]);
             write_pretty(value, &inner, call, out)?;
         }
         out.extend([newline, &jsonb[jsonb.len() - 1..]]);
