@@ -98,6 +98,7 @@ fn key(of: Type, value: &Value) -> Vec<u8> {
 
 fn element_type(call: &Call<'_>) -> Result<Type> {
     match call.types[0].element().expect("the first argument is an array") {
+        Type::Record => Err(Error::unsupported("a search in an array of records")),
         of if is_ordered(of) => Ok(of),
         of => Err(Error::new(
             "42883",

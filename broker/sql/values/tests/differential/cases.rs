@@ -1,5 +1,8 @@
 //! Builds each case twice: as a query for PostgreSQL, and as Weir's answer to it.
 
+mod limits;
+mod records;
+
 use std::sync::Arc;
 
 use rand::rngs::StdRng;

@@ -16,6 +16,11 @@ fn functions_and_operators() {
 }
 
 #[test]
+fn records() {
+    postgres::compare(Generator::new().records());
+}
+
+#[test]
 fn aggregates() {
     let mut generator = Generator::new();
     postgres::compare(values::aggregates().flat_map(|it| generator.groups(it)).collect());
