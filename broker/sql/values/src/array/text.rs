@@ -38,7 +38,7 @@ fn dimension(input: &str) -> Option<Result<(Option<i32>, &str)>> {
     let (lower, upper) = bounds.split_once(':').unwrap_or(("1", bounds));
     let (lower, upper) = (lower.parse::<i32>().ok()?, upper.parse().ok()?);
     Some(match rest.trim_start_matches(SPACES) {
-        _ if upper < lower => return None,
+        _ if upper < lower => Err(Error::new("2202E", "upper bound cannot be less than lower bound")),
         rest if rest.starts_with('[') => Err(multidimensional()),
         _ if lower != 1 => Err(other_lower_bound()),
         rest => Ok((Some(upper), rest.strip_prefix('=')?.trim_start_matches(SPACES))),

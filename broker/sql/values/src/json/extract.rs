@@ -124,24 +124,24 @@ fn array_length(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
 }
 
 fn object_keys(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    require(Kind::Object, arguments[0].text(), "get the keys of")?;
     let json = document(&arguments[0], call)?;
-    require(Kind::Object, json, "get the keys of")?;
     rows(children(json).map(|(key, _)| part(key, Text)), call)
 }
 
 fn each(arguments: &[Value], of: Type, call: &Call<'_>) -> Result<Value> {
+    require(Kind::Object, arguments[0].text(), "deconstruct")?;
     let json = document(&arguments[0], call)?;
-    require(Kind::Object, json, "deconstruct")?;
     let row = |(key, value)| Value::Array(vec![part(key, Text), part(value, of)]);
     rows(children(json).map(row), call)
 }
 
 fn array_elements(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    require(Kind::Array, arguments[0].text(), "extract elements from")?;
     let json = match call.returns {
         Text => document(&arguments[0], call)?,
         _ => arguments[0].text(),
     };
-    require(Kind::Array, json, "extract elements from")?;
     rows(values(json).map(|it| part(it, call.returns)), call)
 }
 
