@@ -51,6 +51,7 @@ pub struct Engine {
 pub(crate) struct Shared {
     pub(crate) environment: Arc<RuntimeEnv>,
     pub(crate) shapes: Arc<SchemaCache>,
+    pub(crate) max_value_bytes: usize,
     places: Semaphore,
 }
 
@@ -85,7 +86,7 @@ impl Engine {
         }
         let columns = head.names.iter().zip(&head.types);
         let columns: Value = columns
-            .map(|(name, of)| json!({"name": name, "type": of.facts().name}))
+            .map(|(name, of)| json!({"name": name, "type": of.to_string()}))
             .collect();
         let mut answer = format!("{{\"columns\":{columns},\"rows\":[").into_bytes();
         answer.reserve(bytes + 3);
@@ -126,6 +127,7 @@ impl Engine {
             query,
             form,
             awaited: Arc::downgrade(&awaited),
+            deadline: end,
         };
         let work = async move {
             let _place = job.shared.places.acquire().await;
@@ -161,6 +163,7 @@ impl Engine {
         let shared = Shared {
             environment,
             shapes: Arc::default(),
+            max_value_bytes: self.limits.memory_bytes / 8,
             places: Semaphore::new(self.limits.queries),
         };
         Ok((runtime, Arc::new(shared)))
@@ -205,6 +208,7 @@ impl Running {
 
     async fn next(&mut self) -> Result<JobOutput> {
         match timeout_at(self.end, self.pieces.recv()).await {
+            Ok(Some(JobOutput::End(Err(error)))) if error.fault == Fault::Late => Err(self.late.clone()),
             Ok(Some(piece)) => Ok(piece),
             Ok(None) if Instant::now() < self.end => Err(failed()),
             Ok(None) | Err(_) => Err(self.late.clone()),

@@ -1,7 +1,7 @@
 //! Why a query is not answered.
 
 use datafusion::arrow::error::ArrowError;
-use datafusion::common::{DataFusionError, SchemaError};
+use datafusion::common::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
 
 /// So many characters of a message are kept: the engine's may quote a whole plan.
@@ -16,6 +16,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub struct Error {
     /// For programs.
     pub fault: Fault,
+    /// The SQLSTATE.
+    pub code: &'static str,
     /// For people.
     pub message: String,
 }
@@ -66,16 +68,25 @@ pub enum Fault {
 impl Fault {
     /// An error of this kind.
     pub fn because(self, message: impl Into<String>) -> Error {
+        self.with_code(self.code(), message)
+    }
+
+    /// The same, with a more specific SQLSTATE.
+    pub(crate) fn with_code(self, code: &'static str, message: impl Into<String>) -> Error {
         let mut message = message.into();
         if let Some((end, _)) = message.char_indices().nth(LONGEST_MESSAGE) {
             message.truncate(end);
             message.push('…');
         }
-        Error { fault: self, message }
+        Error {
+            fault: self,
+            code,
+            message,
+        }
     }
 
     /// Its SQLSTATE.
-    pub(crate) fn code(self) -> &'static str {
+    fn code(self) -> &'static str {
         match self {
             Fault::Syntax => "42601",
             Fault::Invalid => "42000",
@@ -106,10 +117,6 @@ impl From<DataFusionError> for Error {
                 Some(own) => return own.clone(),
                 None => Fault::Data,
             },
-            DataFusionError::SchemaError(inner, _) if matches!(**inner, SchemaError::FieldNotFound { .. }) => {
-                let advice = "To read a field that the sampled rows lack, use value ->> 'NAME'.";
-                return Fault::NoColumn.because(format!("{inner}\n{advice}"));
-            }
             DataFusionError::ResourcesExhausted(_) => {
                 return Fault::Memory
                     .because("out of query memory (weir.sql.memory.bytes); select fewer rows, groups or columns");
@@ -120,6 +127,20 @@ impl From<DataFusionError> for Error {
             _ => Fault::Invalid,
         };
         fault.because(root.message())
+    }
+}
+
+impl From<values::Error> for Error {
+    fn from(error: values::Error) -> Self {
+        let fault = match error.code {
+            "0A000" => Fault::Unsupported,
+            "42P01" => Fault::NoTopic,
+            "53200" => Fault::Memory,
+            code if code.starts_with("54") => Fault::TooLarge,
+            code if code.starts_with("42") => Fault::Invalid,
+            _ => Fault::Data,
+        };
+        fault.with_code(error.code, error.message)
     }
 }
 

@@ -5,24 +5,22 @@
 use std::mem;
 use std::sync::{Arc, Weak};
 
-use datafusion::arrow::array::timezone::Tz;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
-use datafusion::arrow::datatypes::Schema;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
-use datafusion::physical_plan::execute_stream;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
+use values::Type;
 
-use crate::dialect::{MAX_COLUMNS, told};
+use crate::bind::Bound;
 use crate::encode::{Encoder, RowFormat};
 use crate::engine::Shared;
-use crate::plan::Plan;
-use crate::postgres::parameters;
+use crate::execute::Runtime;
+use crate::plan::prepare;
 use crate::settings::Settings;
 use crate::statement::{Query, QueryMode};
-use crate::types::Type;
 use crate::{Error, Fault, Result, Source};
 
 /// Bytes of the first rows, and of each further piece.
@@ -41,6 +39,7 @@ pub(crate) struct Job {
     pub(crate) form: Option<RowFormat>,
     /// It is gone when nobody waits for the answer.
     pub(crate) awaited: Weak<()>,
+    pub(crate) deadline: Instant,
 }
 
 /// What a job sends, in this order.
@@ -55,7 +54,7 @@ pub(crate) enum JobOutput {
 pub(crate) struct ResultHeader {
     pub(crate) names: Vec<String>,
     pub(crate) types: Vec<Type>,
-    /// Those that were found for parameters without a value.
+    /// The types of the parameters.
     pub(crate) parameters: Vec<Type>,
 }
 
@@ -70,7 +69,8 @@ pub(crate) struct Rows {
 impl Job {
     pub(crate) async fn run(&self, pieces: &mpsc::Sender<JobOutput>) -> Result<()> {
         let Some(form) = &self.form else {
-            return send(pieces, JobOutput::ResultHeader(self.describe().await?)).await;
+            let header = ResultHeader::of(&prepare(self).await?.0, self.query.wants);
+            return send(pieces, JobOutput::ResultHeader(header)).await;
         };
         let (mut tries, mut has_told) = (1, false);
         loop {
@@ -82,13 +82,18 @@ impl Job {
     }
 
     async fn answer(&self, form: &RowFormat, pieces: &mpsc::Sender<JobOutput>, has_told: &mut bool) -> Result<()> {
-        let (mut head, mut batches) = self.begin().await?;
-        let (types, zone) = (head.types.clone(), self.settings.zone().parse::<Tz>()?);
+        let (bound, runtime) = prepare(self).await?;
+        let mut head = ResultHeader::of(&bound, self.query.wants);
+        let (types, mut batches) = (head.types.clone(), self.begin(&bound, &runtime).await?);
+        let encoder = Encoder {
+            types: &types,
+            format: form,
+            session: &runtime.session,
+        };
         let mut rows = self.no_rows();
         while let Some(batch) = batches.try_next().await? {
-            let encoder = Encoder::new(&batch, &types, zone)?;
             for row in 0..batch.num_rows() {
-                encoder.write(row, form, &mut rows.bytes)?;
+                encoder.write(&batch, row, &mut rows.bytes)?;
                 rows.ends.push(rows.bytes.len());
                 if rows.bytes.len() > rows.memory.size() {
                     rows.memory.try_resize(rows.bytes.capacity())?;
@@ -107,53 +112,37 @@ impl Job {
         send(pieces, JobOutput::Rows(rows)).await
     }
 
-    async fn begin(&self) -> Result<(ResultHeader, BoxStream<'static, Result<RecordBatch>>)> {
-        let plan = Plan::of(&self.query, self).await?;
-        let steps = plan.steps(&self.awaited).await?;
-        let head = ResultHeader::of(&steps.schema())?;
-        let run = || execute_stream(steps.clone(), plan.state.task_ctx());
+    async fn begin(&self, bound: &Bound, runtime: &Arc<Runtime>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+        let steps = runtime.plan(&bound.relation).await?;
         let texts = match self.query.wants {
-            QueryMode::Rows => return Ok((head, run()?.map_err(Error::from).boxed())),
+            QueryMode::Rows => return Ok(runtime.execute(steps)?.map_err(Error::from).boxed()),
             QueryMode::Columns => vec![
-                head.names,
-                head.types.iter().map(|it| it.facts().name.to_owned()).collect(),
+                bound.names.clone(),
+                bound.relation.columns.iter().map(|it| it.of.to_string()).collect(),
             ],
-            QueryMode::Plan => lines(&DisplayableExecutionPlan::new(&*steps)),
+            QueryMode::Plan => vec![
+                [
+                    lines(&DisplayableExecutionPlan::new(&*steps)),
+                    subquery_lines(bound, runtime).await?,
+                ]
+                .concat(),
+            ],
             QueryMode::Analysis => {
-                let mut batches = run()?;
+                let mut batches = runtime.execute(steps.clone())?;
                 while batches.try_next().await?.is_some() {}
-                lines(&DisplayableExecutionPlan::with_metrics(&*steps))
+                vec![
+                    [
+                        lines(&DisplayableExecutionPlan::with_metrics(&*steps)),
+                        subquery_lines(bound, runtime).await?,
+                    ]
+                    .concat(),
+                ]
             }
         };
-        let head = ResultHeader::about(self.query.wants).unwrap_or_default();
         let columns = texts
             .into_iter()
-            .map(|texts| Arc::new(StringArray::from(texts)) as ArrayRef);
-        let batch = RecordBatch::try_from_iter(head.names.iter().zip(columns))?;
-        Ok((head, stream::iter([Ok(batch)]).boxed()))
-    }
-
-    /// The types of parameters by where they stand, text where that does not say, and the columns that come of them.
-    async fn describe(&self) -> Result<ResultHeader> {
-        let mut parameters = vec![Type::Text; self.query.parameters()];
-        if !parameters.is_empty()
-            && let Ok(plan) = Plan::of(&self.query, self).await
-        {
-            let found = plan.logical.get_parameter_types().unwrap_or_default();
-            for (place, parameter) in parameters.iter_mut().enumerate() {
-                if let Some(Some(found)) = found.get(&format!("${}", place + 1)) {
-                    *parameter = Type::of(found);
-                }
-            }
-        }
-        let nulls = parameters.iter().map(|it| Some(parameters::null(*it)));
-        let query = self.query.bound(&nulls.collect::<Vec<_>>())?;
-        let Plan { state, logical } = Plan::of(&query, self).await?;
-        let typed = state
-            .analyzer()
-            .execute_and_check(logical, state.config_options(), |_, _| {})?;
-        let head = ResultHeader::about(query.wants).map_or_else(|| ResultHeader::of(typed.schema().as_arrow()), Ok)?;
-        Ok(ResultHeader { parameters, ..head })
+            .map(|texts| ("text", Arc::new(StringArray::from(texts)) as ArrayRef));
+        Ok(stream::iter([Ok(RecordBatch::try_from_iter(columns)?)]).boxed())
     }
 
     fn no_rows(&self) -> Rows {
@@ -166,35 +155,50 @@ impl Job {
 }
 
 impl ResultHeader {
-    fn of(schema: &Schema) -> Result<Self> {
-        let fields = schema.fields();
-        if fields.len() > MAX_COLUMNS {
-            return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_COLUMNS} columns")));
-        }
-        Ok(ResultHeader {
-            names: fields.iter().map(|field| told(field.name()).to_owned()).collect(),
-            types: fields.iter().map(|field| Type::of(field.data_type())).collect(),
-            parameters: Vec::new(),
-        })
-    }
-
-    /// That of an answer about a query.
-    fn about(wants: QueryMode) -> Option<Self> {
-        let names: &[&str] = match wants {
-            QueryMode::Rows => return None,
-            QueryMode::Columns => &["name", "type"],
-            QueryMode::Plan | QueryMode::Analysis => &["QUERY PLAN"],
+    fn of(bound: &Bound, wants: QueryMode) -> Self {
+        let texts = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), Type::Text)).unzip();
+        let (names, types) = match wants {
+            QueryMode::Rows => (
+                bound.names.clone(),
+                bound.relation.columns.iter().map(|column| column.of).collect(),
+            ),
+            QueryMode::Columns => texts(&["name", "type"]),
+            QueryMode::Plan | QueryMode::Analysis => texts(&["QUERY PLAN"]),
         };
-        Some(ResultHeader {
-            names: names.iter().map(|name| (*name).to_owned()).collect(),
-            types: vec![Type::Text; names.len()],
-            parameters: Vec::new(),
-        })
+        ResultHeader {
+            names,
+            types,
+            parameters: bound.parameter_types.clone(),
+        }
     }
 }
 
-fn lines(steps: &DisplayableExecutionPlan<'_>) -> Vec<Vec<String>> {
-    vec![steps.indent(true).to_string().lines().map(str::to_owned).collect()]
+fn lines(steps: &DisplayableExecutionPlan<'_>) -> Vec<String> {
+    steps.indent(true).to_string().lines().map(str::to_owned).collect()
+}
+
+/// Describes the subqueries that did not become joins.
+async fn subquery_lines(bound: &Bound, runtime: &Arc<Runtime>) -> Result<Vec<String>> {
+    let (mut pending, mut all) = (bound.relation.subqueries(), Vec::new());
+    while let Some(subquery) = pending.pop() {
+        let relation = subquery
+            .keyed
+            .as_ref()
+            .map_or(&subquery.relation, |keyed| &keyed.relation);
+        pending.extend(relation.subqueries());
+        if subquery.keyed.is_none() && !subquery.parameters.is_empty() {
+            all.push("Subquery, planned and run for each distinct set of outer values".to_owned());
+            continue;
+        }
+        all.push("Subquery, run once".to_owned());
+        let steps = runtime.plan(relation).await?;
+        all.extend(
+            lines(&DisplayableExecutionPlan::new(&*steps))
+                .iter()
+                .map(|line| format!("  {line}")),
+        );
+    }
+    Ok(all)
 }
 
 async fn send(pieces: &mpsc::Sender<JobOutput>, piece: JobOutput) -> Result<()> {

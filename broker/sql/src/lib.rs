@@ -3,22 +3,21 @@
 //! Invariant: nothing but a query is ever parsed, and it reaches nothing but its [`Source`]. A value that does not fit its column is
 //! never left out or rounded: the column becomes wider, and the query begins anew.
 //!
-//! The way of a query: `statement` cuts text into statements, on the connection's thread. All else is done on the threads of the
-//! [`Engine`]: `dialect` turns PostgreSQL's forms into DataFusion's, `plan` opens the topics (`read`) and the `catalog`, `pushdown` chooses what
-//! is read of them, and `encode` writes the rows, as JSON or for [`postgres`].
+//! `statement` splits text into statements on the connection's thread. All else runs on the [`Engine`]'s threads: `parse` reads a query,
+//! `plan` opens its topics (`read`) and the `catalog`, `bind` gives it PostgreSQL's meaning as a `tree`, `execute` runs that with
+//! DataFusion, `pushdown` chooses what is read, and `encode` writes the rows, as JSON or for [`postgres`].
 
 #![forbid(unsafe_code)]
 
-mod arithmetic;
+mod bind;
 mod catalog;
-mod dialect;
 mod encode;
 mod engine;
 mod error;
+mod execute;
 mod job;
-mod join_cancellation;
 mod json;
-mod memory;
+mod parse;
 mod plan;
 pub mod postgres;
 mod pushdown;
@@ -26,7 +25,7 @@ mod read;
 mod settings;
 mod source;
 mod statement;
-mod types;
+mod tree;
 
 pub use engine::{Engine, Limits};
 pub use error::{Error, Fault, Result};

@@ -4,7 +4,9 @@ use std::any::TypeId;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Ident, Query, TableFactor, UnaryOperator, Value, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::{
+    AccessExpr, Expr, Ident, Query, TableFactor, UnaryOperator, Value, Visit, Visitor,
+};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -32,17 +34,23 @@ pub(crate) struct Mentions {
 
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<(Box<Query>, Mentions)> {
     let dialect = Postgres(PostgreSqlDialect {});
-    let mut parser = Parser::new(&dialect).with_recursion_limit(MAX_NESTING).with_tokens_with_locations(tokens.to_vec());
+    let mut parser = Parser::new(&dialect)
+        .with_recursion_limit(MAX_NESTING)
+        .with_tokens_with_locations(tokens.to_vec());
     let query = parser.parse_query()?;
     parser.expect_token(&Token::EOF)?;
     let mut mentions = Mentions::default();
-    query.visit(&mut mentions).break_value().map_or(Ok((query, mentions)), Err)
+    query
+        .visit(&mut mentions)
+        .break_value()
+        .map_or(Ok((query, mentions)), Err)
 }
 
 impl Mentions {
     fn add_path<'i>(&mut self, path: impl IntoIterator<Item = &'i Ident>) {
         let parts: Vec<_> = path.into_iter().map(|part| part.value.to_lowercase()).collect();
-        self.paths.extend((0..parts.len().min(8)).map(|start| parts[start..].join(".")));
+        self.paths
+            .extend((0..parts.len().min(8)).map(|start| parts[start..].join(".")));
     }
 }
 
@@ -53,7 +61,9 @@ impl Visitor for Mentions {
         self.relations += 1;
         match self.relations <= MAX_RELATIONS {
             true => ControlFlow::Continue(()),
-            false => ControlFlow::Break(Fault::TooLarge.because(format!("the query exceeds {MAX_RELATIONS} tables and subqueries"))),
+            false => ControlFlow::Break(
+                Fault::TooLarge.because(format!("the query exceeds {MAX_RELATIONS} tables and subqueries")),
+            ),
         }
     }
 
@@ -67,8 +77,20 @@ impl Visitor for Mentions {
             Expr::Identifier(name) => self.add_path([name]),
             Expr::CompoundIdentifier(path) => self.add_path(path),
             Expr::CompoundFieldAccess { root, access_chain } => {
-                let fields = access_chain.iter().map_while(|it| if let AccessExpr::Dot(field) = it { Some(field) } else { None });
-                self.add_path([&**root].into_iter().chain(fields).map_while(|it| if let Expr::Identifier(name) = it { Some(name) } else { None }));
+                let fields = access_chain.iter().map_while(|it| {
+                    if let AccessExpr::Dot(field) = it {
+                        Some(field)
+                    } else {
+                        None
+                    }
+                });
+                self.add_path([&**root].into_iter().chain(fields).map_while(|it| {
+                    if let Expr::Identifier(name) = it {
+                        Some(name)
+                    } else {
+                        None
+                    }
+                }));
             }
             Expr::Value(value) => {
                 if let Value::SingleQuotedString(text) | Value::Number(text, _) = &value.value {
@@ -128,11 +150,22 @@ impl Dialect for Postgres {
         use Token::{DoubleTilde, DoubleTildeAsterisk, ExclamationMarkDoubleTilde, ExclamationMarkDoubleTildeAsterisk};
         use Token::{ExclamationMarkTilde, ExclamationMarkTildeAsterisk, Tilde, TildeAsterisk};
         match &parser.peek_token_ref().token {
-            Tilde | TildeAsterisk | ExclamationMarkTilde | ExclamationMarkTildeAsterisk | DoubleTilde | DoubleTildeAsterisk
-            | ExclamationMarkDoubleTilde | ExclamationMarkDoubleTildeAsterisk => Some(Ok(self.prec_value(Precedence::PgOther))),
+            Tilde
+            | TildeAsterisk
+            | ExclamationMarkTilde
+            | ExclamationMarkTildeAsterisk
+            | DoubleTilde
+            | DoubleTildeAsterisk
+            | ExclamationMarkDoubleTilde
+            | ExclamationMarkDoubleTildeAsterisk => Some(Ok(self.prec_value(Precedence::PgOther))),
             token if is_word(token, "isnull") => Some(Ok(self.prec_value(Precedence::Is))),
             // Operators of other dialects, and aliases here.
-            Token::Word(word) if matches!(word.keyword, Keyword::XOR | Keyword::DIV | Keyword::MATCH | Keyword::MEMBER | Keyword::GLOB) => {
+            Token::Word(word)
+                if matches!(
+                    word.keyword,
+                    Keyword::XOR | Keyword::DIV | Keyword::MATCH | Keyword::MEMBER | Keyword::GLOB
+                ) =>
+            {
                 Some(Ok(self.prec_unknown()))
             }
             _ => self.0.get_next_precedence(parser),
@@ -141,7 +174,10 @@ impl Dialect for Postgres {
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         // A sign binds more tightly than everything but casts and subscripts.
-        let (sign, other) = (self.prec_value(Precedence::DoubleColon) - 15, self.prec_value(Precedence::PgOther));
+        let (sign, other) = (
+            self.prec_value(Precedence::DoubleColon) - 15,
+            self.prec_value(Precedence::PgOther),
+        );
         let [first, second] = parser.peek_tokens_ref().map(|it| &it.token);
         let (op, precedence) = match first {
             Token::Minus => (UnaryOperator::Minus, sign),
@@ -150,15 +186,25 @@ impl Dialect for Postgres {
             Token::AtSign => (UnaryOperator::PGAbs, other),
             Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, other),
             Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, other),
-            _ if is_word(first, "interval") && !matches!(second, Token::SingleQuotedString(_) | Token::Number(..) | Token::Placeholder(_)) => {
+            _ if is_word(first, "interval")
+                && !matches!(
+                    second,
+                    Token::SingleQuotedString(_) | Token::Number(..) | Token::Placeholder(_)
+                ) =>
+            {
                 return Some(parser.parse_identifier().map(Expr::Identifier));
             }
             // The default takes EXISTS as the whole operand.
-            _ if is_word(first, "not") && is_word(second, "exists") => (UnaryOperator::Not, self.prec_value(Precedence::UnaryNot)),
+            _ if is_word(first, "not") && is_word(second, "exists") => {
+                (UnaryOperator::Not, self.prec_value(Precedence::UnaryNot))
+            }
             _ => return None,
         };
         parser.advance_token();
-        Some(parser.parse_subexpr(precedence).map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }))
+        Some(parser.parse_subexpr(precedence).map(|operand| Expr::UnaryOp {
+            op,
+            expr: Box::new(operand),
+        }))
     }
 
     fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {

@@ -18,16 +18,27 @@ const INFORMATION_SCHEMA: &str = "information_schema";
 
 pub(crate) async fn prepare(job: &Job) -> Result<(Bound, Arc<Runtime>)> {
     let (query, mut mentions) = parse(&job.query.tokens)?;
-    let texts = job.query.parameters.iter().filter_map(|parameter| str::from_utf8(parameter.bytes.as_ref()?).ok());
+    let texts = job
+        .query
+        .parameters
+        .iter()
+        .filter_map(|parameter| str::from_utf8(parameter.bytes.as_ref()?).ok());
     mentions.literals.extend(texts.map(str::to_owned));
     let catalog = Catalog::new(job.source.clone(), job.shared.shapes.clone(), job.settings.clone());
     let session = Session {
         zone: job.settings.zone(),
-        now: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64),
+        now: SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |since| since.as_micros() as i64),
         max_value_bytes: job.shared.max_value_bytes,
         objects: catalog.clone(),
     };
-    let runtime = Runtime::new(session, job.shared.environment.clone(), job.awaited.clone(), job.deadline);
+    let runtime = Runtime::new(
+        session,
+        job.shared.environment.clone(),
+        job.awaited.clone(),
+        job.deadline,
+    );
     let mut tables = HashMap::new();
     loop {
         match bind(&query, &job.query.parameters, &tables, &runtime)? {
@@ -43,7 +54,11 @@ pub(crate) async fn prepare(job: &Job) -> Result<(Bound, Arc<Runtime>)> {
 async fn open(job: &Job, catalog: &Catalog, name: &TableName, mentions: &Mentions) -> Result<Table> {
     let own = match name.schema.as_deref() {
         None if name.name.starts_with("pg_") => catalog.table(&name.name, &mentions.literals).await?,
-        Some(INFORMATION_SCHEMA) => catalog.table(&format!("{INFORMATION_SCHEMA}.{}", name.name), &mentions.literals).await?,
+        Some(INFORMATION_SCHEMA) => {
+            catalog
+                .table(&format!("{INFORMATION_SCHEMA}.{}", name.name), &mentions.literals)
+                .await?
+        }
         _ => None,
     };
     if let Some(table) = own {
@@ -52,9 +67,22 @@ async fn open(job: &Job, catalog: &Catalog, name: &TableName, mentions: &Mention
     let topic = find_topic(&*job.source, name).await?;
     let (shape, held) = job.shared.shapes.sample(&*job.source, &topic).await?;
     let columns = columns(&topic, &shape, &mentions.paths);
-    let types = columns.iter().map(|column| (column.name.clone(), column.of())).collect();
-    let relation = Relation { source: job.source.clone(), shapes: job.shared.shapes.clone(), topic, held, columns, top: None };
-    Ok(Table { provider: Arc::new(relation), columns: types })
+    let types = columns
+        .iter()
+        .map(|column| (column.name.clone(), column.of()))
+        .collect();
+    let relation = Relation {
+        source: job.source.clone(),
+        shapes: job.shared.shapes.clone(),
+        topic,
+        held,
+        columns,
+        top: None,
+    };
+    Ok(Table {
+        provider: Arc::new(relation),
+        columns: types,
+    })
 }
 
 /// The topic with this name, else the only one with it in any case. A user who may not read it does not learn whether it exists.
@@ -64,7 +92,10 @@ async fn find_topic(source: &dyn Source, TableName { schema, name }: &TableName)
         return Err(missing());
     }
     let topic = source.topic(name).await?.or_else(|| {
-        let mut alike = source.topics().into_iter().filter(|it| it.name.eq_ignore_ascii_case(name));
+        let mut alike = source
+            .topics()
+            .into_iter()
+            .filter(|it| it.name.eq_ignore_ascii_case(name));
         alike.next().filter(|_| alike.next().is_none())
     });
     source.may_read(topic.as_ref().map_or(name, |topic| &topic.name), true)?;

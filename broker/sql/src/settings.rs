@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use datafusion::arrow::array::timezone::Tz;
+use values::Zone;
 
 use crate::{Fault, Result};
 
@@ -60,8 +60,9 @@ const KNOWN: &[(&str, &str, Rule)] = &[
 const TOLD: usize = 10;
 
 /// The settings of a session.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
+    zone: Option<Zone>,
     set: BTreeMap<&'static str, String>,
     /// What the client has called the database. There is one.
     pub(crate) database: Option<String>,
@@ -86,13 +87,12 @@ impl Settings {
                 return Ok(());
             }
             Rule::Stays(_) => format!("it is always '{default}'"),
-            Rule::Zone if lower == "utc" => return self.keep(name, default),
-            // PostgreSQL counts such hours to the west, and the engine to the east.
-            Rule::Zone if value.starts_with(['+', '-']) || value.parse::<Tz>().is_err() => {
-                "use a time zone such as 'UTC' or 'Europe/Oslo'".to_owned()
+            Rule::Zone => {
+                let name_of_zone = self.zone.insert(Zone::parse(value)?).name().to_owned();
+                return self.keep(name, &name_of_zone);
             }
             Rule::Time if time(value).is_none() => "use a duration such as '500ms', '30s' or '5min'".to_owned(),
-            Rule::Any | Rule::Zone | Rule::Time => return self.keep(name, value),
+            Rule::Any | Rule::Time => return self.keep(name, value),
         };
         Err(Fault::Unsupported.because(format!("cannot set {name} to '{value}': {problem}")))
     }
@@ -117,8 +117,8 @@ impl Settings {
         self.database.as_deref().unwrap_or("weir")
     }
 
-    pub(crate) fn zone(&self) -> &str {
-        self.get("TimeZone").unwrap_or_default()
+    pub(crate) fn zone(&self) -> Zone {
+        self.zone.clone().unwrap_or_default()
     }
 
     /// The time that the client gives a query, if it has said any.

@@ -5,9 +5,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+
+use values::Type;
 
 use crate::{Fault, Result};
 
@@ -16,7 +19,7 @@ pub const MAX_QUERY_BYTES: usize = 256 << 10;
 /// Tokens of a query, and of these the keywords and operators, each of which can make its tree deeper.
 const MAX_TOKENS: usize = 50_000;
 const MAX_OPERATORS: usize = 2_500;
-/// Bytes of the parameters, counted for each place where one stands.
+/// Bytes of the parameters.
 const MAX_BOUND_BYTES: usize = 4 << 20;
 
 /// First words of statements that would change something.
@@ -50,6 +53,18 @@ pub(crate) enum Statement {
 pub(crate) struct Query {
     pub(crate) tokens: Arc<[TokenWithSpan]>,
     pub(crate) wants: QueryMode,
+    pub(crate) parameters: Arc<[Parameter]>,
+}
+
+/// A parameter as the client sent it. The binder decodes it.
+#[derive(Debug, Clone)]
+pub(crate) struct Parameter {
+    /// `Unknown` if its use decides.
+    pub(crate) of: Type,
+    pub(crate) bytes: Option<Bytes>,
+    pub(crate) is_binary: bool,
+    /// Its statement is only described, so it has no value yet.
+    pub(crate) is_unbound: bool,
 }
 
 /// What a statement returns for its query.
@@ -137,7 +152,11 @@ impl Query {
             )));
         }
         let tokens = plain(tokens).into();
-        Ok(Query { tokens, wants })
+        Ok(Query {
+            tokens,
+            wants,
+            parameters: Arc::default(),
+        })
     }
 
     /// How many parameters it has.
@@ -146,30 +165,20 @@ impl Query {
         places.max().map_or(0, |last| last + 1)
     }
 
-    /// The same with these tokens in place of its parameters, as far as there are any.
-    pub(crate) fn bound(&self, values: &[Option<Vec<Token>>]) -> Result<Self> {
-        let (mut tokens, mut bytes) = (Vec::with_capacity(self.tokens.len()), 0);
-        for it in self.tokens.iter() {
-            match parameter(&it.token).and_then(|place| values.get(place)?.as_ref()) {
-                Some(value) => {
-                    bytes += value.iter().map(weight).sum::<usize>();
-                    tokens.extend(value.iter().map(|token| TokenWithSpan::new(token.clone(), it.span)));
-                }
-                None => tokens.push(it.clone()),
-            }
-            if bytes > MAX_BOUND_BYTES {
-                return Err(Fault::TooLarge.because(format!("the query's parameters exceed {MAX_BOUND_BYTES} bytes")));
-            }
+    /// The same with these parameters.
+    pub(crate) fn bound(&self, parameters: Vec<Parameter>) -> Result<Self> {
+        if parameter_bytes(&parameters) > MAX_BOUND_BYTES {
+            return Err(Fault::TooLarge.because(format!("the query's parameters exceed {MAX_BOUND_BYTES} bytes")));
         }
         Ok(Query {
-            tokens: tokens.into(),
-            wants: self.wants,
+            parameters: parameters.into(),
+            ..self.clone()
         })
     }
 
     /// The bytes that it takes, about.
     pub(crate) fn size(&self) -> usize {
-        self.tokens.iter().map(|it| weight(&it.token)).sum()
+        self.tokens.iter().map(|it| weight(&it.token)).sum::<usize>() + parameter_bytes(&self.parameters)
     }
 }
 
@@ -258,6 +267,14 @@ fn plain(all: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
 fn parameter(token: &Token) -> Option<usize> {
     let Token::Placeholder(name) = token else { return None };
     usize::from(name.strip_prefix('$')?.parse::<u16>().ok()?).checked_sub(1)
+}
+
+fn parameter_bytes(parameters: &[Parameter]) -> usize {
+    parameters
+        .iter()
+        .flat_map(|parameter| &parameter.bytes)
+        .map(Bytes::len)
+        .sum()
 }
 
 fn weight(token: &Token) -> usize {

@@ -2,7 +2,8 @@
 
 use datafusion::functions_aggregate::{approx_distinct, approx_median, approx_percentile_cont, count, median, min_max};
 use datafusion::sql::sqlparser::ast::{
-    self, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, OrderByExpr, OrderBySort,
+    self, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, OrderByExpr,
+    OrderBySort,
 };
 use values::Type;
 
@@ -13,7 +14,8 @@ use crate::Result;
 use crate::execute::{FIRST, LAST, MAX, MIN};
 use crate::tree::{AggregateCall, Direction, Kind, Reducer, Scalar, is_native};
 
-const BUILT_IN: &str = "count min max first_value last_value any_value median approx_median approx_distinct approx_percentile_cont";
+const BUILT_IN: &str =
+    "count min max first_value last_value any_value median approx_median approx_distinct approx_percentile_cont";
 
 pub(super) fn is_aggregate(name: &str) -> bool {
     BUILT_IN.split(' ').any(|it| it == name) || values::aggregates().any(|aggregate| aggregate.name == name)
@@ -25,7 +27,10 @@ pub(super) fn direction(key: &OrderByExpr) -> Result<Direction> {
         Some(OrderBySort::Desc) => true,
         Some(OrderBySort::Using(_)) => return Err(unsupported("ORDER BY … USING")),
     };
-    Ok(Direction { is_descending, nulls_first: key.options.nulls_first.unwrap_or(is_descending) })
+    Ok(Direction {
+        is_descending,
+        nulls_first: key.options.nulls_first.unwrap_or(is_descending),
+    })
 }
 
 impl Binder<'_> {
@@ -38,11 +43,21 @@ impl Binder<'_> {
     }
 
     /// The result type, the call, and its operands.
-    pub(super) fn aggregate_parts(&mut self, name: &str, function: &ast::Function) -> Result<(Type, AggregateCall, Vec<Scalar>)> {
-        let FunctionArguments::List(list) = &function.args else { return Err(unsupported(function)) };
+    pub(super) fn aggregate_parts(
+        &mut self,
+        name: &str,
+        function: &ast::Function,
+    ) -> Result<(Type, AggregateCall, Vec<Scalar>)> {
+        let FunctionArguments::List(list) = &function.args else {
+            return Err(unsupported(function));
+        };
         let order = match &list.clauses[..] {
             [] if function.null_treatment.is_none() => &function.within_group,
-            [FunctionArgumentClause::OrderBy(keys)] if function.within_group.is_empty() && function.null_treatment.is_none() => keys,
+            [FunctionArgumentClause::OrderBy(keys)]
+                if function.within_group.is_empty() && function.null_treatment.is_none() =>
+            {
+                keys
+            }
             _ => return Err(unsupported(function)),
         };
         let (mut keys, mut directions) = self.sort_keys(order)?;
@@ -50,14 +65,18 @@ impl Binder<'_> {
         for argument in &list.args {
             arguments.push(match argument {
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard) if name == "count" => Scalar::truth(true),
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => self.whole_row(&names::parts(table))?,
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
+                    self.whole_row(&names::parts(table))?
+                }
                 _ => self.expression(positional(argument)?)?,
             });
         }
         let is_ordered_set = !function.within_group.is_empty();
         if is_ordered_set {
             if arguments.iter().any(Scalar::has_columns) {
-                return Err(unsupported("a column as the direct argument of an ordered-set aggregate"));
+                return Err(unsupported(
+                    "a column as the direct argument of an ordered-set aggregate",
+                ));
             }
             arguments.extend(keys.iter().cloned());
         }
@@ -65,15 +84,23 @@ impl Binder<'_> {
         if is_distinct {
             arguments.iter().try_for_each(|argument| require_order(argument.of))?;
             if !keys.iter().all(|key| arguments.contains(key)) {
-                return Err(invalid("42P10", "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"));
+                return Err(invalid(
+                    "42P10",
+                    "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
+                ));
             }
         }
         let mut filter = match &function.filter {
-            Some(filter) => self.expression(filter).and_then(|filter| self.boolean(filter, "FILTER"))?,
+            Some(filter) => self
+                .expression(filter)
+                .and_then(|filter| self.boolean(filter, "FILTER"))?,
             None => Scalar::truth(true),
         };
         if let ("any_value", [value]) = (name, &arguments[..]) {
-            filter = Scalar::all([filter, Scalar::test(Kind::IsNull { negated: true }, [self.typed(value.clone())?])]);
+            filter = Scalar::all([
+                filter,
+                Scalar::test(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),
+            ]);
         }
         let (of, reducer, mut operands) = self.reducer(name, arguments, is_ordered_set, is_distinct)?;
         if let Reducer::Native(function) = &reducer {
@@ -84,16 +111,40 @@ impl Binder<'_> {
             (keys, directions) = (Vec::new(), Vec::new());
         }
         operands.extend(keys.into_iter().chain([filter]));
-        Ok((of, AggregateCall { reducer, is_distinct, order: directions }, operands))
+        Ok((
+            of,
+            AggregateCall {
+                reducer,
+                is_distinct,
+                order: directions,
+            },
+            operands,
+        ))
     }
 
-    fn reducer(&mut self, name: &str, arguments: Vec<Scalar>, is_ordered_set: bool, is_distinct: bool) -> Result<(Type, Reducer, Vec<Scalar>)> {
-        let overloads: Vec<_> = values::aggregates().filter(|it| it.name == name && it.is_ordered_set == is_ordered_set).collect();
+    fn reducer(
+        &mut self,
+        name: &str,
+        arguments: Vec<Scalar>,
+        is_ordered_set: bool,
+        is_distinct: bool,
+    ) -> Result<(Type, Reducer, Vec<Scalar>)> {
+        let overloads: Vec<_> = values::aggregates()
+            .filter(|it| it.name == name && it.is_ordered_set == is_ordered_set)
+            .collect();
         let value = match (name, &arguments[..]) {
             ("approx_percentile_cont", [first, second]) => {
-                let [value, fraction] = if is_ordered_set { [second, first] } else { [first, second] };
+                let [value, fraction] = if is_ordered_set {
+                    [second, first]
+                } else {
+                    [first, second]
+                };
                 let operands = vec![self.number(name, value.clone())?, self.number(name, fraction.clone())?];
-                return Ok((Type::Float8, Reducer::Native(approx_percentile_cont::approx_percentile_cont_udaf()), operands));
+                return Ok((
+                    Type::Float8,
+                    Reducer::Native(approx_percentile_cont::approx_percentile_cont_udaf()),
+                    operands,
+                ));
             }
             (_, [value]) if !is_ordered_set && BUILT_IN.split(' ').any(|it| it == name) => self.typed(value.clone())?,
             _ => {
@@ -103,14 +154,34 @@ impl Binder<'_> {
             }
         };
         let (of, reducer, value) = match name {
-            "count" => (Type::Int8, Reducer::Native(count::count_udaf()), if is_distinct { value.comparable() } else { value }),
-            "approx_distinct" => (Type::Int8, Reducer::Native(approx_distinct::approx_distinct_udaf()), self.convert(value, Type::Text)?),
-            "median" => (Type::Float8, Reducer::Native(median::median_udaf()), self.number(name, value)?),
-            "approx_median" => (Type::Float8, Reducer::Native(approx_median::approx_median_udaf()), self.number(name, value)?),
+            "count" => (
+                Type::Int8,
+                Reducer::Native(count::count_udaf()),
+                if is_distinct { value.comparable() } else { value },
+            ),
+            "approx_distinct" => (
+                Type::Int8,
+                Reducer::Native(approx_distinct::approx_distinct_udaf()),
+                self.convert(value, Type::Text)?,
+            ),
+            "median" => (
+                Type::Float8,
+                Reducer::Native(median::median_udaf()),
+                self.number(name, value)?,
+            ),
+            "approx_median" => (
+                Type::Float8,
+                Reducer::Native(approx_median::approx_median_udaf()),
+                self.number(name, value)?,
+            ),
             "first_value" | "any_value" => (value.of, Reducer::Rowwise(&FIRST), value),
             "last_value" => (value.of, Reducer::Rowwise(&LAST), value),
             "min" | "max" if values::is_ordered(value.of) && !matches!(value.of, Type::Jsonb | Type::Record) => {
-                let of = if matches!(value.of, Type::Varchar | Type::Name) { Type::Text } else { value.of };
+                let of = if matches!(value.of, Type::Varchar | Type::Name) {
+                    Type::Text
+                } else {
+                    value.of
+                };
                 // DataFusion starts from the largest finite float.
                 let reducer = match (name, is_native(of) && !matches!(of, Type::Float4 | Type::Float8)) {
                     ("min", true) => Reducer::Native(min_max::min_udaf()),
@@ -120,7 +191,12 @@ impl Binder<'_> {
                 };
                 (of, reducer, self.convert(value, of)?)
             }
-            _ => return Err(invalid("42883", format!("function {name}({}) does not exist", value.of))),
+            _ => {
+                return Err(invalid(
+                    "42883",
+                    format!("function {name}({}) does not exist", value.of),
+                ));
+            }
         };
         Ok((of, reducer, vec![value]))
     }
@@ -128,12 +204,22 @@ impl Binder<'_> {
     fn number(&mut self, function: &str, value: Scalar) -> Result<Scalar> {
         match value.of.category() {
             'N' | 'X' => self.convert(value, Type::Float8),
-            _ => Err(invalid("42883", format!("function {function} requires a number, not {}", value.of))),
+            _ => Err(invalid(
+                "42883",
+                format!("function {function} requires a number, not {}", value.of),
+            )),
         }
     }
 
     pub(super) fn sort_keys(&mut self, keys: &[OrderByExpr]) -> Result<(Vec<Scalar>, Vec<Direction>)> {
-        keys.iter().map(|key| Ok((self.expression(&key.expr).and_then(|key| self.key(key))?, direction(key)?))).collect()
+        keys.iter()
+            .map(|key| {
+                Ok((
+                    self.expression(&key.expr).and_then(|key| self.key(key))?,
+                    direction(key)?,
+                ))
+            })
+            .collect()
     }
 
     /// Prepares an expression for sorting or grouping.

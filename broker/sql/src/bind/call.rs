@@ -25,13 +25,19 @@ const INTERVAL_ARGUMENTS: [&str; 7] = ["years", "months", "weeks", "days", "hour
 
 /// The arguments of a call that has no names, `*`, `DISTINCT` or other clauses.
 pub(super) fn plain_arguments(function: &ast::Function) -> Result<Vec<&Expr>> {
-    let has_clauses = function.filter.is_some() || function.null_treatment.is_some() || !function.within_group.is_empty();
+    let has_clauses =
+        function.filter.is_some() || function.null_treatment.is_some() || !function.within_group.is_empty();
     match &function.args {
         FunctionArguments::None => Ok(Vec::new()),
-        FunctionArguments::List(list) if !has_clauses && list.duplicate_treatment.is_none() && list.clauses.is_empty() => {
+        FunctionArguments::List(list)
+            if !has_clauses && list.duplicate_treatment.is_none() && list.clauses.is_empty() =>
+        {
             list.args.iter().map(positional).collect()
         }
-        _ => Err(invalid("42809", format!("{} is not an aggregate function, or is not supported", function.name))),
+        _ => Err(invalid(
+            "42809",
+            format!("{} is not an aggregate function, or is not supported", function.name),
+        )),
     }
 }
 
@@ -59,7 +65,9 @@ impl Binder<'_> {
             }
             FunctionArguments::List(list) => {
                 if let [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))] = &list.args[..] {
-                    return self.whole_row(&names::parts(table)).and_then(|row| self.call(name, vec![row]));
+                    return self
+                        .whole_row(&names::parts(table))
+                        .and_then(|row| self.call(name, vec![row]));
                 }
             }
             _ => {}
@@ -78,7 +86,13 @@ impl Binder<'_> {
                         return Err(unsupported("a set-returning function in COALESCE"));
                     }
                     "coalesce" => Kind::Coalesce,
-                    _ => require_order(of).map(|()| Kind::Extreme(if name == "least" { Ordering::Less } else { Ordering::Greater }))?,
+                    _ => require_order(of).map(|()| {
+                        Kind::Extreme(if name == "least" {
+                            Ordering::Less
+                        } else {
+                            Ordering::Greater
+                        })
+                    })?,
                 };
                 Ok(self.make(of, kind, operands))
             }
@@ -92,20 +106,30 @@ impl Binder<'_> {
                 Ok(self.make(Type::RegType, Kind::Let, [value, of]))
             }
             ("current_timestamp" | "localtimestamp" | "localtime" | "current_date", [] | [_]) => {
-                let precision = operands.iter().map(|it| it.value().filter(|_| it.of == Type::Int4).map(values::Value::int));
-                let precision = precision.collect::<Option<_>>().ok_or_else(|| unsupported("a variable precision"))?;
+                let precision = operands
+                    .iter()
+                    .map(|it| it.value().filter(|_| it.of == Type::Int4).map(values::Value::int));
+                let precision = precision
+                    .collect::<Option<_>>()
+                    .ok_or_else(|| unsupported("a variable precision"))?;
                 let to = match name {
                     "current_timestamp" => Type::TimestampTz,
                     "localtimestamp" => Type::Timestamp,
                     "localtime" => Type::Time,
                     _ => Type::Date,
                 };
-                self.cast(Scalar::constant(Type::TimestampTz, self.runtime.session.now), to, precision)
+                self.cast(
+                    Scalar::constant(Type::TimestampTz, self.runtime.session.now),
+                    to,
+                    precision,
+                )
             }
             _ => match self.extension_call(name, &operands)? {
                 Some(call) => Ok(call),
                 None => match (Type::by_name(name), operands) {
-                    (Some(to), mut operands) if operands.len() == 1 && !OVERLOADS.contains_key(name) => self.convert(operands.remove(0), to),
+                    (Some(to), mut operands) if operands.len() == 1 && !OVERLOADS.contains_key(name) => {
+                        self.convert(operands.remove(0), to)
+                    }
                     (_, operands) => self.call(name, operands),
                 },
             },
@@ -118,9 +142,16 @@ impl Binder<'_> {
             'N' => (left.is_integer() && right.is_integer()) || matches!(left, Type::Float4 | Type::Float8),
             category => category == 'D' || left == Type::Name,
         };
-        let (copy, is_kept) = (self.copy(&value)?, keeps_type(value.of, other.of) || value.kind == Kind::JsonText);
+        let (copy, is_kept) = (
+            self.copy(&value)?,
+            keeps_type(value.of, other.of) || value.kind == Kind::JsonText,
+        );
         let pair = self.comparable("=", copy, other)?;
-        let result = if is_kept { value } else { self.convert(value, pair[0].of)? };
+        let result = if is_kept {
+            value
+        } else {
+            self.convert(value, pair[0].of)?
+        };
         let is_equal = self.make(Type::Bool, Kind::Compare(crate::tree::Comparison::Equal), pair);
         Ok(self.make(result.of, Kind::Case, [is_equal, Scalar::null(result.of), result]))
     }
@@ -128,7 +159,9 @@ impl Binder<'_> {
     /// The functions without parentheses that the parser takes for columns.
     pub(super) fn keyword_function(&mut self, name: &Ident) -> Result<Option<Scalar>> {
         match &*normalized(name) {
-            name_ @ ("current_schema" | "current_role") if name.quote_style.is_none() => self.call(name_, Vec::new()).map(Some),
+            name_ @ ("current_schema" | "current_role") if name.quote_style.is_none() => {
+                self.call(name_, Vec::new()).map(Some)
+            }
             _ => Ok(None),
         }
     }
@@ -137,10 +170,16 @@ impl Binder<'_> {
         let mut operands = vec![Scalar::constant(Type::Int4, 0); INTERVAL_ARGUMENTS.len()];
         for (position, argument) in arguments.iter().enumerate() {
             let (at, value) = match argument {
-                FunctionArg::Named { name, arg: FunctionArgExpr::Expr(value), .. }
-                | FunctionArg::ExprNamed { name: Expr::Identifier(name), arg: FunctionArgExpr::Expr(value), .. } => {
-                    (INTERVAL_ARGUMENTS.iter().position(|it| *it == normalized(name)), value)
+                FunctionArg::Named {
+                    name,
+                    arg: FunctionArgExpr::Expr(value),
+                    ..
                 }
+                | FunctionArg::ExprNamed {
+                    name: Expr::Identifier(name),
+                    arg: FunctionArgExpr::Expr(value),
+                    ..
+                } => (INTERVAL_ARGUMENTS.iter().position(|it| *it == normalized(name)), value),
                 other => (Some(position), positional(other)?),
             };
             let missing = || invalid("42883", format!("make_interval has no argument {argument}"));
@@ -157,10 +196,14 @@ impl Binder<'_> {
     pub(super) fn call(&mut self, name: &str, operands: Vec<Scalar>) -> Result<Scalar> {
         let overloads = OVERLOADS.get(name).map_or(&[][..], Vec::as_slice);
         let signatures: Vec<_> = overloads.iter().map(|function| function.signature).collect();
-        let returns_json_text = matches!(name, "->" | "#>" | "json_extract_path") && operands.first().is_some_and(|it| it.of == Type::Text);
+        let returns_json_text =
+            matches!(name, "->" | "#>" | "json_extract_path") && operands.first().is_some_and(|it| it.of == Type::Text);
         let (resolved, operands) = self.resolve(name, &signatures, operands)?;
         let function = overloads[resolved.index];
-        let overload = Overload { function, types: resolved.arguments };
+        let overload = Overload {
+            function,
+            types: resolved.arguments,
+        };
         let element = overload.types.first().and_then(|of| of.element());
         let call = self.make(resolved.returns, Kind::Function(overload), operands);
         if returns_json_text {
@@ -172,18 +215,33 @@ impl Binder<'_> {
         // Each result is an array of its columns. Identical set-returning calls are evaluated once.
         let mut fields = Vec::new();
         for (at, (_, of)) in function.columns.iter().enumerate() {
-            fields.push(Scalar::new(element.filter(|_| *of == Type::AnyElement).unwrap_or(*of), Kind::Field(at), [self.copy(&call)?]));
+            fields.push(Scalar::new(
+                element.filter(|_| *of == Type::AnyElement).unwrap_or(*of),
+                Kind::Field(at),
+                [self.copy(&call)?],
+            ));
         }
-        Ok(Scalar::new(Type::Record, Kind::Record(function.columns.iter().map(|(name, _)| (*name).to_owned()).collect()), fields))
+        Ok(Scalar::new(
+            Type::Record,
+            Kind::Record(function.columns.iter().map(|(name, _)| (*name).to_owned()).collect()),
+            fields,
+        ))
     }
 
     /// Chooses an overload, and converts the operands for it.
-    pub(super) fn resolve(&mut self, name: &str, signatures: &[Signature], operands: Vec<Scalar>) -> Result<(Resolved, Vec<Scalar>)> {
+    pub(super) fn resolve(
+        &mut self,
+        name: &str,
+        signatures: &[Signature],
+        operands: Vec<Scalar>,
+    ) -> Result<(Resolved, Vec<Scalar>)> {
         let is_operator = !name.starts_with(|first: char| first.is_alphabetic() || first == '_');
         let given: Vec<_> = operands.iter().map(|operand| operand.of).collect();
         let found = values::resolve(signatures, &given, is_operator).or_else(|left| {
             let mut relaxed = self.inferred_types(name, &operands).into_iter().filter(|_| left == 0);
-            relaxed.find_map(|types| values::resolve(signatures, &types, is_operator).ok()).ok_or(left)
+            relaxed
+                .find_map(|types| values::resolve(signatures, &types, is_operator).ok())
+                .ok_or(left)
         });
         let resolved = found.map_err(|left| {
             let types: Vec<_> = given.iter().map(Type::to_string).collect();
@@ -198,7 +256,10 @@ impl Binder<'_> {
                 _ => invalid("42725", format!("{call} is not unique; add explicit type casts")),
             }
         })?;
-        let operands = operands.into_iter().zip(&resolved.arguments).map(|(operand, to)| self.argument(operand, *to));
+        let operands = operands
+            .into_iter()
+            .zip(&resolved.arguments)
+            .map(|(operand, to)| self.argument(operand, *to));
         let operands = operands.collect::<Result<_>>()?;
         Ok((resolved, operands))
     }

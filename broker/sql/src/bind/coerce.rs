@@ -41,13 +41,20 @@ impl Binder<'_> {
 
     pub(super) fn cast(&mut self, scalar: Scalar, to: Type, modifiers: Vec<i64>) -> Result<Scalar> {
         let converted = self.convert(scalar, to)?;
-        Ok(if modifiers.is_empty() { converted } else { self.make(to, Kind::Cast(modifiers), [converted]) })
+        Ok(if modifiers.is_empty() {
+            converted
+        } else {
+            self.make(to, Kind::Cast(modifiers), [converted])
+        })
     }
 
     pub(super) fn boolean(&mut self, scalar: Scalar, context: &str) -> Result<Scalar> {
         match scalar.of {
             Type::Bool | Type::Unknown => self.convert(scalar, Type::Bool),
-            other => Err(invalid("42804", format!("argument of {context} must be type boolean, not type {other}"))),
+            other => Err(invalid(
+                "42804",
+                format!("argument of {context} must be type boolean, not type {other}"),
+            )),
         }
     }
 
@@ -83,7 +90,10 @@ pub(super) fn common_type(types: impl IntoIterator<Item = Type>, context: &str) 
         types.retain(|of| *of != Type::Unknown);
         types.dedup();
         let names: Vec<_> = types.iter().take(4).map(Type::to_string).collect();
-        invalid("42804", format!("{context} types {} cannot be matched", names.join(" and ")))
+        invalid(
+            "42804",
+            format!("{context} types {} cannot be matched", names.join(" and ")),
+        )
     })
 }
 
@@ -91,6 +101,9 @@ pub(super) fn common_type(types: impl IntoIterator<Item = Type>, context: &str) 
 pub(super) fn require_order(of: Type) -> Result<()> {
     match values::is_ordered(of) {
         true => Ok(()),
-        false => Err(invalid("42883", format!("values of type {of} cannot be compared; cast them to jsonb"))),
+        false => Err(invalid(
+            "42883",
+            format!("values of type {of} cannot be compared; cast them to jsonb"),
+        )),
     }
 }

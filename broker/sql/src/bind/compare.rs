@@ -25,7 +25,12 @@ fn comparison_type(left: Type, right: Type) -> Option<Type> {
         _ => values::common_type(&[left, right])?,
     };
     // Topic names can be longer than a `name`.
-    Some(if matches!(of, Type::Name | Type::Varchar) { Type::Text } else { of }).filter(|of| values::is_ordered(*of))
+    Some(if matches!(of, Type::Name | Type::Varchar) {
+        Type::Text
+    } else {
+        of
+    })
+    .filter(|of| values::is_ordered(*of))
 }
 
 impl Binder<'_> {
@@ -36,19 +41,29 @@ impl Binder<'_> {
             Expr::Tuple(fields) => self.expressions(fields),
             Expr::Function(function) if names::last(&function.name) == "row" => {
                 let fields = self.expressions(plain_arguments(function)?)?;
-                if fields.len() > 1 { Ok(fields) } else { Ok(vec![self.record(fields)?]) }
+                if fields.len() > 1 {
+                    Ok(fields)
+                } else {
+                    Ok(vec![self.record(fields)?])
+                }
             }
             _ => Ok(vec![self.expression(expression)?]),
         }
     }
 
     fn single(&mut self, mut row: Vec<Scalar>) -> Result<Scalar> {
-        if row.len() == 1 { Ok(row.remove(0)) } else { self.record(row) }
+        if row.len() == 1 {
+            Ok(row.remove(0))
+        } else {
+            self.record(row)
+        }
     }
 
     pub(super) fn operator(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<Scalar> {
         match Comparison::of(symbol) {
-            Some(comparison) => self.comparable(symbol, left, right).map(|pair| self.make(Type::Bool, Kind::Compare(comparison), pair)),
+            Some(comparison) => self
+                .comparable(symbol, left, right)
+                .map(|pair| self.make(Type::Bool, Kind::Compare(comparison), pair)),
             None => self.call(symbol, vec![left, right]),
         }
     }
@@ -60,8 +75,15 @@ impl Binder<'_> {
     }
 
     fn comparison_type(&self, symbol: &str, left: &Scalar, right: &Scalar) -> Result<Type> {
-        let missing = || invalid("42883", format!("operator does not exist: {} {symbol} {}", left.of, right.of));
-        self.inferred_comparison_type(left, right).or(comparison_type(left.of, right.of)).ok_or_else(missing)
+        let missing = || {
+            invalid(
+                "42883",
+                format!("operator does not exist: {} {symbol} {}", left.of, right.of),
+            )
+        };
+        self.inferred_comparison_type(left, right)
+            .or(comparison_type(left.of, right.of))
+            .ok_or_else(missing)
     }
 
     pub(super) fn row_operator(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Scalar> {
@@ -77,13 +99,23 @@ impl Binder<'_> {
         let compare = |comparison, pair: [Scalar; 2]| Scalar::test(Kind::Compare(comparison), pair);
         if let Comparison::Equal | Comparison::NotEqual = comparison {
             let tests: Vec<_> = pairs.into_iter().map(|pair| compare(comparison, pair)).collect();
-            return Ok(Scalar::test(if comparison == Comparison::Equal { Kind::And } else { Kind::Or }, tests));
+            return Ok(Scalar::test(
+                if comparison == Comparison::Equal {
+                    Kind::And
+                } else {
+                    Kind::Or
+                },
+                tests,
+            ));
         }
         // The first pair that is unequal or has a NULL decides.
         let (last, mut operands) = (pairs.pop().expect("a row has fields"), Vec::new());
         for [left, right] in pairs {
             let is_equal = compare(Comparison::Equal, [self.copy(&left)?, self.copy(&right)?]);
-            operands.push(Scalar::test(Kind::Not, [Scalar::test(Kind::NotDistinct, [is_equal, Scalar::truth(true)])]));
+            operands.push(Scalar::test(
+                Kind::Not,
+                [Scalar::test(Kind::NotDistinct, [is_equal, Scalar::truth(true)])],
+            ));
             operands.push(compare(comparison, [left, right]));
         }
         operands.push(compare(comparison, last));
@@ -94,7 +126,10 @@ impl Binder<'_> {
         if left.len() != right.len() {
             return Err(Fault::Syntax.because("unequal number of entries in row expressions"));
         }
-        left.into_iter().zip(right).map(|(left, right)| self.comparable(symbol, left, right)).collect()
+        left.into_iter()
+            .zip(right)
+            .map(|(left, right)| self.comparable(symbol, left, right))
+            .collect()
     }
 
     pub(super) fn not_distinct(&mut self, left: &Expr, right: &Expr) -> Result<Scalar> {
@@ -103,7 +138,9 @@ impl Binder<'_> {
             (left, right) = (vec![self.single(left)?], vec![self.single(right)?]);
         }
         let pairs = self.pairs("=", left, right)?.into_iter();
-        Ok(Scalar::all(pairs.map(|pair| self.make(Type::Bool, Kind::NotDistinct, pair))))
+        Ok(Scalar::all(
+            pairs.map(|pair| self.make(Type::Bool, Kind::NotDistinct, pair)),
+        ))
     }
 
     /// Uses a value or a row several times.
@@ -122,7 +159,10 @@ impl Binder<'_> {
     pub(super) fn between(&mut self, value: &Expr, low: &Expr, high: &Expr) -> Result<Scalar> {
         self.with_row(value, |this, value| {
             let (low, high) = (this.row(low)?, this.row(high)?);
-            let tests = [this.compare_copy(">=", value, low)?, this.compare_copy("<=", value, high)?];
+            let tests = [
+                this.compare_copy(">=", value, low)?,
+                this.compare_copy("<=", value, high)?,
+            ];
             Ok(this.make(Type::Bool, Kind::And, tests))
         })
     }
@@ -137,7 +177,10 @@ impl Binder<'_> {
             let is_listed = value.len() == 1 && value[0].kind != Kind::JsonText && fixed.len() > 1;
             let element = values::common_type(&types).filter(|of| is_listed && *of != Type::Record);
             let mut tests = Vec::new();
-            match element.and_then(|of| comparison_type(of, of)).and_then(|of| Some((of, of.array()?))) {
+            match element
+                .and_then(|of| comparison_type(of, of))
+                .and_then(|of| Some((of, of.array()?)))
+            {
                 Some((element, array)) => {
                     let elements = fixed.into_iter().flatten().map(|item| this.convert(item, element));
                     let elements = elements.collect::<Result<Vec<_>>>()?;
@@ -149,7 +192,11 @@ impl Binder<'_> {
             for item in others {
                 tests.push(this.compare_copy("=", value, item)?);
             }
-            Ok(if tests.len() == 1 { tests.remove(0) } else { this.make(Type::Bool, Kind::Or, tests) })
+            Ok(if tests.len() == 1 {
+                tests.remove(0)
+            } else {
+                this.make(Type::Bool, Kind::Or, tests)
+            })
         })
     }
 
@@ -160,30 +207,53 @@ impl Binder<'_> {
         }
         let (value, mut array) = (self.expression(value)?, self.expression(among)?);
         if array.of == Type::Unknown {
-            array = self.convert(array, array_of(comparison_type(value.of, Type::Unknown).unwrap_or(value.of))?)?;
+            array = self.convert(
+                array,
+                array_of(comparison_type(value.of, Type::Unknown).unwrap_or(value.of))?,
+            )?;
         }
         self.quantified_array(value, symbol, is_all, array)
     }
 
     fn quantified_array(&mut self, value: Scalar, symbol: &str, is_all: bool, array: Scalar) -> Result<Scalar> {
-        let element = array.of.element().ok_or_else(|| invalid("42809", "op ANY/ALL (array) requires array on right side"))?;
+        let element = array
+            .of
+            .element()
+            .ok_or_else(|| invalid("42809", "op ANY/ALL (array) requires array on right side"))?;
         let element = Scalar::new(element, Kind::Local(0), []);
         let is_comparison = Comparison::of(symbol).is_some();
-        let of = if is_comparison { self.comparison_type(symbol, &value, &element)? } else { or_text(value.of) };
+        let of = if is_comparison {
+            self.comparison_type(symbol, &value, &element)?
+        } else {
+            or_text(value.of)
+        };
         let value = self.convert(value, of)?;
-        if let (Some(Comparison::Equal), false) | (Some(Comparison::NotEqual), true) = (Comparison::of(symbol), is_all) {
+        if let (Some(Comparison::Equal), false) | (Some(Comparison::NotEqual), true) = (Comparison::of(symbol), is_all)
+        {
             let array = self.convert(array, array_of(of)?)?;
-            let varies = array.has_columns() || array.is_volatile() || array.contains(|it| it.is_aggregate() || it.is_window() || it.returns_set());
+            let varies = array.has_columns()
+                || array.is_volatile()
+                || array.contains(|it| it.is_aggregate() || it.is_window() || it.returns_set());
             let test = self.make(Type::Bool, Kind::In((!varies).then(Cache::default)), [value, array]);
             return Ok(self.negate_if(is_all, test));
         }
-        let element = if is_comparison { self.convert(element, of)? } else { element };
+        let element = if is_comparison {
+            self.convert(element, of)?
+        } else {
+            element
+        };
         let test = self.operator(symbol, Scalar::new(of, Kind::Local(1), []), element)?;
         let test = self.boolean(test, "ANY or ALL")?;
         Ok(self.make(Type::Bool, Kind::Quantified { is_all }, [value, array, test]))
     }
 
-    pub(super) fn quantified_subquery(&mut self, value: &Expr, symbol: &str, is_all: bool, query: &ast::Query) -> Result<Scalar> {
+    pub(super) fn quantified_subquery(
+        &mut self,
+        value: &Expr,
+        symbol: &str,
+        is_all: bool,
+        query: &ast::Query,
+    ) -> Result<Scalar> {
         let (row, (relation, _)) = (self.row(value)?, self.subquery(query)?);
         if row.len() != relation.columns.len() {
             return Err(Fault::Syntax.because("subquery has the wrong number of columns"));
@@ -192,13 +262,20 @@ impl Binder<'_> {
             && let Some(of) = column.of.array()
         {
             // Converting in the subquery does it once.
-            let to = self.comparison_type(symbol, value, &column.read()).ok().filter(|_| Comparison::of(symbol).is_some());
+            let to = self
+                .comparison_type(symbol, value, &column.read())
+                .ok()
+                .filter(|_| Comparison::of(symbol).is_some());
             let converted = self.convert(column.read(), to.unwrap_or(column.of))?;
-            let (of, relation) = (converted.of.array().unwrap_or(of), self.project(relation, vec![converted]));
+            let (of, relation) = (
+                converted.of.array().unwrap_or(of),
+                self.project(relation, vec![converted]),
+            );
             let array = Subquery::scalar(of, Mode::Array, relation, &mut self.next_id);
             return self.quantified_array(value.clone(), symbol, is_all, array);
         }
-        let field = |local, at, of| Scalar::new(of, Kind::Field(at), [Scalar::new(Type::Record, Kind::Local(local), [])]);
+        let field =
+            |local, at, of| Scalar::new(of, Kind::Field(at), [Scalar::new(Type::Record, Kind::Local(local), [])]);
         let (mut values, mut left, mut right) = (Vec::new(), Vec::new(), Vec::new());
         for (at, (value, column)) in row.into_iter().zip(&relation.columns).enumerate() {
             require_order(column.of)?;
@@ -209,6 +286,9 @@ impl Binder<'_> {
         }
         let (values, test) = (self.record(values)?, self.row_operator(symbol, left, right)?);
         let rows = Subquery::scalar(Type::Array(&Type::Record), Mode::Rows, relation, &mut self.next_id);
-        Ok(Scalar::test(Kind::Quantified { is_all }, [values, rows, self.boolean(test, "ANY or ALL")?]))
+        Ok(Scalar::test(
+            Kind::Quantified { is_all },
+            [values, rows, self.boolean(test, "ANY or ALL")?],
+        ))
     }
 }

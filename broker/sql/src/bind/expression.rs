@@ -23,26 +23,42 @@ impl Binder<'_> {
             Expr::Nested(inner) => self.expression(inner),
             Expr::Value(literal) => self.literal(&literal.value),
             Expr::TypedString(literal) => {
-                let (value, (to, modifiers)) = (self.literal(&literal.value.value)?, names::data_type(&literal.data_type)?);
+                let (value, (to, modifiers)) = (
+                    self.literal(&literal.value.value)?,
+                    names::data_type(&literal.data_type)?,
+                );
                 // Unlike a cast, `char 'abc'` has no default length.
                 let is_sized = literal.data_type.to_string().contains('(');
                 self.cast(value, to, if is_sized { modifiers } else { Vec::new() })
             }
             Expr::Interval(interval) => self.interval(interval),
-            Expr::Cast { kind, expr, data_type, format: None } => {
+            Expr::Cast {
+                kind,
+                expr,
+                data_type,
+                format: None,
+            } => {
                 let (to, modifiers) = names::data_type(data_type)?;
                 match (kind, &**expr, to.element()) {
                     (CastKind::TryCast | CastKind::SafeCast, ..) if modifiers.is_empty() => self.try_cast(expr, to),
-                    (CastKind::TryCast | CastKind::SafeCast, ..) => Err(unsupported("TRY_CAST with a length or precision")),
+                    (CastKind::TryCast | CastKind::SafeCast, ..) => {
+                        Err(unsupported("TRY_CAST with a length or precision"))
+                    }
                     (_, Expr::Array(array), Some(element)) => {
-                        let elements = array.elem.iter().map(|it| self.expression(it).and_then(|it| self.cast(it, element, modifiers.clone())));
+                        let elements = array.elem.iter().map(|it| {
+                            self.expression(it)
+                                .and_then(|it| self.cast(it, element, modifiers.clone()))
+                        });
                         let elements = elements.collect::<Result<Vec<_>>>()?;
                         Ok(self.make(to, Kind::Array, elements))
                     }
                     _ => self.expression(expr).and_then(|value| self.cast(value, to, modifiers)),
                 }
             }
-            Expr::UnaryOp { op: UnaryOperator::Not, expr } => self.logical(Kind::Not, "NOT", &[expr]),
+            Expr::UnaryOp {
+                op: UnaryOperator::Not,
+                expr,
+            } => self.logical(Kind::Not, "NOT", &[expr]),
             Expr::UnaryOp { op, expr } => match signed_number(expression) {
                 Some(text) => number(&text),
                 None => self.call_with(&op.to_string(), &[expr]),
@@ -65,32 +81,91 @@ impl Binder<'_> {
             Expr::IsNotUnknown(value) => self.is(value, Value::Null, true),
             Expr::IsDistinctFrom(left, right) => self.not_distinct(left, right).map(|test| self.negate_if(true, test)),
             Expr::IsNotDistinctFrom(left, right) => self.not_distinct(left, right),
-            Expr::Between { expr, negated, low, high } => self.between(expr, low, high).map(|it| self.negate_if(*negated, it)),
+            Expr::Between {
+                expr,
+                negated,
+                low,
+                high,
+            } => self.between(expr, low, high).map(|it| self.negate_if(*negated, it)),
             Expr::InList { expr, list, negated } => self.in_list(expr, list).map(|test| self.negate_if(*negated, test)),
-            Expr::InSubquery { expr, subquery, negated } => {
-                self.quantified_subquery(expr, "=", false, subquery).map(|test| self.negate_if(*negated, test))
+            Expr::InSubquery {
+                expr,
+                subquery,
+                negated,
+            } => self
+                .quantified_subquery(expr, "=", false, subquery)
+                .map(|test| self.negate_if(*negated, test)),
+            Expr::AnyOp {
+                left,
+                compare_op,
+                right,
+                ..
+            } => self.quantified(left, &compare_op.to_string(), false, right),
+            Expr::AllOp {
+                left,
+                compare_op,
+                right,
+            } => self.quantified(left, &compare_op.to_string(), true, right),
+            Expr::Like {
+                negated,
+                any,
+                expr,
+                pattern,
+                escape_char,
             }
-            Expr::AnyOp { left, compare_op, right, .. } => self.quantified(left, &compare_op.to_string(), false, right),
-            Expr::AllOp { left, compare_op, right } => self.quantified(left, &compare_op.to_string(), true, right),
-            Expr::Like { negated, any, expr, pattern, escape_char } | Expr::ILike { negated, any, expr, pattern, escape_char } => {
-                let (not, any_case) = (if *negated { "!" } else { "" }, if matches!(expression, Expr::ILike { .. }) { "*" } else { "" });
-                self.like(&format!("{not}~~{any_case}"), *any, expr, pattern, escape_char.as_deref())
+            | Expr::ILike {
+                negated,
+                any,
+                expr,
+                pattern,
+                escape_char,
+            } => {
+                let (not, any_case) = (
+                    if *negated { "!" } else { "" },
+                    if matches!(expression, Expr::ILike { .. }) {
+                        "*"
+                    } else {
+                        ""
+                    },
+                );
+                self.like(
+                    &format!("{not}~~{any_case}"),
+                    *any,
+                    expr,
+                    pattern,
+                    escape_char.as_deref(),
+                )
             }
-            Expr::SimilarTo { negated, expr, pattern, escape_char } => {
+            Expr::SimilarTo {
+                negated,
+                expr,
+                pattern,
+                escape_char,
+            } => {
                 let arguments: Vec<_> = [&**pattern].into_iter().chain(escape_char.as_deref()).collect();
                 let operands = vec![self.expression(expr)?, self.call_with("similar_to_escape", &arguments)?];
                 self.call(if *negated { "!~" } else { "~" }, operands)
             }
-            Expr::Case { operand, conditions, else_result, .. } => self.case(operand.as_deref(), conditions, else_result.as_deref()),
+            Expr::Case {
+                operand,
+                conditions,
+                else_result,
+                ..
+            } => self.case(operand.as_deref(), conditions, else_result.as_deref()),
             Expr::Array(array) => {
                 let (element, elements) = self.expressions(&array.elem).and_then(|all| self.unify(all, "ARRAY"))?;
                 if elements.is_empty() {
-                    return Err(invalid("42P18", "cannot determine type of empty array; cast it, as in ARRAY[]::integer[]"));
+                    return Err(invalid(
+                        "42P18",
+                        "cannot determine type of empty array; cast it, as in ARRAY[]::integer[]",
+                    ));
                 }
                 Ok(self.make(array_of(element)?, Kind::Array, elements))
             }
             Expr::Tuple(fields) => self.expressions(fields).and_then(|fields| self.record(fields)),
-            Expr::Exists { subquery, negated } => self.subquery_value(subquery, Mode::Exists).map(|it| self.negate_if(*negated, it)),
+            Expr::Exists { subquery, negated } => self
+                .subquery_value(subquery, Mode::Exists)
+                .map(|it| self.negate_if(*negated, it)),
             Expr::Subquery(query) => self.subquery_value(query, Mode::Scalar),
             Expr::Function(function) => self.function(function),
             other => self.special_call(other),
@@ -98,7 +173,10 @@ impl Binder<'_> {
     }
 
     pub(super) fn expressions<'e>(&mut self, expressions: impl IntoIterator<Item = &'e Expr>) -> Result<Vec<Scalar>> {
-        expressions.into_iter().map(|expression| self.expression(expression)).collect()
+        expressions
+            .into_iter()
+            .map(|expression| self.expression(expression))
+            .collect()
     }
 
     /// An expression in a clause that sees single rows.
@@ -121,19 +199,44 @@ impl Binder<'_> {
                 let operands = vec![field, self.expression(expr)?];
                 self.call("extract", operands)
             }
-            Expr::Substring { expr, substring_from, substring_for, shorthand, .. } => {
-                let mut operands = self.expressions([expr].into_iter().chain(substring_from).chain(substring_for).map(|it| &**it))?;
+            Expr::Substring {
+                expr,
+                substring_from,
+                substring_for,
+                shorthand,
+                ..
+            } => {
+                let mut operands = self.expressions(
+                    [expr]
+                        .into_iter()
+                        .chain(substring_from)
+                        .chain(substring_for)
+                        .map(|it| &**it),
+                )?;
                 if substring_from.is_none() && substring_for.is_some() {
                     operands.insert(1, Scalar::constant(Type::Int4, 1));
                     operands[2] = self.convert(operands[2].clone(), Type::Int4)?;
                 }
                 self.call(if *shorthand { "substr" } else { "substring" }, operands)
             }
-            Expr::Trim { trim_where, trim_what, expr, trim_characters } => {
-                let arguments = [&**expr].into_iter().chain(trim_what.as_deref()).chain(trim_characters.iter().flatten());
+            Expr::Trim {
+                trim_where,
+                trim_what,
+                expr,
+                trim_characters,
+            } => {
+                let arguments = [&**expr]
+                    .into_iter()
+                    .chain(trim_what.as_deref())
+                    .chain(trim_characters.iter().flatten());
                 self.call_with(names::trim_function(*trim_where), &arguments.collect::<Vec<_>>())
             }
-            Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
+            Expr::Overlay {
+                expr,
+                overlay_what,
+                overlay_from,
+                overlay_for,
+            } => {
                 let arguments = [expr, overlay_what, overlay_from].into_iter().chain(overlay_for);
                 self.call_with("overlay", &arguments.map(|it| &**it).collect::<Vec<_>>())
             }
@@ -149,8 +252,12 @@ impl Binder<'_> {
             ast::Value::Boolean(truth) => return Ok(Scalar::truth(*truth)),
             ast::Value::Number(digits, false) => return number(digits),
             ast::Value::Placeholder(name) => {
-                let number = name.strip_prefix('$').and_then(|number| number.parse::<usize>().ok()?.checked_sub(1));
-                return self.parameter(number.ok_or_else(|| Fault::Syntax.because(format!("syntax error at or near \"{name}\"")))?);
+                let number = name
+                    .strip_prefix('$')
+                    .and_then(|number| number.parse::<usize>().ok()?.checked_sub(1));
+                return self.parameter(
+                    number.ok_or_else(|| Fault::Syntax.because(format!("syntax error at or near \"{name}\"")))?,
+                );
             }
             SingleQuotedString(text) | EscapedStringLiteral(text) | UnicodeStringLiteral(text) => text,
             DollarQuotedString(text) => &text.value,
@@ -165,27 +272,42 @@ impl Binder<'_> {
     pub(super) fn interval(&mut self, interval: &ast::Interval) -> Result<Scalar> {
         let value = self.expression(&interval.value)?;
         let unit = |field: &DateTimeField| field.to_string().to_lowercase().trim_end_matches('s').to_owned();
-        let Some(first) = interval.leading_field.as_ref().map(unit) else { return self.convert(value, Type::Interval) };
+        let Some(first) = interval.leading_field.as_ref().map(unit) else {
+            return self.convert(value, Type::Interval);
+        };
         let value = self.convert(value, Type::Text)?;
-        let Some(Value::Text(text)) = value.value() else { return Err(unsupported("a variable interval with a unit")) };
+        let Some(Value::Text(text)) = value.value() else {
+            return Err(unsupported("a variable interval with a unit"));
+        };
         let value = match &*first {
             "year" | "month" | "day" | "hour" | "minute" | "second" => {
-                values::interval_with_fields(text, &first, &interval.last_field.as_ref().map_or(first.clone(), unit))?.into()
+                values::interval_with_fields(text, &first, &interval.last_field.as_ref().map_or(first.clone(), unit))?
+                    .into()
             }
             _ => values::from_text(Type::Interval, &format!("{text} {first}"), &self.runtime.session)?,
         };
         let precision = interval.fractional_seconds_precision.or(interval.leading_precision);
-        self.cast(Scalar::constant(Type::Interval, value), Type::Interval, precision.iter().map(|it| *it as i64).collect())
+        self.cast(
+            Scalar::constant(Type::Interval, value),
+            Type::Interval,
+            precision.iter().map(|it| *it as i64).collect(),
+        )
     }
 
     fn logical(&mut self, kind: Kind, name: &str, arguments: &[&Expr]) -> Result<Scalar> {
-        let operands = arguments.iter().map(|it| self.expression(it).and_then(|it| self.boolean(it, name)));
+        let operands = arguments
+            .iter()
+            .map(|it| self.expression(it).and_then(|it| self.boolean(it, name)));
         let operands = operands.collect::<Result<Vec<_>>>()?;
         Ok(self.make(Type::Bool, kind, operands))
     }
 
     pub(super) fn negate_if(&mut self, negated: bool, test: Scalar) -> Scalar {
-        if negated { self.make(Type::Bool, Kind::Not, [test]) } else { test }
+        if negated {
+            self.make(Type::Bool, Kind::Not, [test])
+        } else {
+            test
+        }
     }
 
     fn is_null(&mut self, value: &Expr, negated: bool) -> Result<Scalar> {
@@ -199,11 +321,22 @@ impl Binder<'_> {
 
     fn is(&mut self, value: &Expr, expected: Value, negated: bool) -> Result<Scalar> {
         let value = self.expression(value).and_then(|value| self.boolean(value, "IS"))?;
-        let test = self.make(Type::Bool, Kind::NotDistinct, [value, Scalar::constant(Type::Bool, expected)]);
+        let test = self.make(
+            Type::Bool,
+            Kind::NotDistinct,
+            [value, Scalar::constant(Type::Bool, expected)],
+        );
         Ok(self.negate_if(negated, test))
     }
 
-    fn like(&mut self, operator: &str, is_any: bool, value: &Expr, pattern: &Expr, escape: Option<&Expr>) -> Result<Scalar> {
+    fn like(
+        &mut self,
+        operator: &str,
+        is_any: bool,
+        value: &Expr,
+        pattern: &Expr,
+        escape: Option<&Expr>,
+    ) -> Result<Scalar> {
         let pattern = match (is_any, pattern, escape) {
             (true, _, None) => return self.quantified(value, operator, false, pattern),
             (true, ..) => return Err(unsupported("LIKE ANY with ESCAPE")),
@@ -220,16 +353,26 @@ impl Binder<'_> {
             for branch in branches {
                 let condition = this.expression(&branch.condition)?;
                 conditions.push(match &operand {
-                    Some(operand) => this.copy(operand).and_then(|operand| this.operator("=", operand, condition))?,
+                    Some(operand) => this
+                        .copy(operand)
+                        .and_then(|operand| this.operator("=", operand, condition))?,
                     None => this.boolean(condition, "CASE/WHEN")?,
                 });
                 results.push(this.expression(&branch.result)?);
             }
             // The default comes first when the common type is chosen.
-            results.insert(0, default.map_or(Ok(Scalar::null(Type::Unknown)), |it| this.expression(it))?);
+            results.insert(
+                0,
+                default.map_or(Ok(Scalar::null(Type::Unknown)), |it| this.expression(it))?,
+            );
             let (of, mut results) = this.unify(results, "CASE")?;
             let default = results.remove(0);
-            let operands: Vec<_> = conditions.into_iter().zip(results).flat_map(<[_; 2]>::from).chain([default]).collect();
+            let operands: Vec<_> = conditions
+                .into_iter()
+                .zip(results)
+                .flat_map(<[_; 2]>::from)
+                .chain([default])
+                .collect();
             if operands.iter().any(|operand| operand.contains(Kind::returns_set)) {
                 return Err(unsupported("a set-returning function in CASE"));
             }
@@ -245,9 +388,14 @@ impl Binder<'_> {
     }
 
     /// Builds an expression that uses a value several times, and evaluates that value once.
-    pub(super) fn once(&mut self, value: Scalar, build: impl FnOnce(&mut Self, Scalar) -> Result<Scalar>) -> Result<Scalar> {
+    pub(super) fn once(
+        &mut self,
+        value: Scalar,
+        build: impl FnOnce(&mut Self, Scalar) -> Result<Scalar>,
+    ) -> Result<Scalar> {
         // A copy keeps what comparisons and pushdown need to see.
-        if !value.is_volatile() && !value.contains(|kind| matches!(kind, Kind::Case | Kind::And | Kind::Or | Kind::Let)) {
+        if !value.is_volatile() && !value.contains(|kind| matches!(kind, Kind::Case | Kind::And | Kind::Or | Kind::Let))
+        {
             return build(self, value);
         }
         let body = build(self, Scalar::new(value.of, Kind::Local(0), []))?;
@@ -256,7 +404,10 @@ impl Binder<'_> {
 
     pub(super) fn record(&mut self, fields: Vec<Scalar>) -> Result<Scalar> {
         let names = (1..=fields.len()).map(|number| format!("f{number}")).collect();
-        let fields = fields.into_iter().map(|field| self.typed(field)).collect::<Result<Vec<_>>>()?;
+        let fields = fields
+            .into_iter()
+            .map(|field| self.typed(field))
+            .collect::<Result<Vec<_>>>()?;
         Ok(Scalar::new(Type::Record, Kind::Record(names), fields))
     }
 
@@ -287,16 +438,29 @@ impl Binder<'_> {
         for (at, access) in chain.iter().enumerate() {
             value = match access {
                 AccessExpr::Dot(Expr::Identifier(name)) => self.field(value, &normalized(name))?,
-                AccessExpr::Subscript(_) if value.of.element().is_some() && at > 0 && matches!(chain[at - 1], AccessExpr::Subscript(_)) => {
+                AccessExpr::Subscript(_)
+                    if value.of.element().is_some() && at > 0 && matches!(chain[at - 1], AccessExpr::Subscript(_)) =>
+                {
                     return Err(unsupported("an array with several dimensions"));
                 }
                 AccessExpr::Subscript(Subscript::Index { index }) => {
                     let index = self.expression(index)?;
                     let is_position = value.of != Type::Jsonb || index.of.category() == 'N';
-                    let operands = vec![value, if is_position { self.convert(index, Type::Int4)? } else { index }];
+                    let operands = vec![
+                        value,
+                        if is_position {
+                            self.convert(index, Type::Int4)?
+                        } else {
+                            index
+                        },
+                    ];
                     self.call("[]", operands)?
                 }
-                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
+                AccessExpr::Subscript(Subscript::Slice {
+                    lower_bound,
+                    upper_bound,
+                    stride: None,
+                }) => {
                     let mut bound = |bound: &Option<Expr>, default: i32| match bound {
                         Some(bound) => self.expression(bound).and_then(|bound| self.convert(bound, Type::Int4)),
                         None => Ok(Scalar::constant(Type::Int4, default)),
@@ -332,17 +496,23 @@ pub(super) fn require_single_row(scalar: &Scalar, clause: &str) -> Result<()> {
 }
 
 pub(super) fn array_of(element: Type) -> Result<Type> {
-    element.array().ok_or_else(|| unsupported("an array with several dimensions"))
+    element
+        .array()
+        .ok_or_else(|| unsupported("an array with several dimensions"))
 }
 
 /// A minus belongs to its number, so that `-2147483648` is an `integer`.
 fn signed_number(expression: &Expr) -> Option<String> {
     match expression {
-        Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, false), .. }) => Some(digits.clone()),
+        Expr::Value(ast::ValueWithSpan {
+            value: ast::Value::Number(digits, false),
+            ..
+        }) => Some(digits.clone()),
         Expr::Nested(inner) => signed_number(inner),
-        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
-            signed_number(expr).map(|text| text.strip_prefix('-').map_or_else(|| format!("-{text}"), str::to_owned))
-        }
+        Expr::UnaryOp {
+            op: UnaryOperator::Minus,
+            expr,
+        } => signed_number(expr).map(|text| text.strip_prefix('-').map_or_else(|| format!("-{text}"), str::to_owned)),
         _ => None,
     }
 }

@@ -47,14 +47,21 @@ pub(super) fn type_alias(name: &str) -> Option<Type> {
 impl Binder<'_> {
     /// Whether its type may come from a topic's data, or from a driver that sends every parameter as a string.
     fn is_inferred(&self, scalar: &Scalar) -> bool {
-        let has_string_parameters = self.parameters.iter().any(|parameter| matches!(parameter.of, Text | Varchar));
+        let has_string_parameters = self
+            .parameters
+            .iter()
+            .any(|parameter| matches!(parameter.of, Text | Varchar));
         scalar.value().is_none() || (has_string_parameters && matches!(scalar.of, Text | Varchar))
     }
 
     /// Argument types to try in order if no overload fits.
     pub(super) fn inferred_types(&self, name: &str, operands: &[Scalar]) -> Vec<Vec<Type>> {
-        let is_json = name.starts_with("json") || matches!(name, "->" | "->>" | "#>" | "#>>" | "@>" | "<@" | "?" | "?|" | "?&");
-        let is_time = matches!(name, "date_trunc" | "date_part" | "date_bin" | "extract" | "to_char" | "timezone");
+        let is_json =
+            name.starts_with("json") || matches!(name, "->" | "->>" | "#>" | "#>>" | "@>" | "<@" | "?" | "?|" | "?&");
+        let is_time = matches!(
+            name,
+            "date_trunc" | "date_part" | "date_bin" | "extract" | "to_char" | "timezone"
+        );
         let takes_text = name.contains('~') || (name.starts_with(char::is_alphabetic) && !is_json && !is_time);
         let rules: [(bool, &[(Type, Type)]); 7] = [
             (is_json, &[(Text, Json), (Int8, Int4)]),
@@ -67,11 +74,24 @@ impl Binder<'_> {
         ];
         let mut attempts = Vec::new();
         for (_, rule) in rules.into_iter().filter(|(applies, _)| *applies) {
-            let relaxed = |it: &Scalar| rule.iter().find(|(from, _)| *from == it.of && self.is_inferred(it)).map_or(it.of, |(_, to)| *to);
+            let relaxed = |it: &Scalar| {
+                rule.iter()
+                    .find(|(from, _)| *from == it.of && self.is_inferred(it))
+                    .map_or(it.of, |(_, to)| *to)
+            };
             // One operand, then all.
             for only in (0..operands.len().min(4)).map(Some).chain([None]) {
                 let each = operands.iter().enumerate();
-                attempts.push(each.map(|(at, it)| if only.is_none_or(|only| only == at) { relaxed(it) } else { it.of }).collect());
+                attempts.push(
+                    each.map(|(at, it)| {
+                        if only.is_none_or(|only| only == at) {
+                            relaxed(it)
+                        } else {
+                            it.of
+                        }
+                    })
+                    .collect(),
+                );
             }
         }
         attempts
@@ -88,13 +108,23 @@ impl Binder<'_> {
 
     /// The type in which to compare inferred text with a value that is not a string.
     pub(super) fn inferred_comparison_type(&self, left: &Scalar, right: &Scalar) -> Option<Type> {
-        [(left, right), (right, left)].into_iter().find_map(|(text, other)| match (text.of, other.of.category()) {
-            _ if text.kind == Kind::JsonText && (other.of == Unknown || other.kind == Kind::JsonText) => Some(Jsonb),
-            (Text | Varchar, 'N') if self.is_inferred(text) && other.of.is_integer() && text.value().is_none() => Some(Numeric),
-            (Text | Varchar, 'N' | 'B' | 'D' | 'T') if self.is_inferred(text) && !other.of.is_oid() => Some(other.of),
-            (Text | Varchar, _) if self.is_inferred(text) && matches!(other.of, Type::Uuid | Jsonb) => Some(other.of),
-            _ => None,
-        })
+        [(left, right), (right, left)]
+            .into_iter()
+            .find_map(|(text, other)| match (text.of, other.of.category()) {
+                _ if text.kind == Kind::JsonText && (other.of == Unknown || other.kind == Kind::JsonText) => {
+                    Some(Jsonb)
+                }
+                (Text | Varchar, 'N') if self.is_inferred(text) && other.of.is_integer() && text.value().is_none() => {
+                    Some(Numeric)
+                }
+                (Text | Varchar, 'N' | 'B' | 'D' | 'T') if self.is_inferred(text) && !other.of.is_oid() => {
+                    Some(other.of)
+                }
+                (Text | Varchar, _) if self.is_inferred(text) && matches!(other.of, Type::Uuid | Jsonb) => {
+                    Some(other.of)
+                }
+                _ => None,
+            })
     }
 
     pub(super) fn try_cast(&mut self, value: &Expr, to: Type) -> Result<Scalar> {
@@ -104,19 +134,32 @@ impl Binder<'_> {
 
     pub(super) fn extension_call(&mut self, name: &str, operands: &[Scalar]) -> Result<Option<Scalar>> {
         let is_strftime = |pattern: &Scalar| match pattern.value() {
-            Some(Value::Text(pattern)) => pattern.split('%').skip(1).any(|rest| rest.starts_with(char::is_alphabetic)),
+            Some(Value::Text(pattern)) => pattern
+                .split('%')
+                .skip(1)
+                .any(|rest| rest.starts_with(char::is_alphabetic)),
             _ => false,
         };
         let is_library = match (name, operands) {
             ("nvl2", [value, present, absent]) => {
                 let (of, mut operands) = self.unify(vec![present.clone(), absent.clone()], "NVL2")?;
-                operands.insert(0, Scalar::test(Kind::IsNull { negated: true }, [self.typed(value.clone())?]));
+                operands.insert(
+                    0,
+                    Scalar::test(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),
+                );
                 return Ok(Some(self.make(of, Kind::Case, operands)));
             }
             ("date_bin", [stride, time]) => {
                 let stride = self.convert(stride.clone(), Type::Interval)?;
                 if !matches!(stride.value(), Some(Value::Interval(stride)) if stride.months != 0) {
-                    let epoch = Scalar::constant(if time.of == Type::Timestamp { time.of } else { TimestampTz }, 0);
+                    let epoch = Scalar::constant(
+                        if time.of == Type::Timestamp {
+                            time.of
+                        } else {
+                            TimestampTz
+                        },
+                        0,
+                    );
                     return self.call(name, vec![stride, time.clone(), epoch]).map(Some);
                 }
                 let operands = vec![stride, self.typed(time.clone())?];
@@ -134,7 +177,10 @@ impl Binder<'_> {
         if !is_library {
             return Ok(None);
         }
-        let operands = operands.iter().map(|operand| self.typed(operand.clone())).collect::<Result<_>>()?;
+        let operands = operands
+            .iter()
+            .map(|operand| self.typed(operand.clone()))
+            .collect::<Result<_>>()?;
         let call = LibraryCall::bind(name, operands, &self.runtime.session)?;
         Ok(Some(self.make(call.of, call.kind, call.operands)))
     }

@@ -1,7 +1,9 @@
 //! Binds `FROM`: tables, subqueries, functions and joins.
 
 use datafusion::logical_expr::JoinType;
-use datafusion::sql::sqlparser::ast::{Expr, Ident, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins};
+use datafusion::sql::sqlparser::ast::{
+    Expr, Ident, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins,
+};
 use values::Type;
 
 use super::call::positional;
@@ -15,7 +17,9 @@ type Source = (Relation, Scope);
 
 impl Binder<'_> {
     pub(super) fn from(&mut self, items: &[TableWithJoins]) -> Result<Source> {
-        let Some((first, others)) = items.split_first() else { return Ok((Relation::unit(), Scope::default())) };
+        let Some((first, others)) = items.split_first() else {
+            return Ok((Relation::unit(), Scope::default()));
+        };
         let mut left = self.joined(first, &Scope::default())?;
         for item in others {
             let right = self.joined(item, &left.1)?;
@@ -54,14 +58,29 @@ impl Binder<'_> {
             TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
                 Err(Fault::Unsupported.because("TABLESAMPLE is not supported; use WHERE random() < 0.1"))
             }
-            TableFactor::Table { name, alias, args: None, with_hints, version: None, with_ordinality: false, .. } if with_hints.is_empty() => {
+            TableFactor::Table {
+                name,
+                alias,
+                args: None,
+                with_hints,
+                version: None,
+                with_ordinality: false,
+                ..
+            } if with_hints.is_empty() => {
                 let name = names::table_name(&names::parts(name));
-                let common = if name.schema.is_none() { self.use_common_table(&name.name)? } else { None };
+                let common = if name.schema.is_none() {
+                    self.use_common_table(&name.name)?
+                } else {
+                    None
+                };
                 let (relation, columns) = match (common, self.tables.get(&name)) {
                     (Some(common), _) => common,
                     (None, Some(table)) => {
                         let (names, types): (Vec<_>, Vec<_>) = table.columns.iter().cloned().unzip();
-                        (Relation::new(Op::Scan(table.provider.clone()), [], Vec::new(), self.columns(&types)), names)
+                        (
+                            Relation::new(Op::Scan(table.provider.clone()), [], Vec::new(), self.columns(&types)),
+                            names,
+                        )
                     }
                     (None, None) => {
                         self.missing = Some(name);
@@ -70,23 +89,59 @@ impl Binder<'_> {
                 };
                 source(relation, columns, name.name, alias.as_ref())
             }
-            TableFactor::Derived { lateral, subquery, alias, .. } => {
-                let (relation, columns) = if *lateral { self.in_scope(earlier, |this| this.subquery(subquery))? } else { self.subquery(subquery)? };
+            TableFactor::Derived {
+                lateral,
+                subquery,
+                alias,
+                ..
+            } => {
+                let (relation, columns) = if *lateral {
+                    self.in_scope(earlier, |this| this.subquery(subquery))?
+                } else {
+                    self.subquery(subquery)?
+                };
                 source(relation, columns, String::new(), alias.as_ref())
             }
-            TableFactor::Table { name, alias, args: Some(ast_arguments), with_ordinality, .. } => {
+            TableFactor::Table {
+                name,
+                alias,
+                args: Some(ast_arguments),
+                with_ordinality,
+                ..
+            } => {
                 let arguments = ast_arguments.args.iter().map(positional).collect::<Result<Vec<_>>>()?;
-                self.in_scope(earlier, |this| this.function_source(&names::last(name), &arguments, *with_ordinality, alias.as_ref()))
+                self.in_scope(earlier, |this| {
+                    this.function_source(&names::last(name), &arguments, *with_ordinality, alias.as_ref())
+                })
             }
-            TableFactor::Function { name, args, with_ordinality, alias, .. } => {
+            TableFactor::Function {
+                name,
+                args,
+                with_ordinality,
+                alias,
+                ..
+            } => {
                 let arguments = args.iter().map(positional).collect::<Result<Vec<_>>>()?;
-                self.in_scope(earlier, |this| this.function_source(&names::last(name), &arguments, *with_ordinality, alias.as_ref()))
+                self.in_scope(earlier, |this| {
+                    this.function_source(&names::last(name), &arguments, *with_ordinality, alias.as_ref())
+                })
             }
-            TableFactor::UNNEST { alias, array_exprs, with_offset: false, with_ordinality, .. } => {
+            TableFactor::UNNEST {
+                alias,
+                array_exprs,
+                with_offset: false,
+                with_ordinality,
+                ..
+            } => {
                 let arguments: Vec<_> = array_exprs.iter().collect();
-                self.in_scope(earlier, |this| this.function_source("unnest", &arguments, *with_ordinality, alias.as_ref()))
+                self.in_scope(earlier, |this| {
+                    this.function_source("unnest", &arguments, *with_ordinality, alias.as_ref())
+                })
             }
-            TableFactor::NestedJoin { table_with_joins, alias } => match (self.joined(table_with_joins, earlier)?, alias) {
+            TableFactor::NestedJoin {
+                table_with_joins,
+                alias,
+            } => match (self.joined(table_with_joins, earlier)?, alias) {
                 (source, None) => Ok(source),
                 ((relation, scope), Some(_)) => Ok((relation, aliased(scope.columns, String::new(), alias.as_ref())?)),
             },
@@ -94,48 +149,101 @@ impl Binder<'_> {
         }
     }
 
-    fn function_source(&mut self, name: &str, arguments: &[&Expr], has_ordinality: bool, alias: Option<&TableAlias>) -> Result<Source> {
-        let arguments = arguments.iter().map(|argument| self.row_expression(argument, "functions in FROM")).collect::<Result<Vec<_>>>()?;
+    fn function_source(
+        &mut self,
+        name: &str,
+        arguments: &[&Expr],
+        has_ordinality: bool,
+        alias: Option<&TableAlias>,
+    ) -> Result<Source> {
+        let arguments = arguments
+            .iter()
+            .map(|argument| self.row_expression(argument, "functions in FROM"))
+            .collect::<Result<Vec<_>>>()?;
         let results = match name {
-            "unnest" => arguments.into_iter().map(|array| self.call(name, vec![array])).collect::<Result<_>>()?,
+            "unnest" => arguments
+                .into_iter()
+                .map(|array| self.call(name, vec![array]))
+                .collect::<Result<_>>()?,
             _ => vec![self.named_call(name, arguments)?],
         };
         let (mut columns, mut is_scalar) = (Vec::new(), results.len() == 1 && !has_ordinality);
-        let default_name = alias.filter(|_| results.len() == 1).map_or(name.to_owned(), |alias| normalized(&alias.name));
+        let default_name = alias
+            .filter(|_| results.len() == 1)
+            .map_or(name.to_owned(), |alias| normalized(&alias.name));
         for value in results {
             match &value.kind {
                 Kind::Record(names) => {
                     is_scalar = false;
-                    columns.extend(names.iter().cloned().zip(value.operands).map(|(name, value)| Named { name, value }));
+                    columns.extend(
+                        names
+                            .iter()
+                            .cloned()
+                            .zip(value.operands)
+                            .map(|(name, value)| Named { name, value }),
+                    );
                 }
-                _ if value.of == Type::Record => return Err(unsupported("a function in FROM that returns records of unknown type")),
-                Kind::Function(call) if call.function.columns.len() == 1 => columns.push(Named { name: call.function.columns[0].0.to_owned(), value }),
-                _ => columns.push(Named { name: default_name.clone(), value }),
+                _ if value.of == Type::Record => {
+                    return Err(unsupported("a function in FROM that returns records of unknown type"));
+                }
+                Kind::Function(call) if call.function.columns.len() == 1 => columns.push(Named {
+                    name: call.function.columns[0].0.to_owned(),
+                    value,
+                }),
+                _ => columns.push(Named {
+                    name: default_name.clone(),
+                    value,
+                }),
             }
         }
         let mut values: Vec<_> = columns.iter_mut().map(|column| &mut column.value).collect();
         let mut relation = self.expand_sets(Relation::unit(), &mut values);
-        let number = relation.columns.last().map_or(Scalar::constant(Type::Int8, 1), |number| number.read());
+        let number = relation
+            .columns
+            .last()
+            .map_or(Scalar::constant(Type::Int8, 1), |number| number.read());
         // Each becomes a column, so that an outer join makes it NULL.
-        let computed = values.into_iter().filter(|value| !value.contains(|kind| matches!(kind, Kind::Column(id) if relation.has(*id))));
-        let computed: Vec<_> = computed.map(|value| {
-            let (column, scalar) = self.column_for(value.clone());
-            *value = column.read();
-            (column, scalar)
-        }).collect();
+        let computed = values
+            .into_iter()
+            .filter(|value| !value.contains(|kind| matches!(kind, Kind::Column(id) if relation.has(*id))));
+        let computed: Vec<_> = computed
+            .map(|value| {
+                let (column, scalar) = self.column_for(value.clone());
+                *value = column.read();
+                (column, scalar)
+            })
+            .collect();
         if !computed.is_empty() {
-            reject([(has_ordinality, "WITH ORDINALITY for a function that does not return a set")])?;
+            reject([(
+                has_ordinality,
+                "WITH ORDINALITY for a function that does not return a set",
+            )])?;
             relation = relation.extend(computed);
         }
         // Released versions called this column `value`.
-        let fallbacks = Vec::from_iter((name == "generate_series").then(|| Named { name: "value".to_owned(), ..columns[0].clone() }));
-        columns.extend(has_ordinality.then(|| Named { name: "ordinality".to_owned(), value: number }));
-        let mut scope = Scope { fallbacks, ..aliased(columns, name.to_owned(), alias)? };
+        let fallbacks = Vec::from_iter((name == "generate_series").then(|| Named {
+            name: "value".to_owned(),
+            ..columns[0].clone()
+        }));
+        columns.extend(has_ordinality.then(|| Named {
+            name: "ordinality".to_owned(),
+            value: number,
+        }));
+        let mut scope = Scope {
+            fallbacks,
+            ..aliased(columns, name.to_owned(), alias)?
+        };
         scope.ranges[0].is_scalar = is_scalar;
         Ok((relation, scope))
     }
 
-    fn join(&mut self, mut left: Source, mut right: Source, kind: JoinType, constraint: &JoinConstraint) -> Result<Source> {
+    fn join(
+        &mut self,
+        mut left: Source,
+        mut right: Source,
+        kind: JoinType,
+        constraint: &JoinConstraint,
+    ) -> Result<Source> {
         let is_lateral = right.0.outer_columns().keys().any(|id| left.0.has(*id));
         if matches!(kind, JoinType::Right | JoinType::Full) {
             left = self.mark_presence(left);
@@ -143,21 +251,33 @@ impl Binder<'_> {
         let shared: Vec<Vec<Ident>> = match constraint {
             JoinConstraint::Using(columns) => columns.iter().map(names::parts).collect(),
             JoinConstraint::Natural => {
-                let shared = left.1.columns.iter().filter(|it| right.1.columns.iter().any(|other| other.name == it.name));
-                shared.map(|column| vec![Ident::with_quote('"', &column.name)]).collect()
+                let shared = left
+                    .1
+                    .columns
+                    .iter()
+                    .filter(|it| right.1.columns.iter().any(|other| other.name == it.name));
+                shared
+                    .map(|column| vec![Ident::with_quote('"', &column.name)])
+                    .collect()
             }
             JoinConstraint::On(_) | JoinConstraint::None => Vec::new(),
         };
         let (mut conditions, mut columns) = (Vec::new(), Vec::new());
         for name in shared {
-            let (one, other) = (take_column(&mut left.1, &name, "left")?, take_column(&mut right.1, &name, "right")?);
+            let (one, other) = (
+                take_column(&mut left.1, &name, "left")?,
+                take_column(&mut right.1, &name, "right")?,
+            );
             conditions.push(self.operator("=", one.value.clone(), other.value.clone())?);
             let (of, mut both) = self.unify(vec![one.value, other.value], "JOIN/USING")?;
             let value = match kind {
                 JoinType::Full => Scalar::new(of, Kind::Coalesce, both),
                 _ => both.remove(usize::from(kind == JoinType::Right)),
             };
-            columns.push(Named { name: one.name, value: self.copy(&value)? });
+            columns.push(Named {
+                name: one.name,
+                value: self.copy(&value)?,
+            });
         }
         if matches!(kind, JoinType::Left | JoinType::Full) && !is_lateral {
             right = self.mark_presence(right);
@@ -176,7 +296,9 @@ impl Binder<'_> {
             JoinType::Inner => Ok((self.apply(left.0, right.0, false).0.filter(on), scope)),
             JoinType::Left => {
                 let (relation, is_present) = self.apply(left.0, right.0.filter(on), true);
-                let marked = scope.ranges[left_ranges..].iter_mut().filter(|range| range.is_present.value().is_some());
+                let marked = scope.ranges[left_ranges..]
+                    .iter_mut()
+                    .filter(|range| range.is_present.value().is_some());
                 marked.for_each(|range| range.is_present = is_present.clone());
                 Ok((relation, scope))
             }
@@ -187,7 +309,11 @@ impl Binder<'_> {
     /// Adds a column that tells a table's rows from those that an outer join adds.
     fn mark_presence(&mut self, (relation, mut scope): Source) -> Source {
         let (marker, truth) = self.column_for(Scalar::truth(true));
-        scope.ranges.iter_mut().filter(|range| range.is_present == truth).for_each(|range| range.is_present = marker.read());
+        scope
+            .ranges
+            .iter_mut()
+            .filter(|range| range.is_present == truth)
+            .for_each(|range| range.is_present = marker.read());
         (relation.extend([(marker, truth)]), scope)
     }
 
@@ -196,18 +322,32 @@ impl Binder<'_> {
         let is_present = |number: Scalar| Scalar::test(Kind::IsNull { negated: true }, [number]);
         if matches!(right.op, Op::Unnest { .. }) && right.inputs[0].is_unit() {
             let number = right.columns[right.columns.len() - 1].read();
-            return (left.then(Op::Unnest { is_outer }, right.scalars, &right.columns), is_present(number));
+            return (
+                left.then(Op::Unnest { is_outer }, right.scalars, &right.columns),
+                is_present(number),
+            );
         }
         let (row, number) = (self.column(Type::Record), self.column(Type::Int8));
-        let fields = right.columns.iter().enumerate().map(|(at, it)| (*it, Scalar::new(it.of, Kind::Field(at), [row.read()])));
+        let fields = right
+            .columns
+            .iter()
+            .enumerate()
+            .map(|(at, it)| (*it, Scalar::new(it.of, Kind::Field(at), [row.read()])));
         let fields: Vec<_> = fields.collect();
         let rows = Subquery::scalar(Type::Array(&Type::Record), Mode::Rows, right, &mut self.next_id);
-        (left.then(Op::Unnest { is_outer }, vec![rows], &[row, number]).extend(fields), is_present(number.read()))
+        (
+            left.then(Op::Unnest { is_outer }, vec![rows], &[row, number])
+                .extend(fields),
+            is_present(number.read()),
+        )
     }
 }
 
 fn source(relation: Relation, names: Vec<String>, name: String, alias: Option<&TableAlias>) -> Result<Source> {
-    let columns = names.into_iter().zip(&relation.columns).map(|(name, column)| Named { name, value: column.read() });
+    let columns = names.into_iter().zip(&relation.columns).map(|(name, column)| Named {
+        name,
+        value: column.read(),
+    });
     let scope = aliased(columns.collect(), name, alias)?;
     Ok((relation, scope))
 }
@@ -215,24 +355,43 @@ fn source(relation: Relation, names: Vec<String>, name: String, alias: Option<&T
 fn aliased(mut columns: Vec<Named>, name: String, alias: Option<&TableAlias>) -> Result<Scope> {
     let mut names: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
     rename(&mut names, alias)?;
-    columns.iter_mut().zip(names).for_each(|(column, name)| column.name = name);
+    columns
+        .iter_mut()
+        .zip(names)
+        .for_each(|(column, name)| column.name = name);
     Ok(Scope::of(alias.map_or(name, |alias| normalized(&alias.name)), columns))
 }
 
 /// Applies an alias's column names.
 pub(super) fn rename(names: &mut [String], alias: Option<&TableAlias>) -> Result<()> {
     let aliases = alias.map_or(&[][..], |alias| &alias.columns);
-    reject([(aliases.iter().any(|column| column.data_type.is_some()), "a column definition list")])?;
+    reject([(
+        aliases.iter().any(|column| column.data_type.is_some()),
+        "a column definition list",
+    )])?;
     if aliases.len() > names.len() {
-        return Err(invalid("42P10", format!("the table has {} columns, but {} are named", names.len(), aliases.len())));
+        return Err(invalid(
+            "42P10",
+            format!("the table has {} columns, but {} are named", names.len(), aliases.len()),
+        ));
     }
-    names.iter_mut().zip(aliases).for_each(|(name, alias)| *name = normalized(&alias.name));
+    names
+        .iter_mut()
+        .zip(aliases)
+        .for_each(|(name, alias)| *name = normalized(&alias.name));
     Ok(())
 }
 
 fn merged(mut left: Scope, right: Scope) -> Result<Scope> {
-    if let Some(range) = right.ranges.iter().find(|it| !it.name.is_empty() && left.ranges.iter().any(|other| other.name == it.name)) {
-        return Err(invalid("42712", format!("table name \"{}\" specified more than once", range.name)));
+    if let Some(range) = right
+        .ranges
+        .iter()
+        .find(|it| !it.name.is_empty() && left.ranges.iter().any(|other| other.name == it.name))
+    {
+        return Err(invalid(
+            "42712",
+            format!("table name \"{}\" specified more than once", range.name),
+        ));
     }
     left.ranges.extend(right.ranges);
     left.columns.extend(right.columns);
@@ -242,7 +401,12 @@ fn merged(mut left: Scope, right: Scope) -> Result<Scope> {
 
 /// Removes a `USING` column from the unqualified names of one side.
 fn take_column(scope: &mut Scope, name: &[Ident], side: &str) -> Result<Named> {
-    let missing = || Fault::NoColumn.because(format!("column {} in USING does not exist in the {side} table", name[0]));
+    let missing = || {
+        Fault::NoColumn.because(format!(
+            "column {} in USING does not exist in the {side} table",
+            name[0]
+        ))
+    };
     let column = find(&scope.columns, name, false)?.ok_or_else(missing)?.clone();
     scope.columns.retain(|other| other.name != column.name);
     Ok(column)

@@ -24,11 +24,19 @@ pub(super) struct Grouping {
 
 impl Binder<'_> {
     pub(super) fn grouping(&mut self, clause: &GroupByExpr, outputs: &[Named]) -> Result<Grouping> {
-        let mut grouping = Grouping { keys: Vec::new(), sets: vec![Vec::new()], set: self.column(Type::Int4), calls: Vec::new() };
+        let mut grouping = Grouping {
+            keys: Vec::new(),
+            sets: vec![Vec::new()],
+            set: self.column(Type::Int4),
+            calls: Vec::new(),
+        };
         let items = match clause {
             GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
             GroupByExpr::All(modifiers) if modifiers.is_empty() => {
-                for output in outputs.iter().filter(|it| !it.value.contains(|kind| kind.is_aggregate() || kind.is_window())) {
+                for output in outputs
+                    .iter()
+                    .filter(|it| !it.value.contains(|kind| kind.is_aggregate() || kind.is_window()))
+                {
                     let key = self.add_key(&mut grouping, output.value.clone())?;
                     grouping.sets[0].push(key);
                 }
@@ -38,16 +46,28 @@ impl Binder<'_> {
         };
         for item in items {
             let mut lists = |lists: &[Vec<Expr>]| -> Result<Vec<Vec<usize>>> {
-                let mut key = |key| self.group_key(key, outputs).and_then(|key| self.add_key(&mut grouping, key));
+                let mut key = |key| {
+                    self.group_key(key, outputs)
+                        .and_then(|key| self.add_key(&mut grouping, key))
+                };
                 lists.iter().map(|list| list.iter().map(&mut key).collect()).collect()
             };
             let choices: Vec<Vec<usize>> = match item {
                 Expr::GroupingSets(sets) => lists(sets)?,
-                Expr::Rollup(parts) => lists(parts).map(|parts| (0..=parts.len()).rev().map(|end| parts[..end].concat()).collect())?,
+                Expr::Rollup(parts) => {
+                    lists(parts).map(|parts| (0..=parts.len()).rev().map(|end| parts[..end].concat()).collect())?
+                }
                 Expr::Cube(parts) => {
                     let parts = lists(parts)?;
-                    let subset = |mask: usize| parts.iter().enumerate().filter(move |(at, _)| mask >> at.min(&13) & 1 == 0);
-                    (0..1 << parts.len().min(13)).map(|mask| subset(mask).flat_map(|(_, part)| part.clone()).collect()).collect()
+                    let subset = |mask: usize| {
+                        parts
+                            .iter()
+                            .enumerate()
+                            .filter(move |(at, _)| mask >> at.min(&13) & 1 == 0)
+                    };
+                    (0..1 << parts.len().min(13))
+                        .map(|mask| subset(mask).flat_map(|(_, part)| part.clone()).collect())
+                        .collect()
                 }
                 Expr::Tuple(keys) => lists(std::slice::from_ref(keys))?,
                 key => lists(&[vec![key.clone()]])?,
@@ -55,7 +75,11 @@ impl Binder<'_> {
             if grouping.sets.len() * choices.len() > MAX_SETS {
                 return Err(Fault::TooLarge.because(format!("the query exceeds {MAX_SETS} grouping sets")));
             }
-            grouping.sets = grouping.sets.iter().flat_map(|set| choices.iter().map(move |more| [&set[..], more].concat())).collect();
+            grouping.sets = grouping
+                .sets
+                .iter()
+                .flat_map(|set| choices.iter().map(move |more| [&set[..], more].concat()))
+                .collect();
             self.count_copied(grouping.sets.iter().map(Vec::len).sum::<usize>() / 8)?;
         }
         Ok(grouping)
@@ -64,10 +88,16 @@ impl Binder<'_> {
     /// Unlike in `ORDER BY`, an input column takes precedence over an output column.
     fn group_key(&mut self, key: &Expr, outputs: &[Named]) -> Result<Scalar> {
         let is_input = match (key, self.scopes.last()) {
-            (Expr::Identifier(name), Some(scope)) => super::scope::find(&scope.columns, std::slice::from_ref(name), false)?.is_some(),
+            (Expr::Identifier(name), Some(scope)) => {
+                super::scope::find(&scope.columns, std::slice::from_ref(name), false)?.is_some()
+            }
             _ => false,
         };
-        if is_input { self.expression(key) } else { self.output_or_expression(key, outputs, "GROUP BY") }
+        if is_input {
+            self.expression(key)
+        } else {
+            self.output_or_expression(key, outputs, "GROUP BY")
+        }
     }
 
     fn add_key(&mut self, grouping: &mut Grouping, key: Scalar) -> Result<usize> {
@@ -75,26 +105,44 @@ impl Binder<'_> {
         if !key.contains(Kind::returns_set) || key.contains(|kind| kind.is_aggregate() || kind.is_window()) {
             require_single_row(&key, "GROUP BY")?;
         }
-        Ok(grouping.keys.iter().position(|(_, known)| *known == key).unwrap_or_else(|| {
-            grouping.keys.push(self.column_for(key));
-            grouping.keys.len() - 1
-        }))
+        Ok(grouping
+            .keys
+            .iter()
+            .position(|(_, known)| *known == key)
+            .unwrap_or_else(|| {
+                grouping.keys.push(self.column_for(key));
+                grouping.keys.len() - 1
+            }))
     }
 
     /// Groups the input, and rewrites the expressions to use the groups' columns.
-    pub(super) fn group(&mut self, input: Relation, mut grouping: Grouping, scalars: &mut [&mut Scalar]) -> Result<Relation> {
+    pub(super) fn group(
+        &mut self,
+        input: Relation,
+        mut grouping: Grouping,
+        scalars: &mut [&mut Scalar],
+    ) -> Result<Relation> {
         for scalar in scalars {
             self.over_groups(scalar, &input, &mut grouping)?;
         }
-        let Grouping { mut keys, sets, set, mut calls } = grouping;
+        let Grouping {
+            mut keys,
+            sets,
+            set,
+            mut calls,
+        } = grouping;
         let mut input = self.expand_sets(input, &mut keys.iter_mut().map(|(_, key)| key).collect::<Vec<_>>());
         if sets.len() > 1 {
             // Each row is repeated for each set. An empty set has a group even without rows, which the outer join provides.
             let (is_row, truth) = self.column_for(Scalar::truth(true));
-            let numbers = (0..sets.len()).map(|number| Scalar::constant(Type::Int4, number as i64)).collect();
+            let numbers = (0..sets.len())
+                .map(|number| Scalar::constant(Type::Int4, number as i64))
+                .collect();
             let numbers = Relation::new(Op::Values(sets.len()), [], numbers, vec![set]);
             let has_group = Scalar::test(Kind::Or, [is_row.read(), is_among(set, &sets, <[_]>::is_empty)]);
-            input = numbers.join(input.extend([(is_row, truth.clone())]), JoinType::Left, truth).filter(has_group);
+            input = numbers
+                .join(input.extend([(is_row, truth.clone())]), JoinType::Left, truth)
+                .filter(has_group);
             for (at, (_, key)) in keys.iter_mut().enumerate() {
                 *key = key.clone().only_if(is_among(set, &sets, |keys| keys.contains(&at)));
             }
@@ -107,7 +155,11 @@ impl Binder<'_> {
     }
 
     fn over_groups(&mut self, scalar: &mut Scalar, input: &Relation, grouping: &mut Grouping) -> Result<()> {
-        if let Some((column, _)) = grouping.keys.iter().find(|(_, key)| key == scalar && key.value().is_none()) {
+        if let Some((column, _)) = grouping
+            .keys
+            .iter()
+            .find(|(_, key)| key == scalar && key.value().is_none())
+        {
             *scalar = column.read();
             return Ok(());
         }
@@ -117,38 +169,71 @@ impl Binder<'_> {
             }
             Kind::Aggregate(_) => *scalar = self.extract(scalar, &mut grouping.calls),
             Kind::Grouping => {
-                let keys = scalar.operands.iter().map(|operand| grouping.keys.iter().position(|(_, key)| key == operand));
+                let keys = scalar
+                    .operands
+                    .iter()
+                    .map(|operand| grouping.keys.iter().position(|(_, key)| key == operand));
                 let ungrouped = || invalid("42803", "arguments to GROUPING must be grouping expressions");
                 let keys = keys.collect::<Option<Vec<_>>>().ok_or_else(ungrouped)?;
-                let mask = |set: &Vec<usize>| Value::Int(keys.iter().fold(0, |mask, key| mask * 2 + i64::from(!set.contains(key))));
-                let masks = Scalar::constant(Type::Array(&Type::Int4), grouping.sets.iter().map(mask).collect::<Vec<_>>());
-                let set = if grouping.sets.len() > 1 { grouping.set.read() } else { Scalar::constant(Type::Int4, 0) };
+                let mask = |set: &Vec<usize>| {
+                    Value::Int(
+                        keys.iter()
+                            .fold(0, |mask, key| mask * 2 + i64::from(!set.contains(key))),
+                    )
+                };
+                let masks = Scalar::constant(
+                    Type::Array(&Type::Int4),
+                    grouping.sets.iter().map(mask).collect::<Vec<_>>(),
+                );
+                let set = if grouping.sets.len() > 1 {
+                    grouping.set.read()
+                } else {
+                    Scalar::constant(Type::Int4, 0)
+                };
                 let position = self.call("+", vec![set, Scalar::constant(Type::Int4, 1)])?;
                 *scalar = self.call("[]", vec![masks, position])?;
             }
             Kind::Column(id) if input.has(id) => {
-                let mut columns = self.scopes.iter().flat_map(|scope| &scope.ranges).flat_map(|range| &range.columns);
-                let name = columns.find(|column| column.value.columns().contains(&id)).map_or("*", |column| &column.name);
-                let message = format!("column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function");
+                let mut columns = self
+                    .scopes
+                    .iter()
+                    .flat_map(|scope| &scope.ranges)
+                    .flat_map(|range| &range.columns);
+                let name = columns
+                    .find(|column| column.value.columns().contains(&id))
+                    .map_or("*", |column| &column.name);
+                let message =
+                    format!("column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function");
                 return Err(invalid("42803", message));
             }
-            _ => scalar.operands.iter_mut().try_for_each(|operand| self.over_groups(operand, input, grouping))?,
+            _ => scalar
+                .operands
+                .iter_mut()
+                .try_for_each(|operand| self.over_groups(operand, input, grouping))?,
         }
         Ok(())
     }
 
     pub(super) fn apply_windows(&mut self, input: Relation, scalars: &mut [&mut Scalar]) -> Relation {
         let mut calls = Vec::new();
-        scalars.iter_mut().for_each(|scalar| self.extract_innermost(scalar, Kind::is_window, &mut calls));
+        scalars
+            .iter_mut()
+            .for_each(|scalar| self.extract_innermost(scalar, Kind::is_window, &mut calls));
         let (columns, calls): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
-        if calls.is_empty() { input } else { input.then(Op::Window, calls, &columns) }
+        if calls.is_empty() {
+            input
+        } else {
+            input.then(Op::Window, calls, &columns)
+        }
     }
 
     /// Set-returning calls of one nesting level advance together.
     pub(super) fn expand_sets(&mut self, mut input: Relation, scalars: &mut [&mut Scalar]) -> Relation {
         loop {
             let mut calls = Vec::new();
-            scalars.iter_mut().for_each(|scalar| self.extract_innermost(scalar, Kind::returns_set, &mut calls));
+            scalars
+                .iter_mut()
+                .for_each(|scalar| self.extract_innermost(scalar, Kind::returns_set, &mut calls));
             if calls.is_empty() {
                 return input;
             }
@@ -158,11 +243,19 @@ impl Binder<'_> {
         }
     }
 
-    pub(super) fn extract_innermost(&mut self, scalar: &mut Scalar, is_call: fn(&Kind) -> bool, calls: &mut Vec<(Column, Scalar)>) {
+    pub(super) fn extract_innermost(
+        &mut self,
+        scalar: &mut Scalar,
+        is_call: fn(&Kind) -> bool,
+        calls: &mut Vec<(Column, Scalar)>,
+    ) {
         if is_call(&scalar.kind) && !scalar.operands.iter().any(|operand| operand.contains(is_call)) {
             *scalar = self.extract(scalar, calls);
         } else {
-            scalar.operands.iter_mut().for_each(|operand| self.extract_innermost(operand, is_call, calls));
+            scalar
+                .operands
+                .iter_mut()
+                .for_each(|operand| self.extract_innermost(operand, is_call, calls));
         }
     }
 
@@ -178,7 +271,11 @@ impl Binder<'_> {
 }
 
 fn is_among(set: Column, sets: &[Vec<usize>], test: impl Fn(&[usize]) -> bool) -> Scalar {
-    let numbers = sets.iter().zip(0_i64..).filter(|(keys, _)| test(keys)).map(|(_, number)| Value::Int(number));
+    let numbers = sets
+        .iter()
+        .zip(0_i64..)
+        .filter(|(keys, _)| test(keys))
+        .map(|(_, number)| Value::Int(number));
     let numbers = Scalar::constant(Type::Array(&Type::Int4), numbers.collect::<Vec<_>>());
     Scalar::test(Kind::In(Some(Default::default())), [set.read(), numbers])
 }

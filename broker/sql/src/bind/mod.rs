@@ -106,9 +106,16 @@ pub(crate) fn bind(
         return Ok(Binding::Needs(name));
     }
     let (relation, names) = result?;
-    assert!(relation.outer_columns().is_empty(), "the query uses a column that it does not produce");
+    assert!(
+        relation.outer_columns().is_empty(),
+        "the query uses a column that it does not produce"
+    );
     let parameter_types = binder.parameter_types.into_iter().map(coerce::or_text).collect();
-    Ok(Binding::Done(Bound { relation, names, parameter_types }))
+    Ok(Binding::Done(Bound {
+        relation,
+        names,
+        parameter_types,
+    }))
 }
 
 impl Binder<'_> {
@@ -129,8 +136,16 @@ impl Binder<'_> {
     fn fields_of(&self, record: &Scalar) -> Option<Vec<(String, Type)>> {
         match &record.kind {
             Kind::Column(id) => self.records.get(id).cloned(),
-            Kind::Record(names) => Some(names.iter().cloned().zip(record.operands.iter().map(|it| it.of)).collect()),
-            Kind::Case if record.operands.len() == 3 && record.operands[2].value().is_some() => self.fields_of(&record.operands[1]),
+            Kind::Record(names) => Some(
+                names
+                    .iter()
+                    .cloned()
+                    .zip(record.operands.iter().map(|it| it.of))
+                    .collect(),
+            ),
+            Kind::Case if record.operands.len() == 3 && record.operands[2].value().is_some() => {
+                self.fields_of(&record.operands[1])
+            }
             _ => None,
         }
     }
@@ -139,7 +154,9 @@ impl Binder<'_> {
     fn make(&mut self, of: Type, kind: Kind, operands: impl Into<Vec<Scalar>>) -> Scalar {
         let scalar = Scalar::new(of, kind, operands);
         let is_constant = match scalar.kind {
-            Kind::Let | Kind::Quantified { .. } => !scalar.contains(|kind| matches!(kind, Kind::Column(_) | Kind::Subquery(_))),
+            Kind::Let | Kind::Quantified { .. } => {
+                !scalar.contains(|kind| matches!(kind, Kind::Column(_) | Kind::Subquery(_)))
+            }
             _ => scalar.operands.iter().all(|operand| operand.value().is_some()),
         };
         if is_constant
@@ -167,7 +184,10 @@ impl Binder<'_> {
         self.copied_parts += parts;
         match self.copied_parts <= MAX_COPIED_PARTS {
             true => Ok(()),
-            false => Err(Fault::TooLarge.because("the query is too complex: it repeats too many expressions or WITH queries")),
+            false => {
+                Err(Fault::TooLarge
+                    .because("the query is too complex: it repeats too many expressions or WITH queries"))
+            }
         }
     }
 }
@@ -182,5 +202,8 @@ fn invalid(code: &'static str, message: impl Into<String>) -> Error {
 
 /// Fails for the first of these clauses that is present.
 fn reject<const N: usize>(clauses: [(bool, &str); N]) -> Result<()> {
-    clauses.into_iter().find(|(is_present, _)| *is_present).map_or(Ok(()), |(_, name)| Err(unsupported(name)))
+    clauses
+        .into_iter()
+        .find(|(is_present, _)| *is_present)
+        .map_or(Ok(()), |(_, name)| Err(unsupported(name)))
 }

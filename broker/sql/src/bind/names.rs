@@ -1,6 +1,8 @@
 //! Identifiers, type names, and the names of result columns.
 
-use datafusion::sql::sqlparser::ast::{AccessExpr, DataType, Expr, Ident, ObjectName, SelectItem, SetExpr, TrimWhereField};
+use datafusion::sql::sqlparser::ast::{
+    AccessExpr, DataType, Expr, Ident, ObjectName, SelectItem, SetExpr, TrimWhereField,
+};
 use values::Type;
 
 use super::{TableName, extensions, invalid};
@@ -28,20 +30,36 @@ pub(super) fn last(name: &ObjectName) -> String {
 /// Dots that do not follow a database or schema are part of a topic's name.
 pub(super) fn table_name(path: &[Ident]) -> TableName {
     let mut parts: Vec<_> = path.iter().map(normalized).collect();
-    let schema = parts.iter().take(path.len().saturating_sub(1).min(2)).position(|part| SCHEMAS.contains(&part.as_str()));
+    let schema = parts
+        .iter()
+        .take(path.len().saturating_sub(1).min(2))
+        .position(|part| SCHEMAS.contains(&part.as_str()));
     let name = parts.split_off(schema.map_or(0, |at| at + 1)).join(".");
-    TableName { schema: parts.pop(), name }
+    TableName {
+        schema: parts.pop(),
+        name,
+    }
 }
 
 /// A type and its modifiers.
 pub(super) fn data_type(data_type: &DataType) -> Result<(Type, Vec<i64>)> {
     let written = data_type.to_string().to_lowercase().replace(" array", "[]");
     let unknown = || invalid("42704", format!("type {written} does not exist, or is not supported"));
-    let (element, is_array) = written.split_once('[').map_or((&*written, false), |(element, _)| (element, true));
-    let (name, mut modifiers) = match element.split_once('(').and_then(|(start, rest)| Some((start, rest.split_once(')')?))) {
+    let (element, is_array) = written
+        .split_once('[')
+        .map_or((&*written, false), |(element, _)| (element, true));
+    let (name, mut modifiers) = match element
+        .split_once('(')
+        .and_then(|(start, rest)| Some((start, rest.split_once(')')?)))
+    {
         Some((start, (list, end))) => {
-            let list = list.split(',').map(|it| it.trim().trim_matches('\'').parse().map_err(|_| unknown()));
-            (format!("{}{end}", start.trim_end()), list.collect::<Result<Vec<i64>>>()?)
+            let list = list
+                .split(',')
+                .map(|it| it.trim().trim_matches('\'').parse().map_err(|_| unknown()));
+            (
+                format!("{}{end}", start.trim_end()),
+                list.collect::<Result<Vec<i64>>>()?,
+            )
         }
         None => (element.to_owned(), Vec::new()),
     };
@@ -55,14 +73,19 @@ pub(super) fn data_type(data_type: &DataType) -> Result<(Type, Vec<i64>)> {
             modifiers.push(1);
             Type::Bpchar
         }
-        _ => Type::by_name(&name).or(Type::by_name(name.trim_matches('"'))).or(extensions::type_alias(&name)).ok_or_else(unknown)?,
+        _ => Type::by_name(&name)
+            .or(Type::by_name(name.trim_matches('"')))
+            .or(extensions::type_alias(&name))
+            .ok_or_else(unknown)?,
     };
     Ok((if is_array { of.array().ok_or_else(unknown)? } else { of }, modifiers))
 }
 
 /// What PostgreSQL calls a result column without an alias.
 pub(super) fn of_column(expression: &Expr) -> String {
-    strong_name(expression).or_else(|| weak_name(expression)).unwrap_or_else(|| "?column?".to_owned())
+    strong_name(expression)
+        .or_else(|| weak_name(expression))
+        .unwrap_or_else(|| "?column?".to_owned())
 }
 
 fn strong_name(expression: &Expr) -> Option<String> {
@@ -77,7 +100,9 @@ fn strong_name(expression: &Expr) -> Option<String> {
             return strong_name(field.unwrap_or(root));
         }
         Expr::Function(function) => return Some(last(&function.name)),
-        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } | Expr::Collate { expr: inner, .. } => return strong_name(inner),
+        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } | Expr::Collate { expr: inner, .. } => {
+            return strong_name(inner);
+        }
         Expr::Case { else_result, .. } => return strong_name(else_result.as_ref()?),
         Expr::Subquery(query) => return first_column(&query.body),
         Expr::Exists { negated: false, .. } => "exists",

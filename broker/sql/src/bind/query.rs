@@ -29,8 +29,14 @@ pub(super) struct CommonTable {
 
 impl Output {
     fn new(relation: Relation, names: Vec<String>) -> Self {
-        let columns = names.into_iter().zip(&relation.columns).map(|(name, column)| Named { name, value: column.read() });
-        Output { columns: columns.collect(), relation }
+        let columns = names.into_iter().zip(&relation.columns).map(|(name, column)| Named {
+            name,
+            value: column.read(),
+        });
+        Output {
+            columns: columns.collect(),
+            relation,
+        }
     }
 
     fn names(&self) -> Vec<String> {
@@ -45,12 +51,23 @@ impl Binder<'_> {
     }
 
     fn with_own_types(&mut self, output: Output) -> Result<(Relation, Vec<String>)> {
-        let (names, types) = (output.names(), output.columns.iter().map(|column| or_text(column.value.of)).collect::<Vec<_>>());
+        let (names, types) = (
+            output.names(),
+            output
+                .columns
+                .iter()
+                .map(|column| or_text(column.value.of))
+                .collect::<Vec<_>>(),
+        );
         Ok((self.with_types(output, &types)?, names))
     }
 
     fn with_types(&mut self, output: Output, types: &[Type]) -> Result<Relation> {
-        let converted = output.columns.into_iter().zip(types).map(|(column, to)| self.convert(column.value, *to));
+        let converted = output
+            .columns
+            .into_iter()
+            .zip(types)
+            .map(|(column, to)| self.convert(column.value, *to));
         let converted = converted.collect::<Result<_>>()?;
         Ok(self.project(output.relation, converted))
     }
@@ -69,7 +86,10 @@ impl Binder<'_> {
         for table in query.with.iter().flat_map(|with| &with.cte_tables) {
             let name = normalized(&table.alias.name);
             if self.common_tables[visible..].iter().any(|earlier| earlier.name == name) {
-                return Err(invalid("42712", format!("WITH query name \"{name}\" specified more than once")));
+                return Err(invalid(
+                    "42712",
+                    format!("WITH query name \"{name}\" specified more than once"),
+                ));
             }
             let table = self.common_table(table, query.with.as_ref().is_some_and(|with| with.recursive))?;
             self.common_tables.push(table);
@@ -85,10 +105,17 @@ impl Binder<'_> {
             body => {
                 let (relation, names) = self.body(body).and_then(|output| self.with_own_types(output))?;
                 let Output { relation, columns } = Output::new(relation, names);
-                let mut scope = Scope { columns: columns.clone(), ..Scope::default() };
+                let mut scope = Scope {
+                    columns: columns.clone(),
+                    ..Scope::default()
+                };
                 let (keys, directions) = self.in_scope(&mut scope, |this| this.order_by(order, &columns))?;
-                keys.iter().try_for_each(|key| super::expression::require_single_row(key, "this ORDER BY"))?;
-                Output { relation: relation.then(Op::Sort(directions), keys, &[]), columns }
+                keys.iter()
+                    .try_for_each(|key| super::expression::require_single_row(key, "this ORDER BY"))?;
+                Output {
+                    relation: relation.then(Op::Sort(directions), keys, &[]),
+                    columns,
+                }
             }
         };
         output.relation = self.limit(output.relation, query)?;
@@ -101,7 +128,11 @@ impl Binder<'_> {
         let (offset, limit) = match &query.limit_clause {
             None if query.fetch.is_none() => return Ok(input),
             None => (None, None),
-            Some(LimitClause::LimitOffset { limit, offset, limit_by }) if limit_by.is_empty() => (offset.as_ref().map(|it| &it.value), limit.as_ref()),
+            Some(LimitClause::LimitOffset {
+                limit,
+                offset,
+                limit_by,
+            }) if limit_by.is_empty() => (offset.as_ref().map(|it| &it.value), limit.as_ref()),
             Some(other) => return Err(unsupported(other)),
         };
         let limit = match &query.fetch {
@@ -109,9 +140,17 @@ impl Binder<'_> {
             Some(fetch) => fetch.quantity.as_ref().or(Some(&one)),
             None => limit,
         };
-        let mut count = |count: Option<&Expr>, default: Option<i64>| match count.map(|it| self.row_expression(it, "LIMIT")).transpose()? {
-            Some(count) if matches!(count.of.category(), 'N' | 'X') || !self.parameters.is_empty() => self.convert(count, Type::Int8),
-            Some(count) => Err(invalid("42804", format!("argument of LIMIT must be type bigint, not type {}", count.of))),
+        let mut count = |count: Option<&Expr>, default: Option<i64>| match count
+            .map(|it| self.row_expression(it, "LIMIT"))
+            .transpose()?
+        {
+            Some(count) if matches!(count.of.category(), 'N' | 'X') || !self.parameters.is_empty() => {
+                self.convert(count, Type::Int8)
+            }
+            Some(count) => Err(invalid(
+                "42804",
+                format!("argument of LIMIT must be type bigint, not type {}", count.of),
+            )),
             None => Ok(Scalar::constant(Type::Int8, default)),
         };
         let scalars = vec![count(offset, Some(0))?, count(limit, None)?];
@@ -123,7 +162,12 @@ impl Binder<'_> {
             SetExpr::Select(select) => self.select(select, &[]),
             SetExpr::Query(query) => self.query(query),
             SetExpr::Values(values) => self.values(values),
-            SetExpr::SetOperation { left, op, set_quantifier, right } => {
+            SetExpr::SetOperation {
+                left,
+                op,
+                set_quantifier,
+                right,
+            } => {
                 let (left, right) = (self.body(left)?, self.body(right)?);
                 self.set_operation(*op, is_all(*set_quantifier)?, left, right)
             }
@@ -137,13 +181,25 @@ impl Binder<'_> {
         if values.rows.iter().any(|row| row.len() != width) {
             return Err(Fault::Syntax.because("VALUES lists must all be the same length"));
         }
-        let cells = values.rows.iter().flat_map(|row| row.iter()).map(|cell| self.row_expression(cell, "VALUES"));
+        let cells = values
+            .rows
+            .iter()
+            .flat_map(|row| row.iter())
+            .map(|cell| self.row_expression(cell, "VALUES"));
         let cells = cells.collect::<Result<Vec<_>>>()?;
-        let types = (0..width).map(|at| common_type(cells.iter().skip(at).step_by(width).map(|cell| cell.of), "VALUES"));
+        let types =
+            (0..width).map(|at| common_type(cells.iter().skip(at).step_by(width).map(|cell| cell.of), "VALUES"));
         let types = types.collect::<Result<Vec<_>>>()?;
-        let cells = cells.into_iter().zip(types.iter().cycle()).map(|(cell, to)| self.convert(cell, *to)).collect::<Result<_>>()?;
+        let cells = cells
+            .into_iter()
+            .zip(types.iter().cycle())
+            .map(|(cell, to)| self.convert(cell, *to))
+            .collect::<Result<_>>()?;
         let relation = Relation::new(Op::Values(values.rows.len()), [], cells, self.columns(&types));
-        Ok(Output::new(relation, (1..=width).map(|number| format!("column{number}")).collect()))
+        Ok(Output::new(
+            relation,
+            (1..=width).map(|number| format!("column{number}")).collect(),
+        ))
     }
 
     pub(super) fn columns(&mut self, types: &[Type]) -> Vec<Column> {
@@ -155,21 +211,37 @@ impl Binder<'_> {
         if op != SetOperator::Union || !is_all {
             types.iter().try_for_each(|of| require_order(*of))?;
         }
-        let (left, right, columns) = (self.with_types(left, &types)?, self.with_types(right, &types)?, self.columns(&types));
+        let (left, right, columns) = (
+            self.with_types(left, &types)?,
+            self.with_types(right, &types)?,
+            self.columns(&types),
+        );
         if op == SetOperator::Union {
             let union = Relation::new(Op::Union, [left, right], Vec::new(), columns);
             return Ok(Output::new(if is_all { union } else { distinct(union) }, names));
         }
         // Counts how often each row occurs on each side.
         let is_left = self.column(Type::Bool);
-        let sides = [(left, true), (right, false)].map(|(side, is_left)| side.extend([self.column_for(Scalar::truth(is_left))]));
+        let sides = [(left, true), (right, false)]
+            .map(|(side, is_left)| side.extend([self.column_for(Scalar::truth(is_left))]));
         let union = Relation::new(Op::Union, sides, Vec::new(), [&columns[..], &[is_left]].concat());
         let counts = [is_left.read(), Scalar::test(Kind::Not, [is_left.read()])].map(|filter| {
-            let call = AggregateCall { reducer: Reducer::Native(count_udaf()), is_distinct: false, order: Vec::new() };
-            self.column_for(Scalar::new(Type::Int8, Kind::Aggregate(call), [Scalar::truth(true), filter]))
+            let call = AggregateCall {
+                reducer: Reducer::Native(count_udaf()),
+                is_distinct: false,
+                order: Vec::new(),
+            };
+            self.column_for(Scalar::new(
+                Type::Int8,
+                Kind::Aggregate(call),
+                [Scalar::truth(true), filter],
+            ))
         });
         let [in_left, in_right] = [counts[0].0.read(), counts[1].0.read()];
-        let groups = union.compute(Op::Aggregate, columns.iter().map(|column| (*column, column.read())).chain(counts));
+        let groups = union.compute(
+            Op::Aggregate,
+            columns.iter().map(|column| (*column, column.read())).chain(counts),
+        );
         let number = |number: i64| Scalar::constant(Type::Int8, number);
         let copies = match op {
             SetOperator::Intersect => self.named_call("least", vec![in_left, in_right])?,
@@ -177,7 +249,9 @@ impl Binder<'_> {
             _ => in_left.only_if(self.operator("=", in_right, number(0))?),
         };
         let relation = match is_all {
-            true => self.call("generate_series", vec![number(1), copies]).map(|mut copies| self.expand_sets(groups, &mut [&mut copies]))?,
+            true => self
+                .call("generate_series", vec![number(1), copies])
+                .map(|mut copies| self.expand_sets(groups, &mut [&mut copies]))?,
             false => groups.filter(self.operator(">", copies, number(0))?),
         };
         Ok(Output::new(relation, names))
@@ -185,46 +259,103 @@ impl Binder<'_> {
 
     fn common_table(&mut self, table: &Cte, may_recurse: bool) -> Result<CommonTable> {
         let (query, name) = (&table.query, normalized(&table.alias.name));
-        let is_plain = query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
+        let is_plain =
+            query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
         let (relation, mut columns) = match &*query.body {
-            SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } if may_recurse && is_plain => {
-                self.recursive_union(table, is_all(*set_quantifier)?, left, right)?
-            }
+            SetExpr::SetOperation {
+                left,
+                op: SetOperator::Union,
+                set_quantifier,
+                right,
+            } if may_recurse && is_plain => self.recursive_union(table, is_all(*set_quantifier)?, left, right)?,
             _ => self.subquery(query)?,
         };
         rename(&mut columns, Some(&table.alias))?;
-        Ok(CommonTable { name, relation, columns, uses: 0 })
+        Ok(CommonTable {
+            name,
+            relation,
+            columns,
+            uses: 0,
+        })
     }
 
-    fn recursive_union(&mut self, table: &Cte, is_all: bool, seed: &SetExpr, step: &SetExpr) -> Result<(Relation, Vec<String>)> {
+    fn recursive_union(
+        &mut self,
+        table: &Cte,
+        is_all: bool,
+        seed: &SetExpr,
+        step: &SetExpr,
+    ) -> Result<(Relation, Vec<String>)> {
         let seed = self.body(seed)?;
-        let (mut names, types) = (seed.names(), seed.columns.iter().map(|column| or_text(column.value.of)).collect::<Vec<_>>());
+        let (mut names, types) = (
+            seed.names(),
+            seed.columns
+                .iter()
+                .map(|column| or_text(column.value.of))
+                .collect::<Vec<_>>(),
+        );
         rename(&mut names, Some(&table.alias))?;
         let (id, name) = (self.column(Type::Record).id, normalized(&table.alias.name));
         let relation = Relation::new(Op::WorkTable(id), [], Vec::new(), self.columns(&types));
-        self.common_tables.push(CommonTable { name, relation, columns: names.clone(), uses: 0 });
+        self.common_tables.push(CommonTable {
+            name,
+            relation,
+            columns: names.clone(),
+            uses: 0,
+        });
         let step = self.body(step)?;
         let uses = self.common_tables.pop().map_or(0, |table| table.uses);
         if uses == 0 {
-            return self.set_operation(SetOperator::Union, is_all, seed, step).and_then(|output| self.with_own_types(output));
+            return self
+                .set_operation(SetOperator::Union, is_all, seed, step)
+                .and_then(|output| self.with_own_types(output));
         }
-        if uses > 1 || !step.relation.contains(|op| matches!(op, Op::WorkTable(table) if *table == id)) {
-            return Err(invalid("42P19", "a recursive query must use itself once, and not within a subquery"));
+        if uses > 1
+            || !step
+                .relation
+                .contains(|op| matches!(op, Op::WorkTable(table) if *table == id))
+        {
+            return Err(invalid(
+                "42P19",
+                "a recursive query must use itself once, and not within a subquery",
+            ));
         }
         if matching_types(SetOperator::Union, &seed, &step)? != types {
-            return Err(invalid("42804", "the types of a recursive query differ from those of its first term; cast that term"));
+            return Err(invalid(
+                "42804",
+                "the types of a recursive query differ from those of its first term; cast that term",
+            ));
         }
         let is_identity = |of: &Type| values::is_ordered(*of) && values::is_canonical(of.element().unwrap_or(*of));
-        reject([(!is_all && !types.iter().all(is_identity), "a recursive UNION without ALL for these types")])?;
+        reject([(
+            !is_all && !types.iter().all(is_identity),
+            "a recursive UNION without ALL for these types",
+        )])?;
         let inputs = [self.with_types(seed, &types)?, self.with_types(step, &types)?];
-        Ok((Relation::new(Op::Recursive { table: id, is_distinct: !is_all }, inputs, Vec::new(), self.columns(&types)), names))
+        Ok((
+            Relation::new(
+                Op::Recursive {
+                    table: id,
+                    is_distinct: !is_all,
+                },
+                inputs,
+                Vec::new(),
+                self.columns(&types),
+            ),
+            names,
+        ))
     }
 
     /// One use of the `WITH` query with this name, if there is one.
     pub(super) fn use_common_table(&mut self, name: &str) -> Result<Option<(Relation, Vec<String>)>> {
-        let Some(table) = self.common_tables.iter_mut().rev().find(|table| table.name == name) else { return Ok(None) };
+        let Some(table) = self.common_tables.iter_mut().rev().find(|table| table.name == name) else {
+            return Ok(None);
+        };
         table.uses += 1;
-        reject([(table.uses > 1 && table.relation.is_volatile(), "using a WITH query with a volatile function twice")])?;
+        reject([(
+            table.uses > 1 && table.relation.is_volatile(),
+            "using a WITH query with a volatile function twice",
+        )])?;
         let (relation, names) = (table.relation.clone(), table.columns.clone());
         self.count_copied(relation.size())?;
         let columns = relation.columns.iter().map(|column| column.read()).collect();
@@ -245,5 +376,7 @@ fn matching_types(op: SetOperator, left: &Output, right: &Output) -> Result<Vec<
         return Err(Fault::Syntax.because(format!("each {op} query must have the same number of columns")));
     }
     let pairs = left.columns.iter().zip(&right.columns);
-    pairs.map(|(left, right)| common_type([left.value.of, right.value.of], &op.to_string())).collect()
+    pairs
+        .map(|(left, right)| common_type([left.value.of, right.value.of], &op.to_string()))
+        .collect()
 }

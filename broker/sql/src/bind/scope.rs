@@ -2,7 +2,7 @@
 //!
 //! Fields can be called `userId` or `address.zip`. If no column has a name as SQL reads it, they are found without quotes.
 
-use datafusion::sql::sqlparser::ast::Ident;
+use datafusion::sql::sqlparser::ast::{Ident, WindowSpec};
 use values::Type;
 
 use super::names::{normalized, table_name};
@@ -36,12 +36,23 @@ pub(super) struct Scope {
     pub(super) columns: Vec<Named>,
     /// Tried only if no column has the name.
     pub(super) fallbacks: Vec<Named>,
+    /// From the `WINDOW` clause.
+    pub(super) windows: Vec<(String, WindowSpec)>,
 }
 
 impl Scope {
     pub(super) fn of(name: String, columns: Vec<Named>) -> Self {
-        let range = Range { name, columns: columns.clone(), is_present: Scalar::truth(true), is_scalar: false };
-        Scope { ranges: vec![range], columns, fallbacks: Vec::new() }
+        let range = Range {
+            name,
+            columns: columns.clone(),
+            is_present: Scalar::truth(true),
+            is_scalar: false,
+        };
+        Scope {
+            ranges: vec![range],
+            columns,
+            ..Scope::default()
+        }
     }
 
     fn range(&self, path: &[Ident]) -> Option<&Range> {
@@ -50,7 +61,9 @@ impl Scope {
     }
 
     fn column(&self, path: &[Ident], is_exact: bool) -> Result<Option<&Named>> {
-        let qualified = (1..path.len()).rev().find_map(|at| Some((self.range(&path[..at])?, &path[at..])));
+        let qualified = (1..path.len())
+            .rev()
+            .find_map(|at| Some((self.range(&path[..at])?, &path[at..])));
         match qualified {
             Some((range, name)) if is_exact => find(&range.columns, name, true),
             // A table can have the name of one of its fields.
@@ -64,8 +77,16 @@ pub(super) fn find<'c>(columns: &'c [Named], path: &[Ident], is_exact: bool) -> 
     let by_rule = path.iter().map(normalized).collect::<Vec<_>>().join(".");
     let mut found: Vec<_> = columns.iter().filter(|column| column.name == by_rule).collect();
     if found.is_empty() && !is_exact && path.iter().all(|part| part.quote_style.is_none()) {
-        let written = path.iter().map(|part| part.value.as_str()).collect::<Vec<_>>().join(".");
-        found.extend(columns.iter().filter(|column| column.name.eq_ignore_ascii_case(&written)));
+        let written = path
+            .iter()
+            .map(|part| part.value.as_str())
+            .collect::<Vec<_>>()
+            .join(".");
+        found.extend(
+            columns
+                .iter()
+                .filter(|column| column.name.eq_ignore_ascii_case(&written)),
+        );
         if found.iter().any(|column| column.name == written) {
             found.retain(|column| column.name == written);
         }
@@ -110,7 +131,10 @@ impl Binder<'_> {
             return self.whole_row(path);
         }
         let name = &path[path.len() - 1..];
-        if let Some(scope) = self.scopes.last().filter(|scope| path.len() == 1 || scope.range(&path[..1]).is_some())
+        if let Some(scope) = self
+            .scopes
+            .last()
+            .filter(|scope| path.len() == 1 || scope.range(&path[..1]).is_some())
             && let Some(fallback) = find(&scope.fallbacks, name, false)?
         {
             return self.copy(&fallback.value.clone());
@@ -121,8 +145,17 @@ impl Binder<'_> {
     }
 
     pub(super) fn range(&self, path: &[Ident]) -> Result<&Range> {
-        let missing = || Fault::NoTopic.because(format!("missing FROM-clause entry for table \"{}\"", table_name(path).name));
-        self.scopes.iter().rev().find_map(|scope| scope.range(path)).ok_or_else(missing)
+        let missing = || {
+            Fault::NoTopic.because(format!(
+                "missing FROM-clause entry for table \"{}\"",
+                table_name(path).name
+            ))
+        };
+        self.scopes
+            .iter()
+            .rev()
+            .find_map(|scope| scope.range(path))
+            .ok_or_else(missing)
     }
 
     pub(super) fn whole_row(&mut self, path: &[Ident]) -> Result<Scalar> {
@@ -130,7 +163,11 @@ impl Binder<'_> {
         if range.is_scalar {
             return Ok(range.columns[0].value.clone());
         }
-        let (names, values): (_, Vec<_>) = range.columns.iter().map(|it| (it.name.clone(), it.value.clone())).unzip();
+        let (names, values): (_, Vec<_>) = range
+            .columns
+            .iter()
+            .map(|it| (it.name.clone(), it.value.clone()))
+            .unzip();
         let row = Scalar::new(Type::Record, Kind::Record(names), values).only_if(range.is_present.clone());
         self.copy(&row)
     }

@@ -2,8 +2,9 @@
 
 use datafusion::logical_expr::{JoinType, WindowFrame};
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, Distinct, ExcludeSelectItem, Expr, GroupByExpr, Ident, NamedWindowDefinition, NamedWindowExpr, OrderByExpr,
-    Select, SelectItem, SelectItemQualifiedWildcardKind, WildcardAdditionalOptions, WindowSpec,
+    self, BinaryOperator, Distinct, ExcludeSelectItem, Expr, GroupByExpr, Ident, NamedWindowDefinition,
+    NamedWindowExpr, OrderByExpr, Select, SelectItem, SelectItemQualifiedWildcardKind, WildcardAdditionalOptions,
+    WindowSpec,
 };
 use values::{Type, Value};
 
@@ -28,7 +29,11 @@ struct Computed {
 impl Computed {
     fn all(&mut self) -> Vec<&mut Scalar> {
         let outputs = self.outputs.iter_mut().map(|output| &mut output.value);
-        outputs.chain(&mut self.sort_keys).chain(&mut self.distinct_on).chain([&mut self.having, &mut self.qualify]).collect()
+        outputs
+            .chain(&mut self.sort_keys)
+            .chain(&mut self.distinct_on)
+            .chain([&mut self.having, &mut self.qualify])
+            .collect()
     }
 }
 
@@ -39,11 +44,17 @@ impl Binder<'_> {
         }
         reject([
             (select.top.is_some(), "TOP"),
-            (select.exclude.is_some() || select.value_table_mode.is_some() || select.select_modifiers.is_some(), "this SELECT"),
+            (
+                select.exclude.is_some() || select.value_table_mode.is_some() || select.select_modifiers.is_some(),
+                "this SELECT",
+            ),
             (!select.lateral_views.is_empty(), "LATERAL VIEW"),
             (select.prewhere.is_some(), "PREWHERE"),
             (!select.connect_by.is_empty(), "CONNECT BY"),
-            (!select.cluster_by.is_empty() || !select.distribute_by.is_empty() || !select.sort_by.is_empty(), "this BY clause"),
+            (
+                !select.cluster_by.is_empty() || !select.distribute_by.is_empty() || !select.sort_by.is_empty(),
+                "this BY clause",
+            ),
         ])?;
         let (input, mut scope) = self.from(&select.from)?;
         self.in_scope(&mut scope, |this| {
@@ -60,9 +71,12 @@ impl Binder<'_> {
         for NamedWindowDefinition(name, definition) in &select.named_window {
             let spec = match definition {
                 NamedWindowExpr::WindowSpec(spec) => self.inherit(spec)?,
-                NamedWindowExpr::NamedWindow(base) => {
-                    self.inherit(&WindowSpec { window_name: Some(base.clone()), partition_by: Vec::new(), order_by: Vec::new(), window_frame: None })?
-                }
+                NamedWindowExpr::NamedWindow(base) => self.inherit(&WindowSpec {
+                    window_name: Some(base.clone()),
+                    partition_by: Vec::new(),
+                    order_by: Vec::new(),
+                    window_frame: None,
+                })?,
             };
             self.scope().windows.push((normalized(name), spec));
         }
@@ -76,37 +90,80 @@ impl Binder<'_> {
         self.scope().fallbacks.extend(outputs.iter().cloned());
         let grouping = self.grouping(&select.group_by, &outputs)?;
         let (sort_keys, directions) = self.order_by(order, &outputs)?;
-        let on = if let Some(Distinct::On(keys)) = &select.distinct { &keys[..] } else { &[] };
-        let on = on.iter().map(|key| self.output_or_expression(key, &outputs, "DISTINCT ON").and_then(|key| self.key(key)));
+        let on = if let Some(Distinct::On(keys)) = &select.distinct {
+            &keys[..]
+        } else {
+            &[]
+        };
+        let on = on.iter().map(|key| {
+            self.output_or_expression(key, &outputs, "DISTINCT ON")
+                .and_then(|key| self.key(key))
+        });
         let distinct_on = on.collect::<Result<Vec<_>>>()?;
-        let (having, qualify) = (self.condition(select.having.as_ref(), "HAVING")?, self.condition(select.qualify.as_ref(), "QUALIFY")?);
+        let (having, qualify) = (
+            self.condition(select.having.as_ref(), "HAVING")?,
+            self.condition(select.qualify.as_ref(), "QUALIFY")?,
+        );
         if having.contains(|kind| kind.is_window() || kind.returns_set()) || qualify.contains(Kind::returns_set) {
-            return Err(invalid("42P20", "window and set-returning functions are not allowed in HAVING"));
+            return Err(invalid(
+                "42P20",
+                "window and set-returning functions are not allowed in HAVING",
+            ));
         }
-        if is_distinct && !sort_keys.iter().all(|key| outputs.iter().any(|output| output.value == *key)) {
-            return Err(invalid("42P10", "for SELECT DISTINCT, ORDER BY expressions must appear in select list"));
+        if is_distinct
+            && !sort_keys
+                .iter()
+                .all(|key| outputs.iter().any(|output| output.value == *key))
+        {
+            return Err(invalid(
+                "42P10",
+                "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
+            ));
         }
         let leading = sort_keys.iter().take_while(|key| distinct_on.contains(key)).count();
         if leading < sort_keys.len() && !distinct_on.iter().all(|key| sort_keys[..leading].contains(key)) {
-            return Err(invalid("42P10", "SELECT DISTINCT ON expressions must match initial ORDER BY expressions"));
+            return Err(invalid(
+                "42P10",
+                "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
+            ));
         }
-        let mut computed = Computed { outputs, sort_keys, distinct_on, having, qualify };
+        let mut computed = Computed {
+            outputs,
+            sort_keys,
+            distinct_on,
+            having,
+            qualify,
+        };
         let has_keys = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
         if has_keys || select.having.is_some() || computed.all().iter().any(|it| it.contains(Kind::is_aggregate)) {
-            relation = self.group(relation, grouping, &mut computed.all())?.filter(computed.having.clone());
+            relation = self
+                .group(relation, grouping, &mut computed.all())?
+                .filter(computed.having.clone());
         }
-        relation = self.apply_windows(relation, &mut computed.all()).filter(computed.qualify.clone());
+        relation = self
+            .apply_windows(relation, &mut computed.all())
+            .filter(computed.qualify.clone());
         relation = self.expand_sets(relation, &mut computed.all());
         self.finish_select(relation, computed, directions, is_distinct)
     }
 
     /// Computes the outputs, then applies `DISTINCT` and sorts.
-    fn finish_select(&mut self, input: Relation, mut computed: Computed, order: Vec<Direction>, is_distinct: bool) -> Result<Output> {
+    fn finish_select(
+        &mut self,
+        input: Relation,
+        mut computed: Computed,
+        order: Vec<Direction>,
+        is_distinct: bool,
+    ) -> Result<Output> {
         let mut columns: Vec<(_, Scalar)> = Vec::new();
         let (outputs, mut scalars) = (computed.outputs.len(), computed.all());
         scalars.truncate(scalars.len() - 2);
         // An unknown literal stays one until a UNION or the client gives it a type.
-        for (at, scalar) in scalars.into_iter().enumerate().filter(|(_, scalar)| scalar.of != Type::Unknown) {
+        for (at, scalar) in scalars
+            .into_iter()
+            .enumerate()
+            .filter(|(_, scalar)| scalar.of != Type::Unknown)
+        {
             let known = columns.iter().position(|(_, known)| at >= outputs && known == scalar);
             if known.is_none() {
                 columns.push(self.column_for(scalar.clone()));
@@ -119,18 +176,32 @@ impl Binder<'_> {
         }
         if !computed.distinct_on.is_empty() {
             let keys = [&computed.distinct_on[..], &computed.sort_keys].concat();
-            let mut number = Over { keys, order: order.clone(), frame: WindowFrame::new(None), ignores_nulls: false }.row_number()?;
+            let mut number = Over {
+                keys,
+                order: order.clone(),
+                frame: WindowFrame::new(None),
+                ignores_nulls: false,
+            }
+            .row_number()?;
             relation = self.apply_windows(relation, &mut [&mut number]);
-            relation = relation.filter(Scalar::test(Kind::Compare(Comparison::Equal), [number, Scalar::constant(Type::Int8, 1)]));
+            relation = relation.filter(Scalar::test(
+                Kind::Compare(Comparison::Equal),
+                [number, Scalar::constant(Type::Int8, 1)],
+            ));
         }
         if !order.is_empty() {
             relation = relation.then(Op::Sort(order), computed.sort_keys, &[]);
         }
-        Ok(Output { relation, columns: computed.outputs })
+        Ok(Output {
+            relation,
+            columns: computed.outputs,
+        })
     }
 
     fn condition(&mut self, condition: Option<&Expr>, clause: &str) -> Result<Scalar> {
-        condition.map_or(Ok(Scalar::truth(true)), |it| self.expression(it).and_then(|it| self.boolean(it, clause)))
+        condition.map_or(Ok(Scalar::truth(true)), |it| {
+            self.expression(it).and_then(|it| self.boolean(it, clause))
+        })
     }
 
     /// Applies `WHERE`. Its `EXISTS` and `IN` conditions become joins where they can.
@@ -139,9 +210,15 @@ impl Binder<'_> {
         while let Some(condition) = pending.pop() {
             match condition {
                 Expr::Nested(inner) => pending.push(inner),
-                Expr::BinaryOp { left, op: BinaryOperator::And, right } => pending.extend([&**right, &**left]),
+                Expr::BinaryOp {
+                    left,
+                    op: BinaryOperator::And,
+                    right,
+                } => pending.extend([&**right, &**left]),
                 _ => {
-                    let bound = self.row_expression(condition, "WHERE").and_then(|it| self.boolean(it, "WHERE"))?;
+                    let bound = self
+                        .row_expression(condition, "WHERE")
+                        .and_then(|it| self.boolean(it, "WHERE"))?;
                     match super::semi_join::of(&bound, &input) {
                         Some(join) => joins.push(join),
                         None => filters.push(bound),
@@ -150,7 +227,11 @@ impl Binder<'_> {
             }
         }
         input = input.filter(Scalar::all(filters));
-        Ok(joins.into_iter().fold(input, |input, (right, kind, on): (_, JoinType, _)| input.join(right, kind, on)))
+        Ok(joins
+            .into_iter()
+            .fold(input, |input, (right, kind, on): (_, JoinType, _)| {
+                input.join(right, kind, on)
+            }))
     }
 
     fn outputs(&mut self, items: &[SelectItem]) -> Result<Vec<Named>> {
@@ -164,23 +245,37 @@ impl Binder<'_> {
                         _ => None,
                     };
                     let name = column.map_or_else(|| names::of_column(expression), |column| column.name);
-                    outputs.push(Named { name, value: self.expression(expression)? });
+                    outputs.push(Named {
+                        name,
+                        value: self.expression(expression)?,
+                    });
                 }
                 // PostgreSQL would concatenate the strings, or fail.
-                SelectItem::ExprWithAlias { expr: Expr::Value(_), alias } if alias.quote_style == Some('\'') => {
+                SelectItem::ExprWithAlias {
+                    expr: Expr::Value(_),
+                    alias,
+                } if alias.quote_style == Some('\'') => {
                     return Err(Fault::Syntax.because(format!("syntax error at or near {alias}")));
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
                     // An alias that names a mixed-case field keeps that field's case.
                     let field = self.find_column(std::slice::from_ref(alias)).ok().flatten();
-                    outputs.push(Named { name: field.map_or_else(|| normalized(alias), |it| it.name), value: self.expression(expr)? });
+                    outputs.push(Named {
+                        name: field.map_or_else(|| normalized(alias), |it| it.name),
+                        value: self.expression(expr)?,
+                    });
                 }
                 SelectItem::Wildcard(_) if self.scope().ranges.is_empty() => {
                     return Err(Fault::Syntax.because("SELECT * with no tables specified is not valid"));
                 }
-                SelectItem::Wildcard(options) => outputs.extend(without_excluded(self.scope().columns.clone(), options)?),
+                SelectItem::Wildcard(options) => {
+                    outputs.extend(without_excluded(self.scope().columns.clone(), options)?)
+                }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), options) => {
-                    outputs.extend(without_excluded(self.range(&names::parts(table))?.columns.clone(), options)?);
+                    outputs.extend(without_excluded(
+                        self.range(&names::parts(table))?.columns.clone(),
+                        options,
+                    )?);
                 }
                 other => return Err(unsupported(format!("the select item {other}"))),
             }
@@ -191,7 +286,11 @@ impl Binder<'_> {
         Ok(outputs)
     }
 
-    pub(super) fn order_by(&mut self, keys: &[OrderByExpr], outputs: &[Named]) -> Result<(Vec<Scalar>, Vec<Direction>)> {
+    pub(super) fn order_by(
+        &mut self,
+        keys: &[OrderByExpr],
+        outputs: &[Named],
+    ) -> Result<(Vec<Scalar>, Vec<Direction>)> {
         let bound = |key: &OrderByExpr| {
             let scalar = self.output_or_expression(&key.expr, outputs, "ORDER BY")?;
             Ok((self.key(scalar)?, direction(key)?))
@@ -210,11 +309,17 @@ impl Binder<'_> {
                     return Err(Fault::Syntax.because(format!("non-integer constant in {clause}")));
                 };
                 let output = usize::try_from(position - 1).ok().and_then(|at| outputs.get(at));
-                Some(output.ok_or_else(|| invalid("42P10", format!("{clause} position {position} is not in select list")))?)
+                Some(
+                    output.ok_or_else(|| {
+                        invalid("42P10", format!("{clause} position {position} is not in select list"))
+                    })?,
+                )
             }
             _ => None,
         };
-        output.map_or_else(|| self.expression(key), |output| Ok(output.value.clone())).and_then(|key| self.copy(&key))
+        output
+            .map_or_else(|| self.expression(key), |output| Ok(output.value.clone()))
+            .and_then(|key| self.copy(&key))
     }
 }
 

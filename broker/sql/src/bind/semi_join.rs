@@ -11,30 +11,45 @@ pub(super) fn of(condition: &Scalar, input: &Relation) -> Option<(Relation, Join
         (Kind::In(_), [value, array]) => (JoinType::LeftSemi, array, Some(value)),
         _ => (JoinType::LeftSemi, condition, None),
     };
-    let Kind::Subquery(subquery) = &subquery.kind else { return None };
+    let Kind::Subquery(subquery) = &subquery.kind else {
+        return None;
+    };
     let is_joined = |scalar: &Scalar| scalar.columns().iter().any(|id| input.has(*id));
     let is_correlated = |relation: &Relation| relation.outer_columns().keys().any(|id| input.has(*id));
     if subquery.mode != if value.is_some() { Mode::Array } else { Mode::Exists } || subquery.is_volatile {
         return None;
     }
     // Skips projections, and keeps what they compute for the compared column.
-    let (mut relation, mut compared) = (&subquery.relation, subquery.relation.columns.first().map(|it| it.read()));
+    let (mut relation, mut compared) = (
+        &subquery.relation,
+        subquery.relation.columns.first().map(|it| it.read()),
+    );
     while matches!(relation.op, Op::Project) {
-        compared.iter_mut().for_each(|compared| inline(compared, &relation.columns, &relation.scalars));
+        compared
+            .iter_mut()
+            .for_each(|compared| inline(compared, &relation.columns, &relation.scalars));
         relation = &relation.inputs[0];
     }
     let (mut on, mut right) = (Vec::new(), relation.clone());
     if matches!(relation.op, Op::Filter) {
-        let (correlated, others): (Vec<_>, Vec<_>) = relation.scalars[0].clone().conjuncts().into_iter().partition(is_joined);
+        let (correlated, others): (Vec<_>, Vec<_>) =
+            relation.scalars[0].clone().conjuncts().into_iter().partition(is_joined);
         (on, right) = (correlated, relation.inputs[0].clone().filter(Scalar::all(others)));
     }
-    on.extend(value.zip(compared).map(|(value, compared)| Scalar::test(Kind::Compare(Comparison::Equal), [value.clone(), compared])));
+    on.extend(
+        value
+            .zip(compared)
+            .map(|(value, compared)| Scalar::test(Kind::Compare(Comparison::Equal), [value.clone(), compared])),
+    );
     (!is_correlated(&right) && on.iter().any(is_joined)).then(|| (right, kind, Scalar::all(on)))
 }
 
 fn inline(scalar: &mut Scalar, columns: &[Column], computed: &[Scalar]) {
     match columns.iter().position(|column| scalar.kind == Kind::Column(column.id)) {
         Some(at) => *scalar = computed[at].clone(),
-        None => scalar.operands.iter_mut().for_each(|operand| inline(operand, columns, computed)),
+        None => scalar
+            .operands
+            .iter_mut()
+            .for_each(|operand| inline(operand, columns, computed)),
     }
 }

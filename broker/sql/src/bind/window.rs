@@ -27,8 +27,14 @@ pub(super) struct Over {
 impl Over {
     fn call(&self, of: Type, function: AggregateCall, mut operands: Vec<Scalar>) -> Result<Scalar> {
         operands.extend(self.keys.iter().cloned());
-        if operands.iter().any(|it| it.contains(|kind| kind.is_window() || kind.returns_set())) {
-            return Err(invalid("42P20", "window function calls cannot contain window or set-returning functions"));
+        if operands
+            .iter()
+            .any(|it| it.contains(|kind| kind.is_window() || kind.returns_set()))
+        {
+            return Err(invalid(
+                "42P20",
+                "window function calls cannot contain window or set-returning functions",
+            ));
         }
         let call = WindowCall {
             function,
@@ -40,8 +46,17 @@ impl Over {
         Ok(Scalar::new(of, Kind::Window(Box::new(call)), operands))
     }
 
-    fn function(&self, of: Type, function: std::sync::Arc<datafusion::logical_expr::WindowUDF>, arguments: &[Scalar]) -> Result<Scalar> {
-        let call = AggregateCall { reducer: Reducer::Window(function), is_distinct: false, order: Vec::new() };
+    fn function(
+        &self,
+        of: Type,
+        function: std::sync::Arc<datafusion::logical_expr::WindowUDF>,
+        arguments: &[Scalar],
+    ) -> Result<Scalar> {
+        let call = AggregateCall {
+            reducer: Reducer::Window(function),
+            is_distinct: false,
+            order: Vec::new(),
+        };
         self.call(of, call, [arguments, &[Scalar::truth(true)]].concat())
     }
 
@@ -53,7 +68,9 @@ impl Over {
 impl Binder<'_> {
     pub(super) fn window_call(&mut self, name: &str, function: &ast::Function) -> Result<Scalar> {
         let mut over = self.over(function)?;
-        let FunctionArguments::List(list) = &function.args else { return Err(unsupported(function)) };
+        let FunctionArguments::List(list) = &function.args else {
+            return Err(unsupported(function));
+        };
         if is_aggregate(name) && !name.ends_with("t_value") {
             let (of, call, operands) = self.aggregate_parts(name, function)?;
             if !call.order.is_empty() || (call.is_distinct && name != "count") {
@@ -61,7 +78,11 @@ impl Binder<'_> {
             }
             return over.call(of, call, operands);
         }
-        if function.filter.is_some() || list.duplicate_treatment.is_some() || !list.clauses.is_empty() || !function.within_group.is_empty() {
+        if function.filter.is_some()
+            || list.duplicate_treatment.is_some()
+            || !list.clauses.is_empty()
+            || !function.within_group.is_empty()
+        {
             return Err(unsupported(function));
         }
         over.ignores_nulls = function.null_treatment == Some(NullTreatment::IgnoreNulls);
@@ -74,26 +95,53 @@ impl Binder<'_> {
             ("cume_dist", []) => over.function(Type::Float8, cume_dist::cume_dist_udwf(), &[]),
             ("ntile", [count]) => over.function(Type::Int4, ntile::ntile_udwf(), &[self.position(name, count, 1)?]),
             ("first_value" | "last_value", [value]) => {
-                let function = if name == "first_value" { nth_value::first_value_udwf() } else { nth_value::last_value_udwf() };
-                self.typed(value.clone()).and_then(|value| over.function(value.of, function, &[value]))
+                let function = if name == "first_value" {
+                    nth_value::first_value_udwf()
+                } else {
+                    nth_value::last_value_udwf()
+                };
+                self.typed(value.clone())
+                    .and_then(|value| over.function(value.of, function, &[value]))
             }
             ("nth_value", [value, position]) => {
                 let arguments = [self.typed(value.clone())?, self.position(name, position, 1)?];
                 over.function(arguments[0].of, nth_value::nth_value_udwf(), &arguments)
             }
             ("lag" | "lead", [value, rest @ ..]) if rest.len() <= 2 => {
-                let offset = self.position(name, rest.first().unwrap_or(&Scalar::constant(Type::Int4, 1)), -i64::from(i32::MAX))?;
+                let offset = self.position(
+                    name,
+                    rest.first().unwrap_or(&Scalar::constant(Type::Int4, 1)),
+                    -i64::from(i32::MAX),
+                )?;
                 let (of, mut values) = self.unify([value].into_iter().chain(rest.get(1)).cloned().collect(), name)?;
-                let function = || if name == "lag" { lead_lag::lag_udwf() } else { lead_lag::lead_udwf() };
+                let function = || {
+                    if name == "lag" {
+                        lead_lag::lag_udwf()
+                    } else {
+                        lead_lag::lead_udwf()
+                    }
+                };
                 let value = values.remove(0);
-                let marker = if over.ignores_nulls { value.clone() } else { Scalar::truth(true) };
+                let marker = if over.ignores_nulls {
+                    value.clone()
+                } else {
+                    Scalar::truth(true)
+                };
                 let shifted = over.function(of, function(), &[value, offset.clone()])?;
                 // DataFusion takes only a constant default.
-                let Some(default) = values.pop() else { return Ok(shifted) };
-                let is_outside = Scalar::test(Kind::IsNull { negated: false }, [over.function(marker.of, function(), &[marker, offset])?]);
+                let Some(default) = values.pop() else {
+                    return Ok(shifted);
+                };
+                let is_outside = Scalar::test(
+                    Kind::IsNull { negated: false },
+                    [over.function(marker.of, function(), &[marker, offset])?],
+                );
                 Ok(Scalar::new(of, Kind::Case, [is_outside, default, shifted]))
             }
-            _ => Err(invalid("42883", format!("window function {name} does not exist, or has other arguments"))),
+            _ => Err(invalid(
+                "42883",
+                format!("window function {name} does not exist, or has other arguments"),
+            )),
         }
     }
 
@@ -114,7 +162,10 @@ impl Binder<'_> {
             Some(WindowType::WindowSpec(spec)) => self.inherit(spec)?,
             None => unreachable!("the call has an OVER clause"),
         };
-        let partitions = spec.partition_by.iter().map(|key| self.expression(key).and_then(|key| self.key(key)));
+        let partitions = spec
+            .partition_by
+            .iter()
+            .map(|key| self.expression(key).and_then(|key| self.key(key)));
         let mut keys = partitions.collect::<Result<Vec<_>>>()?;
         let (mut sort_keys, order) = self.sort_keys(&spec.order_by)?;
         let frame = match &spec.window_frame {
@@ -122,20 +173,38 @@ impl Binder<'_> {
             None => WindowFrame::new((!order.is_empty()).then_some(false)),
         };
         keys.extend(sort_keys);
-        Ok(Over { keys, order, frame, ignores_nulls: false })
+        Ok(Over {
+            keys,
+            order,
+            frame,
+            ignores_nulls: false,
+        })
     }
 
     fn named_window(&self, name: &Ident) -> Result<WindowSpec> {
-        let found = self.scopes.last().and_then(|scope| scope.windows.iter().find(|(known, _)| *known == normalized(name)));
-        found.map(|(_, spec)| spec.clone()).ok_or_else(|| invalid("42704", format!("window \"{name}\" does not exist")))
+        let found = self
+            .scopes
+            .last()
+            .and_then(|scope| scope.windows.iter().find(|(known, _)| *known == normalized(name)));
+        found
+            .map(|(_, spec)| spec.clone())
+            .ok_or_else(|| invalid("42704", format!("window \"{name}\" does not exist")))
     }
 
     /// Completes a window that starts with the name of another.
     pub(super) fn inherit(&self, spec: &WindowSpec) -> Result<WindowSpec> {
-        let Some(name) = &spec.window_name else { return Ok(spec.clone()) };
+        let Some(name) = &spec.window_name else {
+            return Ok(spec.clone());
+        };
         let mut base = self.named_window(name)?;
-        if !spec.partition_by.is_empty() || base.window_frame.is_some() || !(spec.order_by.is_empty() || base.order_by.is_empty()) {
-            return Err(invalid("42P20", format!("cannot override a clause of window \"{name}\"")));
+        if !spec.partition_by.is_empty()
+            || base.window_frame.is_some()
+            || !(spec.order_by.is_empty() || base.order_by.is_empty())
+        {
+            return Err(invalid(
+                "42P20",
+                format!("cannot override a clause of window \"{name}\""),
+            ));
         }
         base.order_by.extend(spec.order_by.iter().cloned());
         base.window_frame.clone_from(&spec.window_frame);
@@ -146,7 +215,13 @@ impl Binder<'_> {
         use ast::WindowFrameBound::{CurrentRow, Following, Preceding};
         let units = WindowFrameUnits::from(frame.units);
         let (start, end) = (&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&CurrentRow));
-        if matches!((start, end), (Following(None), _) | (_, Preceding(None)) | (CurrentRow, Preceding(_)) | (Following(_), CurrentRow | Preceding(_))) {
+        if matches!(
+            (start, end),
+            (Following(None), _)
+                | (_, Preceding(None))
+                | (CurrentRow, Preceding(_))
+                | (Following(_), CurrentRow | Preceding(_))
+        ) {
             return Err(invalid("42P20", "the window frame ends before it starts"));
         }
         let mut bound = |bound: &ast::WindowFrameBound| -> Result<_> {
@@ -162,7 +237,9 @@ impl Binder<'_> {
         };
         let (start, end) = (bound(start)?, bound(end)?);
         match units {
-            WindowFrameUnits::Groups if keys.is_empty() => Err(invalid("42P20", "GROUPS mode requires an ORDER BY clause")),
+            WindowFrameUnits::Groups if keys.is_empty() => {
+                Err(invalid("42P20", "GROUPS mode requires an ORDER BY clause"))
+            }
             // All rows are peers.
             WindowFrameUnits::Range if keys.is_empty() => Ok(WindowFrame::new(None)),
             _ => Ok(WindowFrame::new_bounds(units, start, end)),
@@ -175,7 +252,10 @@ impl Binder<'_> {
             Expr::Interval(interval) if interval.leading_field.is_none() => self.expression(&interval.value)?,
             _ => self.expression(offset)?,
         };
-        let (is_range, is_utc) = (units == WindowFrameUnits::Range, self.runtime.session.zone.name() == "UTC");
+        let (is_range, is_utc) = (
+            units == WindowFrameUnits::Range,
+            self.runtime.session.zone.name() == "UTC",
+        );
         let to = match keys {
             _ if !is_range => Type::Int8,
             [key] if key.of.is_integer() && (offset.of.is_integer() || offset.of == Type::Unknown) => Type::Int8,
@@ -186,8 +266,18 @@ impl Binder<'_> {
                 }
                 Type::Interval
             }
-            [key] => return Err(unsupported(format!("RANGE with an offset of type {} for type {}", offset.of, key.of))),
-            _ => return Err(invalid("42P20", "RANGE with an offset requires exactly one ORDER BY column")),
+            [key] => {
+                return Err(unsupported(format!(
+                    "RANGE with an offset of type {} for type {}",
+                    offset.of, key.of
+                )));
+            }
+            _ => {
+                return Err(invalid(
+                    "42P20",
+                    "RANGE with an offset requires exactly one ORDER BY column",
+                ));
+            }
         };
         let offset = match self.convert(offset, to)?.value() {
             Some(Value::Null) if self.parameters.iter().any(|it| it.is_unbound) => Some(ScalarValue::UInt64(Some(0))),
@@ -195,12 +285,18 @@ impl Binder<'_> {
             Some(Value::Int(distance)) if *distance >= 0 => Some((*distance).into()),
             Some(Value::Float(distance)) if *distance >= 0.0 && distance.is_finite() => Some((*distance).into()),
             // Months, and days with daylight saving time, have no fixed length.
-            Some(Value::Interval(it)) if it.months == 0 && (it.days == 0 || is_utc || keys[0].of == Type::Timestamp) => {
-                let micros = i64::from(it.days).checked_mul(DAY_MICROS).and_then(|days| days.checked_add(it.micros));
+            Some(Value::Interval(it))
+                if it.months == 0 && (it.days == 0 || is_utc || keys[0].of == Type::Timestamp) =>
+            {
+                let micros = i64::from(it.days)
+                    .checked_mul(DAY_MICROS)
+                    .and_then(|days| days.checked_add(it.micros));
                 micros.filter(|micros| *micros >= 0).map(ScalarValue::from)
             }
             _ => None,
         };
-        offset.ok_or_else(|| Fault::Unsupported.because("a frame offset must be a constant of fixed length that is not negative"))
+        offset.ok_or_else(|| {
+            Fault::Unsupported.because("a frame offset must be a constant of fixed length that is not negative")
+        })
     }
 }

@@ -2,8 +2,7 @@
 //!
 //! Invariant: they show only the topics that the user may describe, and the fields of only those that the user may read.
 
-pub(crate) mod arrays;
-pub(crate) mod functions;
+mod functions;
 mod tables;
 
 use std::collections::HashSet;
@@ -11,14 +10,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use datafusion::catalog::TableProvider;
 use tokio::sync::OnceCell;
 
+use crate::bind::Table;
 use crate::read::{Column, InferredSchema, SchemaCache, columns};
 use crate::settings::Settings;
 use crate::{Result, Source, Topic};
 
-pub(crate) use tables::is_empty;
+pub(crate) use functions::FUNCTIONS;
 
 /// PostgreSQL keeps the numbers below for itself.
 const FIRST_OID: i64 = 16_384;
@@ -46,7 +45,7 @@ impl Catalog {
     }
 
     /// One of its tables, if it has that, for a query with these literals.
-    pub(crate) async fn table(&self, name: &str, literals: &HashSet<String>) -> Result<Option<Arc<dyn TableProvider>>> {
+    pub(crate) async fn table(&self, name: &str, literals: &HashSet<String>) -> Result<Option<Table>> {
         let columns = match tables::has_columns(name) {
             true => self.columns.get_or_try_init(|| self.sample(literals)).await?.as_slice(),
             false => &[],

@@ -1,16 +1,13 @@
 //! The tables of the catalogs.
 
-use std::sync::Arc;
-
-use datafusion::arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch, StringArray};
-use datafusion::catalog::TableProvider;
-use datafusion::datasource::MemTable;
 use serde_json::{Value, json};
 
 use super::Catalog;
 use crate::Result;
+use crate::bind::Table;
+use crate::execute::arrays;
 use crate::read::Column;
-use crate::types::Type;
+use values::Type;
 
 const PG_CATALOG: i64 = 11;
 const PUBLIC: i64 = 2_200;
@@ -109,63 +106,58 @@ const EMPTY: &[(&str, &str)] = &[
     ),
 ];
 
-/// Whether it is a table that never has rows.
-pub(crate) fn is_empty(name: &str) -> bool {
-    EMPTY.iter().any(|(empty, _)| *empty == name)
-}
-
 /// Whether it lists the columns of topics.
 pub(super) fn has_columns(name: &str) -> bool {
     matches!(name, "pg_attribute" | "information_schema.columns")
 }
 
 /// The table of this name, if there is one. `columns`: those of each topic, where it lists them.
-pub(super) fn make(name: &str, catalog: &Catalog, columns: &[Vec<Column>]) -> Result<Option<Arc<dyn TableProvider>>> {
+pub(super) fn make(name: &str, catalog: &Catalog, columns: &[Vec<Column>]) -> Result<Option<Table>> {
     let Some((_, layout)) = FILLED.iter().chain(EMPTY).find(|(known, _)| *known == name) else {
         return Ok(None);
     };
     let rows = rows(name, catalog, columns);
-    let batch = RecordBatch::try_from_iter_with_nullable(layout.split(' ').map(|said| column(said, &rows)))?;
-    Ok(Some(Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]])?)))
-}
-
-fn column<'l>(said: &'l str, rows: &[Value]) -> (&'l str, ArrayRef, bool) {
-    let (name, default) = said.split_once('=').map_or((said, None), |(name, it)| (name, Some(it)));
-    let (is_number, name) = (name.ends_with('#'), name.trim_end_matches('#'));
-    let (number, truth) = (
-        default.and_then(|it| it.parse().ok()),
-        default.and_then(|it| it.parse().ok()),
-    );
-    let values = rows.iter().map(|row| &row[name]);
-    let array: ArrayRef = if is_number || number.is_some() {
-        Arc::new(Int64Array::from_iter(values.map(|it| it.as_i64().or(number))))
-    } else if truth.is_some() {
-        Arc::new(BooleanArray::from_iter(values.map(|it| it.as_bool().or(truth))))
-    } else {
-        Arc::new(StringArray::from_iter(values.map(|it| it.as_str().or(default))))
+    let (columns, defaults): (Vec<_>, Vec<_>) = layout
+        .split(' ')
+        .map(|said| {
+            let (name, default) = said.split_once('=').map_or((said, None), |(name, it)| (name, Some(it)));
+            let default: Value = default.map_or(Value::Null, |it| it.parse().unwrap_or(it.into()));
+            let of = if name.ends_with('#') || default.is_number() {
+                Type::Int8
+            } else if default.is_boolean() {
+                Type::Bool
+            } else {
+                Type::Text
+            };
+            ((name.trim_end_matches('#').to_owned(), of), default)
+        })
+        .unzip();
+    let cell = |row: &Value, at: usize| match row.get(&columns[at].0).unwrap_or(&defaults[at]) {
+        Value::Bool(truth) => values::Value::from(*truth),
+        Value::Number(number) => number.as_i64().into(),
+        other => other.as_str().into(),
     };
-    (name, array, true)
+    let rows: Vec<_> = rows
+        .iter()
+        .map(|row| (0..columns.len()).map(|at| cell(row, at)).collect())
+        .collect();
+    Ok(Some(Table {
+        provider: arrays::table(&columns, &rows)?,
+        columns,
+    }))
 }
 
 fn rows(name: &str, catalog: &Catalog, columns: &[Vec<Column>]) -> Vec<Value> {
     let (database, topics) = (catalog.settings.database(), catalog.topics().iter());
     let columns = topics.clone().zip(columns).flat_map(|((oid, topic), columns)| {
         let each = columns.iter().zip(1..);
-        each.map(move |(it, place)| {
-            (
-                oid,
-                &topic.name,
-                &it.name,
-                place,
-                Type::of(&it.data_type("UTC")).facts(),
-            )
-        })
+        each.map(move |(it, place)| (oid, &topic.name, &it.name, place, it.of()))
     });
     match name {
         "pg_am" => vec![json!({})],
         "pg_attribute" => columns
             .map(|(oid, _, name, place, of)| {
-                json!({"attrelid": oid, "attname": name, "attnum": place, "atttypid": of.oid, "attlen": of.bytes})
+                json!({"attrelid": oid, "attname": name, "attnum": place, "atttypid": of.oid(), "attlen": of.length()})
             })
             .collect(),
         "pg_class" => topics.map(|(oid, it)| json!({"oid": oid, "relname": it.name})).collect(),
@@ -177,15 +169,12 @@ fn rows(name: &str, catalog: &Catalog, columns: &[Vec<Column>]) -> Vec<Value> {
             all.map(|(name, value)| json!({"name": name, "setting": value})).collect()
         }
         "pg_tables" => topics.map(|(_, it)| json!({"tablename": it.name})).collect(),
-        "pg_type" => {
-            let all = Type::ALL.map(Type::facts);
-            all.map(|it| json!({"oid": it.oid, "typname": it.short, "typlen": it.bytes, "typarray": it.array})).into()
-        }
+        "pg_type" => Type::all().map(|it| json!({"oid": it.oid(), "typname": it.short_name()})).collect(),
         "information_schema.columns" => columns
             .map(|(_, topic, name, place, of)| {
                 json!({
                     "table_catalog": database, "table_name": topic, "column_name": name, "ordinal_position": place,
-                    "data_type": of.name, "udt_name": of.short,
+                    "data_type": of.to_string(), "udt_name": of.short_name(),
                 })
             })
             .collect(),

@@ -10,7 +10,9 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::error::{DataFusionError, Result as Planned};
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility,
+};
 use datafusion::scalar::ScalarValue;
 use values::{Aggregate, Call, Type, Value};
 
@@ -21,8 +23,10 @@ use crate::tree::{AggregateCall, Direction, Scalar, Shared};
 const ELEMENT: &[Type] = &[Type::AnyElement];
 pub(crate) static MIN: Aggregate = Aggregate::new("min", ELEMENT, Type::AnyElement, || choose(|order| order.is_le()));
 pub(crate) static MAX: Aggregate = Aggregate::new("max", ELEMENT, Type::AnyElement, || choose(|order| order.is_ge()));
-pub(crate) static FIRST: Aggregate = Aggregate::new("first_value", ELEMENT, Type::AnyElement, || choose(|_| false)).strict_in(0);
-pub(crate) static LAST: Aggregate = Aggregate::new("last_value", ELEMENT, Type::AnyElement, || choose(|_| true)).strict_in(0);
+pub(crate) static FIRST: Aggregate =
+    Aggregate::new("first_value", ELEMENT, Type::AnyElement, || choose(|_| false)).strict_in(0);
+pub(crate) static LAST: Aggregate =
+    Aggregate::new("last_value", ELEMENT, Type::AnyElement, || choose(|_| true)).strict_in(0);
 
 /// Keeps one value. `replaces` decides by how the next value compares with it.
 struct Choice {
@@ -37,7 +41,11 @@ fn choose(replaces: fn(Ordering) -> bool) -> Box<dyn values::Accumulator> {
 impl values::Accumulator for Choice {
     fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> values::Result<()> {
         let next = &arguments[0];
-        if self.chosen.as_ref().is_none_or(|(chosen, _)| (self.replaces)(values::compare(call.returns, next, chosen))) {
+        if self
+            .chosen
+            .as_ref()
+            .is_none_or(|(chosen, _)| (self.replaces)(values::compare(call.returns, next, chosen)))
+        {
             self.chosen = Some((next.clone(), next.size()));
         }
         Ok(())
@@ -81,7 +89,10 @@ impl Rowwise {
         returns: Type,
         runtime: &Arc<Runtime>,
     ) -> Arc<AggregateUDF> {
-        let types: Vec<_> = operands[..operands.len() - 1].iter().map(|operand| operand.of).collect();
+        let types: Vec<_> = operands[..operands.len() - 1]
+            .iter()
+            .map(|operand| operand.of)
+            .collect();
         let rowwise = Rowwise {
             aggregate,
             arguments: types.len() - call.order.len(),
@@ -96,18 +107,31 @@ impl Rowwise {
     }
 
     fn call(&self) -> Call<'_> {
-        Call { types: &self.types[..self.arguments], returns: self.returns, session: &self.runtime.session }
+        Call {
+            types: &self.types[..self.arguments],
+            returns: self.returns,
+            session: &self.runtime.session,
+        }
     }
 
     fn start(&self) -> Group {
-        Group { state: (self.aggregate.start)(), rows: VecDeque::new(), row_bytes: 0 }
+        Group {
+            state: (self.aggregate.start)(),
+            rows: VecDeque::new(),
+            row_bytes: 0,
+        }
     }
 
     /// Replaces `row` with the values at this position, or empties it if they are skipped.
     fn read(&self, columns: &[ArrayRef], at: usize, row: &mut Vec<Value>) -> Result<()> {
         row.clear();
         let filter = columns[self.types.len()].as_boolean();
-        if filter.is_valid(at) && filter.value(at) && columns[..self.aggregate.strict_arguments].iter().all(|it| it.is_valid(at)) {
+        if filter.is_valid(at)
+            && filter.value(at)
+            && columns[..self.aggregate.strict_arguments]
+                .iter()
+                .all(|it| it.is_valid(at))
+        {
             for (column, of) in columns.iter().zip(&self.types) {
                 row.push(arrays::get(column, *of, at)?);
             }
@@ -142,7 +166,8 @@ impl Rowwise {
             rows.dedup_by_key(|row| self.sort_key(row));
         }
         let mut state = (self.aggregate.start)();
-        rows.iter().try_for_each(|row| state.add(&row[..self.arguments], &self.call()))?;
+        rows.iter()
+            .try_for_each(|row| state.add(&row[..self.arguments], &self.call()))?;
         Ok(state.result(&self.call())?)
     }
 
@@ -175,7 +200,12 @@ impl Group {
 
 impl Shared<Rowwise> {
     fn single(&self, is_sliding: bool) -> Box<dyn Accumulator> {
-        Box::new(Single { call: self.clone(), group: self.start(), is_sliding, results: self.runtime.reservation() })
+        Box::new(Single {
+            call: self.clone(),
+            group: self.start(),
+            is_sliding,
+            results: self.runtime.reservation(),
+        })
     }
 }
 
@@ -209,13 +239,19 @@ impl AggregateUDFImpl for Shared<Rowwise> {
     }
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs<'_>) -> Planned<Box<dyn GroupsAccumulator>> {
-        Ok(Box::new(Groups { call: self.clone(), groups: Vec::new(), bytes: 0 }))
+        Ok(Box::new(Groups {
+            call: self.clone(),
+            groups: Vec::new(),
+            bytes: 0,
+        }))
     }
 }
 
 /// DataFusion asks for partial states only to spill them.
 fn cannot_spill<T>() -> Planned<T> {
-    Err(DataFusionError::ResourcesExhausted("aggregate states are not spilled".to_owned()))
+    Err(DataFusionError::ResourcesExhausted(
+        "aggregate states are not spilled".to_owned(),
+    ))
 }
 
 /// For a query without `GROUP BY`, or one partition of a window.
@@ -280,7 +316,13 @@ struct Groups {
 }
 
 impl GroupsAccumulator for Groups {
-    fn update_batch(&mut self, columns: &[ArrayRef], groups: &[usize], _: Option<&BooleanArray>, count: usize) -> Planned<()> {
+    fn update_batch(
+        &mut self,
+        columns: &[ArrayRef],
+        groups: &[usize],
+        _: Option<&BooleanArray>,
+        count: usize,
+    ) -> Planned<()> {
         while self.groups.len() < count {
             let group = self.call.start();
             self.bytes += group.size();

@@ -20,7 +20,9 @@ pub(crate) fn layout(of: Type) -> DataType {
         Type::Bool => DataType::Boolean,
         Type::Float4 | Type::Float8 => DataType::Float64,
         Type::Bytea | Type::Interval | Type::Record | Type::Array(_) => DataType::Binary,
-        Type::Int2 | Type::Int4 | Type::Int8 | Type::Date | Type::Time | Type::Timestamp | Type::TimestampTz => DataType::Int64,
+        Type::Int2 | Type::Int4 | Type::Int8 | Type::Date | Type::Time | Type::Timestamp | Type::TimestampTz => {
+            DataType::Int64
+        }
         _ if of.is_oid() => DataType::Int64,
         _ => DataType::Utf8,
     }
@@ -174,7 +176,11 @@ fn decode(input: &mut &[u8]) -> Result<Value> {
         b'n' => Numeric::parse(&text(input))?.into(),
         b's' => text(input).into(),
         b'b' => bytes(input).to_vec().into(),
-        b'v' => Value::Interval(Interval { months: input.get_i32(), days: input.get_i32(), micros: input.get_i64() }),
+        b'v' => Value::Interval(Interval {
+            months: input.get_i32(),
+            days: input.get_i32(),
+            micros: input.get_i64(),
+        }),
         b'a' => Value::Array((0..input.get_u32()).map(|_| decode(input)).collect::<Result<_>>()?),
         b'r' => {
             let fields = (0..input.get_u32()).map(|_| {

@@ -28,7 +28,9 @@ impl Evaluator<'_> {
                 let value = values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session)?;
                 self.checked(values::apply_modifiers(value, scalar.of, modifiers, session)?)?
             }
-            Kind::TryCast => values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session).unwrap_or_default(),
+            Kind::TryCast => {
+                values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session).unwrap_or_default()
+            }
             Kind::JsonText => self.evaluate(&operands[0])?,
             Kind::Compare(comparison) => match (self.borrow(&operands[0])?, self.borrow(&operands[1])?) {
                 (left, right) if left.is_null() || right.is_null() => Value::Null,
@@ -60,11 +62,20 @@ impl Evaluator<'_> {
             }
             Kind::Coalesce => {
                 let mut results = operands.iter().map(|operand| self.evaluate(operand));
-                results.find(|result| result != &Ok(Value::Null)).transpose()?.unwrap_or_default()
+                results
+                    .find(|result| result != &Ok(Value::Null))
+                    .transpose()?
+                    .unwrap_or_default()
             }
             Kind::Extreme(wanted) => {
                 let present = self.all(operands)?.into_iter().filter(|value| !value.is_null());
-                let better = |best, next| if values::compare(scalar.of, &next, &best) == *wanted { next } else { best };
+                let better = |best, next| {
+                    if values::compare(scalar.of, &next, &best) == *wanted {
+                        next
+                    } else {
+                        best
+                    }
+                };
                 present.reduce(better).unwrap_or_default()
             }
             Kind::Array => {
@@ -73,7 +84,11 @@ impl Evaluator<'_> {
             }
             Kind::Record(names) => {
                 let fields = self.all(operands)?.into_iter().zip(operands).zip(names);
-                let fields = fields.map(|((value, operand), name)| Field { name: name.clone(), of: operand.of, value });
+                let fields = fields.map(|((value, operand), name)| Field {
+                    name: name.clone(),
+                    of: operand.of,
+                    value,
+                });
                 self.checked(Value::Record(fields.collect()))?
             }
             Kind::Field(at) => match self.evaluate(&operands[0])? {
@@ -127,7 +142,11 @@ impl Evaluator<'_> {
             return Ok(Value::Null);
         }
         self.runtime.check_awaited()?;
-        let call = Call { types: &overload.types, returns: scalar.of, session: &self.runtime.session };
+        let call = Call {
+            types: &overload.types,
+            returns: scalar.of,
+            session: &self.runtime.session,
+        };
         self.checked((overload.function.body)(&arguments, &call)?)
     }
 
@@ -145,10 +164,14 @@ impl Evaluator<'_> {
 
     fn quantified(&mut self, is_all: bool, operands: &[Scalar]) -> Result<Value> {
         let (value, array) = (self.evaluate(&operands[0])?, self.borrow(&operands[1])?);
-        let Value::Array(elements) = &*array else { return Ok(Value::Null) };
+        let Value::Array(elements) = &*array else {
+            return Ok(Value::Null);
+        };
         self.runtime.check_awaited()?;
         self.with_local(value, |this| {
-            let tests = elements.iter().map(|it| this.with_local(it.clone(), |this| this.evaluate(&operands[2])));
+            let tests = elements
+                .iter()
+                .map(|it| this.with_local(it.clone(), |this| this.evaluate(&operands[2])));
             decide(!is_all, tests)
         })
     }
@@ -157,19 +180,24 @@ impl Evaluator<'_> {
         let (of, value) = (value.of, self.evaluate(value)?);
         if keys.is_none_or(|keys| keys.0.get().is_none()) {
             let array = self.borrow(array)?;
-            let Value::Array(elements) = &*array else { return Ok(Value::Null) };
+            let Value::Array(elements) = &*array else {
+                return Ok(Value::Null);
+            };
             if let Some(keys) = keys {
                 _ = keys.0.set(elements.iter().map(|element| key(of, element)).collect());
             }
-            let test = |it: &Value| (!it.is_null() && !value.is_null()).then(|| values::compare(of, it, &value).is_eq());
+            let test =
+                |it: &Value| (!it.is_null() && !value.is_null()).then(|| values::compare(of, it, &value).is_eq());
             return decide(true, elements.iter().map(|element| Ok(test(element).into())));
         }
-        Ok(match keys.and_then(|keys| keys.0.get()).filter(|keys| !keys.is_empty()) {
-            Some(_) if value.is_null() => Value::Null,
-            Some(keys) if keys.contains(&key(of, &value)) => Value::Bool(true),
-            Some(keys) if keys.contains(&key(of, &Value::Null)) => Value::Null,
-            _ => Value::Bool(false),
-        })
+        Ok(
+            match keys.and_then(|keys| keys.0.get()).filter(|keys| !keys.is_empty()) {
+                Some(_) if value.is_null() => Value::Null,
+                Some(keys) if keys.contains(&key(of, &value)) => Value::Bool(true),
+                Some(keys) if keys.contains(&key(of, &Value::Null)) => Value::Null,
+                _ => Value::Bool(false),
+            },
+        )
     }
 }
 
@@ -187,7 +215,13 @@ fn decide(decisive: bool, results: impl Iterator<Item = Result<Value>>) -> Resul
 }
 
 fn zip(sets: Vec<Value>) -> Value {
-    let rows_of = |set| if let Value::Array(rows) = set { rows.into_iter() } else { Vec::new().into_iter() };
+    let rows_of = |set| {
+        if let Value::Array(rows) = set {
+            rows.into_iter()
+        } else {
+            Vec::new().into_iter()
+        }
+    };
     let mut sets: Vec<_> = sets.into_iter().map(rows_of).collect();
     let rows = (1..=sets.iter().map(ExactSizeIterator::len).max().unwrap_or(0)).map(|number| {
         let row = sets.iter_mut().map(|set| set.next().unwrap_or_default());

@@ -11,7 +11,9 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result as Planned;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::{Distribution, EquivalenceProperties, OrderingRequirements, Partitioning, PhysicalExpr};
+use datafusion::physical_expr::{
+    Distribution, EquivalenceProperties, OrderingRequirements, Partitioning, PhysicalExpr,
+};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -34,9 +36,21 @@ impl PhysicalOptimizerRule for KeepOrder {
                 None if step.is::<UnionExec>() => (step.children().into_iter().cloned().collect(), None),
                 _ => return Ok(Transformed::no(step)),
             };
-            let (columns, partitioning) = (EquivalenceProperties::new(step.schema()), Partitioning::UnknownPartitioning(1));
-            let properties = Arc::new(PlanProperties::new(columns, partitioning, EmissionType::Incremental, Boundedness::Bounded));
-            Ok(Transformed::yes(Arc::new(InOrder { inputs, order, properties }) as Step))
+            let (columns, partitioning) = (
+                EquivalenceProperties::new(step.schema()),
+                Partitioning::UnknownPartitioning(1),
+            );
+            let properties = Arc::new(PlanProperties::new(
+                columns,
+                partitioning,
+                EmissionType::Incremental,
+                Boundedness::Bounded,
+            ));
+            Ok(Transformed::yes(Arc::new(InOrder {
+                inputs,
+                order,
+                properties,
+            }) as Step))
         });
         Ok(kept?.data)
     }
@@ -92,11 +106,17 @@ impl ExecutionPlan for InOrder {
     }
 
     fn with_new_children(self: Arc<Self>, inputs: Vec<Step>) -> Planned<Step> {
-        Ok(Arc::new(InOrder { inputs, ..(*self).clone() }))
+        Ok(Arc::new(InOrder {
+            inputs,
+            ..(*self).clone()
+        }))
     }
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> Planned<SendableRecordBatchStream> {
-        let (streams, schema) = (stream::iter(self.inputs.clone()).map(move |it| it.execute(0, context.clone())), self.schema());
+        let (streams, schema) = (
+            stream::iter(self.inputs.clone()).map(move |it| it.execute(0, context.clone())),
+            self.schema(),
+        );
         // The inputs can differ in names and nullability.
         let batches = streams.try_flatten().map(move |batch| {
             let (_, columns, rows) = batch?.into_parts();

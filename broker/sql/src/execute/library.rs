@@ -37,13 +37,28 @@ impl LibraryCall {
         }
         let (mut options, zone) = (ConfigOptions::default(), Arc::<str>::from(zone));
         options.set("datafusion.execution.time_zone", &zone)?;
-        let function = function.inner().with_updated_config(&options).map_or(function, Arc::new);
-        let given = operands.iter().map(|it| to_library(it.of, it.value().unwrap_or(&Value::Null), &zone));
+        let function = function
+            .inner()
+            .with_updated_config(&options)
+            .map_or(function, Arc::new);
+        let given = operands
+            .iter()
+            .map(|it| to_library(it.of, it.value().unwrap_or(&Value::Null), &zone));
         let given = given.collect::<Result<Vec<_>>>()?;
-        let fields: Vec<_> = given.iter().map(|it| Arc::new(Field::new("argument", it.data_type(), true))).collect();
+        let fields: Vec<_> = given
+            .iter()
+            .map(|it| Arc::new(Field::new("argument", it.data_type(), true)))
+            .collect();
         let arguments = fields_with_udf(&fields, &*function)?;
-        let constants: Vec<_> = operands.iter().zip(&given).map(|(it, value)| it.value().map(|_| value)).collect();
-        let returns = function.return_field_from_args(ReturnFieldArgs { arg_fields: &arguments, scalar_arguments: &constants })?;
+        let constants: Vec<_> = operands
+            .iter()
+            .zip(&given)
+            .map(|(it, value)| it.value().map(|_| value))
+            .collect();
+        let returns = function.return_field_from_args(ReturnFieldArgs {
+            arg_fields: &arguments,
+            scalar_arguments: &constants,
+        })?;
         let of = match returns.data_type() {
             DataType::Boolean => Type::Bool,
             DataType::Int32 => Type::Int4,
@@ -55,7 +70,13 @@ impl LibraryCall {
             other if other.is_numeric() => Type::Float8,
             _ => Type::Text,
         };
-        let call = LibraryCall { function, arguments, returns, zone, options: Arc::new(options) };
+        let call = LibraryCall {
+            function,
+            arguments,
+            returns,
+            zone,
+            options: Arc::new(options),
+        };
         Ok(Scalar::new(of, Kind::Library(Arc::new(call)), operands))
     }
 
@@ -66,7 +87,9 @@ impl LibraryCall {
         }
         let mut args = Vec::new();
         for ((value, operand), field) in values.iter().zip(&scalar.operands).zip(&self.arguments) {
-            args.push(ColumnarValue::Scalar(to_library(operand.of, value, &self.zone)?.cast_to(field.data_type())?));
+            args.push(ColumnarValue::Scalar(
+                to_library(operand.of, value, &self.zone)?.cast_to(field.data_type())?,
+            ));
         }
         let result = self.function.invoke_with_args(ScalarFunctionArgs {
             args,
@@ -77,10 +100,16 @@ impl LibraryCall {
         })?;
         let result = match result.data_type() {
             DataType::Timestamp(_, zone) => result.cast_to(&DataType::Timestamp(TimeUnit::Microsecond, zone), None)?,
-            DataType::Time32(_) | DataType::Time64(_) => result.cast_to(&DataType::Time64(TimeUnit::Microsecond), None)?,
+            DataType::Time32(_) | DataType::Time64(_) => {
+                result.cast_to(&DataType::Time64(TimeUnit::Microsecond), None)?
+            }
             _ => result,
         };
-        arrays::get(&result.cast_to(&arrays::layout(scalar.of), None)?.into_array(1)?, scalar.of, 0)
+        arrays::get(
+            &result.cast_to(&arrays::layout(scalar.of), None)?.into_array(1)?,
+            scalar.of,
+            0,
+        )
     }
 }
 
@@ -99,7 +128,9 @@ fn to_library(of: Type, value: &Value, zone: &Arc<str>) -> Result<ScalarValue> {
         Type::Timestamp => ScalarValue::TimestampMicrosecond(present.map(Value::int), None),
         Type::TimestampTz => ScalarValue::TimestampMicrosecond(present.map(Value::int), Some(zone.clone())),
         Type::Interval => ScalarValue::IntervalMonthDayNano(
-            present.map(Value::interval).map(|it| IntervalMonthDayNano::new(it.months, it.days, it.micros.saturating_mul(1_000))),
+            present
+                .map(Value::interval)
+                .map(|it| IntervalMonthDayNano::new(it.months, it.days, it.micros.saturating_mul(1_000))),
         ),
         _ => arrays::literal(of, value)?,
     })

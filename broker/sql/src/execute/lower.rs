@@ -35,7 +35,10 @@ impl Lowering<'_> {
             Op::Scan(table) => renamed(scan("t", table.clone())?, columns)?,
             Op::Values(rows) => self.values(*rows, scalars, columns)?,
             Op::Project => {
-                let computed = scalars.iter().zip(columns).map(|(it, to)| Ok(named(self.scalar(it)?, to)));
+                let computed = scalars
+                    .iter()
+                    .zip(columns)
+                    .map(|(it, to)| Ok(named(self.scalar(it)?, to)));
                 input(0)?.project(computed.collect::<Result<Vec<_>>>()?)?
             }
             Op::Filter => input(0)?.filter(self.condition(&scalars[0])?.unwrap_or(lit(true)))?,
@@ -51,17 +54,26 @@ impl Lowering<'_> {
             },
             Op::Sort(directions) => {
                 let keys = scalars.iter().zip(directions);
-                let keys = keys.map(|(key, it)| Ok(self.scalar(&key.clone().comparable())?.sort(!it.is_descending, it.nulls_first)));
+                let keys = keys.map(|(key, it)| {
+                    Ok(self
+                        .scalar(&key.clone().comparable())?
+                        .sort(!it.is_descending, it.nulls_first))
+                });
                 input(0)?.sort(keys.collect::<Result<Vec<_>>>()?)?
             }
-            Op::Limit => input(0)?.limit(self.count(&scalars[0], "OFFSET")?.unwrap_or(0), self.count(&scalars[1], "LIMIT")?)?,
+            Op::Limit => input(0)?.limit(
+                self.count(&scalars[0], "OFFSET")?.unwrap_or(0),
+                self.count(&scalars[1], "LIMIT")?,
+            )?,
             Op::Union => renamed(input(0)?, columns)?.union(renamed(input(1)?, columns)?.build()?)?,
             Op::Recursive { table, is_distinct } => {
                 let step = renamed(input(1)?, columns)?.build()?;
                 renamed(input(0)?, columns)?.to_recursive_query(name(*table), step, *is_distinct)?
             }
             Op::WorkTable(table) => {
-                let fields = columns.iter().map(|it| Field::new(name(it.id), arrays::layout(it.of), true));
+                let fields = columns
+                    .iter()
+                    .map(|it| Field::new(name(it.id), arrays::layout(it.of), true));
                 let work_table = CteWorkTable::new(&name(*table), Arc::new(Schema::new(fields.collect::<Vec<_>>())));
                 renamed(scan(&name(*table), Arc::new(work_table))?, columns)?
             }
@@ -81,7 +93,10 @@ impl Lowering<'_> {
         };
         let rows = scalars.chunks(columns.len()).map(|row| row.iter().map(value).collect());
         let names: Vec<_> = columns.iter().map(|column| (name(column.id), column.of)).collect();
-        renamed(scan("t", arrays::table(&names, &rows.collect::<Result<Vec<_>>>()?)?)?, columns)
+        renamed(
+            scan("t", arrays::table(&names, &rows.collect::<Result<Vec<_>>>()?)?)?,
+            columns,
+        )
     }
 
     fn count(&self, scalar: &Scalar, clause: &str) -> Result<Option<usize>> {
@@ -93,10 +108,19 @@ impl Lowering<'_> {
         }
     }
 
-    fn aggregate(&self, input: LogicalPlanBuilder, scalars: &[Scalar], columns: &[Column]) -> Result<LogicalPlanBuilder> {
+    fn aggregate(
+        &self,
+        input: LogicalPlanBuilder,
+        scalars: &[Scalar],
+        columns: &[Column],
+    ) -> Result<LogicalPlanBuilder> {
         let (mut operands, mut keys, mut calls) = (Operands::default(), Vec::new(), Vec::new());
         for (scalar, output) in scalars.iter().zip(columns) {
-            let first = AggregateCall { reducer: Reducer::Rowwise(&FIRST), is_distinct: false, order: Vec::new() };
+            let first = AggregateCall {
+                reducer: Reducer::Rowwise(&FIRST),
+                is_distinct: false,
+                order: Vec::new(),
+            };
             let (call, arguments) = match &scalar.kind {
                 Kind::Aggregate(call) => (call, scalar.operands.clone()),
                 _ if is_native(scalar.of) => {
@@ -106,12 +130,16 @@ impl Lowering<'_> {
                 }
                 // Equal values can differ, as 1.0 and 1.00 do. The first represents its group.
                 _ => {
-                    operands.computed.push(self.scalar(&scalar.clone().comparable())?.alias(format!("key{}", output.id)));
+                    operands.computed.push(
+                        self.scalar(&scalar.clone().comparable())?
+                            .alias(format!("key{}", output.id)),
+                    );
                     keys.push(ident(format!("key{}", output.id)));
                     (&first, vec![scalar.clone(), Scalar::truth(true)])
                 }
             };
-            let (function, arguments, is_distinct) = self.function(call, &arguments, scalar.of, output, &mut operands)?;
+            let (function, arguments, is_distinct) =
+                self.function(call, &arguments, scalar.of, output, &mut operands)?;
             let WindowFunctionDefinition::AggregateUDF(function) = function else {
                 unreachable!("the binder requires OVER for a window function")
             };
@@ -126,24 +154,38 @@ impl Lowering<'_> {
 
     fn window(&self, input: LogicalPlanBuilder, relation: &Relation) -> Result<LogicalPlanBuilder> {
         let kept = &relation.inputs[0].columns;
-        let mut operands = Operands { named: Vec::new(), computed: kept.iter().map(|it| column(it.id)).collect() };
+        let mut operands = Operands {
+            named: Vec::new(),
+            computed: kept.iter().map(|it| column(it.id)).collect(),
+        };
         let mut calls = Vec::new();
         for (scalar, output) in relation.scalars.iter().zip(&relation.columns[kept.len()..]) {
-            let Kind::Window(window) = &scalar.kind else { unreachable!("a window operator has only window calls") };
-            let (arguments, keys) = scalar.operands.split_at(scalar.operands.len() - window.partitions - window.order.len());
-            let (function, arguments, is_distinct) = self.function(&window.function, arguments, scalar.of, output, &mut operands)?;
-            let keys = keys.iter().map(|key| self.operand(key.clone().comparable(), output, &mut operands));
+            let Kind::Window(window) = &scalar.kind else {
+                unreachable!("a window operator has only window calls")
+            };
+            let (arguments, keys) = scalar
+                .operands
+                .split_at(scalar.operands.len() - window.partitions - window.order.len());
+            let (function, arguments, is_distinct) =
+                self.function(&window.function, arguments, scalar.of, output, &mut operands)?;
+            let keys = keys
+                .iter()
+                .map(|key| self.operand(key.clone().comparable(), output, &mut operands));
             let mut keys = keys.collect::<Result<Vec<_>>>()?;
             let order = keys.split_off(window.partitions).into_iter().zip(&window.order);
             let mut call = WindowFunction::new(function, arguments);
-            call.params.order_by = order.map(|(key, it): (_, &Direction)| key.sort(!it.is_descending, it.nulls_first)).collect();
+            call.params.order_by = order
+                .map(|(key, it): (_, &Direction)| key.sort(!it.is_descending, it.nulls_first))
+                .collect();
             call.params.partition_by = keys;
             call.params.window_frame = window.frame.clone();
             call.params.distinct = is_distinct;
             call.params.null_treatment = window.ignores_nulls.then_some(NullTreatment::IgnoreNulls);
             calls.push(named(Expr::from(call), output));
         }
-        let plan = calls.into_iter().try_fold(input.project(operands.computed)?, |plan, call| plan.window([call]))?;
+        let plan = calls
+            .into_iter()
+            .try_fold(input.project(operands.computed)?, |plan, call| plan.window([call]))?;
         converted(plan, &relation.columns)
     }
 
@@ -162,23 +204,38 @@ impl Lowering<'_> {
         let (function, arguments, is_distinct): (_, Vec<_>, _) = match &call.reducer {
             Reducer::Rowwise(aggregate) => {
                 let function = Rowwise::function(aggregate, call, scalars, returns, self.runtime);
-                (function.into(), arguments.iter().map(filtered).chain([filter.clone()]).collect(), false)
+                (
+                    function.into(),
+                    arguments.iter().map(filtered).chain([filter.clone()]).collect(),
+                    false,
+                )
             }
             Reducer::Native(function) => {
-                let arguments = [filtered(&arguments[0])].into_iter().chain(arguments[1..].iter().cloned());
+                let arguments = [filtered(&arguments[0])]
+                    .into_iter()
+                    .chain(arguments[1..].iter().cloned());
                 (function.clone().into(), arguments.collect(), call.is_distinct)
             }
             Reducer::Window(function) => (function.clone().into(), arguments.to_vec(), false),
         };
-        let arguments = arguments.into_iter().map(|argument| self.operand(argument, output, operands));
+        let arguments = arguments
+            .into_iter()
+            .map(|argument| self.operand(argument, output, operands));
         Ok((function, arguments.collect::<Result<_>>()?, is_distinct))
     }
 
     fn operand(&self, scalar: Scalar, output: &Column, operands: &mut Operands) -> Result<Expr> {
-        if let Some((_, name)) = operands.named.iter().find(|(known, _)| *known == scalar && !scalar.is_volatile()) {
+        if let Some((_, name)) = operands
+            .named
+            .iter()
+            .find(|(known, _)| *known == scalar && !scalar.is_volatile())
+        {
             return Ok(ident(name));
         }
-        let (lowered, name) = (self.scalar(&scalar)?, format!("operand{}_{}", output.id, operands.named.len()));
+        let (lowered, name) = (
+            self.scalar(&scalar)?,
+            format!("operand{}_{}", output.id, operands.named.len()),
+        );
         if lowered.as_literal().is_some() {
             return Ok(lowered);
         }
@@ -191,30 +248,62 @@ impl Lowering<'_> {
         let (kept, added) = relation.columns.split_at(relation.inputs[0].columns.len());
         let kept = kept.iter().map(|it| column(it.id));
         // It replaces the column that numbers the rows, until the last projection.
-        let rows = Column { id: added[added.len() - 1].id, of: Type::Record };
-        let sets = named(self.scalar(&Scalar::new(Type::Record, Kind::Zip, relation.scalars.clone()))?, &rows);
-        let nulls = if is_outer { NullHandling::PreserveAndExpandEmpty } else { NullHandling::Drop };
+        let rows = Column {
+            id: added[added.len() - 1].id,
+            of: Type::Record,
+        };
+        let sets = named(
+            self.scalar(&Scalar::new(Type::Record, Kind::Zip, relation.scalars.clone()))?,
+            &rows,
+        );
+        let nulls = if is_outer {
+            NullHandling::PreserveAndExpandEmpty
+        } else {
+            NullHandling::Drop
+        };
         let plan = input.project(kept.clone().chain([sets]))?;
         let list = datafusion::common::Column::new_unqualified(name(rows.id));
         let plan = plan.unnest_columns_with_options(vec![list], UnnestOptions::new().with_null_handling(nulls))?;
         let fields = added.iter().enumerate();
-        let fields = fields.map(|(at, it)| Ok(named(self.scalar(&Scalar::new(it.of, Kind::Field(at), [rows.read()]))?, it)));
+        let fields = fields.map(|(at, it)| {
+            Ok(named(
+                self.scalar(&Scalar::new(it.of, Kind::Field(at), [rows.read()]))?,
+                it,
+            ))
+        });
         Ok(plan.project(kept.chain(fields.collect::<Result<Vec<_>>>()?))?)
     }
 
     /// A series of consecutive integers as a stream, so that its length needs no memory.
     fn series(&self, relation: &Relation) -> Option<Result<LogicalPlanBuilder>> {
-        let ([set], [value, number]) = (&relation.scalars[..], &relation.columns[..]) else { return None };
+        let ([set], [value, number]) = (&relation.scalars[..], &relation.columns[..]) else {
+            return None;
+        };
         let is_series = matches!(&set.kind, Kind::Function(call) if call.function.name == "generate_series");
         if !is_series || !set.of.is_integer() || !relation.inputs[0].is_unit() {
             return None;
         }
-        let bounds = set.operands.iter().map(|bound| self.runtime.constant_with(bound, &self.parameters).ok());
-        let [Value::Int(start), Value::Int(end)] = bounds.collect::<Option<Vec<_>>>()?[..] else { return None };
-        let series = GenSeriesArgs::Int64Args { start, end, step: 1, include_end: true, name: "generate_series" };
+        let bounds = set
+            .operands
+            .iter()
+            .map(|bound| self.runtime.constant_with(bound, &self.parameters).ok());
+        let [Value::Int(start), Value::Int(end)] = bounds.collect::<Option<Vec<_>>>()?[..] else {
+            return None;
+        };
+        let series = GenSeriesArgs::Int64Args {
+            start,
+            end,
+            step: 1,
+            include_end: true,
+            name: "generate_series",
+        };
         let schema = Arc::new(Schema::new(vec![Field::new("value", DataType::Int64, false)]));
-        let columns = [named(ident("value"), value), named(ident("value") - lit(start) + lit(1_i64), number)];
-        (start <= end && end < i64::MAX).then(|| Ok(scan("t", Arc::new(GenerateSeriesTable::new(schema, series)))?.project(columns)?))
+        let columns = [
+            named(ident("value"), value),
+            named(ident("value") - lit(start) + lit(1_i64), number),
+        ];
+        (start <= end && end < i64::MAX)
+            .then(|| Ok(scan("t", Arc::new(GenerateSeriesTable::new(schema, series)))?.project(columns)?))
     }
 }
 
@@ -223,7 +312,11 @@ fn scan(name: &str, table: Arc<dyn TableProvider>) -> Result<LogicalPlanBuilder>
 }
 
 fn named(expression: Expr, output: &Column) -> Expr {
-    if expression == column(output.id) { expression } else { expression.alias(name(output.id)) }
+    if expression == column(output.id) {
+        expression
+    } else {
+        expression.alias(name(output.id))
+    }
 }
 
 /// Renames a plan's columns by position.
@@ -234,7 +327,9 @@ fn renamed(plan: LogicalPlanBuilder, columns: &[Column]) -> Result<LogicalPlanBu
 
 /// Selects these columns in their layouts. Some of DataFusion's functions return others, such as unsigned integers.
 fn converted(plan: LogicalPlanBuilder, columns: &[Column]) -> Result<LogicalPlanBuilder> {
-    let each = columns.iter().map(|it| Ok(named(column(it.id).cast_to(&arrays::layout(it.of), plan.schema())?, it)));
+    let each = columns
+        .iter()
+        .map(|it| Ok(named(column(it.id).cast_to(&arrays::layout(it.of), plan.schema())?, it)));
     let each = each.collect::<Result<Vec<_>>>()?;
     Ok(plan.project(each)?)
 }

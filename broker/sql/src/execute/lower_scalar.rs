@@ -36,16 +36,18 @@ impl Lowering<'_> {
             return Ok(native);
         }
         Ok(match (&scalar.kind, &scalar.operands[..]) {
-            (Kind::Compare(Comparison::Equal), [left, right]) => {
-                self.scalar(&left.clone().comparable())?.eq(self.scalar(&right.clone().comparable())?)
-            }
+            (Kind::Compare(Comparison::Equal), [left, right]) => self
+                .scalar(&left.clone().comparable())?
+                .eq(self.scalar(&right.clone().comparable())?),
             _ => Program::call(scalar, &self.parameters, self.runtime),
         })
     }
 
     pub(super) fn condition(&self, condition: &Scalar) -> Result<Option<Expr>> {
         let parts = condition.clone().conjuncts();
-        Ok(conjunction(parts.iter().map(|part| self.scalar(part)).collect::<Result<Vec<_>>>()?))
+        Ok(conjunction(
+            parts.iter().map(|part| self.scalar(part)).collect::<Result<Vec<_>>>()?,
+        ))
     }
 
     /// The value of an expression that is the same for all rows, unless it fails: then only a row that needs it fails.
@@ -68,34 +70,48 @@ impl Lowering<'_> {
         let all = || -> Result<Option<Vec<Expr>>> {
             let mut natives = Vec::new();
             for operand in operands {
-                let Some(native) = self.native(operand)? else { return Ok(None) };
+                let Some(native) = self.native(operand)? else {
+                    return Ok(None);
+                };
                 natives.push(native);
             }
             Ok(Some(natives))
         };
-        let joined = |operator| Ok(all()?.and_then(|all| all.into_iter().reduce(|left, right| binary_expr(left, operator, right))));
+        let joined = |operator| {
+            Ok(all()?.and_then(|all| all.into_iter().reduce(|left, right| binary_expr(left, operator, right))))
+        };
         match (&scalar.kind, operands) {
             (Kind::Column(id), _) => Ok(Some(column(*id))),
-            (Kind::Cast(modifiers), [value]) if modifiers.is_empty() && keeps_value(value.of, scalar.of) => self.native(value),
+            (Kind::Cast(modifiers), [value]) if modifiers.is_empty() && keeps_value(value.of, scalar.of) => {
+                self.native(value)
+            }
             (Kind::Compare(comparison), [left, _]) if is_native(left.of) => joined(operator(*comparison)),
             (Kind::NotDistinct, [left, _]) if is_native(left.of) => joined(Operator::IsNotDistinctFrom),
             (Kind::And, _) => joined(Operator::And),
             (Kind::Or, _) => joined(Operator::Or),
             (Kind::Not, [value]) => Ok(self.native(value)?.map(|value| !value)),
-            (Kind::IsNull { negated }, [value]) if value.of != Type::Record => {
-                Ok(self.native(value)?.map(if *negated { Expr::is_not_null } else { Expr::is_null }))
-            }
+            (Kind::IsNull { negated }, [value]) if value.of != Type::Record => Ok(self
+                .native(value)?
+                .map(if *negated { Expr::is_not_null } else { Expr::is_null })),
             (Kind::In(_), [value, list]) if is_native(value.of) => match (self.native(value)?, self.constant(list)) {
-                (Some(native), Some(Value::Array(list))) if (1..=MAX_LIST).contains(&list.len()) && !list.contains(&Value::Null) => {
+                (Some(native), Some(Value::Array(list)))
+                    if (1..=MAX_LIST).contains(&list.len()) && !list.contains(&Value::Null) =>
+                {
                     let list = list.iter().map(|element| arrays::literal(value.of, element).map(lit));
                     Ok(Some(native.in_list(list.collect::<Result<_>>()?, false)))
                 }
                 _ => Ok(None),
             },
             (Kind::Function(call), [value, pattern]) if call.function.name == "~~" && value.of == Type::Text => {
-                let is_prefix = |pattern: &str| pattern.strip_suffix('%').is_some_and(|it| !it.contains(['%', '_', '\\']));
+                let is_prefix = |pattern: &str| {
+                    pattern
+                        .strip_suffix('%')
+                        .is_some_and(|it| !it.contains(['%', '_', '\\']))
+                };
                 Ok(match self.constant(pattern) {
-                    Some(Value::Text(pattern)) if is_prefix(&pattern) => self.native(value)?.map(|it| it.like(lit(pattern))),
+                    Some(Value::Text(pattern)) if is_prefix(&pattern) => {
+                        self.native(value)?.map(|it| it.like(lit(pattern)))
+                    }
                     _ => None,
                 })
             }
@@ -106,8 +122,10 @@ impl Lowering<'_> {
 
 fn keeps_value(from: Type, to: Type) -> bool {
     use Type::{Float4, Float8, Int2, Int4, Int8, Name, Text, Varchar};
-    matches!((from, to), (Int2, Int4 | Int8) | (Int4, Int8) | (Float4, Float8) | (Name | Varchar, Text))
-        || (from.is_oid() && (to.is_oid() || to == Int8))
+    matches!(
+        (from, to),
+        (Int2, Int4 | Int8) | (Int4, Int8) | (Float4, Float8) | (Name | Varchar, Text)
+    ) || (from.is_oid() && (to.is_oid() || to == Int8))
 }
 
 fn operator(comparison: Comparison) -> Operator {
@@ -125,7 +143,10 @@ fn operator(comparison: Comparison) -> Operator {
 /// DataFusion evaluates both sides of `AND` for all rows.
 pub(super) fn guard_conditions(plan: LogicalPlan) -> Planned<LogicalPlan> {
     let guarded = plan.transform_up(|plan| match plan {
-        LogicalPlan::Filter(filter) => Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(guard(filter.predicate)?, filter.input)?))),
+        LogicalPlan::Filter(filter) => Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(
+            guard(filter.predicate)?,
+            filter.input,
+        )?))),
         LogicalPlan::Join(mut join) => {
             join.filter = join.filter.take().map(guard).transpose()?;
             Ok(Transformed::yes(LogicalPlan::Join(join)))

@@ -8,7 +8,9 @@ use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result as Planned;
-use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
+};
 use values::{Type, Value};
 
 use super::evaluate::Evaluator;
@@ -33,11 +35,22 @@ pub(super) struct Program {
 
 impl Program {
     pub(super) fn call(scalar: &Scalar, parameters: &Parameters, runtime: &Arc<Runtime>) -> Expr {
-        let columns: Vec<_> = scalar.columns().into_iter().filter(|id| !parameters.contains_key(id)).collect();
+        let columns: Vec<_> = scalar
+            .columns()
+            .into_iter()
+            .filter(|id| !parameters.contains_key(id))
+            .collect();
         // DataFusion would evaluate a constant subquery while it plans.
         let is_volatile = scalar.is_volatile() || columns.is_empty();
-        let volatility = if is_volatile { Volatility::Volatile } else { Volatility::Immutable };
-        let (arguments, number) = (columns.iter().map(|id| super::lower_scalar::column(*id)).collect(), runtime.next_number());
+        let volatility = if is_volatile {
+            Volatility::Volatile
+        } else {
+            Volatility::Immutable
+        };
+        let (arguments, number) = (
+            columns.iter().map(|id| super::lower_scalar::column(*id)).collect(),
+            runtime.next_number(),
+        );
         let program = Program {
             scalar: scalar.clone(),
             columns,
@@ -55,7 +68,12 @@ impl Program {
         let mut last = None;
         _ = expression.apply(|part| {
             if let Expr::ScalarFunction(call) = part {
-                last = last.max(call.func.inner().downcast_ref::<Shared<Program>>().map(|program| program.number));
+                last = last.max(
+                    call.func
+                        .inner()
+                        .downcast_ref::<Shared<Program>>()
+                        .map(|program| program.number),
+                );
             }
             Ok(TreeNodeRecursion::Continue)
         });
@@ -72,7 +90,13 @@ impl Program {
                 Ok(at) => arrays::get(&arguments[at], of, row.min(arguments[at].len() - 1)),
                 Err(_) => Ok(self.parameters[&id].clone()),
             };
-            match (Evaluator { runtime: &self.runtime, column: &column, locals: Vec::new() }).evaluate(&self.scalar)? {
+            match (Evaluator {
+                runtime: &self.runtime,
+                column: &column,
+                locals: Vec::new(),
+            })
+            .evaluate(&self.scalar)?
+            {
                 Value::Array(set) if is_set => {
                     lengths.push(set.len());
                     set.iter().for_each(|row| results.push(row));
@@ -85,7 +109,12 @@ impl Program {
         }
         let mut results = results.finish();
         if let DataType::List(field) = self.layout() {
-            results = Arc::new(ListArray::try_new(field, OffsetBuffer::from_lengths(lengths), results, None)?);
+            results = Arc::new(ListArray::try_new(
+                field,
+                OffsetBuffer::from_lengths(lengths),
+                results,
+                None,
+            )?);
         }
         self.runtime.keep_while_used(&results, memory);
         Ok(results)
@@ -114,6 +143,8 @@ impl ScalarUDFImpl for Shared<Program> {
 
     fn invoke_with_args(&self, called: ScalarFunctionArgs) -> Planned<ColumnarValue> {
         let arguments = called.args.into_iter().map(|argument| argument.into_array(1));
-        Ok(ColumnarValue::Array(self.run(&arguments.collect::<Planned<Vec<_>>>()?, called.number_rows)?))
+        Ok(ColumnarValue::Array(
+            self.run(&arguments.collect::<Planned<Vec<_>>>()?, called.number_rows)?,
+        ))
     }
 }

@@ -38,13 +38,20 @@ pub(crate) struct Runtime {
 }
 
 impl Runtime {
-    pub(crate) fn new(session: Session, environment: Arc<RuntimeEnv>, awaited: Weak<()>, deadline: Instant) -> Arc<Self> {
+    pub(crate) fn new(
+        session: Session,
+        environment: Arc<RuntimeEnv>,
+        awaited: Weak<()>,
+        deadline: Instant,
+    ) -> Arc<Self> {
         let memory = MemoryConsumer::new("Values").register(&environment.memory_pool);
         let mut rules = PhysicalOptimizer::new().rules;
         rules.insert(0, Arc::new(in_order::KeepOrder));
         // Scans decode on all threads. A single stream after them keeps a topic's order.
         let config = SessionConfig::new().with_target_partitions(1);
-        let state = SessionStateBuilder::new().with_config(config).with_runtime_env(environment);
+        let state = SessionStateBuilder::new()
+            .with_config(config)
+            .with_runtime_env(environment);
         Arc::new(Runtime {
             session,
             state: state.with_physical_optimizer_rules(rules).build(),
@@ -61,12 +68,24 @@ impl Runtime {
         self.plan_with(relation, Parameters::default()).await
     }
 
-    async fn plan_with(self: &Arc<Self>, relation: &Relation, parameters: Parameters) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = Lowering { runtime: self, parameters }.relation(relation)?;
+    async fn plan_with(
+        self: &Arc<Self>,
+        relation: &Relation,
+        parameters: Parameters,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let plan = Lowering {
+            runtime: self,
+            parameters,
+        }
+        .relation(relation)?;
         // The analyzer is skipped: it would apply DataFusion's type coercions.
         let plan = self.state.optimizer().optimize(plan, &self.state, |_, _| {})?;
         let plan = join_cancellation::watch(guard_conditions(pushdown::mark_tops(plan)?)?, &self.awaited)?;
-        let steps = self.state.query_planner().create_physical_plan(&plan, &self.state).await?;
+        let steps = self
+            .state
+            .query_planner()
+            .create_physical_plan(&plan, &self.state)
+            .await?;
         Ok(window_memory::count(join_cancellation::pause(steps)?)?)
     }
 
@@ -82,7 +101,12 @@ impl Runtime {
     pub(super) fn constant_with(self: &Arc<Self>, scalar: &Scalar, parameters: &Parameters) -> Result<Value> {
         let unbound = || Fault::Unsupported.because("this expression must be a constant");
         let column = |id: Id, _: Type| parameters.get(&id).cloned().ok_or_else(unbound);
-        Evaluator { runtime: self, column: &column, locals: Vec::new() }.evaluate(scalar)
+        Evaluator {
+            runtime: self,
+            column: &column,
+            locals: Vec::new(),
+        }
+        .evaluate(scalar)
     }
 
     /// Passes a subquery's rows to `each`, until that returns false. It blocks, because expressions are evaluated synchronously.
@@ -98,7 +122,11 @@ impl Runtime {
                 self.check_deadline()?;
                 for row in 0..batch.num_rows() {
                     let columns = batch.columns().iter().zip(&relation.columns);
-                    if !each(columns.map(|(array, it)| arrays::get(array, it.of, row)).collect::<Result<_>>()?)? {
+                    if !each(
+                        columns
+                            .map(|(array, it)| arrays::get(array, it.of, row))
+                            .collect::<Result<_>>()?,
+                    )? {
                         return Ok(());
                     }
                 }

@@ -17,11 +17,13 @@ const MAX_CACHED_BYTES: usize = 4 << 20;
 /// Of a hash table entry, besides its key and rows.
 const ENTRY_BYTES: usize = 64;
 
+type RowsByKey = HashMap<Vec<u8>, Vec<Value>>;
+
 #[derive(Default)]
 pub(crate) struct SubqueryResults {
     /// The only result, or that for keys without rows.
     default: OnceLock<(Value, MemoryReservation)>,
-    by_key: OnceLock<(HashMap<Vec<u8>, Vec<Value>>, MemoryReservation)>,
+    by_key: OnceLock<(RowsByKey, MemoryReservation)>,
     /// With their total size.
     by_parameters: Mutex<(HashMap<Vec<u8>, Value>, usize)>,
 }
@@ -30,14 +32,23 @@ impl Subquery {
     pub(super) fn result(&self, operands: &[Value], runtime: &Arc<Runtime>) -> Result<Cow<'_, Value>> {
         let mut key = Vec::new();
         if let Some(keyed) = &self.keyed {
-            keyed.keys.iter().zip(operands).for_each(|(column, value)| values::sort_key(column.of, value, &mut key));
-            if let Some(rows) = get_or_try(&self.results.by_key, || self.run_keyed(keyed, runtime))?.0.get(&key) {
+            keyed
+                .keys
+                .iter()
+                .zip(operands)
+                .for_each(|(column, value)| values::sort_key(column.of, value, &mut key));
+            if let Some(rows) = get_or_try(&self.results.by_key, || self.run_keyed(keyed, runtime))?
+                .0
+                .get(&key)
+            {
                 return self.combine(rows.clone()).map(Cow::Owned);
             }
         }
         if self.keyed.is_some() || operands.is_empty() {
             let nulls = vec![Value::Null; self.parameters.len()];
-            return Ok(Cow::Borrowed(&get_or_try(&self.results.default, || self.run(&nulls, runtime))?.0));
+            return Ok(Cow::Borrowed(
+                &get_or_try(&self.results.default, || self.run(&nulls, runtime))?.0,
+            ));
         }
         operands.iter().for_each(|value| arrays::encode(value, &mut key));
         if let Some(value) = self.results.by_parameters.lock().0.get(&key) {
@@ -65,16 +76,24 @@ impl Subquery {
         Ok((self.combine(rows)?, memory))
     }
 
-    fn run_keyed(&self, keyed: &Keyed, runtime: &Arc<Runtime>) -> Result<(HashMap<Vec<u8>, Vec<Value>>, MemoryReservation)> {
+    fn run_keyed(&self, keyed: &Keyed, runtime: &Arc<Runtime>) -> Result<(RowsByKey, MemoryReservation)> {
         let (mut groups, memory) = (HashMap::<_, Vec<_>>::new(), runtime.reservation());
         let width = self.relation.columns.len();
-        assert_eq!(keyed.relation.columns[width..], keyed.keys, "the keys follow the subquery's columns");
+        assert_eq!(
+            keyed.relation.columns[width..],
+            keyed.keys,
+            "the keys follow the subquery's columns"
+        );
         runtime.for_each_row(&keyed.relation, Arc::default(), |mut row| {
             let (values, mut key) = (row.split_off(width), Vec::new());
             if values.iter().any(Value::is_null) {
                 return Ok(true);
             }
-            keyed.keys.iter().zip(&values).for_each(|(column, value)| values::sort_key(column.of, value, &mut key));
+            keyed
+                .keys
+                .iter()
+                .zip(&values)
+                .for_each(|(column, value)| values::sort_key(column.of, value, &mut key));
             let key_bytes = ENTRY_BYTES + key.len();
             let rows = groups.entry(key).or_insert_with(|| Vec::with_capacity(1));
             if rows.len() < keyed.limit.min(self.rows_needed()) {
@@ -106,9 +125,10 @@ impl Subquery {
     fn combine(&self, mut rows: Vec<Value>) -> Result<Value> {
         match self.mode {
             Mode::Exists => Ok(Value::Bool(!rows.is_empty())),
-            Mode::Scalar if rows.len() > 1 => {
-                Err(Fault::Data.with_code("21000", "more than one row returned by a subquery used as an expression"))
-            }
+            Mode::Scalar if rows.len() > 1 => Err(Fault::Data.with_code(
+                "21000",
+                "more than one row returned by a subquery used as an expression",
+            )),
             Mode::Scalar => Ok(rows.pop().unwrap_or_default()),
             Mode::Array | Mode::Rows => Ok(Value::Array(rows)),
         }

@@ -4,14 +4,13 @@
 
 use bytes::BufMut;
 use tokio::io::{AsyncRead, AsyncWrite};
+use values::Type;
 
-use super::parameters;
 use super::session::{OpenResult, Session};
 use super::wire::Fields;
 use crate::encode::{RowFormat, is_binary};
 use crate::job::ResultHeader;
-use crate::statement::Statement;
-use crate::types::Type;
+use crate::statement::{Parameter, Statement};
 use crate::{Error, Fault, Result};
 
 /// Of a session: its prepared statements, its portals, and the bytes of either.
@@ -70,7 +69,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         Ok(())
     }
 
-    pub(super) async fn bind(&mut self, mut fields: Fields) -> Result<()> {
+    pub(super) fn bind(&mut self, mut fields: Fields) -> Result<()> {
         let (name, of) = (fields.text()?, fields.text()?);
         let given = fields.list(|it| Ok(it.u16()? == 1))?;
         let values = fields.list(Fields::value)?;
@@ -84,16 +83,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
                 values.len()
             )));
         }
-        if (0..oids.len()).any(|at| oids[at] == 0 && is_binary(&given, at) && values[at].is_some()) {
-            self.find_types(&of).await?;
-        }
         let prepared = self.prepared.get(&of).ok_or_else(|| missing(&of))?;
         let statement = match &prepared.statement {
             Some(Statement::Query(query)) => {
                 let values = prepared.oids.iter().zip(values).enumerate();
-                let values =
-                    values.map(|(at, (oid, value))| parameters::value(*oid, is_binary(&given, at), value).map(Some));
-                Some(Statement::Query(query.bound(&values.collect::<Result<Vec<_>>>()?)?))
+                let values = values.map(|(at, (oid, bytes))| Parameter {
+                    of: type_of(*oid),
+                    bytes,
+                    is_binary: is_binary(&given, at),
+                    is_unbound: false,
+                });
+                Some(Statement::Query(query.bound(values.collect())?))
             }
             other => other.clone(),
         };
@@ -179,12 +179,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         let Some(Statement::Query(query)) = &prepared.statement else {
             return Ok(None);
         };
-        let null = |oid: &u32| (*oid != 0).then(|| parameters::null(Type::by_oid(*oid).unwrap_or(Type::Text)));
-        let query = query.bound(&prepared.oids.iter().map(null).collect::<Vec<_>>())?;
+        let unbound = |oid: &u32| Parameter {
+            of: type_of(*oid),
+            bytes: None,
+            is_binary: false,
+            is_unbound: true,
+        };
+        let query = query.bound(prepared.oids.iter().map(unbound).collect())?;
         let head = self.begin(query, None).await?.head;
         let oids = self.prepared.get_mut(name).into_iter().flat_map(|it| &mut it.oids);
         for (place, oid) in oids.enumerate().filter(|(_, oid)| **oid == 0) {
-            *oid = head.parameters.get(place).unwrap_or(&Type::Text).facts().oid;
+            *oid = head.parameters.get(place).unwrap_or(&Type::Text).oid();
         }
         Ok(Some(head))
     }
@@ -195,6 +200,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             None => self.line.write(b'n', &[]),
         }
     }
+}
+
+fn type_of(oid: u32) -> Type {
+    Type::by_oid(oid).unwrap_or(Type::Unknown)
 }
 
 fn size(statement: Option<&Statement>) -> usize {

@@ -3,7 +3,6 @@
 //! `wire` reads and writes messages, `session` does what statements say, and `extended` keeps those that are prepared and bound.
 
 mod extended;
-pub(crate) mod parameters;
 mod session;
 mod wire;
 

@@ -92,7 +92,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
                 _ if has_failed => continue,
                 b'Q' => self.simple(fields).await,
                 b'P' => self.parse(fields),
-                b'B' => self.bind(fields).await,
+                b'B' => self.bind(fields),
                 b'D' => self.describe(fields).await,
                 b'E' => self.execute(fields).await,
                 b'C' => self.close(fields),

@@ -113,7 +113,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             "Rweir"
         };
         let [told, plain] = ['S', 'V'].map(|field| format!("{field}{severity}"));
-        let (code, message) = (format!("C{}", error.fault.code()), format!("M{}", error.message));
+        let (code, message) = (format!("C{}", error.code), format!("M{}", error.message));
         self.say(b'E', &[&told, &plain, &code, &message, routine, ""]);
     }
 
@@ -124,8 +124,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             fields.extend(string(name));
             // It is no column of a table, and its type has no modifier.
             fields.put_bytes(0, 6);
-            fields.put_u32(of.facts().oid);
-            fields.put_i16(of.facts().bytes);
+            fields.put_u32(of.oid());
+            fields.put_i16(of.length());
             fields.put_i32(-1);
             fields.put_u16(is_binary(formats, place).into());
         }
@@ -154,10 +154,6 @@ impl Fields {
 
     pub(super) fn i32(&mut self) -> Result<i32> {
         self.take().map(i32::from_be_bytes)
-    }
-
-    pub(super) fn i64(&mut self) -> Result<i64> {
-        self.take().map(i64::from_be_bytes)
     }
 
     pub(super) fn text(&mut self) -> Result<String> {

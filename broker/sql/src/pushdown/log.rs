@@ -35,8 +35,8 @@ impl Bounds {
             match part {
                 RecordPart::Partition => bounds.partition.narrow(ask, 1),
                 RecordPart::Offset => bounds.offset.narrow(ask, 1),
-                // The moment may lie between two milliseconds.
-                RecordPart::Timestamp => bounds.time.narrow(ask, 0),
+                // From microseconds to milliseconds.
+                RecordPart::Timestamp => bounds.time.narrow(ask, 1_000),
                 _ => None,
             };
         }
@@ -65,8 +65,14 @@ impl Bounds {
 }
 
 impl Span {
-    /// `step`: how far the next number lies from a bound that is excluded.
-    fn narrow(&mut self, ask: &Comparison, step: i64) -> Option<()> {
+    /// `unit`: what the condition's values are divided by.
+    fn narrow(&mut self, ask: &Comparison, unit: i64) -> Option<()> {
+        let number = |value: &ScalarValue| match value {
+            ScalarValue::Int64(number) => number.map(|number| number.div_euclid(unit)),
+            _ => None,
+        };
+        // A rounded bound cannot be excluded.
+        let step = i64::from(unit == 1);
         let (least, most) = match ask {
             Comparison::Compare(Operator::Eq, value) => (number(value), number(value)),
             Comparison::Compare(Operator::GtEq, value) => (number(value), None),
@@ -93,17 +99,6 @@ impl Span {
                 .among
                 .as_ref()
                 .is_none_or(|among| among.binary_search(&number).is_ok())
-    }
-}
-
-/// A time in whole milliseconds.
-fn number(value: &ScalarValue) -> Option<i64> {
-    match value {
-        ScalarValue::Int32(number) => number.map(i64::from),
-        ScalarValue::Int64(number) | ScalarValue::TimestampMillisecond(number, _) => *number,
-        ScalarValue::TimestampMicrosecond(time, _) => time.map(|time| time.div_euclid(1_000)),
-        ScalarValue::TimestampNanosecond(time, _) => time.map(|time| time.div_euclid(1_000_000)),
-        _ => None,
     }
 }
 

@@ -1,6 +1,5 @@
 //! Single-column predicates, as they remain after DataFusion's simplification.
 
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 
@@ -65,16 +64,10 @@ impl<'c> Predicate<'c> {
     }
 }
 
-/// The column that an expression is. A timestamp stays the same moment in a finer unit, and in another zone.
+/// The column that an expression is.
 fn part<'c>(expression: &Expr, columns: &'c [Column]) -> Option<&'c RecordPart> {
     match expression {
         Expr::Column(named) => columns.iter().find(|it| it.name == named.name).map(|it| &it.part),
-        Expr::Cast(cast) => match cast.field.data_type() {
-            DataType::Timestamp(unit, Some(_)) if *unit != TimeUnit::Second => {
-                part(&cast.expr, columns).filter(|part| **part == RecordPart::Timestamp)
-            }
-            _ => None,
-        },
         _ => None,
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    ArrayRef, BooleanArray, Float64Array, Int32Array, Int64Array, Int64Builder, RecordBatch, RecordBatchOptions,
-    StringArray, StringBuilder, TimestampMillisecondArray,
+    ArrayRef, BooleanArray, Float64Array, Int64Array, Int64Builder, RecordBatch, RecordBatchOptions, StringArray,
+    StringBuilder,
 };
 use datafusion::arrow::datatypes::SchemaRef;
 use model::json::{FieldFinder, Scanner};
@@ -85,11 +85,11 @@ impl Decoder {
         for part in &self.parts {
             let each = records.iter();
             columns.push(match part {
-                RecordPart::Partition => Arc::new(Int32Array::from_iter_values(each.map(|it| it.partition))),
+                RecordPart::Partition => Arc::new(Int64Array::from_iter_values(each.map(|it| it.partition.into()))),
                 RecordPart::Offset => Arc::new(Int64Array::from_iter_values(each.map(|it| it.offset))),
                 RecordPart::Timestamp => {
-                    let times = each.map(|it| (it.timestamp >= 0).then_some(it.timestamp));
-                    Arc::new(TimestampMillisecondArray::from_iter(times).with_timezone(self.relation.zone.as_str()))
+                    let times = each.map(|it| (it.timestamp >= 0).then(|| it.timestamp.saturating_mul(1_000)));
+                    Arc::new(Int64Array::from_iter(times))
                 }
                 RecordPart::Key => Arc::new(StringArray::from_iter(
                     rows.iter().map(|it| parts(it).0.map(json::shown)),

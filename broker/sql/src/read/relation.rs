@@ -6,14 +6,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::error::Result as Planned;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
+use values::Type;
 
 use super::scan::Scan;
 use super::{InferredSchema, Kind, SchemaCache};
+use crate::execute::arrays::layout;
 use crate::pushdown::{AccessPath, TopN};
 use crate::{Source, Topic};
 
@@ -37,15 +39,14 @@ pub(crate) struct Column {
 }
 
 impl Column {
-    /// Its type, where times are told in this zone.
-    pub(crate) fn data_type(&self, zone: &str) -> DataType {
+    pub(crate) fn of(&self) -> Type {
         match self.part {
-            RecordPart::Partition => DataType::Int32,
-            RecordPart::Offset | RecordPart::Field(_, Kind::Int) => DataType::Int64,
-            RecordPart::Timestamp => DataType::Timestamp(TimeUnit::Millisecond, Some(zone.into())),
-            RecordPart::Field(_, Kind::Bool) => DataType::Boolean,
-            RecordPart::Field(_, Kind::Float) => DataType::Float64,
-            RecordPart::Key | RecordPart::Headers | RecordPart::Field(..) | RecordPart::Value => DataType::Utf8,
+            RecordPart::Partition => Type::Int4,
+            RecordPart::Offset | RecordPart::Field(_, Kind::Int) => Type::Int8,
+            RecordPart::Timestamp => Type::TimestampTz,
+            RecordPart::Field(_, Kind::Bool) => Type::Bool,
+            RecordPart::Field(_, Kind::Float) => Type::Float8,
+            RecordPart::Key | RecordPart::Headers | RecordPart::Field(..) | RecordPart::Value => Type::Text,
         }
     }
 }
@@ -91,7 +92,6 @@ pub(crate) struct Relation {
     /// The offsets of each partition, unless it is a table.
     pub(crate) held: Vec<Range<i64>>,
     pub(crate) columns: Vec<Column>,
-    pub(crate) zone: String,
     /// Only the first rows of this order are needed.
     pub(crate) top: Option<TopN>,
 }
@@ -105,7 +105,7 @@ impl fmt::Debug for Relation {
 #[async_trait]
 impl TableProvider for Relation {
     fn schema(&self) -> SchemaRef {
-        let field = |column: &Column| Field::new(&column.name, column.data_type(&self.zone), true);
+        let field = |column: &Column| Field::new(&column.name, layout(column.of()), true);
         Arc::new(Schema::new(self.columns.iter().map(field).collect::<Vec<_>>()))
     }
 

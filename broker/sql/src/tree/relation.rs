@@ -7,7 +7,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::logical_expr::JoinType;
 use values::Type;
 
-use super::{Direction, Id, Kind, Scalar};
+use super::{Direction, Id, Kind, Scalar, Subquery};
 
 /// An operator with its inputs.
 #[derive(Debug, Clone)]
@@ -65,7 +65,12 @@ impl Column {
 impl Relation {
     pub(crate) fn new(op: Op, inputs: impl Into<Vec<Relation>>, scalars: Vec<Scalar>, columns: Vec<Column>) -> Self {
         let inputs = inputs.into();
-        Relation { op, inputs, scalars, columns }
+        Relation {
+            op,
+            inputs,
+            scalars,
+            columns,
+        }
     }
 
     /// One row without columns: the input of a `SELECT` without `FROM`.
@@ -118,6 +123,17 @@ impl Relation {
     pub(crate) fn visit<'r>(&'r self, each: &mut impl FnMut(&'r Scalar)) {
         self.scalars.iter().for_each(|scalar| scalar.visit(each));
         self.inputs.iter().for_each(|input| input.visit(each));
+    }
+
+    /// Its subqueries, without those inside them.
+    pub(crate) fn subqueries(&self) -> Vec<&Subquery> {
+        let mut all = Vec::new();
+        self.visit(&mut |part| {
+            if let Kind::Subquery(subquery) = &part.kind {
+                all.push(&**subquery);
+            }
+        });
+        all
     }
 
     pub(crate) fn contains(&self, test: impl Fn(&Op) -> bool + Copy) -> bool {

@@ -56,9 +56,20 @@ impl Subquery {
     pub(crate) fn scalar(of: Type, mode: Mode, relation: Relation, next_id: &mut Id) -> Scalar {
         let (outer, is_volatile) = (relation.outer_columns(), relation.is_volatile());
         let (keys, operands, limit, has_total) = (Vec::new(), Vec::new(), usize::MAX, false);
-        let mut state = Decorrelation { outer: &outer, next_id, keys, operands, limit, has_total };
+        let mut state = Decorrelation {
+            outer: &outer,
+            next_id,
+            keys,
+            operands,
+            limit,
+            has_total,
+        };
         let keyed = (!outer.is_empty() && !is_volatile).then(|| state.pull_up(relation.clone(), true));
-        let keyed = keyed.flatten().map(|relation| Keyed { relation, keys: state.keys, limit: state.limit });
+        let keyed = keyed.flatten().map(|relation| Keyed {
+            relation,
+            keys: state.keys,
+            limit: state.limit,
+        });
         let operands = match keyed {
             Some(_) => state.operands,
             None => outer.iter().map(|(&id, &of)| Column { id, of }.read()).collect(),
@@ -94,7 +105,8 @@ impl Decorrelation<'_> {
                 return Some(input);
             }
             (Op::Project | Op::Aggregate, scalars) => {
-                self.has_total |= matches!(relation.op, Op::Aggregate) && scalars.iter().all(|it| it.kind.is_aggregate());
+                self.has_total |=
+                    matches!(relation.op, Op::Aggregate) && scalars.iter().all(|it| it.kind.is_aggregate());
                 relation.scalars.extend(self.keys.iter().map(|key| key.read()));
             }
             (Op::Sort(_), _) => {}
@@ -108,7 +120,8 @@ impl Decorrelation<'_> {
     }
 
     fn split(&mut self, input: Relation, condition: Scalar) -> Option<Relation> {
-        let (correlated, others): (Vec<_>, Vec<_>) = condition.conjuncts().into_iter().partition(|it| self.is_correlated(it));
+        let (correlated, others): (Vec<_>, Vec<_>) =
+            condition.conjuncts().into_iter().partition(|it| self.is_correlated(it));
         let mut computed = Vec::new();
         for condition in correlated {
             let is_equality = condition.kind == Kind::Compare(Comparison::Equal);
@@ -122,7 +135,10 @@ impl Decorrelation<'_> {
                 return None;
             }
             *self.next_id += 1;
-            let key = Column { id: *self.next_id, of: inner.of };
+            let key = Column {
+                id: *self.next_id,
+                of: inner.of,
+            };
             self.keys.push(key);
             self.operands.push(outer);
             computed.push((key, inner));
