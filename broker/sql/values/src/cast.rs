@@ -56,6 +56,9 @@ pub fn cast(value: &Value, from: Type, to: Type, session: &Session) -> Result<Va
         }
         (Bpchar, Text | Varchar | Name) => from_text(to, value.text().trim_end_matches(' '), session),
         (Bool, Text | Varchar | Bpchar) => Ok(value.bool().to_string().into()),
+        (Char, Bpchar) if value.text().len() != 1 => Err(Error::unsupported(
+            "a cast of an empty or non-ASCII \"char\" to character",
+        )),
         (Char, Int4) | (Int4, Char) => text::cast(value, from, to),
         _ if matches!(from.category(), 'S' | 'X') => from_text(to, value.text(), session),
         _ if to.category() == 'S' => from_text(to, &to_text(from, value, session)?, session),

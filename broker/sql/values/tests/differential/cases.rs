@@ -151,9 +151,7 @@ impl Generator {
             Value::Null => Ok(String::new()),
             rows => Ok(rows.array().iter().map(row).collect::<Result<Vec<_>>>()?.join("; ")),
         });
-        // After Weir's refusal of a huge set, PostgreSQL need not build it.
-        let is_huge = ours.as_ref().is_err_and(|it| it.code == "53200");
-        self.case(group, if is_huge { "select ''".to_owned() } else { query }, ours)
+        self.case(group, query, ours)
     }
 
     pub(crate) fn groups(&mut self, aggregate: &Aggregate) -> Vec<Case> {
@@ -357,10 +355,12 @@ impl Generator {
     }
 
     fn case(&self, group: String, query: String, ours: Result<String>) -> Case {
+        // After Weir's refusal of a huge value, PostgreSQL need not build it.
+        let is_huge = ours.as_ref().is_err_and(|it| it.code == "53200");
         Case {
             group,
             zone: self.zone,
-            query,
+            query: if is_huge { "select ''".to_owned() } else { query },
             ours,
         }
     }
