@@ -108,7 +108,10 @@ fn power(x: &Numeric, y: &Numeric) -> Result<Numeric> {
 
 fn integer_power(x: &Numeric, count: i64) -> Result<Numeric> {
     let scale = result_scale(0, [x]);
-    if (x.digits().len() as i64).max(x.scale().into()) * count.abs() > 2 * MAX_DIGITS {
+    // The exact power is cheaper than a series if it is short, and the only way to a result with many digits.
+    let exact_digits = (x.digits().len() as i64).max(x.scale().into()) * count.abs();
+    let is_long = estimate(x).log10() * count as f64 > MAX_RESULT_SCALE as f64;
+    if exact_digits > if is_long { 2 * MAX_DIGITS } else { MAX_PRECISION } {
         return match x.sign() {
             0 => Ok(Numeric::new(0, scale as u32)),
             _ => power_at(x, &count.into(), scale),

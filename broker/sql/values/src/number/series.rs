@@ -62,9 +62,9 @@ fn float_bucket(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let [x, low, high] = [0, 1, 2].map(|at| a[at].float());
     bucket(a, call, !x.is_nan() && low.is_finite() && high.is_finite(), || {
         let position = a[3].int() as f64 * (x - low) / (high - low);
-        match position.is_finite() && (high - low).is_finite() {
+        match position < f64::from(i32::MAX) && (high - low).is_finite() {
             true => Ok((position + 1.0) as i64),
-            false => Err(Error::unsupported("width_bucket with bounds this far apart")),
+            false => Err(Error::unsupported("width_bucket with values this large")),
         }
     })
 }

@@ -45,7 +45,7 @@ fn decimal(value: &Value, of: Type, template: &mut Template) -> Result<String> {
     let exact = match value {
         Value::Float(number) => {
             let shifted = super::float::result(number * factor.to_float(of)?, of, true, true)?.float();
-            let whole = format!("{:.0}", shifted.abs()).len();
+            let whole = format!("{:.0}", shifted.abs()).replace("inf", "Infinity").len();
             let significant: usize = if of == Float4 { 6 } else { 15 };
             template.decimals = template.decimals.min(significant.saturating_sub(whole));
             return Ok(format!("{shifted:.*}", template.decimals).replace("inf", "Infinity"));
@@ -192,7 +192,7 @@ impl<'a> Writer<'a> {
     fn write_ordinal(&mut self, is_upper: bool) -> Result<()> {
         let suffix = match self.digits {
             _ if self.is_negative || self.template.has(Item::Point) => "",
-            [b'#' | b'.', ..] => "",
+            [b'#', ..] => "",
             [.., b'1', b'0'..=b'9'] => "th",
             [.., b'1'] => "st",
             [.., b'2'] => "nd",

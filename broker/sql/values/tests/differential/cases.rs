@@ -311,7 +311,9 @@ impl Generator {
 
     /// Concrete argument types, and the result type.
     fn types(&mut self, signature: &Signature) -> Option<(Vec<Type>, Type)> {
-        let all: Vec<_> = Type::all().filter(|it| is_sampled(*it)).collect();
+        // `"char"` converts to `text` implicitly, which makes some polymorphic calls ambiguous.
+        let is_wanted = |it: &Type| is_sampled(*it) && it.element().unwrap_or(*it) != Type::Char;
+        let all: Vec<_> = Type::all().filter(is_wanted).collect();
         let element = all.choose(&mut self.random).map(|it| it.element().unwrap_or(*it))?;
         let mut declared = signature.arguments.to_vec();
         if signature.is_variadic {
