@@ -11,6 +11,7 @@ pub(super) const DAY: i64 = 24 * HOUR;
 pub(super) const JULIAN_1970: i64 = 2_440_588;
 /// PostgreSQL's epoch, which shows in binary formats and in rounding.
 pub(super) const DAYS_TO_2000: i64 = 10_957;
+pub(super) const MICROS_TO_2000: i128 = (DAYS_TO_2000 * DAY) as i128;
 /// The calendar and the weekdays repeat after 400 years.
 pub(super) const DAYS_PER_ERA: i64 = 146_097;
 

@@ -3,7 +3,7 @@
 use super::calendar::{self, Civil, DAY, DAYS_TO_2000, HOUR, MINUTE, SECOND, checked_date, checked_timestamp};
 use super::tokens::{self, Fault};
 use super::zone::Rules;
-use super::{Interval, interval, overflow};
+use super::{Interval, interval, overflow, wraparound};
 use crate::Type::{Date, Float8, Int4, Text, Time, Timestamp, TimestampTz};
 use crate::{Call, Error, Function, Result, Type, Value};
 
@@ -63,7 +63,7 @@ fn timestamp(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
 fn zone(name: &str) -> Result<Rules> {
     let offset = name
         .strip_prefix(['+', '-'])
-        .map(|it| tokens::offset(it, name.starts_with('-')));
+        .map(|it| tokens::offset(it.trim_start_matches(tokens::is_space), name.starts_with('-')));
     match offset {
         Some(Ok(offset)) => Ok(Rules::Fixed(offset)),
         Some(Err(Fault::Offset)) => Err(Error::invalid(format!("numeric time zone \"{name}\" out of range"))),
@@ -82,11 +82,8 @@ fn make_interval(arguments: &[Value], _: &Call<'_>) -> Result<Value> {
     }
     let micros =
         ((field(4) * 60 + field(5)) * i128::from(MINUTE)).saturating_add((seconds * 1e6).round_ties_even() as i128);
-    // PostgreSQL 15 wraps around.
     let interval = Interval::checked(field(0) * 12 + field(1), field(2) * 7 + field(3), micros);
-    interval
-        .map(Value::from)
-        .map_err(|_| Error::unsupported("an interval whose fields overflow"))
+    interval.map(Value::from).map_err(|_| wraparound())
 }
 
 fn from_epoch(seconds: f64) -> Result<i64> {

@@ -1,14 +1,13 @@
 //! Casts, precision modifiers and the binary formats.
 
-use super::calendar::{Civil, DAY, DAYS_TO_2000, checked_date, checked_timestamp, is_finite};
-use super::{Interval, overflow};
+use super::calendar::{Civil, DAY, DAYS_TO_2000, MICROS_TO_2000, checked_date, checked_timestamp, is_finite};
+use super::{Interval, overflow, wraparound};
 use crate::Type::{Date, Time, Timestamp, TimestampTz};
 use crate::{Error, Result, Session, Type, Value};
 
-const MICROS_TO_2000: i128 = (DAYS_TO_2000 * DAY) as i128;
-
 pub(crate) fn cast(value: &Value, from: Type, to: Type, session: &Session) -> Result<Value> {
     let value = match (from, to) {
+        (Type::Interval, _) if value.interval().micros < i64::MIN + DAY => return Err(wraparound()),
         (Type::Interval, _) => return Ok(value.interval().micros.rem_euclid(DAY).into()),
         (_, Type::Interval) => return Ok(Interval::from_micros(value.int()).into()),
         _ => value.int(),
@@ -42,6 +41,7 @@ pub(crate) fn apply_modifiers(value: &Value, of: Type, modifiers: &[i64]) -> Res
     Ok(match of {
         Type::Interval => {
             let (months, days, micros) = value.interval().wide();
+            i64::try_from(micros.abs() + step(digits) / 2).map_err(|_| wraparound())?;
             Interval::checked(months, days, round(micros, digits))?.into()
         }
         Time => (round(value.int().into(), digits) as i64).into(),
@@ -58,8 +58,12 @@ pub(super) fn round_timestamp(timestamp: i64, digits: i64) -> Result<i64> {
 }
 
 fn round(micros: i128, digits: i64) -> i128 {
-    let step = 10_i128.pow(6 - digits.min(6) as u32);
+    let step = step(digits);
     (micros + micros.signum() * (step / 2)) / step * step
+}
+
+fn step(digits: i64) -> i128 {
+    10_i128.pow(6 - digits.min(6) as u32)
 }
 
 pub(crate) fn from_binary(of: Type, input: &[u8], _: &Session) -> Result<Value> {

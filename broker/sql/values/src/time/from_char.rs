@@ -51,11 +51,10 @@ fn is_boundary(next: Option<&Node>) -> bool {
     use Key::{Era, Exact, Meridiem, MonthName, Offset, RomanMonth, WeekdayName, Zone, ZoneHour};
     match next {
         Some(Node::Field(field)) => {
-            field.name.starts_with("FF")
-                || matches!(
-                    field.key,
-                    Era | Exact | Meridiem | MonthName | Offset | RomanMonth | WeekdayName | Zone | ZoneHour
-                )
+            matches!(
+                field.key,
+                Era | Exact | Meridiem | MonthName | Offset | RomanMonth | WeekdayName | Zone | ZoneHour
+            )
         }
         Some(Node::Literal(it)) => !it.is_ascii_digit(),
         _ => true,

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use super::calendar::{self, Civil, DAY, SECOND, is_finite};
 use super::zone::Rules;
-use super::{Interval, convert, operators, overflow};
+use super::{Interval, convert, operators};
 use crate::Type::{Bool, Date, Interval as Span, Text, Time, Timestamp, TimestampTz};
 use crate::{Call, Error, Function, Result, Value, cast, to_text};
 
@@ -80,7 +80,7 @@ fn age_today(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
 /// Subtracts field by field in local time. A borrowed month is as long as that of the earlier argument.
 fn age(left: i64, right: i64, call: &Call<'_>) -> Result<Value> {
     if !is_finite(left) || !is_finite(right) {
-        return Err(overflow("timestamp out of range"));
+        return Err(Error::unsupported("the age of an infinite timestamp"));
     }
     let [early, late] = [left.min(right), left.max(right)].map(|it| convert::local(it, call.types[0], call.session));
     let (from, to) = (

@@ -94,6 +94,7 @@ impl Fields {
             text,
         } = tokens[at];
         let expects_time = std::mem::take(&mut self.expects_time);
+        let precedes_zone = at == 0 && matches!(tokens, [_, .., last] if last.kind == Kind::Compound);
         match kind {
             Kind::Word => {
                 self.word(tokens[at], session)?;
@@ -108,23 +109,22 @@ impl Fields {
                 set(&mut self.time, (hours as i64, micros))
             }
             Kind::Compound => {
-                let is_date = match (self.is_time_only, tokens) {
-                    (true, [_, second, ..]) if at == 0 => {
-                        second.kind == Kind::Clock || tokens[tokens.len() - 1].kind == Kind::Compound
-                    }
-                    (true, _) => false,
-                    (false, _) => !expects_time && (self.month.is_none() || self.day.is_none()),
+                let is_date = match self.is_time_only {
+                    true => precedes_zone || (at == 0 && tokens.get(1).is_some_and(|it| it.kind == Kind::Clock)),
+                    false => !expects_time && (self.month.is_none() || self.day.is_none()),
                 };
                 if is_date {
                     self.date(text)
                 } else if text.starts_with(|it: char| it.is_ascii_digit()) || expects_time {
                     let (time, offset) = text.split_once('-').ok_or(Fault::Syntax)?;
                     set(&mut self.zone, Rules::Fixed(tokens::offset(offset, true)?))?;
+                    require(self.is_time_only || self.has_date() || time.len() < 6, Fault::Syntax)?;
                     self.packed_time(time)
                 } else {
                     self.named_zone(Rules::by_name(text)?)
                 }
             }
+            Kind::Number if self.is_time_only && precedes_zone && text.contains('.') => self.date(text),
             Kind::Number if expects_time || self.is_time_only => self.packed_time(text),
             Kind::Number => {
                 let has_no_date = self.year.or(self.month).or(self.day).is_none();
@@ -186,7 +186,7 @@ impl Fields {
         set(&mut self.zone, rules)
     }
 
-    /// A date with separators. It must complete the date, and only a zone may precede it.
+    /// A date with separators. It must complete the date, and nothing else may precede it.
     fn date(&mut self, text: &str) -> Parsed<()> {
         let parts = text
             .split(|it: char| !it.is_ascii_alphanumeric())
@@ -212,7 +212,8 @@ impl Fields {
             .try_for_each(|it| self.number(it, has_month_name))?;
         let has_others =
             self.time.is_some() || self.weekday.is_some() || self.meridiem.is_some() || self.is_bc.is_some();
-        require(self.has_date() && !has_others, Fault::Syntax)
+        require(self.has_date() && !has_others, Fault::Syntax)?;
+        require(self.zone.is_none(), Fault::Unsupported)
     }
 
     /// The next field in the order month, day, year; or year, month, day if the first has three digits or more.

@@ -41,6 +41,11 @@ pub(crate) static FUNCTIONS: &[&[Function]] = &[
 ];
 pub(crate) static AGGREGATES: &[Aggregate] = interval::AGGREGATES;
 
+/// PostgreSQL 15 does not notice this overflow, and returns nonsense.
+fn wraparound() -> Error {
+    Error::unsupported("date and time arithmetic that overflows")
+}
+
 /// PostgreSQL's `datetime_field_overflow`.
 fn overflow(message: impl Into<String>) -> Error {
     Error::new("22008", message)

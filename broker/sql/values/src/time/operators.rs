@@ -1,8 +1,8 @@
 //! The arithmetic operators.
 
-use super::calendar::{self, Civil, DAY, checked_date, checked_timestamp, is_finite};
+use super::calendar::{self, Civil, DAY, MICROS_TO_2000, checked_date, checked_timestamp, is_finite};
 use super::zone::Rules;
-use super::{Interval, overflow};
+use super::{Interval, overflow, wraparound};
 use crate::Type::{Date, Float8, Int4, Interval as Span, Time, Timestamp, TimestampTz};
 use crate::{Call, Error, Function, Result, Session, Type, Value};
 
@@ -63,7 +63,10 @@ fn shift<const AT: usize, const SIGN: i64>(arguments: &[Value], call: &Call<'_>)
 /// `value + sign * interval`. Months and days are added in local time, in that order, and the rest in elapsed time.
 pub(super) fn add(value: i64, of: Type, interval: Interval, sign: i64, session: &Session) -> Result<i64> {
     let (mut value, zone) = match of {
-        Time => return Ok((value + sign * (interval.micros % DAY)).rem_euclid(DAY)),
+        Time => {
+            let sum = interval.micros.checked_mul(sign).and_then(|it| it.checked_add(value));
+            return Ok(sum.ok_or_else(wraparound)?.rem_euclid(DAY));
+        }
         _ if !is_finite(value) => return Ok(value),
         Date => (at_time(value, 0)?, &Rules::Fixed(0)),
         Timestamp => (value, &Rules::Fixed(0)),
@@ -82,7 +85,9 @@ pub(super) fn add(value: i64, of: Type, interval: Interval, sign: i64, session: 
         local.days += sign * i64::from(interval.days);
         value = zone.timestamp(local)?;
     }
-    checked_timestamp(i128::from(value) + i128::from(sign) * i128::from(interval.micros))
+    let sum = i128::from(value) + i128::from(sign) * i128::from(interval.micros);
+    i64::try_from(sum - MICROS_TO_2000).map_err(|_| wraparound())?;
+    checked_timestamp(sum)
 }
 
 fn subtract(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -91,8 +96,7 @@ fn subtract(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
         let what = if of == Date { "dates" } else { "timestamps" };
         return Err(overflow(format!("cannot subtract infinite {what}")));
     }
-    let difference = left.checked_sub(right);
-    let difference = difference.ok_or_else(|| Error::unsupported("a difference of more than 292,000 years"))?;
+    let difference = left.checked_sub(right).ok_or_else(wraparound)?;
     Ok(match of {
         Date => i32::try_from(difference).map_err(|_| Error::out_of_range(Int4))?.into(),
         Time => Interval::from_micros(difference).into(),

@@ -162,7 +162,7 @@ impl<'a> Source<'a> {
             Key::Century => signed(calendar::period(self.year, 100), 2),
             Key::Quarter => ((self.month - 1) / 3 + 1, 0),
             Key::Month => signed(self.month, 2),
-            Key::WeekOfYear | Key::DayOfYear if i32::try_from(self.day_of_year).is_err() => (date()?, 0),
+            Key::WeekOfYear | Key::DayOfYear if self.day_of_year.abs() > i32::MAX.into() => (date()?, 0),
             Key::WeekOfYear => ((self.day_of_year - 1) / 7 + 1, 2),
             Key::WeekOfMonth => ((self.day - 1) / 7 + 1, 0),
             Key::IsoWeek => (calendar::iso_week(date()?).1, 2),

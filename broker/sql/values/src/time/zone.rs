@@ -112,7 +112,7 @@ impl Zone {
         let name = name.to_ascii_uppercase();
         let rules = match split_posix(&name).filter(|_| name.len() <= MAX_NAME_BYTES) {
             Some((_, offset, "")) => Rules::Fixed(offset),
-            Some((.., rest)) if rest.starts_with(|it: char| it.is_ascii_alphabetic() || it == '<') => {
+            Some((.., rest)) if !rest.starts_with(',') => {
                 let unsupported = |_| Error::unsupported(format_args!("the time zone specification \"{name}\""));
                 Rules::Changing(TimeZone::posix(&name).map_err(unsupported)?)
             }

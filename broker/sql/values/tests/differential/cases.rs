@@ -13,7 +13,7 @@ use crate::samples;
 const ZONES: &[&str] = &[
     "UTC",
     "UTC",
-    "Europe/Oslo",
+    "Europe/Berlin",
     "America/New_York",
     "Asia/Kolkata",
     "Australia/Lord_Howe",
@@ -61,6 +61,18 @@ fn shown(expression: &str) -> String {
 }
 
 impl Generator {
+    /// Cases that the caller builds, from a query and Weir's answer to it.
+    pub(crate) fn custom(
+        &mut self,
+        name: &str,
+        build: impl Fn(&mut StdRng, &Session) -> (String, Result<String>),
+    ) -> Vec<Case> {
+        self.repeat(name, true, |this| {
+            let (query, ours) = build(&mut this.random, &this.session);
+            Some(this.case(name.to_owned(), query, ours))
+        })
+    }
+
     pub(crate) fn new() -> Self {
         let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
         let session = Session {

@@ -6,6 +6,7 @@
 mod cases;
 mod postgres;
 mod samples;
+mod time;
 
 use cases::Generator;
 

@@ -3,7 +3,7 @@
 mod json;
 mod number;
 mod text;
-mod time;
+pub(crate) mod time;
 
 use rand::RngExt;
 use rand::rngs::StdRng;

@@ -23,7 +23,7 @@ const GRAMMAR: &[(&str, &str)] = &[
     ("clock", "<00..23>:<00..59>:<00..59><fraction>|<00..23>:<00..59>:<00..59><fraction>|<0..23>:<00..59>|0<0..3>:<00..59>|23:30|00:00:00"),
     ("time", "<clock>|<clock>|<clock>|<0..13>:<00..59> PM|<0..12>:<00..59>:<00..59>am|<00..24><00..60><00..60><fraction>|<00..23><00..59>|\
         24:00:00|23:59:60<fraction>|<0..60>:<0..60>.5|allballs|<0..25>:<0..61>:<0..61>|12:|1::2|10:00:00."),
-    ("name", "UTC|utc|Europe/Oslo|america/new_york|ASIA/TOKYO|Australia/Lord_Howe|Asia/Kathmandu|Etc/GMT+5|Japan|US/Pacific|Europe/London|\
+    ("name", "UTC|utc|Europe/Berlin|america/new_york|ASIA/TOKYO|Australia/Lord_Howe|Asia/Kathmandu|Etc/GMT+5|Japan|US/Pacific|Europe/London|\
         EST|pdt|CET|CEST|Z|MSK|IST|SGT|NZDT|VET|GMT|UTC+3|GMT-05:00|utc-3:30|abc5|Mars/Olympus|xyz"),
     ("offset", "+<00..16>|-<0..12>|+<00..14>:<00..59>|-<00..12>30|+530|-08:00:<00..59>|+00|- 3"),
     ("zone", "||||<offset>| <offset>| <name>|Z"),
@@ -105,7 +105,7 @@ pub(super) fn argument(function: &str, types: &[Type], at: usize, random: &mut S
     Some(expand(alternatives, random))
 }
 
-fn expand(alternatives: &str, random: &mut StdRng) -> String {
+pub(crate) fn expand(alternatives: &str, random: &mut StdRng) -> String {
     let chosen = pick(random, &alternatives.split('|').collect::<Vec<_>>());
     let (mut out, mut rest) = (String::new(), &chosen[..]);
     while let Some((before, after)) = rest.split_once('<') {

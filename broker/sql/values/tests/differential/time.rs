@@ -1,0 +1,105 @@
+//! What the signatures of dates and times do not reach: the `TimeZone` setting, interval fields, JSON, and matching templates.
+
+use rand::rngs::StdRng;
+use values::Type::{Date, Interval, Text, Timestamp, TimestampTz};
+use values::{Call, Result, Session, Type, Value, Zone, from_text, to_text};
+
+use crate::cases::Generator;
+use crate::postgres::{self, quote};
+use crate::samples::time::expand;
+
+type Sample = (String, Result<String>);
+
+#[test]
+fn zones_fields_and_templates() {
+    let mut generator = Generator::new();
+    let mut cases = generator.custom("TimeZone", setting);
+    cases.extend(generator.custom("interval", fields));
+    cases.extend(generator.custom("timestamptz", json));
+    cases.extend(generator.custom("to_timestamp", round_trip));
+    cases.extend(generator.custom("timestamptz", relative));
+    postgres::compare(cases);
+}
+
+fn call(name: &str, types: &[Type], arguments: &[Value], session: &Session) -> Result<Value> {
+    let mut functions = values::functions().filter(|it| it.name == name);
+    let function = functions.find(|it| it.signature.arguments == types).unwrap();
+    let returns = function.signature.returns;
+    (function.body)(
+        arguments,
+        &Call {
+            types,
+            returns,
+            session,
+        },
+    )
+}
+
+fn setting(random: &mut StdRng, session: &Session) -> Sample {
+    let names =
+        "<name>|<name>|<offset>|<0..12>|-<0..12>.5|GMT+<00..12>:<00..59>|200|CET-1CEST,M3.5.0,M10.5.0/3|EST5EDT|";
+    let (name, at) = (expand(names, random), expand("<1970..2024>-<01..12>-15 12:00Z", random));
+    let ours = Zone::parse(&name).and_then(|zone| {
+        let session = Session {
+            zone,
+            ..session.clone()
+        };
+        let at = from_text(TimestampTz, &at, &session)?;
+        let shown = call("to_char", &[TimestampTz, Text], &[at, "HH24:MI TZ OF".into()], &session)?;
+        Ok(format!("{} {}", session.zone.name(), shown.text()))
+    });
+    let set = format!("set_config('TimeZone', {}, true)", quote(&name));
+    (
+        format!("select {set} || ' ' || to_char('{at}'::timestamptz, 'HH24:MI TZ OF')"),
+        ours,
+    )
+}
+
+fn fields(random: &mut StdRng, session: &Session) -> Sample {
+    let ranges = "year|month|day|hour|minute|second|year to month|day to hour|day to minute|day to second|\
+        hour to minute|hour to second|minute to second";
+    let (text, range) = (
+        expand("<interval>|<count>|<count> <count>|<clock>", random),
+        expand(ranges, random),
+    );
+    let (first, last) = range.split_once(" to ").unwrap_or((&range, &range));
+    let ours = values::interval_with_fields(&text, first, last).and_then(|it| to_text(Interval, &it.into(), session));
+    (format!("select (interval {} {range})::text", quote(&text)), ours)
+}
+
+fn json(random: &mut StdRng, session: &Session) -> Sample {
+    let (text, name) = (expand("<point>", random), expand("date|timestamp|timestamptz", random));
+    let of = Type::by_name(&name).unwrap();
+    let ours = from_text(of, &text, session).map(|it| values::to_iso(of, &it, session));
+    (format!("select to_json({}::{name}) #>> '{{}}'", quote(&text)), ours)
+}
+
+/// Reads what `to_char` wrote, so that arbitrary templates have input that matches them.
+fn round_trip(random: &mut StdRng, session: &Session) -> Sample {
+    let (at, template) = (
+        expand("<iso> <clock><era>", random),
+        expand("<reading>|<any><any><any><any>", random),
+    );
+    let template = Value::from(template);
+    let written = from_text(Timestamp, &at, session)
+        .and_then(|at| call("to_char", &[Timestamp, Text], &[at, template.clone()], session));
+    let written = written.ok().filter(|it| !it.is_null()).unwrap_or("".into());
+    let query = format!(
+        "select to_timestamp({}, {})::text",
+        quote(written.text()),
+        quote(template.text())
+    );
+    let ours = call("to_timestamp", &[Text, Text], &[written, template], session);
+    (query, ours.and_then(|it| to_text(TimestampTz, &it, session)))
+}
+
+/// The clocks differ, so this compares the distance from today.
+fn relative(random: &mut StdRng, session: &Session) -> Sample {
+    let text = expand(
+        "now|today|Tomorrow|yesterday <clock>|<clock> tomorrow|today today|now <clock>",
+        random,
+    );
+    let days = |text: &str| from_text(Date, text, session).map(|it| it.int());
+    let ours = days(&text).and_then(|it| Ok((it - days("today")?).to_string()));
+    (format!("select ('{text}'::date - current_date)::text"), ours)
+}
