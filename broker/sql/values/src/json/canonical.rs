@@ -9,10 +9,12 @@ use model::json::Scanner;
 
 use super::scan::{check_escapes, next_value, quote, unquote};
 use super::{check_depth, syntax_error};
-use crate::{Numeric, Result, Session};
+use crate::{Error, Numeric, Result, Session};
 
 /// A number without an exponent that is shorter than this is within the limits of `numeric`.
 const SHORT_NUMBER_BYTES: usize = 1000;
+/// The limit for all longer numbers of one document. Converting a number takes more than linear time.
+const MAX_LONG_NUMBERS_BYTES: usize = 1 << 18;
 
 pub(super) fn canonical(json: &str, session: &Session) -> Result<String> {
     let mut writer = Writer {
@@ -20,6 +22,7 @@ pub(super) fn canonical(json: &str, session: &Session) -> Result<String> {
         has_escapes: json.contains('\\'),
         scanner: Scanner::new(json.as_bytes()),
         session,
+        long_numbers_bytes: 0,
         members: Vec::with_capacity(16),
         out: String::with_capacity(json.len() + json.len() / 4),
     };
@@ -38,6 +41,7 @@ struct Writer<'a> {
     has_escapes: bool,
     scanner: Scanner<'a>,
     session: &'a Session,
+    long_numbers_bytes: usize,
     /// The members of all open objects: the key, and where key and value are in `out`.
     members: Vec<(Cow<'a, str>, Range<usize>)>,
     out: String,
@@ -130,7 +134,14 @@ impl<'a> Writer<'a> {
         let has_exponent = number.bytes().any(|byte| matches!(byte, b'e' | b'E'));
         let is_negative_zero = number.starts_with('-') && number.bytes().all(|byte| byte <= b'0');
         if has_exponent || is_negative_zero || number.len() >= SHORT_NUMBER_BYTES {
-            self.out.push_str(&Numeric::parse(number)?.to_string());
+            let number = Numeric::parse(number)?.to_string();
+            if number.len() >= SHORT_NUMBER_BYTES {
+                self.long_numbers_bytes += number.len();
+            }
+            if self.long_numbers_bytes > MAX_LONG_NUMBERS_BYTES {
+                return Err(Error::unsupported("jsonb with this many very long numbers"));
+            }
+            self.out.push_str(&number);
             return self.session.check_size(self.out.len());
         }
         self.out.push_str(number);

@@ -43,9 +43,9 @@ fn json_depth_is_bounded() {
 
 #[test]
 fn json_growth_is_bounded() {
-    let numbers = format!("[{}1]", "1e100000,".repeat(100));
+    let numbers = format!("[{}1]", "1e-16000,".repeat(20));
     let indented = "[".repeat(200) + &"1,".repeat(10_000) + "1" + &"]".repeat(200);
-    assert_eq!(call("jsonb_typeof", &[(Jsonb, &numbers)]).unwrap_err().code, "53200");
+    assert_eq!(call("jsonb_typeof", &[(Jsonb, &numbers)]).unwrap_err().code, "0A000");
     assert_eq!(call("jsonb_pretty", &[(Jsonb, &indented)]).unwrap_err().code, "53200");
 }
 
