@@ -16,7 +16,7 @@ use crate::samples;
 const ZONES: &[&str] = &[
     "UTC",
     "UTC",
-    "Europe/Oslo",
+    "Europe/Berlin",
     "America/New_York",
     "Asia/Kolkata",
     "Australia/Lord_Howe",
@@ -64,6 +64,18 @@ fn shown(expression: &str) -> String {
 }
 
 impl Generator {
+    /// Cases that the caller builds, from a query and Weir's answer to it.
+    pub(crate) fn custom(
+        &mut self,
+        name: &str,
+        build: impl Fn(&mut StdRng, &Session) -> (String, Result<String>),
+    ) -> Vec<Case> {
+        self.repeat(name, true, |this| {
+            let (query, ours) = build(&mut this.random, &this.session);
+            Some(this.case(name.to_owned(), query, ours))
+        })
+    }
+
     pub(crate) fn new() -> Self {
         let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
         let session = Session {
@@ -311,7 +323,9 @@ impl Generator {
 
     /// Concrete argument types, and the result type.
     fn types(&mut self, signature: &Signature) -> Option<(Vec<Type>, Type)> {
-        let all: Vec<_> = Type::all().filter(|it| is_sampled(*it)).collect();
+        // `"char"` converts to `text` implicitly, which makes some polymorphic calls ambiguous.
+        let is_wanted = |it: &Type| is_sampled(*it) && it.element().unwrap_or(*it) != Type::Char;
+        let all: Vec<_> = Type::all().filter(is_wanted).collect();
         let element = all.choose(&mut self.random).map(|it| it.element().unwrap_or(*it))?;
         let mut declared = signature.arguments.to_vec();
         if signature.is_variadic {
