@@ -12,7 +12,7 @@ from pathlib import Path
 
 from . import (adopt, backup, brokers, cluster, compaction, console, controllers, databases, disks, engines, exports, files, go,
                grpc_clients, install, java, javascript, keys, link, logins, mirror, paths, process, recordings, redis_clients, schemas,
-               secured, sql, tables, views)
+               secured, sql, sql_differential, tables, views)
 from .control import Control
 from .parallel import run_tasks
 from .suite import PREPARATION, RESTART, Run, Suite
@@ -150,7 +150,7 @@ SUITES = {suite.name: suite for suite in [
     *grpc_clients.SUITES,
     *schemas.SUITES,
     *console.SUITES,
-    *sql.SUITES,
+    *sql.SUITES, *sql_differential.SUITES,
     *exports.SUITES,
     *databases.SUITES,
     *views.SUITES,

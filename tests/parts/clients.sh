@@ -50,7 +50,7 @@ part_docs() {
 }
 
 # The whole workspace is selected so that as many dependencies as possible keep the features they were already built with.
-sql_targets=(--locked --workspace --features "weir-broker/sql,weir-tests/planted-bugs" --test queries)
+sql_targets=(--locked --workspace --features "weir-broker/sql,weir-tests/planted-bugs" --test queries --test differential)
 sql_binary=$root/target/test-build/sql/weir
 
 part_sql_build() {
@@ -64,12 +64,14 @@ part_sql_build() {
 }
 
 part_sql() {
-    check cargo_with_clippy test "${sql_targets[@]}"
+    need psql:postgresql-client
+    RUSTC_WORKSPACE_WRAPPER=$root/tests/rustc-with-clippy \
+        check python3 -B compat-tests/sql/differential/with_postgres.py cargo test "${sql_targets[@]}"
     sql_clients "$sql_binary"
 }
 
 sql_clients() {
     need psql:postgresql-client jq
-    check python3 compat-tests/run.py --broker weir --weir "$1" --suite sql
+    check python3 compat-tests/run.py --broker weir --weir "$1" --suite sql --suite sql_differential
     check tests/docs/run.py --weir "$1" --feature sql docs/tables/sql.md
 }

@@ -10,7 +10,7 @@ weir=$(realpath -m "${WEIR_BIN:-$test_binary}")
 optimized_weir=$(realpath -m "${WEIR_BIN:-target/installed/bin/weir}")
 
 cargo_with_clippy() { RUSTC_WORKSPACE_WRAPPER=$root/tests/rustc-with-clippy cargo "$@"; }
-cargo_test() { cargo_with_clippy test --locked --workspace --exclude weir-sql --features weir-tests/planted-bugs --no-fail-fast "$@"; }
+cargo_test() { cargo_with_clippy test --locked --workspace --exclude 'weir-sql*' --features weir-tests/planted-bugs --no-fail-fast "$@"; }
 
 part_build() {
     mkdir -p target/test-build
