@@ -1,6 +1,6 @@
 //! Inputs that are too deep, too large or truncated get an error. These tests do not need PostgreSQL.
 
-use values::Type::{Array, Int4, Json, Jsonb, Text};
+use values::Type::{Array, Int4, Json, Jsonb, Numeric, Text};
 use values::{Call, Result, Type, Value};
 
 use super::Generator;
@@ -64,4 +64,53 @@ fn malformed_binary_arrays_are_rejected() {
     assert_eq!(read(&bytes(&[0, 0, 25])), Err("42804"));
     assert_eq!(read(&bytes(&[1, 0, 23, 1, 0, 4, 7])), Err("0A000"));
     assert_eq!(read(&bytes(&[2, 0, 23, 1, 1, 1, 1, 4, 7])), Err("0A000"));
+}
+
+#[test]
+fn patterns_are_bounded() {
+    let is_match = |text: &str, pattern: &str| call("~", &[(Text, text), (Text, pattern)]).map_err(|it| it.code);
+    let parentheses = |depth| "(".repeat(depth) + "a" + &")".repeat(depth);
+    assert_eq!(is_match(&"a".repeat(10_000), "^(a*)*b"), Ok(false.into()));
+    assert_eq!(is_match("a", &parentheses(50)), Ok(true.into()));
+    assert_eq!(is_match("a", &parentheses(10_000)), Err("0A000"));
+    assert_eq!(is_match("a", "(((){255}){255}){255}"), Err("0A000"));
+    assert_eq!(is_match("a", &"[\u{80}-\u{10ffff}]".repeat(1000)), Ok(false.into()));
+    assert_eq!(
+        is_match("a", &("(?i)".to_owned() + &"[\u{80}-\u{10ffff}]".repeat(1000))),
+        Err("0A000")
+    );
+    let (text, pattern) = ("a".repeat(100_000), format!("%{}b", "a".repeat(10_000)));
+    assert_eq!(
+        call("~~", &[(Text, &text), (Text, &pattern)]).unwrap_err().code,
+        "0A000"
+    );
+}
+
+#[test]
+fn text_growth_is_bounded() {
+    let long = "a".repeat(10_000);
+    for result in [
+        call("repeat", &[(Text, &long), (Int4, "2147483647")]),
+        call("lpad", &[(Text, "a"), (Int4, "100000000")]),
+        call("replace", &[(Text, &long), (Text, "a"), (Text, &long)]),
+        call(
+            "regexp_replace",
+            &[(Text, &long), (Text, ""), (Text, &long), (Text, "g")],
+        ),
+    ] {
+        assert_eq!(result.unwrap_err().code, "53200");
+    }
+}
+
+#[test]
+fn numerics_are_bounded() {
+    let compute = |name, x, y| call(name, &[(Numeric, x), (Numeric, y)]).map_err(|it| it.code);
+    assert_eq!(compute("*", "1e131071", "10"), Err("22003"));
+    assert_eq!(compute("^", "10", "2147483647"), Err("22003"));
+    assert_eq!(compute("^", "1.5", "1e100"), Err("22003"));
+    assert_eq!(
+        compute("^", "0.5", "2147483647"),
+        Ok(values::Numeric::new(0, 16).into())
+    );
+    assert_eq!(compute("^", "1.0000001", "1e11"), Err("0A000"));
 }
