@@ -112,5 +112,5 @@ fn numerics_are_bounded() {
         compute("^", "0.5", "2147483647"),
         Ok(values::Numeric::new(0, 16).into())
     );
-    assert_eq!(compute("^", "1.0000001", "1e11"), Err("0A000"));
+    assert_eq!(compute("^", "1.00001", "1e9"), Err("0A000"));
 }
