@@ -18,6 +18,7 @@ fn zones_fields_and_templates() {
     cases.extend(generator.custom("timestamptz", json));
     cases.extend(generator.custom("to_timestamp", round_trip));
     cases.extend(generator.custom("timestamptz", relative));
+    cases.extend(generator.custom("timezone", transition));
     postgres::compare(cases);
 }
 
@@ -102,4 +103,39 @@ fn relative(random: &mut StdRng, session: &Session) -> Sample {
     let days = |text: &str| from_text(Date, text, session).map(|it| it.int());
     let ours = days(&text).and_then(|it| Ok((it - days("today")?).to_string()));
     (format!("select ('{text}'::date - current_date)::text"), ours)
+}
+
+/// Skipped and repeated local times, reached by input, by arithmetic and by truncation.
+fn transition(random: &mut StdRng, session: &Session) -> Sample {
+    let hours = "Europe/Berlin 2024-03-31 02|Europe/Berlin 2024-10-27 02|America/New_York 2024-03-10 02|\
+        America/New_York 2024-11-03 01|Australia/Lord_Howe 2024-04-07 01|Australia/Lord_Howe 2024-10-06 02|\
+        America/Sao_Paulo 2018-11-04 00|America/Sao_Paulo 2018-02-17 23|Europe/Berlin 12024-10-27 02";
+    let text = expand(hours, random) + &expand(":<00..59>", random);
+    let (name, text) = text.split_once(' ').unwrap();
+    let (step, unit) = (expand("1 day|1 month|1 hour", random), expand("hour|day", random));
+    let session = &Session {
+        zone: Zone::parse(name).unwrap(),
+        ..session.clone()
+    };
+    let ours = || {
+        let (at, step) = (
+            from_text(TimestampTz, text, session)?,
+            from_text(Interval, &step, session)?,
+        );
+        let before = call("-", &[TimestampTz, Interval], &[at.clone(), step.clone()], session)?;
+        let back = call("+", &[TimestampTz, Interval], &[before, step], session)?;
+        let start = call(
+            "date_trunc",
+            &[Text, TimestampTz],
+            &[unit[..].into(), at.clone()],
+            session,
+        )?;
+        to_text(Type::Array(&TimestampTz), &vec![at, back, start].into(), session)
+    };
+    let at = format!("'{text}'::text::timestamp::timestamptz");
+    let array = format!("array[{at}, {at} - interval '{step}' + interval '{step}', date_trunc('{unit}', {at})]");
+    (
+        format!("select left(set_config('TimeZone', '{name}', true), 0) || {array}::text"),
+        ours(),
+    )
 }
