@@ -1,5 +1,8 @@
 //! Builds each case twice: as a query for PostgreSQL, and as Weir's answer to it.
 
+mod limits;
+mod records;
+
 use std::sync::Arc;
 
 use rand::rngs::StdRng;
@@ -105,13 +108,18 @@ impl Generator {
                 false => (function.body)(&arguments, &call),
             };
             let expression = match (function.name.starts_with(char::is_alphabetic), &texts[..]) {
+                (false, [array, at]) if function.name == "[]" => format!("({array})[{at}]"),
+                (false, [array, from, to]) => format!("({array})[{from}:{to}]"),
+                (false, [array]) if function.name == "_pg_expandarray" => {
+                    format!("information_schema._pg_expandarray({array})")
+                }
                 (false, [only]) => format!("({} {only})", function.name),
                 (false, [left, right]) => format!("({left} {} {right})", function.name),
                 _ => format!("pg_catalog.{}({})", function.name, texts.join(", ")),
             };
             let group = format!("{}{types:?}", function.name);
             Some(match function.returns_set {
-                true => this.rows(group, function, &expression, returns, result),
+                true => this.rows(group, function, &expression, &call, result),
                 false => this.case(
                     group,
                     format!("select {}", shown(&expression)),
@@ -121,11 +129,21 @@ impl Generator {
         })
     }
 
-    fn rows(&self, group: String, function: &Function, expression: &str, returns: Type, result: Result<Value>) -> Case {
-        let columns = if function.columns.is_empty() {
-            &[("f", returns)]
-        } else {
-            function.columns
+    fn rows(
+        &self,
+        group: String,
+        function: &Function,
+        expression: &str,
+        call: &Call<'_>,
+        result: Result<Value>,
+    ) -> Case {
+        let actual = |(name, of): &(&'static str, Type)| match of {
+            Type::AnyElement => (*name, call.types[0].element().unwrap()),
+            _ => (*name, *of),
+        };
+        let columns = match function.columns {
+            [] => vec![("f", call.returns)],
+            columns => columns.iter().map(actual).collect(),
         };
         let shown: Vec<_> = columns.iter().map(|(name, _)| shown(&format!("f.{name}"))).collect();
         let query = format!(
@@ -145,9 +163,7 @@ impl Generator {
             Value::Null => Ok(String::new()),
             rows => Ok(rows.array().iter().map(row).collect::<Result<Vec<_>>>()?.join("; ")),
         });
-        // After Weir's refusal of a huge set, PostgreSQL need not build it.
-        let is_huge = ours.as_ref().is_err_and(|it| it.code == "53200");
-        self.case(group, if is_huge { "select ''".to_owned() } else { query }, ours)
+        self.case(group, query, ours)
     }
 
     pub(crate) fn groups(&mut self, aggregate: &Aggregate) -> Vec<Case> {
@@ -307,7 +323,9 @@ impl Generator {
 
     /// Concrete argument types, and the result type.
     fn types(&mut self, signature: &Signature) -> Option<(Vec<Type>, Type)> {
-        let all: Vec<_> = Type::all().filter(|it| is_sampled(*it)).collect();
+        // `"char"` converts to `text` implicitly, which makes some polymorphic calls ambiguous.
+        let is_wanted = |it: &Type| is_sampled(*it) && it.element().unwrap_or(*it) != Type::Char;
+        let all: Vec<_> = Type::all().filter(is_wanted).collect();
         let element = all.choose(&mut self.random).map(|it| it.element().unwrap_or(*it))?;
         let mut declared = signature.arguments.to_vec();
         if signature.is_variadic {
@@ -351,10 +369,12 @@ impl Generator {
     }
 
     fn case(&self, group: String, query: String, ours: Result<String>) -> Case {
+        // After Weir's refusal of a huge value, PostgreSQL need not build it.
+        let is_huge = ours.as_ref().is_err_and(|it| it.code == "53200");
         Case {
             group,
             zone: self.zone,
-            query,
+            query: if is_huge { "select ''".to_owned() } else { query },
             ours,
         }
     }
