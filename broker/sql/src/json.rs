@@ -9,18 +9,10 @@ pub(crate) fn fields<'j>(object: &'j str, mut each: impl FnMut(&[u8], &'j str)) 
     model::json::each_member(object, |name, value| each(name.unescaped(&mut buffer), value)).is_some()
 }
 
-/// The field of an object, the last one of its name, or the element of a list: below 0 counted from its end.
-pub(crate) fn child<'j>(json: &'j str, name: &str) -> Option<&'j str> {
-    if json.trim_start().starts_with('[') {
-        let elements = model::json::elements(json)?;
-        let place: isize = name.parse().ok()?;
-        let place = usize::try_from(place)
-            .ok()
-            .or(elements.len().checked_add_signed(place))?;
-        return elements.get(place).copied();
-    }
+/// The last field of an object that has this name.
+pub(crate) fn child<'j>(object: &'j str, name: &str) -> Option<&'j str> {
     let mut found = None;
-    let is_object = fields(json, |field, value| {
+    let is_object = fields(object, |field, value| {
         if field == name.as_bytes() {
             found = Some(value);
         }

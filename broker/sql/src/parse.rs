@@ -36,7 +36,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<(Box<Query>, Mentions)> 
     let dialect = Postgres(PostgreSqlDialect {});
     let mut parser = Parser::new(&dialect)
         .with_recursion_limit(MAX_NESTING)
-        .with_tokens_with_locations(tokens.to_vec());
+        .with_tokens_with_locations(with_defaults(tokens));
     let query = parser.parse_query()?;
     parser.expect_token(&Token::EOF)?;
     let mut mentions = Mentions::default();
@@ -44,6 +44,24 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<(Box<Query>, Mentions)> 
         .visit(&mut mentions)
         .break_value()
         .map_or(Ok((query, mentions)), Err)
+}
+
+/// Adds the default that sqlparser requires in `trim(leading from x)`.
+fn with_defaults(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
+    let mut all = Vec::with_capacity(tokens.len());
+    for (at, next) in tokens.iter().enumerate() {
+        if let [.., function, _, side] = &tokens[..at]
+            && is_word(&next.token, "from")
+            && is_word(&function.token, "trim")
+            && ["leading", "trailing", "both"]
+                .iter()
+                .any(|it| is_word(&side.token, it))
+        {
+            all.push(TokenWithSpan::new(Token::SingleQuotedString(" ".to_owned()), next.span));
+        }
+        all.push(next.clone());
+    }
+    all
 }
 
 impl Mentions {

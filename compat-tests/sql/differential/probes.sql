@@ -18,6 +18,7 @@ select sum(qty), count(*), max(name), array_agg(qty), string_agg(name, ','), boo
 select 1.0 = 1.00, 0.1::real = 0.1, 0.1::real in (0.1, 0.2), 0.1::real = '0.1', 9007199254740993 = 9007199254740992::float8
 select count(distinct x) from (values (1.0), (1.00), (1), (2)) v (x)
 select x from (values (10.0), (9), ('NaN'), (-1.5), (null), ('Infinity')) v (x) order by x desc
+select x from (values (0::float8, 1), ('-0', 2), (0, 3)) v (x, y) order by x, y
 select x, rank() over (order by x), count(*) over (partition by x) from (values (0::float8), ('-0'), ('NaN'), ('-Infinity'), (1)) v (x)
 select count(*) from (values (0::float8), ('-0'), ('NaN'), ('NaN')) v (x) group by x
 select min(x), max(x), count(distinct x) from (values ('Infinity'::float8), ('NaN'), (0), ('-0')) v (x) where x <> 0
@@ -85,7 +86,7 @@ select key, e.* from a, jsonb_each(value::jsonb) e where key < 'k03'
 select key, tag from a left join lateral jsonb_array_elements_text(doc::jsonb -> 'tags') tag on true
 select x, x.value, n from json_array_elements('[1, {"a": 2}]') x, unnest(array[1]) n
 select json_agg(t order by key), jsonb_object_agg(key, qty), json_build_object('n', count(*)) from (select key, qty from c) t
-select row_to_json(c), to_jsonb(c.*), c, (c).qty from c
+select row_to_json(c), to_jsonb(c.*), c::text, (c).qty from c
 select c.key, json_agg(b order by b.key), count(b), count(b.*) from c left join b on b.id = c.qty group by 1
 select (doc::jsonb)['qty'], (doc::jsonb)[0], (array[1, 2, 3])[2:3], (array[1])[5], array[1, 2.5], array['a', null, 'b c', ''], array[]::int[] from c
 select 3 = any('{1,3}'), 3 <> all(array[1, null]), null = any('{}'::int[]), 3 > any(null::int[]), 'a' = any(array['a']::varchar[])
@@ -125,7 +126,7 @@ select a.id from a x
 select x.key from c x, lateral (select 1) y, lateral generate_series(1, x.id) g where g > 2
 select c.key, s.* from c left join lateral (select key k from b where b.id = c.id order by key limit 1) s on s.k > 'k02'
 select c.key, f from c left join upper('a') f on c.ok
-select 1, 1, 'a', true, -id, id + 1, id::text, 1::text, case when ok then 1 end, (select max(id) from b), exists (select), (id), coalesce(id, 0) from c
+select 1, 1, 'a', true, -id, id + 1, id::text, 1::text, case when ok then 1 end, (select max(id) from b), exists (select 1), (id), coalesce(id, 0) from c
 select id as qty from a order by qty, key
 select -id as id from a order by id + 0, key
 select qty / 5 as qty, count(*) from a group by qty

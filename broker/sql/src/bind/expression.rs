@@ -1,12 +1,12 @@
 //! Binds expressions.
 
 use datafusion::sql::sqlparser::ast::{
-    self, AccessExpr, BinaryOperator, CaseWhen, CastKind, CeilFloorKind, DateTimeField, Expr, Subscript, UnaryOperator,
+    self, BinaryOperator, CaseWhen, CastKind, CeilFloorKind, DateTimeField, Expr, UnaryOperator,
 };
-use values::{Numeric, Type, Value};
+use values::{Type, Value};
 
-use super::names::{self, normalized};
-use super::{Binder, invalid, unsupported};
+use super::literal::{number, signed_number};
+use super::{Binder, invalid, names, unsupported};
 use crate::tree::{Kind, Mode, Scalar, Subquery};
 use crate::{Fault, Result};
 
@@ -245,55 +245,6 @@ impl Binder<'_> {
         }
     }
 
-    fn literal(&mut self, literal: &ast::Value) -> Result<Scalar> {
-        use ast::Value::{DollarQuotedString, EscapedStringLiteral, SingleQuotedString, UnicodeStringLiteral};
-        let text = match literal {
-            ast::Value::Null => return Ok(Scalar::null(Type::Unknown)),
-            ast::Value::Boolean(truth) => return Ok(Scalar::truth(*truth)),
-            ast::Value::Number(digits, false) => return number(digits),
-            ast::Value::Placeholder(name) => {
-                let number = name
-                    .strip_prefix('$')
-                    .and_then(|number| number.parse::<usize>().ok()?.checked_sub(1));
-                return self.parameter(
-                    number.ok_or_else(|| Fault::Syntax.because(format!("syntax error at or near \"{name}\"")))?,
-                );
-            }
-            SingleQuotedString(text) | EscapedStringLiteral(text) | UnicodeStringLiteral(text) => text,
-            DollarQuotedString(text) => &text.value,
-            other => return Err(unsupported(format!("the literal {other}"))),
-        };
-        match text.contains('\0') {
-            true => Err(Fault::Data.with_code("22021", "invalid byte sequence for encoding \"UTF8\": 0x00")),
-            false => Ok(Scalar::constant(Type::Unknown, text.as_str())),
-        }
-    }
-
-    pub(super) fn interval(&mut self, interval: &ast::Interval) -> Result<Scalar> {
-        let value = self.expression(&interval.value)?;
-        let unit = |field: &DateTimeField| field.to_string().to_lowercase().trim_end_matches('s').to_owned();
-        let Some(first) = interval.leading_field.as_ref().map(unit) else {
-            return self.convert(value, Type::Interval);
-        };
-        let value = self.convert(value, Type::Text)?;
-        let Some(Value::Text(text)) = value.value() else {
-            return Err(unsupported("a variable interval with a unit"));
-        };
-        let value = match &*first {
-            "year" | "month" | "day" | "hour" | "minute" | "second" => {
-                values::interval_with_fields(text, &first, &interval.last_field.as_ref().map_or(first.clone(), unit))?
-                    .into()
-            }
-            _ => values::from_text(Type::Interval, &format!("{text} {first}"), &self.runtime.session)?,
-        };
-        let precision = interval.fractional_seconds_precision.or(interval.leading_precision);
-        self.cast(
-            Scalar::constant(Type::Interval, value),
-            Type::Interval,
-            precision.iter().map(|it| *it as i64).collect(),
-        )
-    }
-
     fn logical(&mut self, kind: Kind, name: &str, arguments: &[&Expr]) -> Result<Scalar> {
         let operands = arguments
             .iter()
@@ -421,68 +372,6 @@ impl Binder<'_> {
         };
         Ok(Subquery::scalar(of, mode, relation, &mut self.next_id))
     }
-
-    /// Subscripts and fields, as in `t.tags[1]` or `(row).name`.
-    fn access(&mut self, root: &Expr, mut chain: &[AccessExpr]) -> Result<Scalar> {
-        let mut value = match root {
-            Expr::Identifier(first) => {
-                let mut path = vec![first.clone()];
-                while let [AccessExpr::Dot(Expr::Identifier(name)), rest @ ..] = chain {
-                    path.push(name.clone());
-                    chain = rest;
-                }
-                self.reference(&path)?
-            }
-            _ => self.expression(root)?,
-        };
-        for (at, access) in chain.iter().enumerate() {
-            value = match access {
-                AccessExpr::Dot(Expr::Identifier(name)) => self.field(value, &normalized(name))?,
-                AccessExpr::Subscript(_)
-                    if value.of.element().is_some() && at > 0 && matches!(chain[at - 1], AccessExpr::Subscript(_)) =>
-                {
-                    return Err(unsupported("an array with several dimensions"));
-                }
-                AccessExpr::Subscript(Subscript::Index { index }) => {
-                    let index = self.expression(index)?;
-                    let is_position = value.of != Type::Jsonb || index.of.category() == 'N';
-                    let operands = vec![
-                        value,
-                        if is_position {
-                            self.convert(index, Type::Int4)?
-                        } else {
-                            index
-                        },
-                    ];
-                    self.call("[]", operands)?
-                }
-                AccessExpr::Subscript(Subscript::Slice {
-                    lower_bound,
-                    upper_bound,
-                    stride: None,
-                }) => {
-                    let mut bound = |bound: &Option<Expr>, default: i32| match bound {
-                        Some(bound) => self.expression(bound).and_then(|bound| self.convert(bound, Type::Int4)),
-                        None => Ok(Scalar::constant(Type::Int4, default)),
-                    };
-                    let operands = vec![value, bound(lower_bound, i32::MIN)?, bound(upper_bound, i32::MAX)?];
-                    self.call("[:]", operands)?
-                }
-                other => return Err(unsupported(format!("the access {other}"))),
-            };
-        }
-        Ok(value)
-    }
-
-    pub(super) fn field(&mut self, mut record: Scalar, name: &str) -> Result<Scalar> {
-        let fields = self.fields_of(&record).unwrap_or_default();
-        let missing = || Fault::NoColumn.because(format!("could not identify column \"{name}\" in type {}", record.of));
-        let at = fields.iter().position(|(field, _)| field == name).ok_or_else(missing)?;
-        Ok(match record.kind {
-            Kind::Record(_) => record.operands.swap_remove(at),
-            _ => Scalar::new(fields[at].1, Kind::Field(at), [record]),
-        })
-    }
 }
 
 pub(super) fn require_single_row(scalar: &Scalar, clause: &str) -> Result<()> {
@@ -499,28 +388,4 @@ pub(super) fn array_of(element: Type) -> Result<Type> {
     element
         .array()
         .ok_or_else(|| unsupported("an array with several dimensions"))
-}
-
-/// A minus belongs to its number, so that `-2147483648` is an `integer`.
-fn signed_number(expression: &Expr) -> Option<String> {
-    match expression {
-        Expr::Value(ast::ValueWithSpan {
-            value: ast::Value::Number(digits, false),
-            ..
-        }) => Some(digits.clone()),
-        Expr::Nested(inner) => signed_number(inner),
-        Expr::UnaryOp {
-            op: UnaryOperator::Minus,
-            expr,
-        } => signed_number(expr).map(|text| text.strip_prefix('-').map_or_else(|| format!("-{text}"), str::to_owned)),
-        _ => None,
-    }
-}
-
-fn number(text: &str) -> Result<Scalar> {
-    Ok(match text.parse::<i64>() {
-        Ok(number) if i32::try_from(number).is_ok() => Scalar::constant(Type::Int4, number),
-        Ok(number) => Scalar::constant(Type::Int8, number),
-        Err(_) => Scalar::constant(Type::Numeric, Numeric::parse(text)?),
-    })
 }

@@ -269,9 +269,12 @@ impl Binder<'_> {
                 take_column(&mut right.1, &name, "right")?,
             );
             conditions.push(self.operator("=", one.value.clone(), other.value.clone())?);
+            let types = [one.value.of, other.value.of];
             let (of, mut both) = self.unify(vec![one.value, other.value], "JOIN/USING")?;
             let value = match kind {
                 JoinType::Full => Scalar::new(of, Kind::Coalesce, both),
+                // The side that needs no conversion.
+                JoinType::Inner => both.remove(usize::from(types[0] != of && types[1] == of)),
                 _ => both.remove(usize::from(kind == JoinType::Right)),
             };
             columns.push(Named {

@@ -3,6 +3,7 @@
 //! Invariant: syntax that is not handled here is an error, never ignored. Binding does no I/O: it asks for each table that it lacks.
 //! [`extensions`] has all that is accepted although PostgreSQL rejects it.
 
+mod access;
 mod aggregate;
 mod call;
 mod coerce;
@@ -11,6 +12,7 @@ mod expression;
 mod extensions;
 mod from;
 mod group;
+mod literal;
 mod names;
 mod query;
 mod scope;

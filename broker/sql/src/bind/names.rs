@@ -1,7 +1,7 @@
 //! Identifiers, type names, and the names of result columns.
 
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, DataType, Expr, Ident, ObjectName, SelectItem, SetExpr, TrimWhereField,
+    AccessExpr, BinaryOperator, DataType, Expr, Ident, ObjectName, SelectItem, SetExpr, TrimWhereField,
 };
 use values::Type;
 
@@ -106,6 +106,10 @@ fn strong_name(expression: &Expr) -> Option<String> {
         Expr::Case { else_result, .. } => return strong_name(else_result.as_ref()?),
         Expr::Subquery(query) => return first_column(&query.body),
         Expr::Exists { negated: false, .. } => "exists",
+        Expr::BinaryOp {
+            op: BinaryOperator::Overlaps,
+            ..
+        } => "overlaps",
         Expr::Array(_) => "array",
         Expr::Tuple(_) => "row",
         Expr::Extract { .. } => "extract",
@@ -124,7 +128,7 @@ fn strong_name(expression: &Expr) -> Option<String> {
 
 fn weak_name(expression: &Expr) -> Option<String> {
     let of = match expression {
-        Expr::Nested(inner) => return weak_name(inner),
+        Expr::Nested(inner) | Expr::CompoundFieldAccess { root: inner, .. } => return weak_name(inner),
         Expr::Case { .. } => return Some("case".to_owned()),
         Expr::Cast { data_type: of, .. } => data_type(of).ok()?.0,
         Expr::TypedString(literal) => data_type(&literal.data_type).ok()?.0,

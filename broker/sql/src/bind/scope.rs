@@ -130,14 +130,21 @@ impl Binder<'_> {
         if self.range(path).is_ok() {
             return self.whole_row(path);
         }
-        let name = &path[path.len() - 1..];
-        if let Some(scope) = self
+        let (table, name) = path.split_at(path.len() - 1);
+        let range = self.range(table).ok().filter(|_| !table.is_empty());
+        let is_meant = |it: &&Named| {
+            table.is_empty() || range.is_some_and(|range| range.is_scalar && range.columns[0].value == it.value)
+        };
+        let fallbacks: Vec<_> = self
             .scopes
             .last()
-            .filter(|scope| path.len() == 1 || scope.range(&path[..1]).is_some())
-            && let Some(fallback) = find(&scope.fallbacks, name, false)?
-        {
-            return self.copy(&fallback.value.clone());
+            .iter()
+            .flat_map(|scope| &scope.fallbacks)
+            .filter(is_meant)
+            .cloned()
+            .collect();
+        if let Some(fallback) = find(&fallbacks, name, false)? {
+            return self.copy(&fallback.value);
         }
         let name = path.iter().map(normalized).collect::<Vec<_>>().join(".");
         let advice = "To read a field that the sampled rows lack, use value ->> 'NAME'.";

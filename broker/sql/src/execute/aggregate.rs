@@ -1,6 +1,5 @@
 //! Adapts row-wise aggregates to DataFusion, and adds `DISTINCT`, `ORDER BY`, `FILTER` and moving window frames to them.
 
-use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
@@ -20,46 +19,6 @@ use super::{Runtime, arrays};
 use crate::Result;
 use crate::tree::{AggregateCall, Direction, Scalar, Shared};
 
-const ELEMENT: &[Type] = &[Type::AnyElement];
-pub(crate) static MIN: Aggregate = Aggregate::new("min", ELEMENT, Type::AnyElement, || choose(|order| order.is_le()));
-pub(crate) static MAX: Aggregate = Aggregate::new("max", ELEMENT, Type::AnyElement, || choose(|order| order.is_ge()));
-pub(crate) static FIRST: Aggregate =
-    Aggregate::new("first_value", ELEMENT, Type::AnyElement, || choose(|_| false)).strict_in(0);
-pub(crate) static LAST: Aggregate =
-    Aggregate::new("last_value", ELEMENT, Type::AnyElement, || choose(|_| true)).strict_in(0);
-
-/// Keeps one value. `replaces` decides by how the next value compares with it.
-struct Choice {
-    replaces: fn(Ordering) -> bool,
-    chosen: Option<(Value, usize)>,
-}
-
-fn choose(replaces: fn(Ordering) -> bool) -> Box<dyn values::Accumulator> {
-    Box::new(Choice { replaces, chosen: None })
-}
-
-impl values::Accumulator for Choice {
-    fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> values::Result<()> {
-        let next = &arguments[0];
-        if self
-            .chosen
-            .as_ref()
-            .is_none_or(|(chosen, _)| (self.replaces)(values::compare(call.returns, next, chosen)))
-        {
-            self.chosen = Some((next.clone(), next.size()));
-        }
-        Ok(())
-    }
-
-    fn result(&self, _: &Call<'_>) -> values::Result<Value> {
-        Ok(self.chosen.as_ref().map(|(value, _)| value.clone()).into())
-    }
-
-    fn size(&self) -> usize {
-        self.chosen.as_ref().map_or(0, |(_, size)| *size)
-    }
-}
-
 /// One call. Its columns are the arguments, the sort keys, and the filter.
 pub(super) struct Rowwise {
     aggregate: &'static Aggregate,
@@ -76,7 +35,9 @@ pub(super) struct Rowwise {
 /// The state of one group.
 struct Group {
     state: Box<dyn values::Accumulator>,
-    /// Kept instead if they must be sorted, or can leave a window frame. Skipped rows are empty.
+    /// The state is not current, and the result is computed from the rows.
+    is_stale: bool,
+    /// Kept if they must be sorted, or can leave a window frame. Skipped rows are empty.
     rows: VecDeque<Vec<Value>>,
     row_bytes: usize,
 }
@@ -117,6 +78,7 @@ impl Rowwise {
     fn start(&self) -> Group {
         Group {
             state: (self.aggregate.start)(),
+            is_stale: self.is_sorted(),
             rows: VecDeque::new(),
             row_bytes: 0,
         }
@@ -147,14 +109,15 @@ impl Rowwise {
         if is_sliding || (self.is_sorted() && !row.is_empty()) {
             group.row_bytes += row_bytes(row);
             group.rows.push_back(row.to_vec());
-        } else if !row.is_empty() {
+        }
+        if !row.is_empty() && !group.is_stale {
             group.state.add(row, &self.call())?;
         }
         Ok(())
     }
 
     fn result(&self, group: &Group) -> Result<Value> {
-        if group.rows.is_empty() {
+        if !group.is_stale {
             return Ok(group.state.result(&self.call())?);
         }
         self.runtime.check_awaited()?;
@@ -276,6 +239,7 @@ impl Accumulator for Single {
     fn retract_batch(&mut self, columns: &[ArrayRef]) -> Planned<()> {
         for row in self.group.rows.drain(..columns[0].len()) {
             self.group.row_bytes -= row_bytes(&row);
+            self.group.is_stale = self.group.is_stale || !(row.is_empty() || self.group.state.remove(&row));
         }
         Ok(())
     }

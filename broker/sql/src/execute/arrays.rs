@@ -30,6 +30,8 @@ pub(crate) fn layout(of: Type) -> DataType {
 
 pub(crate) fn get(array: &dyn Array, of: Type, row: usize) -> Result<Value> {
     Ok(match array.data_type() {
+        // The optimizer tests conditions with columns of this type.
+        DataType::Null => Value::Null,
         _ if array.is_null(row) => Value::Null,
         DataType::Boolean => array.as_boolean().value(row).into(),
         DataType::Int64 => array.as_primitive::<Int64Type>().value(row).into(),

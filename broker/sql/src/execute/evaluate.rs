@@ -28,9 +28,10 @@ impl Evaluator<'_> {
                 let value = values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session)?;
                 self.checked(values::apply_modifiers(value, scalar.of, modifiers, session)?)?
             }
-            Kind::TryCast => {
-                values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session).unwrap_or_default()
-            }
+            Kind::TryCast => match values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session) {
+                Err(error) if error.code.starts_with("22") => Value::Null,
+                result => result?,
+            },
             Kind::JsonText => self.evaluate(&operands[0])?,
             Kind::Compare(comparison) => match (self.borrow(&operands[0])?, self.borrow(&operands[1])?) {
                 (left, right) if left.is_null() || right.is_null() => Value::Null,
@@ -105,6 +106,7 @@ impl Evaluator<'_> {
             Kind::In(keys) => self.is_in(keys.as_ref(), &operands[0], &operands[1])?,
             Kind::SortKey => match self.evaluate(&operands[0])? {
                 Value::Null => Value::Null,
+                Value::Float(number) => Value::Float(number + 0.0),
                 value => key(operands[0].of, &value).into(),
             },
             Kind::Subquery(subquery) => subquery.result(&self.all(operands)?, self.runtime)?.into_owned(),

@@ -56,7 +56,7 @@ impl Lowering<'_> {
                 let keys = scalars.iter().zip(directions);
                 let keys = keys.map(|(key, it)| {
                     Ok(self
-                        .scalar(&key.clone().comparable())?
+                        .scalar(&relation.inputs[0].sort_key(key))?
                         .sort(!it.is_descending, it.nulls_first))
                 });
                 input(0)?.sort(keys.collect::<Result<Vec<_>>>()?)?
@@ -170,7 +170,7 @@ impl Lowering<'_> {
                 self.function(&window.function, arguments, scalar.of, output, &mut operands)?;
             let keys = keys
                 .iter()
-                .map(|key| self.operand(key.clone().comparable(), output, &mut operands));
+                .map(|key| self.operand(relation.inputs[0].sort_key(key), output, &mut operands));
             let mut keys = keys.collect::<Result<Vec<_>>>()?;
             let order = keys.split_off(window.partitions).into_iter().zip(&window.order);
             let mut call = WindowFunction::new(function, arguments);

@@ -6,6 +6,7 @@
 
 mod aggregate;
 pub(crate) mod arrays;
+mod choice;
 mod evaluate;
 mod in_order;
 mod join_cancellation;
@@ -17,7 +18,7 @@ mod runtime;
 mod subquery;
 mod window_memory;
 
-pub(crate) use aggregate::{FIRST, LAST, MAX, MIN};
+pub(crate) use choice::{FIRST, LAST, MAX, MIN};
 pub(crate) use library::LibraryCall;
 pub(crate) use runtime::Runtime;
 pub(crate) use subquery::SubqueryResults;

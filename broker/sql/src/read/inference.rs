@@ -188,17 +188,21 @@ async fn of_log(source: &dyn Source, topic: &Topic) -> Result<(InferredSchema, V
 
 async fn look(source: &dyn Source, topic: &Topic, wanted: Wanted) -> Result<InferredSchema> {
     let mut chunks = source.read(topic, wanted).await?;
-    let (mut shape, mut rows, mut bytes) = (InferredSchema::default(), 0, 0);
-    while rows < SAMPLE
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    while records.len() < SAMPLE
         && bytes < SAMPLE_BYTES
         && let Some(chunk) = chunks.try_next().await?
     {
-        let chunk = chunk.into_owned();
-        for record in chunk.iter().take(SAMPLE - rows) {
-            shape.look_at(record.json().unwrap_or_default(), &mut Vec::new());
-            bytes += record.size();
-        }
-        rows += chunk.len();
+        let taken = chunk.into_owned().into_iter().take(SAMPLE - records.len());
+        records.extend(taken.inspect(|record| bytes += record.size()));
     }
+    // A table returns its rows in hash order, which would change the order of its columns after a restart.
+    if topic.is_table {
+        records.sort_by(|one, other| one.key.cmp(&other.key));
+    }
+    let mut shape = InferredSchema::default();
+    records
+        .iter()
+        .for_each(|record| shape.look_at(record.json().unwrap_or_default(), &mut Vec::new()));
     Ok(shape)
 }

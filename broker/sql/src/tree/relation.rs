@@ -119,6 +119,27 @@ impl Relation {
         self.columns.iter().any(|column| column.id == id)
     }
 
+    /// A value by which DataFusion sorts this relation as PostgreSQL sorts it by `key`.
+    pub(crate) fn sort_key(&self, key: &Scalar) -> Scalar {
+        match key.kind {
+            // A topic has no negative zero, and an index can serve only a plain column.
+            Kind::Column(id) if self.is_scanned(id) => key.clone().comparable(),
+            _ if matches!(key.of, Type::Float4 | Type::Float8) => Scalar::new(key.of, Kind::SortKey, [key.clone()]),
+            _ => key.clone().comparable(),
+        }
+    }
+
+    fn is_scanned(&self, id: Id) -> bool {
+        let Some(at) = self.columns.iter().position(|column| column.id == id) else {
+            return false;
+        };
+        match self.op {
+            Op::Scan(_) => true,
+            Op::Project => matches!(self.scalars[at].kind, Kind::Column(id) if self.inputs[0].is_scanned(id)),
+            _ => self.inputs.iter().any(|input| input.is_scanned(id)),
+        }
+    }
+
     /// Visits every part of every scalar, except inside subqueries.
     pub(crate) fn visit<'r>(&'r self, each: &mut impl FnMut(&'r Scalar)) {
         self.scalars.iter().for_each(|scalar| scalar.visit(each));

@@ -66,6 +66,7 @@ pub(crate) enum Kind {
     },
     /// A value and an array. If the array is the same for all rows, this holds the sort keys of its elements.
     In(Option<Cache<HashSet<Vec<u8>>>>),
+    /// Bytes that order as the value does; for a float, the float without a negative zero.
     SortKey,
     /// The operands are its parameters or keys.
     Subquery(Shared<Subquery>),

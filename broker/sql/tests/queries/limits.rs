@@ -26,7 +26,7 @@ async fn nothing_but_topics_is_read_and_nothing_is_written() {
         ("select * from 'Cargo.toml'", Fault::NoTopic),
         ("set datafusion.runtime.memory_limit = '1T'", Fault::Invalid),
         ("select 1; select 2", Fault::Invalid),
-        ("select repeat('x', 2000000000)", Fault::TooLarge),
+        ("select repeat('x', 2000000000)", Fault::Memory),
     ] {
         assert_eq!(ask(&engine, &source, query).await.unwrap_err().fault, fault, "{query}");
     }
@@ -44,7 +44,19 @@ async fn the_deepest_query_is_answered_and_a_deeper_one_refused() {
     assert_eq!(rows(&engine, &source, &sum(199)).await, json!([[199]]));
     let brackets = format!("select {}1{}", "(".repeat(5_000), ")".repeat(5_000));
     let joins = format!("select 1 from t{}", ", t".repeat(5_000));
-    for query in [sum(2_490), sum(2_600), brackets, joins, " ".repeat(300_000)] {
+    let doubling = (1..40).map(|at| format!(", t{at} as (select 1 from t{0} a, t{0} b)", at - 1));
+    let doubling = format!("with t0 as (select 1){} select 1", doubling.collect::<String>());
+    let copies = (0..22).fold("1".to_owned(), |inner, _| format!("(({inner}, 1) < (g, 2))::int"));
+    let copies = format!("select {copies} from generate_series(1, 2) g");
+    for query in [
+        sum(2_490),
+        sum(2_600),
+        brackets,
+        joins,
+        doubling,
+        copies,
+        " ".repeat(300_000),
+    ] {
         assert_eq!(
             ask(&engine, &source, &query).await.unwrap_err().fault,
             Fault::TooLarge,
@@ -97,19 +109,19 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
     for (query, fault) in [
         (
             "select length(replace(repeat('a', 2000), 'a', repeat('a', 1000)))",
-            Fault::TooLarge,
+            Fault::Memory,
         ),
         (
             "select length(regexp_replace(repeat('a', 9000), 'a', repeat('a', 9000), 'g'))",
             Fault::Memory,
         ),
         (
-            "select max(length(lpad(value::text, 10000))) from generate_series(1, 9000)",
+            "select max(lpad(value::text, 10000)) from generate_series(1, 9000)",
             Fault::Memory,
         ),
         (
             "select levenshtein(repeat('a', 9000), repeat('b', 9000))",
-            Fault::Memory,
+            Fault::TooLarge,
         ),
         (
             "select max(n) from (select count(*) over () as n from generate_series(1, 9000000)) q",
@@ -119,7 +131,23 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
             "select max(n) from (select lag(value, 8000000) over () as n from generate_series(1, 9000000)) q",
             Fault::Memory,
         ),
-        ("select string_agg(s, '') over () from t", Fault::Unsupported),
+        (
+            "select string_agg('abcdefgh', '') over (order by g) from generate_series(1, 9000) g",
+            Fault::Memory,
+        ),
+        (
+            "select length(array_agg(g)::text) from generate_series(1, 9000000) g",
+            Fault::Memory,
+        ),
+        (
+            "select 0 not in (select g from generate_series(1, 9000000) g)",
+            Fault::Memory,
+        ),
+        ("select generate_series(1, 9000000)", Fault::Memory),
+        (
+            "select (select max(h) from generate_series(1, 9000000) h where h = g) from generate_series(1, 2) g",
+            Fault::Memory,
+        ),
     ] {
         assert_eq!(ask(&engine, &source, query).await.unwrap_err().fault, fault, "{query}");
     }
@@ -134,7 +162,7 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
         json!([[
             "aaaaaaaa1",
             null,
-            "aaaaaaaatrue",
+            "aaaaaaaat",
             "1-2",
             null,
             "bb",
@@ -152,10 +180,9 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
 async fn what_would_be_answered_wrongly_is_refused() {
     let (engine, source) = (Engine::new(LIMITS), Arc::new(Memory::default().table("t", "", ["{}"])));
     for query in [
-        "select 1 union all select 1 except all select 1 union select 2",
-        "select * from (select 1 intersect all select 1) q",
+        "select array[[1]]",
+        "with r as (select random()) select * from r, r s",
         "select * from t tablesample bernoulli(0)",
-        "select to_char(now(), 'YYYY-MM-DD')",
     ] {
         assert_eq!(
             ask(&engine, &source, query).await.unwrap_err().fault,
@@ -184,5 +211,22 @@ async fn a_long_join_gives_back_its_place_when_its_client_goes() {
             rows(&engine, &source, &join(5, "where a.value + b.value < 8")).await,
             json!([[7]])
         );
+    }
+}
+
+#[tokio::test]
+async fn an_endless_subquery_ends_when_its_client_goes() {
+    let (engine, source) = (
+        Engine::new(Limits { queries: 1, ..LIMITS }),
+        Arc::new(Memory::default()),
+    );
+    for query in [
+        format!("select ({ENDLESS})"),
+        format!("select (select ({ENDLESS} where value > g) + g) from generate_series(1, 2) g"),
+        "with recursive t (n) as (select 1 union all select n from t) select max(n) from t".to_owned(),
+    ] {
+        let left = tokio::time::timeout(Duration::from_millis(300), ask(&engine, &source, &query));
+        assert!(left.await.is_err(), "{query}");
+        assert_eq!(rows(&engine, &source, "select 1").await, json!([[1]]));
     }
 }

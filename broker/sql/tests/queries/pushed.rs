@@ -196,3 +196,28 @@ async fn explain_says_what_is_pushed() {
         assert!(plan.contains(said), "{query}: {plan}");
     }
 }
+
+#[tokio::test]
+async fn a_subquery_correlated_by_equality_reads_its_table_once() {
+    let values = (0..50).map(|at| json!({"n": at, "parent": at / 2}));
+    let (engine, source) = (Engine::new(LIMITS), Arc::new(Memory::default().table("t", "", values)));
+    for (query, expected) in [
+        ("select sum((select count(*) from t c where c.parent = t.n)) from t", 50),
+        (
+            "select sum((select n from t c where c.parent = t.n order by n desc limit 1)) from t",
+            625,
+        ),
+        (
+            "select count(*) from t where exists (select 1 from t c where c.parent = t.n and c.n > t.n)",
+            25,
+        ),
+        (
+            "select count(*) from t, lateral (select n from t c where c.parent = t.n) c",
+            50,
+        ),
+    ] {
+        source.read.store(0, Relaxed);
+        assert_eq!(rows(&engine, &source, query).await, json!([[expected]]), "{query}");
+        assert_eq!(source.read.load(Relaxed), 100, "{query}");
+    }
+}

@@ -55,6 +55,11 @@ pub trait Accumulator: Send + Sync {
     /// Adds the arguments of one row.
     fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> Result<()>;
 
+    /// Removes a row that was added, for a moving window frame. Returns false if that cannot be done exactly.
+    fn remove(&mut self, _arguments: &[Value]) -> bool {
+        false
+    }
+
     /// The result so far. More rows may follow.
     fn result(&self, call: &Call<'_>) -> Result<Value>;
 

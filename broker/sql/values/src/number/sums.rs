@@ -127,6 +127,16 @@ impl Accumulator for Sums {
         Ok(())
     }
 
+    fn remove(&mut self, a: &[Value]) -> bool {
+        // A numeric may have set the scale of the total.
+        let (Value::Int(integer), None) = (&a[0], &self.squares) else {
+            return false;
+        };
+        self.count -= 1;
+        self.total = self.total.sum(&Numeric::from(*integer).negate());
+        true
+    }
+
     fn result(&self, _: &Call<'_>) -> Result<Value> {
         Ok(if self.count == 0 { None } else { (self.finish)(self)? }.into())
     }

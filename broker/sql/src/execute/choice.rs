@@ -1,0 +1,45 @@
+//! The aggregates that return one of their values, for any type.
+
+use std::cmp::Ordering;
+
+use values::{Aggregate, Call, Type, Value};
+
+const ELEMENT: &[Type] = &[Type::AnyElement];
+pub(crate) static MIN: Aggregate = Aggregate::new("min", ELEMENT, Type::AnyElement, || choose(|order| order.is_le()));
+pub(crate) static MAX: Aggregate = Aggregate::new("max", ELEMENT, Type::AnyElement, || choose(|order| order.is_ge()));
+pub(crate) static FIRST: Aggregate =
+    Aggregate::new("first_value", ELEMENT, Type::AnyElement, || choose(|_| false)).strict_in(0);
+pub(crate) static LAST: Aggregate =
+    Aggregate::new("last_value", ELEMENT, Type::AnyElement, || choose(|_| true)).strict_in(0);
+
+/// Keeps one value. `replaces` decides by how the next value compares with it.
+struct Choice {
+    replaces: fn(Ordering) -> bool,
+    chosen: Option<(Value, usize)>,
+}
+
+fn choose(replaces: fn(Ordering) -> bool) -> Box<dyn values::Accumulator> {
+    Box::new(Choice { replaces, chosen: None })
+}
+
+impl values::Accumulator for Choice {
+    fn add(&mut self, arguments: &[Value], call: &Call<'_>) -> values::Result<()> {
+        let next = &arguments[0];
+        if self
+            .chosen
+            .as_ref()
+            .is_none_or(|(chosen, _)| (self.replaces)(values::compare(call.returns, next, chosen)))
+        {
+            self.chosen = Some((next.clone(), next.size()));
+        }
+        Ok(())
+    }
+
+    fn result(&self, _: &Call<'_>) -> values::Result<Value> {
+        Ok(self.chosen.as_ref().map(|(value, _)| value.clone()).into())
+    }
+
+    fn size(&self) -> usize {
+        self.chosen.as_ref().map_or(0, |(_, size)| *size)
+    }
+}
