@@ -3,14 +3,14 @@
 use super::Budget;
 use super::characters::lowercase;
 use crate::Type::{Bool, Bpchar, Bytea, Name, Text};
-use crate::{Call, Error, Function, Result, Value};
+use crate::{Call, Error, Function, Result, Type, Value};
 
 macro_rules! operators {
     ($($of:ident),*) => {&[$(
         Function::new("~~", &[$of, Text], Bool, |a, _| Ok(like(a)?.into())),
         Function::new("!~~", &[$of, Text], Bool, |a, _| Ok((!like(a)?).into())),
-        Function::new("~~*", &[$of, Text], Bool, |a, _| Ok(ilike(a)?.into())),
-        Function::new("!~~*", &[$of, Text], Bool, |a, _| Ok((!ilike(a)?).into())),
+        Function::new("~~*", &[$of, Text], Bool, |a, _| Ok(ilike(a, $of)?.into())),
+        Function::new("!~~*", &[$of, Text], Bool, |a, _| Ok((!ilike(a, $of)?).into())),
     )*]};
 }
 
@@ -30,12 +30,10 @@ fn like(a: &[Value]) -> Result<bool> {
     matches(a[0].text().as_bytes(), a[1].text().as_bytes(), true)
 }
 
-fn ilike(a: &[Value]) -> Result<bool> {
-    matches(
-        lowercase(a[0].text()).as_bytes(),
-        lowercase(a[1].text()).as_bytes(),
-        true,
-    )
+/// `name` has the collation `C`, in which only ASCII letters have a case.
+fn ilike(a: &[Value], of: Type) -> Result<bool> {
+    let fold = if of == Name { str::to_ascii_lowercase } else { lowercase };
+    matches(fold(a[0].text()).as_bytes(), fold(a[1].text()).as_bytes(), true)
 }
 
 /// After a mismatch, only the latest `%` needs to take one more character.

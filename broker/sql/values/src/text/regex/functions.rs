@@ -6,15 +6,15 @@ use super::search::{Groups, Search};
 use super::{Options, compiled};
 use crate::Type::{Array, Bool, Bpchar, Int4, Name, Text};
 use crate::text::{collect, length, like, prefix};
-use crate::{Call, Error, Function, Result, Value};
+use crate::{Call, Error, Function, Result, Type, Value};
 
 macro_rules! functions {
     ($($of:ident),*; $($name:literal $([$($argument:ident),*])+ -> $returns:expr, $body:expr;)*) => {&[
         $(
-            Function::new("~", &[$of, Text], Bool, |a, _| Ok(is_match(a, "")?.into())),
-            Function::new("!~", &[$of, Text], Bool, |a, _| Ok((!is_match(a, "")?).into())),
-            Function::new("~*", &[$of, Text], Bool, |a, _| Ok(is_match(a, "i")?.into())),
-            Function::new("!~*", &[$of, Text], Bool, |a, _| Ok((!is_match(a, "i")?).into())),
+            Function::new("~", &[$of, Text], Bool, |a, _| Ok(operator(a, $of, "")?.into())),
+            Function::new("!~", &[$of, Text], Bool, |a, _| Ok((!operator(a, $of, "")?).into())),
+            Function::new("~*", &[$of, Text], Bool, |a, _| Ok(operator(a, $of, "i")?.into())),
+            Function::new("!~*", &[$of, Text], Bool, |a, _| Ok((!operator(a, $of, "i")?).into())),
         )*
         $($(Function::new($name, &[Text, Text, $($argument),*], $returns, $body),)+)*
         Function::new("regexp_matches", &[Text, Text], Array(&Text), regexp_matches).set(&[]),
@@ -94,6 +94,18 @@ fn parameter(a: &[Value], at: usize, name: &str, min: i64) -> Result<i64> {
         ))),
         value => Ok(value),
     }
+}
+
+/// `name` has the collation `C`, in which cases and classes cover only ASCII.
+fn operator(a: &[Value], of: Type, flags: &str) -> Result<bool> {
+    let [text, pattern] = subject(a);
+    let uses_locale = || !flags.is_empty() || ["\\", "[:", "(?"].iter().any(|it| pattern.contains(it));
+    if of == Name && !(text.is_ascii() && pattern.is_ascii()) && uses_locale() {
+        return Err(Error::unsupported(
+            "this regular expression on a name with non-ASCII characters",
+        ));
+    }
+    is_match(a, flags)
 }
 
 fn is_match(a: &[Value], flags: &str) -> Result<bool> {
