@@ -97,6 +97,10 @@ select (json_each('{"a": 1, "b": 2}')).key, generate_series(1, generate_series(1
 select array[[1, 2], [3, 4]] --> refused
 select array(select qty from c order by key), array(select 1 where false), (1, 'a b', null), row(1), row()
 
+select key, r.* from c left join lateral jsonb_to_recordset('[{"a": 1, "b": {"x": "y"}}, {"a": "2", "b": null}]') r (a int, b jsonb, c text) on ok
+select key, r.* from c, json_to_record(value::json) r (qty numeric(5, 1), doc json, ts timestamp)
+select '[1,2]'::jsonb->-1, '[1,2]'::jsonb->>-1, 1>=-4, 1<>-1, 1<-+1, 2*-3, 1=-1, 1<=-1, 1+-1, 4/-2, 1>-1
+
 -- NULLs
 select null, null = null, null and false, null or true, 1 in (2, null), 1 not in (2, null), greatest(1, null), nullif(1, 1.0), nullif(1, 2.5)
 select (1, null) is null, (1, null) is not null, (null, null) is null, (1, null) = (2, 1), (1, null) < (1, 2), (1, 2) <> (1, null), 1 isnull, 1 notnull
@@ -170,6 +174,13 @@ select key from c order by key limit null offset 1.6
 select key from c limit -1
 select key from a order by key limit (select count(*) from c)
 
+select key from only a order by key offset (1) rows fetch next (1 + 1::int) rows only
+select key from a where qty = any (values (1), (3)) and name not ilike all (array['b%', 'x%']) or qty in (values (5))
+select key, (id, qty) = (select id, qty from c where c.key = a.key), (id, qty) < (select 3, 3) from a
+select (select count(*) from b where b.id = a.id), count(*) from a group by (select count(*) from b where b.id = a.id)
+select (select count(*) from b), (with b as (select 1) values ((select count(*) from b))) from c
+select make_interval(secs := 5)
+
 -- Aggregates and windows
 select ok, id, sum(qty), grouping(ok, id) from a group by rollup (ok, id)
 select count(*), grouping(ok) from a where false group by cube (ok)
@@ -195,4 +206,5 @@ select value ->> 'qty', doc -> 'tags' ->> 0, value -> 'qty' > '5', value ->> 'qt
 select round(price, 1), date_trunc('day', ts), ts > now(), substr(name, id) from a --> only Weir answers
 select ok, count(*) n, median(qty), approx_distinct(id), first_value(key order by qty) from a group by all having n > 1 --> only Weir answers
 select * exclude (doc), try_cast(name as int) from a qualify row_number() over (partition by id order by key) = 1 --> only Weir answers
+select id::boolean, ok::bigint, coalesce(name, qty), cbrt(qty), qty <=> id, count() over () from a --> only Weir answers
 select ends_with(name, 'b'), nvl(qty, 0), to_timestamp_millis(qty), date_bin('1 day', to_timestamp(ts)), from_unixtime(id) from a --> only Weir answers

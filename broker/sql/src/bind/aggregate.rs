@@ -71,6 +71,7 @@ impl Binder<'_> {
                 _ => self.expression(positional(argument)?)?,
             });
         }
+        arguments.extend((name == "count" && list.args.is_empty()).then(|| Scalar::truth(true)));
         let is_ordered_set = !function.within_group.is_empty();
         if is_ordered_set {
             if arguments.iter().any(Scalar::has_columns) {

@@ -97,6 +97,7 @@ impl Binder<'_> {
                 Ok(self.make(of, kind, operands))
             }
             ("nullif", [value, other]) => self.once(value.clone(), |this, value| this.null_if(value, other.clone())),
+            ("current_time", _) => Err(unsupported("current_time, unlike localtime,")),
             ("row", _) => self.record(operands),
             ("grouping", [_, ..]) if operands.len() < 32 => Ok(Scalar::new(Type::Int4, Kind::Grouping, operands)),
             ("pg_typeof", [value]) => {

@@ -40,7 +40,9 @@ impl Binder<'_> {
     }
 
     pub(super) fn cast(&mut self, scalar: Scalar, to: Type, modifiers: Vec<i64>) -> Result<Scalar> {
-        let converted = self.convert(scalar, to)?;
+        let converted = self
+            .inferred_cast(scalar, to)
+            .and_then(|scalar| self.convert(scalar, to))?;
         Ok(if modifiers.is_empty() {
             converted
         } else {
@@ -60,7 +62,7 @@ impl Binder<'_> {
 
     /// Converts the parts of a `CASE`, an array or the like to their common type.
     pub(super) fn unify(&mut self, scalars: Vec<Scalar>, context: &str) -> Result<(Type, Vec<Scalar>)> {
-        let to = common_type(scalars.iter().map(|scalar| scalar.of), context)?;
+        let to = self.inferred_common_type(&scalars, context)?;
         let converted = scalars.into_iter().map(|scalar| self.convert(scalar, to));
         Ok((to, converted.collect::<Result<_>>()?))
     }

@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use values::{Type, Value};
 
+use super::call::plain_arguments;
 use super::literal::{number, signed_number};
 use super::{Binder, invalid, names, unsupported};
 use crate::tree::{Kind, Mode, Scalar, Subquery};
@@ -66,8 +67,13 @@ impl Binder<'_> {
             Expr::BinaryOp { left, op, right } => match op {
                 BinaryOperator::And => self.logical(Kind::And, "AND", &[left, right]),
                 BinaryOperator::Or => self.logical(Kind::Or, "OR", &[left, right]),
+                BinaryOperator::Spaceship => self.not_distinct(left, right),
                 _ => {
-                    let (left, right) = (self.row(left)?, self.row(right)?);
+                    let left = self.row(left)?;
+                    let right = match &**right {
+                        Expr::Subquery(query) if left.len() > 1 => self.subquery_row(query)?,
+                        _ => self.row(right)?,
+                    };
                     self.row_operator(&op.to_string(), left, right)
                 }
             },
@@ -289,6 +295,12 @@ impl Binder<'_> {
         escape: Option<&Expr>,
     ) -> Result<Scalar> {
         let pattern = match (is_any, pattern, escape) {
+            (false, Expr::Function(list), None) if matches!(&*names::last(&list.name), "all" | "some") => {
+                let [patterns] = plain_arguments(list)?[..] else {
+                    return Err(unsupported(list));
+                };
+                return self.quantified(value, operator, names::last(&list.name) == "all", patterns);
+            }
             (true, _, None) => return self.quantified(value, operator, false, pattern),
             (true, ..) => return Err(unsupported("LIKE ANY with ESCAPE")),
             (false, _, Some(escape)) => self.call_with("like_escape", &[pattern, escape])?,
@@ -363,14 +375,51 @@ impl Binder<'_> {
     }
 
     pub(super) fn subquery_value(&mut self, query: &ast::Query, mode: Mode) -> Result<Scalar> {
+        // A repeated subquery must be the same expression, so that it matches `GROUP BY` and `DISTINCT`.
+        let is_shared = self
+            .scopes
+            .last()
+            .is_some_and(|scope| scope.common_tables == self.common_tables.len());
+        let mut earlier = self
+            .scopes
+            .last()
+            .filter(|_| is_shared)
+            .into_iter()
+            .flat_map(|scope| &scope.subqueries);
+        if let Some((.., scalar)) = earlier.find(|(known, known_mode, _)| *known_mode == mode && known == query) {
+            return Ok(scalar.clone());
+        }
         let (relation, _) = self.subquery(query)?;
+        let is_repeatable = is_shared && !relation.is_volatile();
         let (of, relation) = match (mode, &relation.columns[..]) {
             (Mode::Exists, _) => (Type::Bool, self.project(relation, Vec::new())),
             (Mode::Array, [only]) => (array_of(only.of)?, relation),
             (_, [only]) => (only.of, relation),
             _ => return Err(Fault::Syntax.because("subquery must return only one column")),
         };
-        Ok(Subquery::scalar(of, mode, relation, &mut self.next_id))
+        let scalar = Subquery::scalar(of, mode, relation, &mut self.next_id);
+        if let Some(scope) = self.scopes.last_mut().filter(|_| is_repeatable) {
+            scope.subqueries.push((query.clone(), mode, scalar.clone()));
+        }
+        Ok(scalar)
+    }
+
+    /// The columns of a subquery's only row.
+    fn subquery_row(&mut self, query: &ast::Query) -> Result<Vec<Scalar>> {
+        let (relation, _) = self.subquery(query)?;
+        let columns = relation.columns.clone();
+        let record = self.record(columns.iter().map(|column| column.read()).collect())?;
+        let row = Subquery::scalar(
+            Type::Record,
+            Mode::Scalar,
+            self.project(relation, vec![record]),
+            &mut self.next_id,
+        );
+        Ok(columns
+            .iter()
+            .enumerate()
+            .map(|(at, it)| Scalar::new(it.of, Kind::Field(at), [row.clone()]))
+            .collect())
     }
 }
 

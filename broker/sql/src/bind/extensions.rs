@@ -8,12 +8,13 @@ use values::Type::{Float8, Int4, Int8, Json, Jsonb, Numeric, Text, TimestampTz, 
 use values::{Type, Value};
 
 use super::Binder;
+use super::coerce::common_type;
 use crate::Result;
 use crate::execute::LibraryCall;
 use crate::tree::{Kind, Scalar};
 
-/// DataFusion's scalar functions that PostgreSQL lacks.
-const LIBRARY_FUNCTIONS: &str = "contains date_format ends_with find_in_set from_unixtime instr isnan iszero levenshtein log2 nanvl \
+/// DataFusion's scalar functions that PostgreSQL lacks, and four whose last digit depends on the math library in both.
+const LIBRARY_FUNCTIONS: &str = "acosh asinh atanh cbrt contains date_format ends_with find_in_set from_unixtime instr isnan iszero levenshtein log2 nanvl \
     signum substr_index substring_index to_local_time to_time to_timestamp_micros to_timestamp_millis to_timestamp_nanos \
     to_timestamp_seconds to_unixtime";
 
@@ -66,7 +67,17 @@ impl Binder<'_> {
         let rules: [(bool, &[(Type, Type)]); 7] = [
             (is_json, &[(Text, Json), (Int8, Int4)]),
             (is_json, &[(Text, Jsonb), (Int8, Int4)]),
-            (is_time, &[(Text, TimestampTz)]),
+            (
+                is_time,
+                &[(
+                    Text,
+                    if name == "timezone" {
+                        TimestampTz
+                    } else {
+                        Type::Timestamp
+                    },
+                )],
+            ),
             (true, &[(Int8, Int4)]),
             (true, &[(Float8, Numeric), (Int8, Int4)]),
             (takes_text, &[(Int8, Text), (Int4, Text), (Float8, Text)]),
@@ -102,7 +113,21 @@ impl Binder<'_> {
         match (scalar.of, to) {
             (Text, Json | Jsonb) if scalar.kind == Kind::JsonText => self.convert(scalar.operands.remove(0), to),
             (Text, Json | Jsonb) => Ok(self.make(to, Kind::TryCast, [scalar])),
+            // A cast to `timestamp` would ignore an offset in the text.
+            (Text, Type::Timestamp) => self.convert(scalar, TimestampTz).and_then(|it| self.convert(it, to)),
             _ => self.convert(scalar, to),
+        }
+    }
+
+    /// The casts of a topic's columns that PostgreSQL lacks: between `bigint` and `boolean`, and to milliseconds since 1970.
+    pub(super) fn inferred_cast(&mut self, scalar: Scalar, to: Type) -> Result<Scalar> {
+        match (scalar.of, to) {
+            (Int8, Type::Bool) | (Type::Bool, Int8) if self.is_inferred(&scalar) => self.convert(scalar, Int4),
+            (TimestampTz, Int8) if matches!(scalar.kind, Kind::Column(_)) => {
+                let seconds = self.call("extract", vec![Scalar::constant(Text, "epoch"), scalar])?;
+                self.call("*", vec![seconds, Scalar::constant(Int4, 1_000)])
+            }
+            _ => Ok(scalar),
         }
     }
 
@@ -125,6 +150,16 @@ impl Binder<'_> {
                 }
                 _ => None,
             })
+    }
+
+    /// A field with mixed types is `text`, so inferred text combines with numbers and booleans as text.
+    pub(super) fn inferred_common_type(&self, scalars: &[Scalar], context: &str) -> Result<Type> {
+        let has_text = scalars.iter().any(|it| it.of == Text && it.value().is_none());
+        let is_scalar = scalars
+            .iter()
+            .all(|it| matches!(it.of.category(), 'S' | 'N' | 'B' | 'X'));
+        common_type(scalars.iter().map(|it| it.of), context)
+            .or_else(|error| if has_text && is_scalar { Ok(Text) } else { Err(error) })
     }
 
     pub(super) fn try_cast(&mut self, value: &Expr, to: Type) -> Result<Scalar> {
@@ -153,8 +188,8 @@ impl Binder<'_> {
                 let stride = self.convert(stride.clone(), Type::Interval)?;
                 if !matches!(stride.value(), Some(Value::Interval(stride)) if stride.months != 0) {
                     let epoch = Scalar::constant(
-                        if time.of == Type::Timestamp {
-                            time.of
+                        if matches!(time.of, Type::Timestamp | Text) {
+                            Type::Timestamp
                         } else {
                             TimestampTz
                         },

@@ -1,9 +1,7 @@
 //! Binds `FROM`: tables, subqueries, functions and joins.
 
 use datafusion::logical_expr::JoinType;
-use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins,
-};
+use datafusion::sql::sqlparser::ast::{Ident, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins};
 use values::Type;
 
 use super::call::positional;
@@ -13,7 +11,7 @@ use super::{Binder, invalid, reject, unsupported};
 use crate::tree::{Kind, Mode, Op, Relation, Scalar, Subquery};
 use crate::{Fault, Result};
 
-type Source = (Relation, Scope);
+pub(super) type Source = (Relation, Scope);
 
 impl Binder<'_> {
     pub(super) fn from(&mut self, items: &[TableWithJoins]) -> Result<Source> {
@@ -149,94 +147,6 @@ impl Binder<'_> {
         }
     }
 
-    fn function_source(
-        &mut self,
-        name: &str,
-        arguments: &[&Expr],
-        has_ordinality: bool,
-        alias: Option<&TableAlias>,
-    ) -> Result<Source> {
-        let arguments = arguments
-            .iter()
-            .map(|argument| self.row_expression(argument, "functions in FROM"))
-            .collect::<Result<Vec<_>>>()?;
-        let results = match name {
-            "unnest" => arguments
-                .into_iter()
-                .map(|array| self.call(name, vec![array]))
-                .collect::<Result<_>>()?,
-            _ => vec![self.named_call(name, arguments)?],
-        };
-        let (mut columns, mut is_scalar) = (Vec::new(), results.len() == 1 && !has_ordinality);
-        let default_name = alias
-            .filter(|_| results.len() == 1)
-            .map_or(name.to_owned(), |alias| normalized(&alias.name));
-        for value in results {
-            match &value.kind {
-                Kind::Record(names) => {
-                    is_scalar = false;
-                    columns.extend(
-                        names
-                            .iter()
-                            .cloned()
-                            .zip(value.operands)
-                            .map(|(name, value)| Named { name, value }),
-                    );
-                }
-                _ if value.of == Type::Record => {
-                    return Err(unsupported("a function in FROM that returns records of unknown type"));
-                }
-                Kind::Function(call) if call.function.columns.len() == 1 => columns.push(Named {
-                    name: call.function.columns[0].0.to_owned(),
-                    value,
-                }),
-                _ => columns.push(Named {
-                    name: default_name.clone(),
-                    value,
-                }),
-            }
-        }
-        let mut values: Vec<_> = columns.iter_mut().map(|column| &mut column.value).collect();
-        let mut relation = self.expand_sets(Relation::unit(), &mut values);
-        let number = relation
-            .columns
-            .last()
-            .map_or(Scalar::constant(Type::Int8, 1), |number| number.read());
-        // Each becomes a column, so that an outer join makes it NULL.
-        let computed = values
-            .into_iter()
-            .filter(|value| !value.contains(|kind| matches!(kind, Kind::Column(id) if relation.has(*id))));
-        let computed: Vec<_> = computed
-            .map(|value| {
-                let (column, scalar) = self.column_for(value.clone());
-                *value = column.read();
-                (column, scalar)
-            })
-            .collect();
-        if !computed.is_empty() {
-            reject([(
-                has_ordinality,
-                "WITH ORDINALITY for a function that does not return a set",
-            )])?;
-            relation = relation.extend(computed);
-        }
-        // Released versions called this column `value`.
-        let fallbacks = Vec::from_iter((name == "generate_series").then(|| Named {
-            name: "value".to_owned(),
-            ..columns[0].clone()
-        }));
-        columns.extend(has_ordinality.then(|| Named {
-            name: "ordinality".to_owned(),
-            value: number,
-        }));
-        let mut scope = Scope {
-            fallbacks,
-            ..aliased(columns, name.to_owned(), alias)?
-        };
-        scope.ranges[0].is_scalar = is_scalar;
-        Ok((relation, scope))
-    }
-
     fn join(
         &mut self,
         mut left: Source,
@@ -355,7 +265,7 @@ fn source(relation: Relation, names: Vec<String>, name: String, alias: Option<&T
     Ok((relation, scope))
 }
 
-fn aliased(mut columns: Vec<Named>, name: String, alias: Option<&TableAlias>) -> Result<Scope> {
+pub(super) fn aliased(mut columns: Vec<Named>, name: String, alias: Option<&TableAlias>) -> Result<Scope> {
     let mut names: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
     rename(&mut names, alias)?;
     columns

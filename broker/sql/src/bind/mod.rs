@@ -11,6 +11,7 @@ mod compare;
 mod expression;
 mod extensions;
 mod from;
+mod from_function;
 mod group;
 mod literal;
 mod names;

@@ -207,7 +207,7 @@ impl Binder<'_> {
     }
 
     fn set_operation(&mut self, op: SetOperator, is_all: bool, left: Output, right: Output) -> Result<Output> {
-        let (names, types) = (left.names(), matching_types(op, &left, &right)?);
+        let (names, types) = (left.names(), self.matching_types(op, &left, &right)?);
         if op != SetOperator::Union || !is_all {
             types.iter().try_for_each(|of| require_order(*of))?;
         }
@@ -255,6 +255,16 @@ impl Binder<'_> {
             false => groups.filter(self.operator(">", copies, number(0))?),
         };
         Ok(Output::new(relation, names))
+    }
+
+    fn matching_types(&self, op: SetOperator, left: &Output, right: &Output) -> Result<Vec<Type>> {
+        if left.columns.len() != right.columns.len() {
+            return Err(Fault::Syntax.because(format!("each {op} query must have the same number of columns")));
+        }
+        let pairs = left.columns.iter().zip(&right.columns);
+        pairs
+            .map(|(left, right)| self.inferred_common_type(&[left.value.clone(), right.value.clone()], &op.to_string()))
+            .collect()
     }
 
     fn common_table(&mut self, table: &Cte, may_recurse: bool) -> Result<CommonTable> {
@@ -320,7 +330,7 @@ impl Binder<'_> {
                 "a recursive query must use itself once, and not within a subquery",
             ));
         }
-        if matching_types(SetOperator::Union, &seed, &step)? != types {
+        if self.matching_types(SetOperator::Union, &seed, &step)? != types {
             return Err(invalid(
                 "42804",
                 "the types of a recursive query differ from those of its first term; cast that term",
@@ -369,14 +379,4 @@ fn is_all(quantifier: SetQuantifier) -> Result<bool> {
         SetQuantifier::Distinct | SetQuantifier::None => Ok(false),
         other => Err(unsupported(other)),
     }
-}
-
-fn matching_types(op: SetOperator, left: &Output, right: &Output) -> Result<Vec<Type>> {
-    if left.columns.len() != right.columns.len() {
-        return Err(Fault::Syntax.because(format!("each {op} query must have the same number of columns")));
-    }
-    let pairs = left.columns.iter().zip(&right.columns);
-    pairs
-        .map(|(left, right)| common_type([left.value.of, right.value.of], &op.to_string()))
-        .collect()
 }

@@ -2,12 +2,12 @@
 //!
 //! Fields can be called `userId` or `address.zip`. If no column has a name as SQL reads it, they are found without quotes.
 
-use datafusion::sql::sqlparser::ast::{Ident, WindowSpec};
+use datafusion::sql::sqlparser::ast::{Ident, Query, WindowSpec};
 use values::Type;
 
 use super::names::{normalized, table_name};
 use super::{Binder, invalid};
-use crate::tree::{Kind, Scalar};
+use crate::tree::{Kind, Mode, Scalar};
 use crate::{Fault, Result};
 
 /// A column as a query sees it.
@@ -36,6 +36,9 @@ pub(super) struct Scope {
     pub(super) columns: Vec<Named>,
     /// Tried only if no column has the name.
     pub(super) fallbacks: Vec<Named>,
+    /// The subqueries bound so far, and how many `WITH` queries they could see.
+    pub(super) subqueries: Vec<(Query, Mode, Scalar)>,
+    pub(super) common_tables: usize,
     /// From the `WINDOW` clause.
     pub(super) windows: Vec<(String, WindowSpec)>,
 }
@@ -101,6 +104,7 @@ pub(super) fn find<'c>(columns: &'c [Named], path: &[Ident], is_exact: bool) -> 
 
 impl Binder<'_> {
     pub(super) fn in_scope<T>(&mut self, scope: &mut Scope, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        (scope.subqueries, scope.common_tables) = (Vec::new(), self.common_tables.len());
         self.scopes.push(std::mem::take(scope));
         let result = work(self);
         *scope = self.scopes.pop().expect("scopes are balanced");

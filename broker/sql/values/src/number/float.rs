@@ -42,7 +42,7 @@ pub(super) const UNARY: &[Function] = unary![
     "sign" => |x| Ok(f64::from(i8::from(x > 0.0) - i8::from(x < 0.0))),
     "sqrt" | "|/" => |x| if x < 0.0 { Err(negative_root()) } else { Ok(x.sqrt()) },
     // Rust's cube root differs from the C library's in the last digit.
-    "cbrt" | "||/" => |_| Err(Error::unsupported("the cube root, other than as power(x, 1.0 / 3),")),
+    "||/" => |_| Err(Error::unsupported("the operator ||/, unlike cbrt,")),
     "exp" => |x| checked(x.exp(), x.is_infinite(), x.is_infinite()),
     "ln" => |x| logarithm(x, f64::ln),
     "log" | "log10" => |x| logarithm(x, f64::log10),

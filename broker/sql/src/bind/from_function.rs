@@ -1,0 +1,148 @@
+//! Binds functions in `FROM`.
+
+use datafusion::sql::sqlparser::ast::{DataType, Expr, TableAlias};
+use values::Type;
+
+use super::from::{Source, aliased};
+use super::names::{self, normalized};
+use super::scope::{Named, Scope};
+use super::{Binder, reject, unsupported};
+use crate::tree::{Kind, Relation, Scalar};
+use crate::{Fault, Result};
+
+impl Binder<'_> {
+    pub(super) fn function_source(
+        &mut self,
+        name: &str,
+        arguments: &[&Expr],
+        has_ordinality: bool,
+        alias: Option<&TableAlias>,
+    ) -> Result<Source> {
+        let arguments = arguments
+            .iter()
+            .map(|argument| self.row_expression(argument, "functions in FROM"))
+            .collect::<Result<Vec<_>>>()?;
+        let mut alias = alias.cloned();
+        let results = match name {
+            "json_to_record" | "jsonb_to_record" | "json_to_recordset" | "jsonb_to_recordset" => {
+                let definitions = alias.iter_mut().flat_map(|alias| &mut alias.columns);
+                let definitions = definitions
+                    .map(|it| Some((normalized(&it.name), it.data_type.take()?)))
+                    .collect::<Option<Vec<_>>>();
+                vec![self.json_record(name, arguments, definitions.unwrap_or_default())?]
+            }
+            "unnest" => arguments
+                .into_iter()
+                .map(|array| self.call(name, vec![array]))
+                .collect::<Result<_>>()?,
+            _ => vec![self.named_call(name, arguments)?],
+        };
+        let (mut columns, mut is_scalar) = (Vec::new(), results.len() == 1 && !has_ordinality);
+        let alias = alias.as_ref();
+        let default_name = alias
+            .filter(|_| results.len() == 1)
+            .map_or(name.to_owned(), |alias| normalized(&alias.name));
+        for value in results {
+            match &value.kind {
+                Kind::Record(names) => {
+                    is_scalar = false;
+                    columns.extend(
+                        names
+                            .iter()
+                            .cloned()
+                            .zip(value.operands)
+                            .map(|(name, value)| Named { name, value }),
+                    );
+                }
+                _ if value.of == Type::Record => {
+                    return Err(unsupported("a function in FROM that returns records of unknown type"));
+                }
+                Kind::Function(call) if call.function.columns.len() == 1 => columns.push(Named {
+                    name: call.function.columns[0].0.to_owned(),
+                    value,
+                }),
+                _ => columns.push(Named {
+                    name: default_name.clone(),
+                    value,
+                }),
+            }
+        }
+        let mut values: Vec<_> = columns.iter_mut().map(|column| &mut column.value).collect();
+        let mut relation = self.expand_sets(Relation::unit(), &mut values);
+        let number = relation
+            .columns
+            .last()
+            .map_or(Scalar::constant(Type::Int8, 1), |number| number.read());
+        // Each becomes a column, so that an outer join makes it NULL.
+        let computed = values
+            .into_iter()
+            .filter(|value| !value.contains(|kind| matches!(kind, Kind::Column(id) if relation.has(*id))));
+        let computed: Vec<_> = computed
+            .map(|value| {
+                let (column, scalar) = self.column_for(value.clone());
+                *value = column.read();
+                (column, scalar)
+            })
+            .collect();
+        if !computed.is_empty() {
+            reject([(
+                has_ordinality,
+                "WITH ORDINALITY for a function that does not return a set",
+            )])?;
+            relation = relation.extend(computed);
+        }
+        // Released versions called this column `value`.
+        let fallbacks = Vec::from_iter((name == "generate_series").then(|| Named {
+            name: "value".to_owned(),
+            ..columns[0].clone()
+        }));
+        columns.extend(has_ordinality.then(|| Named {
+            name: "ordinality".to_owned(),
+            value: number,
+        }));
+        let mut scope = Scope {
+            fallbacks,
+            ..aliased(columns, name.to_owned(), alias)?
+        };
+        scope.ranges[0].is_scalar = is_scalar;
+        Ok((relation, scope))
+    }
+
+    /// The fields of an object, or of each object in an array, as the columns that the alias defines.
+    fn json_record(
+        &mut self,
+        name: &str,
+        arguments: Vec<Scalar>,
+        definitions: Vec<(String, DataType)>,
+    ) -> Result<Scalar> {
+        let (Ok([document]), false) = (<[_; 1]>::try_from(arguments), definitions.is_empty()) else {
+            return Err(Fault::Syntax.because(format!("{name} requires one argument and a column definition list")));
+        };
+        let of = if name.starts_with("jsonb") {
+            Type::Jsonb
+        } else {
+            Type::Json
+        };
+        let mut object = self.argument(document, of)?;
+        if name.ends_with("set") {
+            object = self.call(&format!("{of}_array_elements"), vec![object])?;
+        }
+        let (mut names, mut fields) = (Vec::new(), Vec::new());
+        for (name, data_type) in definitions {
+            let (to, modifiers) = names::data_type(&data_type)?;
+            // A cast would truncate a string, and would not read a JSON array.
+            let is_cast = to.element().is_none() && (to.category() != 'S' || modifiers.is_empty());
+            reject([(!is_cast, "an array or a string length in a column definition list")])?;
+            let operands = vec![self.copy(&object)?, Scalar::constant(Type::Text, name.as_str())];
+            let mut field = self.call("->>", operands.clone())?;
+            if matches!(to, Type::Json | Type::Jsonb) {
+                field = self
+                    .call("->", operands)?
+                    .only_if(Scalar::test(Kind::IsNull { negated: true }, [field]));
+            }
+            fields.push(self.cast(field, to, modifiers)?);
+            names.push(name);
+        }
+        Ok(Scalar::new(Type::Record, Kind::Record(names), fields))
+    }
+}
