@@ -1,4 +1,4 @@
-"""The suite of SQL: psql, psycopg and PostgreSQL's JDBC driver, at one node, a cluster and a secured broker. Its binary has the feature sql."""
+"""The suite of SQL: psql, drivers and libraries, at one node, a cluster and a secured broker. Its binary has the feature sql."""
 
 import json
 import os
@@ -34,6 +34,15 @@ ANSWERS = {
     f'select count(*), max(ms) from "{VIEWS}" where timestamp >= \'2023-11-14 22:20:00Z\'': "20|59\n",
     f'select count(*) from "{VIEWS}" v join users u on u.key = v.key where u.city = \'Oslo\'': "20\n",
 }
+
+# psql's commands, with a part of what each prints, and those that find nothing.
+LISTINGS = {
+    r"\d": "users", r"\d+": "users", r"\d+ users": "score|double precision||||plain", r"\d shop*": "timestamp with time zone", r"\dt+": "users",
+    r"\dtS": "pg_class", r"\d pg_class": "relname|name", r"\l": "weir|weir|UTF8", r"\l+": "pg_default", r"\dn": "public", r"\dn+": "public",
+    r"\du": "ana", r"\dp": "users", r"\db": "pg_default", r"\dT int8": "bigint", r"\df chr": "chr|text|integer|func", r"\da sum": "numeric",
+    r"\dconfig time*": "TimeZone|UTC",
+}
+NOTHING_TO_LIST = [rf"\d{letters}" for letters in ("i", "v", "m", "s", "E", "f", "T", "D", "x", "y", "P", "X", "Rp", "es", "dp", "O")]
 
 
 def _call(command: list[str], given: str = "", refusal: str = "", **environment: str) -> str:
@@ -83,10 +92,12 @@ def _catalogs(broker: Broker) -> str:
     _same(_psql(place, r"\dt"), f"public|{VIEWS}|table|weir\npublic|users|table|weir\n")
     columns = "key|text|||\ncity|text|||\nage|bigint|||\nscore|double precision|||\nactive|boolean|||\nvalue|text|||\n"
     _same(_psql(place, r"\d users"), columns)
-    for command, shown in {r"\d+ users": "score", r"\dt+": "users", r"\l": "weir", r"\dn": "public"}.items():
+    for command, shown in LISTINGS.items():
         if shown not in _psql(place, command):
             raise AssertionError(f"{command} does not show {shown}")
-    return r"\dt, \d, \l, \dn"
+    for command in NOTHING_TO_LIST:
+        _same((command, _psql(place, command).startswith(("public", "pg_"))), (command, False))
+    return f"{2 + len(LISTINGS) + len(NOTHING_TO_LIST)} commands"
 
 
 def _command(broker: Broker) -> str:
@@ -174,18 +185,33 @@ def _psycopg(name: str, broker: Broker) -> str:
     return _call([str(PYTHON), "-B", str(SOURCES / "driver.py"), name, _place(broker)])
 
 
-def _jdbc(broker: Broker) -> str:
+def _transcript(broker: Broker) -> str:
+    return _call([str(PYTHON), "-B", str(SOURCES / "transcript.py"), str(SOURCES / "session.txt"), _place(broker)])
+
+
+def _library(name: str, scheme: str, broker: Broker) -> str:
+    return _call([str(PYTHON), "-B", str(SOURCES / "libraries.py"), name, f"{scheme}://ana@{broker.bootstrap}/weir"])
+
+
+def _jdbc(name: str, broker: Broker) -> str:
     classes = f"{TARGET / 'jars'}/*:{TARGET / 'classes'}"
-    return _call([java.binary("java"), *java.SHORT_LIVED, "-cp", classes, "Jdbc", broker.bootstrap])
+    return _call([java.binary("java"), *java.SHORT_LIVED, "-Duser.timezone=UTC", "-cp", classes, "Jdbc", f"{broker.bootstrap}/weir", name])
 
 
 # The checks of a broker that `_fill` has filled.
 CHECKS: dict[str, Callable[[Broker], str]] = {
     "psql": _answers, "psql_catalogs": _catalogs, "command": _command,
     **{f"psycopg_{name}": partial(_psycopg, name) for name in ("types", "session", "grafana")},
-    "jdbc": _jdbc, "odd_rows": _odd_rows,
+    "jdbc": partial(_jdbc, "queries"), "jdbc_metadata": partial(_jdbc, "metadata"), "odd_rows": _odd_rows,
 }
-NOT_SCATTERED = {"it tests one broker's query slots, and reads no table": "leaving", "it configures its own broker": "secured"}
+# These ask the same of any cluster, so one broker is enough.
+CLIENTS: dict[str, Callable[[Broker], str]] = {
+    "session": _transcript, "asyncpg": partial(_library, "asyncpg", "postgresql"), "pandas": partial(_library, "pandas", "postgresql+psycopg"),
+    **{f"sqlalchemy_{driver}": partial(_library, "sqlalchemy", f"postgresql+{driver}") for driver in ("psycopg2", "psycopg")},
+    **{f"{tool}_queries": partial(_jdbc, tool) for tool in ("metabase", "dbeaver")},
+}
+NOT_SCATTERED = {"it tests a client, whose reads the other checks cover": ", ".join(CLIENTS),
+                 "it tests one broker's query slots, and reads no table": "leaving", "it configures its own broker": "secured"}
 
 
 def _run_scattered(pass_: Run, mode: str) -> None:
@@ -208,7 +234,7 @@ def _run(pass_: Run, _: Broker) -> None:
         return
     with Weir(pass_.directory / "sql", COMMON | {"weir.sql.max.queries": "1", "weir.sql.timeout.ms": str(2000 * SECONDS)}) as broker:
         _fill(broker)
-        for name, check in (CHECKS | {"leaving": _leaving}).items():
+        for name, check in (CHECKS | CLIENTS | {"leaving": _leaving}).items():
             pass_.check("sql", f"sql.{name}", lambda: check(broker))
     pass_.check("sql", "sql.cluster", lambda: _cluster(pass_.directory / "sql-cluster"))
     pass_.check("sql", "sql.secured", lambda: _secured(pass_.directory / "sql-secured"))
@@ -222,7 +248,7 @@ def _prepare() -> None:
 
     def python() -> None:
         run([sys.executable, "-m", "venv", "--clear", str(TARGET / "venv")], TARGET / "pip.log", "making a Python environment")
-        run([str(PYTHON), "-m", "pip", "install", "-q", "-r", str(requirements)], TARGET / "pip.log", "installing psycopg")
+        run([str(PYTHON), "-m", "pip", "install", "-q", "-r", str(requirements)], TARGET / "pip.log", "installing the Python clients")
 
     install.when_changed("sql-python", [requirements], python)
     install.when_changed("sql-jars", [pom], lambda: install.copy_jars(pom, TARGET / "jars"))
@@ -231,6 +257,6 @@ def _prepare() -> None:
 
 
 SUITES = [
-    Suite("sql", "SQL: psql, psycopg, JDBC", lambda: "this tree", _prepare, body=_run, restarts=False, is_by_hand=True,
+    Suite("sql", "SQL: psql, Python libraries, JDBC", lambda: "this tree", _prepare, body=_run, restarts=False, is_by_hand=True,
           scattered=_run_scattered, not_scattered=NOT_SCATTERED),
 ]

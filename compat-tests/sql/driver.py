@@ -1,13 +1,15 @@
 """Checks with psycopg, of the topics that harness/sql.py has filled: `driver.py CHECK CONNINFO`."""
 
+import select
 import sys
 import threading
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from ipaddress import IPv4Address
 from typing import Any
 
 import psycopg
-from psycopg import errors
+from psycopg import errors, pq
 
 Connection = psycopg.Connection[tuple[Any, ...]]
 
@@ -27,10 +29,10 @@ def expect(connection: Connection, query: str, rows: list[tuple[Any, ...]], valu
     assert found == rows, f"{query} with {values}, {how}: {found}"
 
 
-def refused(connection: Connection, query: str, error: type[psycopg.Error]) -> None:
+def refused(connection: Connection, query: str, error: type[psycopg.Error], values: list[Any] | None = None) -> None:
     """The query ends with this error."""
     try:
-        connection.execute(query)
+        connection.execute(query, values)
     except error:
         return
     raise AssertionError(f"{query} was answered")
@@ -48,6 +50,8 @@ def types(connection: Connection) -> None:
     connection.pgconn.prepare(b"open", b"select score from users where age = $1 and city = $2")
     described = connection.pgconn.describe_prepared(b"open")
     assert [described.param_type(0), described.param_type(1), described.ftype(0)] == [20, 25, 701], described.error_message
+    assert connection.pgconn.prepare(b"open", b"select 1").error_field(pq.DiagnosticField.SQLSTATE) == b"42P05"
+    refused(connection, "select %s", errors.FeatureNotSupported, [IPv4Address("127.0.0.1")])
     assert sum(1 for _ in connection.execute("select repeat('x', 1000) from generate_series(1, 6000)")) == 6000
 
 
@@ -76,12 +80,17 @@ def session(connection: Connection) -> None:
     refused(connection, ENDLESS, errors.QueryCanceled)
     connection.execute("reset statement_timeout")
     expect(connection, "select 1", [(1,)])
+    assert [connection.execute(query).statusmessage for query in ("show jit", "explain select 1")] == ["SHOW", "EXPLAIN"]
+    connection.execute("set idle_in_transaction_session_timeout = 1; begin")
+    select.select([connection], [], [], 300)
+    refused(connection, "select 1", psycopg.Error)
+    assert connection.closed
 
 
 def grafana(connection: Connection) -> None:
     """What its editor asks, and what its macros $__timeGroup and $__timeFilter become."""
     connection.execute("-- ping")
-    expect(connection, "SELECT current_setting('server_version_num')::int/100 as version", [(1400,)])
+    expect(connection, "SELECT current_setting('server_version_num')::int/100 as version", [(1500,)])
     expect(connection, "SELECT extversion FROM pg_extension WHERE extname = 'timescaledb'", [])
     expect(connection, f"""SELECT CASE WHEN {IN_PATH} THEN quote_ident(table_name) ELSE quote_ident(table_schema) || '.' || quote_ident(table_name)
         END AS "table" FROM information_schema.tables WHERE quote_ident(table_schema) NOT IN ('information_schema', 'pg_catalog')

@@ -11,6 +11,7 @@
 
 mod bind;
 mod catalog;
+mod command;
 mod encode;
 mod engine;
 mod error;

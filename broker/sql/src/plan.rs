@@ -24,12 +24,11 @@ pub(crate) async fn prepare(job: &Job) -> Result<(Bound, Arc<Runtime>)> {
         .iter()
         .filter_map(|parameter| str::from_utf8(parameter.bytes.as_ref()?).ok());
     mentions.literals.extend(texts.map(str::to_owned));
-    let catalog = Catalog::new(job.source.clone(), job.shared.shapes.clone(), job.settings.clone());
+    let now = now();
+    let catalog = Catalog::new(job.source.clone(), job.shared.shapes.clone(), job.settings.clone(), now);
     let session = Session {
         zone: job.settings.zone(),
-        now: SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| since.as_micros() as i64),
+        now: job.settings.transaction_start.unwrap_or(now),
         max_value_bytes: job.shared.max_value_bytes,
         objects: catalog.clone(),
     };
@@ -49,6 +48,12 @@ pub(crate) async fn prepare(job: &Job) -> Result<(Bound, Arc<Runtime>)> {
             }
         }
     }
+}
+
+/// The time, as a `timestamptz`.
+pub(crate) fn now() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.map_or(0, |since| since.as_micros() as i64)
 }
 
 async fn open(job: &Job, catalog: &Catalog, name: &TableName, mentions: &Mentions) -> Result<Table> {

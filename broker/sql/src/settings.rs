@@ -1,116 +1,213 @@
-//! What a session can SET and SHOW. None of it lifts a limit.
+//! What a session can SET and SHOW.
+//!
+//! Invariant: a value that would change an answer in PostgreSQL changes it here too, or is refused. No setting lifts a limit.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use values::Zone;
 
-use crate::{Fault, Result};
+use crate::{Error, Fault, Result};
 
 /// The release of PostgreSQL whose catalogs and protocol clients may count on.
-pub(crate) const VERSION: &str = "14.0";
-const LONGEST_VALUE: usize = 256;
+pub(crate) const VERSION: &str = "15.0";
+const MAX_VALUE_BYTES: usize = 256;
+/// Settings with a dot in their name, which applications define.
+const MAX_CUSTOM: usize = 32;
 
 /// What a setting can be set to.
 #[derive(Clone, Copy)]
 enum Rule {
-    /// What it is, also by these beginnings in lower case.
-    Stays(&'static [&'static str]),
-    /// Anything: it changes nothing here.
+    /// Its default.
+    Fixed,
     Any,
+    Bool,
+    /// Only `on`.
+    On,
+    /// Any boolean is accepted, since writes fail anyway.
+    ReadOnly,
+    OneOf(&'static [&'static str]),
+    Range(i64, i64),
+    Duration,
+    DateStyle,
+    Encoding,
+    SearchPath,
+    User,
     Zone,
-    Time,
 }
 
-const ISOLATION: Rule = Rule::Stays(&["read uncommitted"]);
+const ISOLATION: Rule = Rule::OneOf(&["read committed", "read uncommitted"]);
+#[rustfmt::skip]
+const MESSAGE_LEVELS: Rule = Rule::OneOf(&["debug5", "debug4", "debug3", "debug2", "debug1", "debug", "log", "info", "notice", "warning", "error"]);
 
-/// Name, default and rule. Clients are told the first [`TOLD`] unasked.
+/// Name, default and rule. The first [`REPORTED`] are sent to clients whenever they change.
+#[rustfmt::skip]
 const KNOWN: &[(&str, &str, Rule)] = &[
     ("application_name", "", Rule::Any),
-    ("client_encoding", "UTF8", Rule::Stays(&["utf-8", "unicode"])),
-    ("DateStyle", "ISO, MDY", Rule::Stays(&["iso"])),
-    ("integer_datetimes", "on", Rule::Stays(&[])),
-    ("IntervalStyle", "postgres", Rule::Stays(&[])),
-    ("is_superuser", "off", Rule::Stays(&[])),
-    ("server_encoding", "UTF8", Rule::Stays(&[])),
-    ("server_version", VERSION, Rule::Stays(&[])),
-    ("standard_conforming_strings", "on", Rule::Stays(&[])),
+    ("client_encoding", "UTF8", Rule::Encoding),
+    ("DateStyle", "ISO, MDY", Rule::DateStyle),
+    ("integer_datetimes", "on", Rule::On),
+    ("IntervalStyle", "postgres", Rule::Fixed),
+    ("is_superuser", "off", Rule::Fixed),
+    ("server_encoding", "UTF8", Rule::Fixed),
+    ("server_version", VERSION, Rule::Fixed),
+    ("session_authorization", "", Rule::User),
+    ("standard_conforming_strings", "on", Rule::On),
     ("TimeZone", "UTC", Rule::Zone),
-    ("bytea_output", "hex", Rule::Stays(&[])),
-    ("client_min_messages", "notice", Rule::Any),
+    ("bytea_output", "hex", Rule::Fixed),
+    ("client_min_messages", "notice", MESSAGE_LEVELS),
+    ("default_table_access_method", "heap", Rule::Fixed),
+    ("default_tablespace", "", Rule::Fixed),
     ("default_transaction_isolation", "read committed", ISOLATION),
-    (
-        "default_transaction_read_only",
-        "on",
-        Rule::Stays(&["off", "true", "false"]),
-    ),
-    ("extra_float_digits", "1", Rule::Any),
-    ("idle_in_transaction_session_timeout", "0", Rule::Any),
-    ("jit", "off", Rule::Any),
-    ("lock_timeout", "0", Rule::Any),
-    ("max_identifier_length", "255", Rule::Stays(&[])),
-    ("max_index_keys", "32", Rule::Stays(&[])),
-    ("role", "none", Rule::Stays(&[])),
-    ("search_path", "public", Rule::Any),
-    ("server_version_num", "140000", Rule::Stays(&[])),
-    ("statement_timeout", "0", Rule::Time),
+    ("default_transaction_read_only", "on", Rule::ReadOnly),
+    ("extra_float_digits", "1", Rule::Range(1, 3)),
+    ("idle_in_transaction_session_timeout", "0", Rule::Duration),
+    ("idle_session_timeout", "0", Rule::Duration),
+    ("lc_collate", "C.UTF-8", Rule::Fixed),
+    ("lc_ctype", "C.UTF-8", Rule::Fixed),
+    ("lc_monetary", "C.UTF-8", Rule::Fixed),
+    ("lc_numeric", "C.UTF-8", Rule::Fixed),
+    ("lc_time", "C.UTF-8", Rule::Fixed),
+    ("max_identifier_length", "255", Rule::Fixed),
+    ("max_index_keys", "32", Rule::Fixed),
+    ("role", "none", Rule::User),
+    ("search_path", "\"$user\", public", Rule::SearchPath),
+    ("server_version_num", "150000", Rule::Fixed),
+    ("statement_timeout", "0", Rule::Duration),
     ("transaction_isolation", "read committed", ISOLATION),
-    ("transaction_read_only", "on", Rule::Stays(&["off", "true", "false"])),
+    ("transaction_read_only", "on", Rule::ReadOnly),
+    // These concern plans, locks and writes, and cannot change an answer.
+    ("enable_seqscan", "on", Rule::Bool),
+    ("geqo", "on", Rule::Bool),
+    ("jit", "off", Rule::Bool),
+    ("lock_timeout", "0", Rule::Duration),
+    ("max_parallel_workers_per_gather", "2", Rule::Range(0, 1024)),
+    ("plan_cache_mode", "auto", Rule::OneOf(&["auto", "force_generic_plan", "force_custom_plan"])),
+    ("row_security", "on", Rule::Bool),
+    ("synchronous_commit", "on", Rule::OneOf(&["on", "off", "local", "remote_write", "remote_apply"])),
+    ("work_mem", "4MB", Rule::Any),
 ];
-const TOLD: usize = 10;
+const REPORTED: usize = 11;
+/// In milliseconds, largest first.
+const TIME_UNITS: [(&str, u64); 5] = [
+    ("d", 86_400_000),
+    ("h", 3_600_000),
+    ("min", 60_000),
+    ("s", 1_000),
+    ("ms", 1),
+];
 
-/// The settings of a session.
+/// The settings of a session, and what else a query must know of it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
-    zone: Option<Zone>,
-    set: BTreeMap<&'static str, String>,
+    zone: Zone,
+    values: BTreeMap<&'static str, String>,
+    custom: BTreeMap<String, String>,
     /// What the client has called the database. There is one.
     pub(crate) database: Option<String>,
+    pub(crate) user: String,
     /// The session's number.
     pub(crate) session: i32,
+    /// When the transaction began, as a `timestamptz`.
+    pub(crate) transaction_start: Option<i64>,
+    /// The calls of `set_config` in one query. The session applies them when that query ends.
+    pub(crate) requested: Arc<Mutex<Vec<Change>>>,
+}
+
+/// A `SET`.
+#[derive(Debug, Clone)]
+pub(crate) struct Change {
+    pub(crate) name: String,
+    /// Without one, the setting returns to its value at the session's start.
+    pub(crate) value: Option<String>,
+    /// It ends with the transaction.
+    pub(crate) is_local: bool,
+}
+
+/// A row of `pg_settings`.
+pub(crate) struct Description {
+    pub(crate) name: &'static str,
+    pub(crate) value: String,
+    pub(crate) default: &'static str,
+    pub(crate) unit: Option<&'static str>,
+    pub(crate) kind: &'static str,
 }
 
 impl Settings {
     pub(crate) fn get(&self, name: &str) -> Result<&str> {
-        let (name, default, _) = known(name)?;
-        Ok(self.set.get(name).map_or(default, String::as_str))
+        let Some((name, default, _)) = known(name) else {
+            let custom = self.custom.get(&name.to_ascii_lowercase());
+            return custom.map(String::as_str).ok_or_else(|| unknown(name));
+        };
+        match (self.values.get(name), name) {
+            (Some(value), _) => Ok(value),
+            (None, "transaction_isolation") => self.get("default_transaction_isolation"),
+            (None, "session_authorization") => Ok(&self.user),
+            (None, _) => Ok(default),
+        }
     }
 
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<()> {
-        let (name, default, rule) = known(name)?;
-        let lower = value.to_lowercase();
-        let problem = match rule {
-            _ if value.len() > LONGEST_VALUE => "the value is too long".to_owned(),
-            Rule::Stays(others)
-                if value.eq_ignore_ascii_case(default) || others.iter().any(|it| lower.starts_with(it)) =>
-            {
-                return Ok(());
+        if name.len().max(value.len()) > MAX_VALUE_BYTES {
+            return Err(Fault::TooLarge.because(format!("a setting's name or value exceeds {MAX_VALUE_BYTES} bytes")));
+        }
+        match known(name) {
+            Some((name, default, rule)) => {
+                let value = self.check(name, default, rule, value)?;
+                self.values.insert(name, value);
             }
-            Rule::Stays(_) => format!("it is always '{default}'"),
-            Rule::Zone => {
-                let name_of_zone = self.zone.insert(Zone::parse(value)?).name().to_owned();
-                return self.keep(name, &name_of_zone);
+            None if !is_custom(name) => return Err(unknown(name)),
+            None if self.custom.len() >= MAX_CUSTOM && self.get(name).is_err() => {
+                return Err(Fault::TooLarge.because(format!("a session can have {MAX_CUSTOM} custom settings")));
             }
-            Rule::Time if time(value).is_none() => "use a duration such as '500ms', '30s' or '5min'".to_owned(),
-            Rule::Any | Rule::Time => return self.keep(name, value),
-        };
-        Err(Fault::Unsupported.because(format!("cannot set {name} to '{value}': {problem}")))
-    }
-
-    fn keep(&mut self, name: &'static str, value: &str) -> Result<()> {
-        self.set.insert(name, value.to_owned());
+            None => _ = self.custom.insert(name.to_ascii_lowercase(), value.to_owned()),
+        }
         Ok(())
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        KNOWN
-            .iter()
-            .map(|(name, ..)| (*name, self.get(name).unwrap_or_default()))
+    /// `initial` has the values that a reset restores.
+    pub(crate) fn apply(&mut self, change: &Change, initial: &Settings) -> Result<()> {
+        let value = change.value.as_deref();
+        self.set(
+            &change.name,
+            value.or(initial.get(&change.name).ok()).unwrap_or_default(),
+        )
     }
 
-    /// Those that clients are told unasked.
-    pub(crate) fn told(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.all().take(TOLD)
+    /// Checks a change and notes it for the session. Returns the value that `SHOW` will return.
+    pub(crate) fn request(&self, change: Change) -> Result<String> {
+        let mut changed = self.clone();
+        changed.apply(&change, self)?;
+        let shown = changed.get(&change.name)?.to_owned();
+        self.requested.lock().push(change);
+        Ok(shown)
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = Description> {
+        let listed = KNOWN.iter().filter(|(.., rule)| !matches!(rule, Rule::User));
+        listed.map(|&(name, default, rule)| {
+            let value = self.get(name).unwrap_or_default();
+            let milliseconds = milliseconds(value).filter(|_| matches!(rule, Rule::Duration));
+            Description {
+                name,
+                value: milliseconds.map_or_else(|| value.to_owned(), |it| it.to_string()),
+                default,
+                unit: milliseconds.map(|_| "ms"),
+                kind: match rule {
+                    Rule::Bool | Rule::On | Rule::ReadOnly => "bool",
+                    Rule::OneOf(_) => "enum",
+                    _ if default.parse::<i64>().is_ok() => "integer",
+                    _ => "string",
+                },
+            }
+        })
+    }
+
+    /// Those that clients are sent whenever they change.
+    pub(crate) fn reported(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        (KNOWN[..REPORTED].iter()).map(|(name, ..)| (*name, self.get(name).unwrap_or_default()))
     }
 
     pub(crate) fn database(&self) -> &str {
@@ -118,29 +215,142 @@ impl Settings {
     }
 
     pub(crate) fn zone(&self) -> Zone {
-        self.zone.clone().unwrap_or_default()
+        self.zone.clone()
     }
 
-    /// The time that the client gives a query, if it has said any.
+    pub(crate) fn search_path(&self) -> Vec<String> {
+        split_names(self.get("search_path").unwrap_or_default(), ',').unwrap_or_default()
+    }
+
+    /// The time that the client gives a query, if it has set any.
     pub(crate) fn timeout(&self) -> Option<Duration> {
-        time(self.get("statement_timeout").ok()?).filter(|time| !time.is_zero())
+        self.duration("statement_timeout")
+    }
+
+    /// The value of a timeout, unless it is disabled.
+    pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
+        let milliseconds = milliseconds(self.get(name).ok()?);
+        milliseconds.filter(|it| *it > 0).map(Duration::from_millis)
+    }
+
+    /// The value as `SHOW` returns it.
+    fn check(&mut self, name: &str, default: &str, rule: Rule, value: &str) -> Result<String> {
+        let lower = value.trim().to_ascii_lowercase();
+        let invalid = || Fault::Data.with_code("22023", format!("invalid value for parameter \"{name}\": \"{value}\""));
+        let refuse =
+            |reason: &str| Err(Fault::Unsupported.because(format!("cannot set {name} to '{value}': {reason}")));
+        let truth = || match lower.as_str() {
+            "on" | "true" | "t" | "yes" | "y" | "1" => Ok(true),
+            "off" | "false" | "f" | "no" | "n" | "0" => Ok(false),
+            _ => Err(invalid()),
+        };
+        let is_iso = |word: &str| {
+            matches!(
+                word.trim(),
+                "iso" | "mdy" | "us" | "noneuro" | "noneuropean" | "default"
+            )
+        };
+        match rule {
+            Rule::Any => Ok(value.to_owned()),
+            Rule::Bool => Ok(if truth()? { "on" } else { "off" }.to_owned()),
+            Rule::ReadOnly => truth().map(|_| default.to_owned()),
+            Rule::On if truth()? => Ok(default.to_owned()),
+            Rule::Fixed if lower.eq_ignore_ascii_case(default) => Ok(default.to_owned()),
+            Rule::DateStyle if lower.split(',').all(is_iso) => Ok(default.to_owned()),
+            Rule::On | Rule::Fixed | Rule::DateStyle => refuse(&format!("it is always '{default}'")),
+            Rule::OneOf(choices) if choices.contains(&lower.as_str()) => Ok(lower.clone()),
+            Rule::OneOf(choices) => refuse(&format!("the supported values are {}", choices.join(", "))),
+            Rule::Range(least, most) => match lower.parse::<i64>().map_err(|_| invalid())? {
+                number if (least..=most).contains(&number) => Ok(number.to_string()),
+                _ => refuse(&format!("the supported values are {least} to {most}")),
+            },
+            Rule::Duration => milliseconds(value).map(show_duration).ok_or_else(invalid),
+            // PostgreSQL converts nothing for SQL_ASCII either.
+            Rule::Encoding => match lower.replace(|it: char| !it.is_ascii_alphanumeric(), "").as_str() {
+                "utf8" | "unicode" => Ok(default.to_owned()),
+                "sqlascii" => Ok("SQL_ASCII".to_owned()),
+                _ => refuse("only UTF8 is supported"),
+            },
+            Rule::SearchPath => {
+                let path = split_names(value, ',').unwrap_or_default();
+                match path.iter().any(|it| it == "public") && !path.iter().any(|it| it == "information_schema") {
+                    true => Ok(value.to_owned()),
+                    false => refuse("it must contain public, and cannot contain information_schema"),
+                }
+            }
+            Rule::User if value == self.user || (name == "role" && value == default) => Ok(value.to_owned()),
+            Rule::User => refuse("a session cannot change its user"),
+            Rule::Zone => {
+                self.zone = Zone::parse(value)?;
+                Ok(self.zone.name().to_owned())
+            }
+        }
     }
 }
 
-fn known(name: &str) -> Result<(&'static str, &'static str, Rule)> {
-    let found = KNOWN.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
-    let unknown = || Fault::Invalid.because(format!("unknown setting '{name}'; see SHOW ALL"));
-    found.copied().ok_or_else(unknown)
+/// A setting's name as `SHOW` labels it.
+pub(crate) fn label(name: &str) -> &str {
+    known(name).map_or(name, |(name, ..)| name)
 }
 
-fn time(text: &str) -> Option<Duration> {
-    let (count, unit) = text.split_at(text.find(|it: char| !it.is_ascii_digit()).unwrap_or(text.len()));
-    let ms = match unit.trim() {
-        "" | "ms" => 1,
-        "s" => 1_000,
-        "min" => 60_000,
-        "h" => 3_600_000,
-        _ => return None,
+/// Splits a list of names, each in lower case unless it is quoted. Returns nothing if it is empty or malformed.
+pub(crate) fn split_names(mut text: &str, separator: char) -> Option<Vec<String>> {
+    let mut names = Vec::new();
+    loop {
+        text = text.trim_start();
+        let (name, rest) = match text.strip_prefix('"') {
+            Some(quoted) => {
+                let mut end = quoted.find('"')?;
+                while quoted[end..].starts_with("\"\"") {
+                    end += 2 + quoted[end + 2..].find('"')?;
+                }
+                (quoted[..end].replace("\"\"", "\""), &quoted[end + 1..])
+            }
+            None => {
+                let end = text.find(|it: char| it == separator || it.is_whitespace());
+                let (name, rest) = text.split_at(end.unwrap_or(text.len()));
+                (Some(name).filter(|name| !name.is_empty())?.to_ascii_lowercase(), rest)
+            }
+        };
+        names.push(name);
+        if rest.trim_start().is_empty() {
+            return Some(names);
+        }
+        text = rest.trim_start().strip_prefix(separator)?;
+    }
+}
+
+fn known(name: &str) -> Option<(&'static str, &'static str, Rule)> {
+    KNOWN
+        .iter()
+        .find(|(known, ..)| known.eq_ignore_ascii_case(name))
+        .copied()
+}
+
+fn is_custom(name: &str) -> bool {
+    let is_word = |part: &str| !part.is_empty() && part.chars().all(|it| it.is_alphanumeric() || it == '_');
+    name.contains('.') && name.split('.').all(is_word)
+}
+
+fn unknown(name: &str) -> Error {
+    let message = format!("unrecognized or unsupported configuration parameter \"{name}\"; see SHOW ALL");
+    Fault::Invalid.with_code("42704", message)
+}
+
+fn milliseconds(text: &str) -> Option<u64> {
+    let (count, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let factor = match unit.trim() {
+        "" => 1,
+        unit => TIME_UNITS.iter().find(|(name, _)| *name == unit)?.1,
     };
-    Some(Duration::from_millis(count.parse::<u64>().ok()?.checked_mul(ms)?))
+    let total = (count.trim().parse::<f64>().ok()? * factor as f64).round_ties_even();
+    (0.0..=f64::from(i32::MAX)).contains(&total).then_some(total as u64)
+}
+
+fn show_duration(milliseconds: u64) -> String {
+    let unit = (TIME_UNITS.iter()).find(|(_, factor)| milliseconds > 0 && milliseconds.is_multiple_of(*factor));
+    unit.map_or_else(
+        || "0".to_owned(),
+        |(name, factor)| format!("{}{name}", milliseconds / factor),
+    )
 }

@@ -12,6 +12,8 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use values::Type;
 
+use crate::command::{Command, only_name};
+use crate::settings::label;
 use crate::{Fault, Result};
 
 /// Bytes of a text with queries.
@@ -30,22 +32,7 @@ const WRITING: &str = "alter analyze call cluster comment copy create delete do 
 #[derive(Debug, Clone)]
 pub(crate) enum Statement {
     Query(Query),
-    /// Without a value it is what it was at the session's start.
-    Set {
-        name: String,
-        value: Option<String>,
-        is_local: bool,
-    },
-    ResetAll,
-    Begin,
-    Commit,
-    Rollback,
-    RollbackToSavepoint,
-    /// Of one prepared statement, or of all.
-    Deallocate(Option<String>),
-    DiscardAll,
-    /// Where nothing is written there is nothing to do for it, but to answer with this word.
-    Nothing(&'static str),
+    Command(Command),
 }
 
 /// A question.
@@ -53,6 +40,8 @@ pub(crate) enum Statement {
 pub(crate) struct Query {
     pub(crate) tokens: Arc<[TokenWithSpan]>,
     pub(crate) wants: QueryMode,
+    /// Its command tag, unless that is `SELECT` with a count.
+    pub(crate) tag: Option<&'static str>,
     pub(crate) parameters: Arc<[Parameter]>,
 }
 
@@ -91,55 +80,40 @@ impl Statement {
     fn of(tokens: &[TokenWithSpan]) -> Result<Self> {
         let words: Vec<_> = tokens.iter().take(16).map(|it| word(&it.token)).collect();
         let words: Vec<_> = words.iter().map(String::as_str).collect();
-        let query = |tokens: &[TokenWithSpan], wants| Query::new(tokens, wants).map(Statement::Query);
-        let instead = |text: &str| query(&self::tokens(text)?, QueryMode::Rows);
-        let show = |name: &str| {
-            let name = name.replace(['\'', '"'], "");
-            instead(&format!("select current_setting('{name}') as \"{name}\""))
-        };
+        let query = |tokens: &[TokenWithSpan], wants, tag| Query::new(tokens, wants, tag).map(Statement::Query);
+        let show = |text: &str| query(&self::tokens(text)?, QueryMode::Rows, Some("SHOW"));
         Ok(match words[..] {
-            ["select" | "with" | "values" | "(", ..] => query(tokens, QueryMode::Rows)?,
-            ["table", ..] => query(&all_of(&tokens[1..])?, QueryMode::Rows)?,
-            ["describe", ..] => query(&all_of(&tokens[1..])?, QueryMode::Columns)?,
-            ["explain", "analyze", ..] => query(&tokens[2..], QueryMode::Analysis)?,
-            ["explain", ..] => query(&tokens[1..], QueryMode::Plan)?,
-            ["show", "tables"] => instead("select table_name as name from information_schema.tables order by 1")?,
-            ["show", "all"] => instead("select name, setting from pg_settings order by 1")?,
-            ["show", "transaction", "isolation", "level"] => show("transaction_isolation")?,
-            ["show", "time", "zone"] => show("TimeZone")?,
-            ["show", name] => show(name)?,
-            ["begin" | "start" | "set", ..] if words.contains(&"isolation") && !is_committed(&words) => {
-                return Err(Fault::Unsupported.because("only the READ COMMITTED isolation level is supported"));
+            ["select" | "with" | "values" | "(", ..] => query(tokens, QueryMode::Rows, None)?,
+            ["table", ..] => query(&all_of(&tokens[1..])?, QueryMode::Rows, None)?,
+            ["describe", ..] => query(&all_of(&tokens[1..])?, QueryMode::Columns, None)?,
+            ["explain", "analyze", ..] => query(&tokens[2..], QueryMode::Analysis, Some("EXPLAIN"))?,
+            ["explain", ..] => query(&tokens[1..], QueryMode::Plan, Some("EXPLAIN"))?,
+            ["show", "tables"] => {
+                show("select tablename::text as name from pg_tables where schemaname = 'public' order by 1")?
             }
-            ["begin", ..] | ["start", "transaction", ..] => Statement::Begin,
-            ["commit" | "end", ..] => Statement::Commit,
-            ["rollback", ..] if words.contains(&"to") => Statement::RollbackToSavepoint,
-            ["rollback" | "abort", ..] => Statement::Rollback,
-            ["savepoint", _] => Statement::Nothing("SAVEPOINT"),
-            ["release", ..] => Statement::Nothing("RELEASE"),
-            ["unlisten", _] => Statement::Nothing("UNLISTEN"),
-            ["set", "transaction", ..] | ["set", "session", "characteristics", ..] => Statement::Nothing("SET"),
-            ["set", "session" | "local", _, _, ..] => set(&tokens[2..], words[1] == "local"),
-            ["set", _, _, ..] => set(&tokens[1..], false),
-            ["reset", "all"] => Statement::ResetAll,
-            ["reset", _] | ["reset", "time", "zone"] => set(&tokens[1..], false),
-            ["discard", "all"] => Statement::DiscardAll,
-            ["deallocate", .., "all"] => Statement::Deallocate(None),
-            ["deallocate", .., name] => Statement::Deallocate(Some(name.to_owned())),
+            ["show", "all"] => show(
+                "select name, current_setting(name) as setting, short_desc as description from pg_settings order by lower(name)",
+            )?,
+            ["show", ..] => {
+                let name = only_name(&tokens[1..].iter().map(|it| &it.token).collect::<Vec<_>>())?;
+                let (text, label) = (name.replace('\'', "''"), label(&name).replace('"', "\"\""));
+                show(&format!("select current_setting('{text}') as \"{label}\""))?
+            }
             _ if WRITING.split(' ').any(|it| it == words[0]) => {
                 let said = words[0].to_uppercase();
                 return Err(Fault::ReadOnly.because(format!("cannot execute {said}: SQL is read-only")));
             }
             _ => {
                 let (first, known) = (&tokens[0].token, "SELECT, WITH, VALUES, EXPLAIN, DESCRIBE, SHOW or SET");
-                return Err(Fault::Syntax.because(format!("syntax error at or after '{first}': expected {known}")));
+                let unknown = || Fault::Syntax.because(format!("syntax error at or after '{first}': expected {known}"));
+                Statement::Command(Command::parse(tokens)?.ok_or_else(unknown)?)
             }
         })
     }
 }
 
 impl Query {
-    fn new(tokens: &[TokenWithSpan], wants: QueryMode) -> Result<Self> {
+    fn new(tokens: &[TokenWithSpan], wants: QueryMode, tag: Option<&'static str>) -> Result<Self> {
         let is_operator = |it: &&TokenWithSpan| match &it.token {
             Token::Word(word) => word.keyword != Keyword::NoKeyword,
             Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => false,
@@ -151,10 +125,12 @@ impl Query {
                 "the query exceeds {MAX_TOKENS} tokens or {MAX_OPERATORS} keywords and operators; replace many ORs with IN (…)"
             )));
         }
-        let tokens = plain(tokens).into();
+        let tokens: Arc<[_]> = plain(tokens).into();
+        check_set_config(&tokens)?;
         Ok(Query {
             tokens,
             wants,
+            tag,
             parameters: Arc::default(),
         })
     }
@@ -194,7 +170,7 @@ fn all_of(relation: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
 }
 
 /// A token as SQL means it: a word in lower case unless it is quoted, a string without its quotes.
-fn word(token: &Token) -> String {
+pub(crate) fn word(token: &Token) -> String {
     match token {
         Token::Word(word) if word.quote_style.is_none() => word.value.to_lowercase(),
         Token::Word(word) => word.value.clone(),
@@ -207,26 +183,31 @@ fn is(token: &Token, wanted: &str) -> bool {
     matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted))
 }
 
-fn is_committed(words: &[&str]) -> bool {
-    words.contains(&"committed") || words.contains(&"uncommitted")
+pub(crate) fn is_keyword(token: &Token, wanted: &str) -> bool {
+    matches!(token, Token::Word(word) if word.quote_style.is_none()) && is(token, wanted)
 }
 
-/// Reads `name = value`, `name to value`, `name value` or `name`.
-fn set(tokens: &[TokenWithSpan], is_local: bool) -> Statement {
-    let tokens: Vec<_> = tokens.iter().map(|it| &it.token).collect();
-    let (name, value) = match &tokens[..] {
-        [time, zone, value @ ..] if is(time, "time") && is(zone, "zone") => ("TimeZone".to_owned(), value),
-        [names, value @ ..] if is(names, "names") => ("client_encoding".to_owned(), value),
-        [name, to, value @ ..] if is(to, "to") || **to == Token::Eq => (word(name), value),
-        [name, value @ ..] => (word(name), value),
-        [] => (String::new(), &[][..]),
+/// `set_config` takes effect when its query ends, so the query must have nothing that would see the change earlier.
+fn check_set_config(tokens: &[TokenWithSpan]) -> Result<()> {
+    let is_call =
+        |at: usize, name| is(&tokens[at].token, name) && tokens.get(at + 1).is_some_and(|it| it.token == Token::LParen);
+    let Some(first) = (0..tokens.len()).find(|at| is_call(*at, "set_config")) else {
+        return Ok(());
     };
-    let value = match value {
-        [] => None,
-        [default] if is(default, "default") || is(default, "local") => None,
-        value => Some(value.iter().map(|token| word(token)).collect()),
-    };
-    Statement::Set { name, value, is_local }
+    let mut depth = 0;
+    for (at, it) in tokens.iter().enumerate().skip(1) {
+        depth += i32::from(it.token == Token::LParen) - i32::from(it.token == Token::RParen);
+        let is_allowed = match it.token {
+            _ if is_call(at, "set_config") => depth == 0,
+            _ if is_call(at, "current_setting") => at < first,
+            Token::Word(_) if depth == 0 => is(&it.token, "as") || is(&tokens[at - 1].token, "as"),
+            _ => true,
+        };
+        if !is_allowed {
+            return Err(Fault::Unsupported.because("set_config is supported only in a SELECT that does nothing else"));
+        }
+    }
+    Ok(())
 }
 
 /// Without what changes nothing here: `pg_catalog.` before a name, `OPERATOR(…)` around an operator, the usual collations.

@@ -15,7 +15,7 @@ use crate::{Result, catalog};
 
 static OVERLOADS: LazyLock<HashMap<&str, Vec<&Function>>> = LazyLock::new(|| {
     let mut overloads = HashMap::<_, Vec<_>>::new();
-    for function in values::functions().chain(catalog::FUNCTIONS) {
+    for function in values::functions().chain(catalog::functions()) {
         overloads.entry(function.name).or_default().push(function);
     }
     overloads

@@ -1,92 +1,170 @@
-//! `pg_catalog` and `information_schema`: as much as tools ask to find tables and their columns.
+//! `pg_catalog` and `information_schema`, with PostgreSQL 15's columns, and the functions on them and on the session.
 //!
 //! Invariant: they show only the topics that the user may describe, and the fields of only those that the user may read.
+//!
+//! Each topic is a table in the schema `public`, without keys, indexes, defaults or comments.
 
+mod builtin;
 mod functions;
+mod objects;
+mod privileges;
 mod tables;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::OnceCell;
+use values::{Type, Value};
 
 use crate::bind::Table;
-use crate::read::{Column, InferredSchema, SchemaCache, columns};
+use crate::execute::arrays;
+use crate::read::{InferredSchema, SchemaCache, columns};
 use crate::settings::Settings;
 use crate::{Result, Source, Topic};
+use builtin::{Attribute, LAYOUTS, Layout, Row};
 
-pub(crate) use functions::FUNCTIONS;
+pub(crate) use functions::functions;
 
-/// PostgreSQL keeps the numbers below for itself.
+const PG_CATALOG: &str = "pg_catalog";
+const PUBLIC: &str = "public";
+/// The role that owns everything, and its OID.
+const OWNER: &str = "weir";
+const OWNER_OID: i64 = 10;
+/// PostgreSQL reserves the OIDs below this one.
 const FIRST_OID: i64 = 16_384;
-/// So long the sample of a topic is waited for that the query does not name. One without a leader hides no others.
+const USER_OID: i64 = FIRST_OID - 1;
+const DATABASE_OID: i64 = 5;
+/// Longer strings do not fit the type `name`.
+const MAX_NAME_BYTES: usize = 63;
+/// How long to wait for the sample of a topic that the query does not name. One without a leader hides no others.
 const SAMPLE_TIME: Duration = Duration::from_secs(5);
 
-/// What one query is told.
+/// The catalog as one query sees it.
 pub(crate) struct Catalog {
     source: Arc<dyn Source>,
     shapes: Arc<SchemaCache>,
     settings: Settings,
-    topics: OnceLock<Vec<(i64, Topic)>>,
-    columns: OnceCell<Vec<Vec<Column>>>,
+    /// When the query began, as a `timestamptz`.
+    started: i64,
+    classes: OnceLock<Classes>,
+    /// The columns of each class.
+    columns: OnceCell<Vec<Vec<Attribute>>>,
+}
+
+/// A row of `pg_class`.
+struct Class {
+    oid: i64,
+    schema: &'static str,
+    name: String,
+    content: Content,
+}
+
+enum Content {
+    Builtin(&'static Layout),
+    Topic(Topic),
+}
+
+#[derive(Default)]
+struct Classes {
+    all: Vec<Class>,
+    by_oid: HashMap<i64, usize>,
+    by_name: HashMap<(&'static str, String), usize>,
 }
 
 impl Catalog {
-    pub(crate) fn new(source: Arc<dyn Source>, shapes: Arc<SchemaCache>, settings: Settings) -> Arc<Self> {
+    pub(crate) fn new(
+        source: Arc<dyn Source>,
+        shapes: Arc<SchemaCache>,
+        mut settings: Settings,
+        now: i64,
+    ) -> Arc<Self> {
+        settings.user = source.user();
         Arc::new(Catalog {
             source,
             shapes,
             settings,
-            topics: OnceLock::new(),
+            started: now,
+            classes: OnceLock::new(),
             columns: OnceCell::new(),
         })
     }
 
-    /// One of its tables, if it has that, for a query with these literals.
+    /// The catalog table of this name, for a query with these literals. Only `information_schema` qualifies its names.
     pub(crate) async fn table(&self, name: &str, literals: &HashSet<String>) -> Result<Option<Table>> {
-        let columns = match tables::has_columns(name) {
+        let name = name.split_once('.').unwrap_or((PG_CATALOG, name));
+        let Some(layout) = LAYOUTS.iter().find(|layout| (layout.schema, layout.name) == name) else {
+            return Ok(None);
+        };
+        let columns = match tables::lists_columns(layout) {
             true => self.columns.get_or_try_init(|| self.sample(literals)).await?.as_slice(),
             false => &[],
         };
-        tables::make(name, self, columns)
+        let rows = tables::rows(layout, self, columns);
+        let rows: Vec<_> = rows.into_iter().map(|row| cells(layout, row)).collect();
+        // Topics and fields can have longer names than PostgreSQL's tables and columns.
+        let is_long =
+            |at: usize| (rows.iter()).any(|row| matches!(&row[at], Value::Text(it) if it.len() > MAX_NAME_BYTES));
+        let columns = layout.columns.iter().enumerate().map(|(at, column)| match column.of {
+            Type::Name if is_long(at) => (column.name.clone(), Type::Text),
+            of => (column.name.clone(), of),
+        });
+        let columns: Vec<_> = columns.collect();
+        Ok(Some(Table {
+            provider: arrays::table(&columns, &rows)?,
+            columns,
+        }))
     }
 
-    /// The topics by their numbers, which stay the same from query to query.
-    fn topics(&self) -> &[(i64, Topic)] {
-        self.topics.get_or_init(|| {
-            let (mut topics, mut taken) = (self.source.topics(), HashSet::new());
+    /// A topic's OID is a hash of its name, so that it is the same for every query and node.
+    fn classes(&self) -> &Classes {
+        self.classes.get_or_init(|| {
+            let (mut classes, mut topics) = (Classes::default(), self.source.topics());
+            for layout in LAYOUTS.iter() {
+                classes.add(
+                    layout.oid,
+                    layout.schema,
+                    layout.name.to_owned(),
+                    Content::Builtin(layout),
+                );
+            }
             topics.sort_by(|one, other| one.name.cmp(&other.name));
-            let numbered = topics.into_iter().map(|topic| {
+            for topic in topics {
                 let mut hasher = DefaultHasher::new();
                 topic.name.hash(&mut hasher);
-                let mut oid = FIRST_OID + (hasher.finish() >> 34) as i64;
-                while !taken.insert(oid) {
-                    oid += 1;
-                }
-                (oid, topic)
-            });
-            numbered.collect()
+                let oid = FIRST_OID + (hasher.finish() >> 34) as i64;
+                classes.add(oid, PUBLIC, topic.name.clone(), Content::Topic(topic));
+            }
+            classes
         })
     }
 
-    /// The topic of a number, or of a name as SQL has it.
-    fn find(&self, name: &str) -> Option<&(i64, Topic)> {
-        let (plain, number) = (name.replace('"', ""), name.parse::<i64>().ok());
-        let names = [plain.as_str(), plain.trim_start_matches("public.")];
-        let mut topics = self.topics().iter();
-        topics.find(|(oid, topic)| Some(*oid) == number || names.contains(&topic.name.as_str()))
+    fn may_read(&self, class: &Class) -> bool {
+        class.schema != PUBLIC || self.source.may_read(&class.name, false).is_ok()
     }
 
-    /// The columns of each topic. Those that the query names are looked at now.
-    async fn sample(&self, literals: &HashSet<String>) -> Result<Vec<Vec<Column>>> {
+    /// The OID and name of each role. The user sees no other users.
+    fn roles(&self) -> impl Iterator<Item = (i64, &str)> {
+        let user = Some((USER_OID, self.settings.user.as_str())).filter(|(_, name)| *name != OWNER);
+        [(OWNER_OID, OWNER)].into_iter().chain(user)
+    }
+
+    /// The columns of each class. Topics that the query names are sampled anew.
+    async fn sample(&self, literals: &HashSet<String>) -> Result<Vec<Vec<Attribute>>> {
         let mut all = Vec::new();
-        for (oid, topic) in self.topics() {
-            let is_named = literals.contains(&topic.name) || literals.contains(&oid.to_string());
+        for class in &self.classes().all {
+            let topic = match &class.content {
+                Content::Topic(topic) => topic,
+                Content::Builtin(layout) => {
+                    all.push(layout.columns.clone());
+                    continue;
+                }
+            };
+            let is_named = literals.contains(&topic.name) || literals.contains(&class.oid.to_string());
             let sample = self.shapes.sample(&*self.source, topic);
             let shape = match self.shapes.recent(topic) {
-                _ if self.source.may_read(&topic.name, false).is_err() => Arc::<InferredSchema>::default(),
+                _ if !self.may_read(class) => Arc::<InferredSchema>::default(),
                 _ if is_named => sample.await?.0,
                 Some(recent) => recent,
                 None => match tokio::time::timeout(SAMPLE_TIME, sample).await {
@@ -94,8 +172,60 @@ impl Catalog {
                     Ok(Err(_)) | Err(_) => Arc::default(),
                 },
             };
-            all.push(columns(topic, &shape, &HashSet::new()));
+            let columns = columns(topic, &shape, &HashSet::new())
+                .into_iter()
+                .map(|column| Attribute {
+                    of: column.of(),
+                    name: column.name,
+                    is_not_null: false,
+                });
+            all.push(columns.collect());
         }
         Ok(all)
     }
+}
+
+impl Classes {
+    fn add(&mut self, mut oid: i64, schema: &'static str, name: String, content: Content) {
+        while self.by_oid.contains_key(&oid) {
+            oid += 1;
+        }
+        self.by_oid.insert(oid, self.all.len());
+        self.by_name.insert((schema, name.clone()), self.all.len());
+        self.all.push(Class {
+            oid,
+            schema,
+            name,
+            content,
+        });
+    }
+
+    fn with_oid(&self, oid: i64) -> Option<&Class> {
+        self.by_oid.get(&oid).map(|at| &self.all[*at])
+    }
+
+    fn with_name(&self, schema: &'static str, name: &str) -> Option<&Class> {
+        self.by_name.get(&(schema, name.to_owned())).map(|at| &self.all[*at])
+    }
+
+    /// Whether its name needs no schema.
+    fn is_visible(&self, class: &Class) -> bool {
+        class.schema == PG_CATALOG || (class.schema == PUBLIC && self.with_name(PG_CATALOG, &class.name).is_none())
+    }
+}
+
+impl Class {
+    fn is_view(&self) -> bool {
+        matches!(self.content, Content::Builtin(layout) if layout.is_view)
+    }
+}
+
+/// A row's values in the order of its table's columns.
+fn cells(layout: &Layout, row: Row) -> Vec<Value> {
+    let mut cells: Vec<_> = layout.columns.iter().map(Attribute::default).collect();
+    for (name, value) in row.0 {
+        let at = layout.columns.iter().position(|column| column.name == name);
+        cells[at.expect("rows name only their table's columns")] = value;
+    }
+    cells
 }

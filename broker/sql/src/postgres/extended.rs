@@ -42,7 +42,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
     pub(super) fn parse(&mut self, mut fields: Fields) -> Result<()> {
         let (name, text) = (fields.text()?, fields.text()?);
         let mut oids = fields.list(|it| it.take().map(u32::from_be_bytes))?;
-        self.prepared.remove(&name);
+        if name.is_empty() {
+            self.prepared.remove(&name);
+        } else if self.prepared.contains_key(&name) {
+            return Err(Fault::Invalid.with_code("42P05", format!("prepared statement \"{name}\" already exists")));
+        }
+        for oid in oids.iter_mut().filter(|oid| type_of(**oid) == Type::Unknown) {
+            if *oid != 0 && *oid != Type::Unknown.oid() {
+                return Err(
+                    Fault::Unsupported.because(format!("parameters of the type with OID {oid} are not supported"))
+                );
+            }
+            *oid = 0;
+        }
         let mut statements = Statement::read(&text)?;
         if statements.len() > 1 {
             return Err(Fault::Syntax.because("cannot insert multiple commands into a prepared statement"));
@@ -71,19 +83,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
 
     pub(super) fn bind(&mut self, mut fields: Fields) -> Result<()> {
         let (name, of) = (fields.text()?, fields.text()?);
-        let given = fields.list(|it| Ok(it.u16()? == 1))?;
+        let given = fields.list(Fields::u16)?;
         let values = fields.list(Fields::value)?;
-        let formats = fields.list(|it| Ok(it.u16()? == 1))?;
-        self.portals.remove(&name);
-        let oids = &self.prepared.get(&of).ok_or_else(|| missing(&of))?.oids;
-        if oids.len() != values.len() {
-            return Err(Fault::Invalid.because(format!(
-                "the statement requires {} parameters, but {} were supplied",
-                oids.len(),
-                values.len()
-            )));
+        let formats = fields.list(Fields::u16)?;
+        let (given, formats) = (binary_flags(&given)?, binary_flags(&formats)?);
+        if name.is_empty() {
+            self.portals.remove(&name);
+        } else if self.portals.contains_key(&name) {
+            return Err(Fault::Invalid.with_code("42P03", format!("portal \"{name}\" already exists")));
         }
-        let prepared = self.prepared.get(&of).ok_or_else(|| missing(&of))?;
+        let prepared = self.prepared.get(&of).ok_or_else(|| missing_statement(&of))?;
+        if prepared.oids.len() != values.len() {
+            let (required, supplied) = (prepared.oids.len(), values.len());
+            let problem = format!("the statement requires {required} parameters, but {supplied} were supplied");
+            return Err(Fault::Invalid.with_code("08P01", problem));
+        }
+        check_formats(&given, values.len(), "parameters")?;
         let statement = match &prepared.statement {
             Some(Statement::Query(query)) => {
                 let values = prepared.oids.iter().zip(values).enumerate();
@@ -116,7 +131,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         let (kind, name) = (fields.take()?, fields.text()?);
         if kind == *b"S" {
             let head = self.find_types(&name).await?;
-            let prepared = self.prepared.get_mut(&name).ok_or_else(|| missing(&name))?;
+            let prepared = self.prepared.get_mut(&name).ok_or_else(|| missing_statement(&name))?;
             let mut oids = Vec::new();
             oids.put_u16(prepared.oids.len() as u16);
             prepared.oids.iter().for_each(|oid| oids.put_u32(*oid));
@@ -147,8 +162,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
                 return Err(Fault::Changed.because(problem));
             }
             (Some(answer), _) => self.send(answer, most.unwrap_or(usize::MAX)).await?,
-            (None, Some(statement)) => self.command(statement)?,
-            (None, None) => self.line.write(b'I', &[]),
+            (None, Some(Statement::Command(command))) => self.command(command)?,
+            (None, _) => self.line.write(b'I', &[]),
         }
         self.portals.insert(name, portal);
         Ok(())
@@ -165,17 +180,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
 
     /// Takes a portal out, with its query begun. One that fails is not put back.
     async fn open(&mut self, name: &str) -> Result<Portal> {
-        let mut portal = self.portals.remove(name).ok_or_else(|| missing(name))?;
+        let mut portal = self.portals.remove(name).ok_or_else(|| missing_portal(name))?;
         if let (Some(Statement::Query(query)), None) = (&portal.statement, &portal.answer) {
             let form = RowFormat::Postgres(portal.formats.clone());
-            portal.answer = Some(self.begin(query.clone(), Some(form)).await?);
+            let answer = self.begin(query.clone(), Some(form)).await?;
+            check_formats(&portal.formats, answer.head.types.len(), "columns")?;
+            portal.answer = Some(answer);
         }
         Ok(portal)
     }
 
     /// Gives the parameters of a statement the types that the client has left open, and says what its columns are.
     async fn find_types(&mut self, name: &str) -> Result<Option<ResultHeader>> {
-        let prepared = self.prepared.get(name).ok_or_else(|| missing(name))?;
+        let prepared = self.prepared.get(name).ok_or_else(|| missing_statement(name))?;
         let Some(Statement::Query(query)) = &prepared.statement else {
             return Ok(None);
         };
@@ -222,6 +239,25 @@ fn check_room(what: &str, most: usize, bytes: usize, kept: impl ExactSizeIterato
     }
 }
 
-fn missing(name: &str) -> Error {
-    Fault::NoStatement.because(format!("prepared statement or portal '{name}' does not exist"))
+fn binary_flags(codes: &[u16]) -> Result<Vec<bool>> {
+    let flags = codes.iter().map(|code| match code {
+        0 | 1 => Ok(*code == 1),
+        _ => Err(Fault::Data.with_code("22023", format!("unsupported format code: {code}"))),
+    });
+    flags.collect()
+}
+
+fn check_formats(formats: &[bool], count: usize, what: &str) -> Result<()> {
+    match formats.len() {
+        given if given <= 1 || given == count => Ok(()),
+        given => Err(Fault::Invalid.with_code("08P01", format!("bind message has {given} formats for {count} {what}"))),
+    }
+}
+
+pub(super) fn missing_statement(name: &str) -> Error {
+    Fault::NoStatement.because(format!("prepared statement \"{name}\" does not exist"))
+}
+
+pub(super) fn missing_portal(name: &str) -> Error {
+    Fault::NoStatement.with_code("34000", format!("portal \"{name}\" does not exist"))
 }

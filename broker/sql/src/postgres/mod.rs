@@ -1,9 +1,13 @@
 //! PostgreSQL's protocol, version 3.0, from the end of the login on.
 //!
-//! `wire` reads and writes messages, `session` does what statements say, and `extended` keeps those that are prepared and bound.
+//! `wire` reads and writes messages, `session` runs queries, `commands` runs the other statements, and `extended` keeps those that are
+//! prepared and bound.
 
+mod commands;
 mod extended;
 mod session;
+mod startup;
+mod transaction;
 mod wire;
 
 use std::collections::HashMap;
@@ -37,15 +41,10 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send>(
     engine.sessions.lock().insert(known.1, sender);
     let mut settings = Settings::default();
     settings.session = (number >> 32) as i32;
-    for (name, value) in asked {
-        match name.as_str() {
-            "database" => settings.database = Some(value.clone()).filter(|name| !name.is_empty()),
-            // The client is told what holds.
-            _ => _ = settings.set(name, value),
-        }
-    }
+    settings.user = source.user();
+    let started = startup::apply(&mut settings, asked);
     let mut session = Session::new(engine, stream, source, settings, cancelled);
-    if let Err(error) = session.run(known.1, idle).await
+    if let Err(error) = session.run(known.1, started, idle).await
         && error.fault != Fault::Ended
     {
         session.line.refuse("FATAL", &error);

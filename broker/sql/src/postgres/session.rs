@@ -1,32 +1,24 @@
-//! A client's session: its settings, its transaction, and the statements that it sends as text.
-//!
-//! A transaction holds nothing. It is kept count of since drivers go by what they are told of it.
+//! A client's session: its messages, and the queries that it runs.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
 use super::Key;
 use super::extended::{Portal, Prepared};
+use super::transaction::{Status, Transaction};
 use super::wire::{Connection, Fields};
 use crate::encode::RowFormat;
 use crate::engine::Running;
 use crate::job::{ResultHeader, Rows};
-use crate::settings::Settings;
+use crate::plan::now;
+use crate::settings::{Change, Settings};
 use crate::statement::{Query, Statement};
-use crate::{Engine, Fault, Result, Source};
-
-/// How a transaction stands, by the protocol's letters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
-enum Transaction {
-    None = b'I',
-    Open = b'T',
-    Failed = b'E',
-}
+use crate::{Engine, Error, Fault, Result, Source};
 
 pub(super) struct Session<'e, S> {
     pub(super) line: Connection<S>,
@@ -35,11 +27,8 @@ pub(super) struct Session<'e, S> {
     engine: &'e Engine,
     source: Arc<dyn Source>,
     cancelled: watch::Receiver<()>,
-    transaction: Transaction,
-    /// Those of now, of behind the transaction, of the start, and as the client was told them.
-    settings: Settings,
-    lasting: Settings,
-    first: Settings,
+    pub(super) transaction: Transaction,
+    /// The settings as they were last reported to the client.
     told: Option<Settings>,
 }
 
@@ -50,6 +39,8 @@ pub(super) struct OpenResult {
     /// Rows, and how many of them are sent.
     rest: Option<(Rows, usize)>,
     has_ended: bool,
+    tag: Option<&'static str>,
+    requested: Arc<Mutex<Vec<Change>>>,
 }
 
 impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
@@ -67,25 +58,23 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             engine,
             source,
             cancelled,
-            transaction: Transaction::None,
-            lasting: settings.clone(),
-            first: settings.clone(),
-            settings,
+            transaction: Transaction::new(settings),
             told: None,
         }
     }
 
-    /// Answers messages until the client leaves, or something ends the connection.
-    pub(super) async fn run(&mut self, key: Key, idle: Option<Duration>) -> Result<()> {
+    /// Answers messages until the client leaves, or something ends the connection. `started` is the outcome of its startup settings.
+    pub(super) async fn run(&mut self, key: Key, started: Result<()>, idle: Option<Duration>) -> Result<()> {
         self.line.write(b'R', &[0; 4]);
+        started?;
         self.line.write(b'K', &key);
         self.ready();
         // After an error all up to the next Sync is passed over.
         let mut has_failed = false;
         loop {
-            let read = tokio::time::timeout(idle.unwrap_or(Duration::MAX), self.line.read()).await;
-            let silent = |_| Fault::Late.because("the connection was idle for too long (connections.max.idle.ms)");
-            let (letter, fields) = read.map_err(silent)??;
+            let (limit, silent) = self.idle_limit(idle);
+            let read = tokio::time::timeout(limit, self.line.read()).await;
+            let (letter, fields) = read.map_err(|_| silent())??;
             let done = match letter {
                 b'X' => return Ok(()),
                 b'S' => Ok(()),
@@ -104,9 +93,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
                 Err(error) => {
                     self.line.refuse("ERROR", &error);
                     has_failed = true;
-                    if self.transaction == Transaction::Open {
-                        self.transaction = Transaction::Failed;
-                    }
+                    self.transaction.fail();
                 }
                 Ok(()) => {}
             }
@@ -117,18 +104,35 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         }
     }
 
+    /// How long the client may be silent, and the error after that.
+    fn idle_limit(&self, idle: Option<Duration>) -> (Duration, impl FnOnce() -> Error + use<S>) {
+        let (setting, code) = match self.transaction.status() {
+            Status::Idle => ("idle_session_timeout", "57P05"),
+            Status::Open | Status::Failed => ("idle_in_transaction_session_timeout", "25P03"),
+        };
+        let idle = idle.unwrap_or(Duration::MAX);
+        let (limit, setting, code) = match self.transaction.settings().duration(setting) {
+            Some(asked) if asked < idle => (asked, setting, code),
+            _ => (idle, "connections.max.idle.ms", "57014"),
+        };
+        (limit, move || {
+            Fault::Late.with_code(code, format!("the connection was idle for too long ({setting})"))
+        })
+    }
+
     fn ready(&mut self) {
-        if self.transaction == Transaction::None {
+        if self.transaction.status() == Status::Idle {
             self.portals.clear();
-            self.settings = self.lasting.clone();
+            self.transaction.end(true);
         }
-        for (name, value) in self.settings.told() {
+        let settings = self.transaction.settings();
+        for (name, value) in settings.reported() {
             if self.told.as_ref().is_none_or(|told| told.get(name) != Ok(value)) {
                 self.line.say(b'S', &[name, value]);
             }
         }
-        self.told = Some(self.settings.clone());
-        self.line.write(b'Z', &[self.transaction as u8]);
+        self.told = Some(settings.clone());
+        self.line.write(b'Z', &[self.transaction.status() as u8]);
     }
 
     async fn simple(&mut self, mut fields: Fields) -> Result<()> {
@@ -143,7 +147,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
                     self.line.describe(&answer.head, &[]);
                     self.send(&mut answer, usize::MAX).await?;
                 }
-                other => self.command(&other)?,
+                Statement::Command(command) => self.command(&command)?,
             }
         }
         Ok(())
@@ -151,23 +155,27 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
 
     /// Starts a query, and waits until its columns are known.
     pub(super) async fn begin(&mut self, query: Query, form: Option<RowFormat>) -> Result<OpenResult> {
-        self.check_transaction()?;
+        let mut settings = self.transaction.settings().clone();
+        settings.transaction_start = Some(self.transaction.enter(now())?);
+        settings.requested = Arc::default();
+        let (tag, requested) = (query.tag, settings.requested.clone());
         // What was called off is over.
         self.cancelled.mark_unchanged();
         wait(&mut self.line, &mut self.cancelled, self.source.admit()).await?;
-        let mut running = self
-            .engine
-            .start(self.source.clone(), self.settings.clone(), query, form)?;
+        let mut running = self.engine.start(self.source.clone(), settings, query, form)?;
         Ok(OpenResult {
             head: wait(&mut self.line, &mut self.cancelled, running.head()).await?,
             running,
             rest: None,
             has_ended: false,
+            tag,
+            requested,
         })
     }
 
     /// Sends so many rows at most, and says whether more may follow.
     pub(super) async fn send(&mut self, answer: &mut OpenResult, most: usize) -> Result<()> {
+        self.transaction.enter(now())?;
         let mut count = 0;
         while count < most && !answer.has_ended {
             let Some((rows, from)) = answer.rest.take() else {
@@ -182,75 +190,14 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             count += to - from;
             answer.rest = (to < rows.ends.len()).then_some((rows, to));
         }
-        match answer.has_ended {
-            true => self.line.say(b'C', &[&format!("SELECT {count}")]),
-            false => self.line.write(b's', &[]),
+        if !answer.has_ended {
+            self.line.write(b's', &[]);
+            return Ok(());
         }
+        let changes = std::mem::take(&mut *answer.requested.lock());
+        changes.iter().try_for_each(|change| self.transaction.set(change))?;
+        self.line.say(b'C', &[answer.tag.unwrap_or(&format!("SELECT {count}"))]);
         Ok(())
-    }
-
-    /// Does what has no rows.
-    pub(super) fn command(&mut self, statement: &Statement) -> Result<()> {
-        if !matches!(
-            statement,
-            Statement::Commit | Statement::Rollback | Statement::RollbackToSavepoint
-        ) {
-            self.check_transaction()?;
-        }
-        let done = match statement {
-            Statement::Set { name, value, is_local } => {
-                let value = value.as_deref().map_or_else(|| self.first.get(name), Ok)?;
-                self.settings.set(name, value)?;
-                if !is_local {
-                    self.lasting.set(name, value)?;
-                }
-                "SET"
-            }
-            Statement::ResetAll | Statement::DiscardAll => {
-                (self.settings, self.lasting) = (self.first.clone(), self.first.clone());
-                if matches!(statement, Statement::DiscardAll) {
-                    self.prepared.clear();
-                    "DISCARD ALL"
-                } else {
-                    "RESET"
-                }
-            }
-            Statement::Begin => {
-                self.transaction = Transaction::Open;
-                "BEGIN"
-            }
-            Statement::Commit | Statement::Rollback => {
-                let has_held = matches!(statement, Statement::Commit) && self.transaction != Transaction::Failed;
-                (self.transaction, self.settings) = (Transaction::None, self.lasting.clone());
-                self.portals.clear();
-                if has_held { "COMMIT" } else { "ROLLBACK" }
-            }
-            Statement::RollbackToSavepoint => {
-                if self.transaction == Transaction::Failed {
-                    self.transaction = Transaction::Open;
-                }
-                "ROLLBACK"
-            }
-            Statement::Deallocate(Some(name)) => {
-                self.prepared.remove(name);
-                "DEALLOCATE"
-            }
-            Statement::Deallocate(None) => {
-                self.prepared.clear();
-                "DEALLOCATE ALL"
-            }
-            Statement::Nothing(done) => *done,
-            Statement::Query(_) => return Err(Fault::Internal.because("expected a session command, not a query")),
-        };
-        self.line.say(b'C', &[done]);
-        Ok(())
-    }
-
-    fn check_transaction(&self) -> Result<()> {
-        match self.transaction {
-            Transaction::Failed => Err(Fault::Aborted.because("current transaction is aborted; end it with ROLLBACK")),
-            Transaction::None | Transaction::Open => Ok(()),
-        }
     }
 }
 

@@ -106,6 +106,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     pub(super) fn refuse(&mut self, severity: &str, error: &Error) {
+        self.report(b'E', severity, error);
+    }
+
+    pub(super) fn warn(&mut self, warning: &Error) {
+        self.report(b'N', "WARNING", warning);
+    }
+
+    fn report(&mut self, letter: u8, severity: &str, error: &Error) {
         // By this name drivers know that a statement is to be prepared anew.
         let routine = if error.fault == Fault::Changed {
             "RRevalidateCachedQuery"
@@ -114,7 +122,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         };
         let [told, plain] = ['S', 'V'].map(|field| format!("{field}{severity}"));
         let (code, message) = (format!("C{}", error.code), format!("M{}", error.message));
-        self.say(b'E', &[&told, &plain, &code, &message, routine, ""]);
+        self.say(letter, &[&told, &plain, &code, &message, routine, ""]);
     }
 
     pub(super) fn describe(&mut self, head: &ResultHeader, formats: &[bool]) {
@@ -177,7 +185,7 @@ impl Fields {
 }
 
 pub(super) fn utf8(bytes: &[u8]) -> Result<String> {
-    String::from_utf8(bytes.to_vec()).map_err(|_| Fault::Data.because("the client sent invalid UTF-8"))
+    String::from_utf8(bytes.to_vec()).map_err(|_| Fault::Data.with_code("22021", "the client sent invalid UTF-8"))
 }
 
 fn short() -> Error {

@@ -177,7 +177,7 @@ async fn fields_are_told_to_who_may_read_them() {
         .table("open", "", [r#"{"n":1}"#]);
     let (engine, source) = (Engine::new(LIMITS), Arc::new(source));
     let query = "select table_name, string_agg(column_name, ' ' order by ordinal_position) from information_schema.columns \
-                 group by 1 order by 1";
+                 where table_schema = 'public' group by 1 order by 1";
     assert_eq!(
         rows(&engine, &source, query).await,
         json!([["open", "key n value"], [SECRET, "key value"]])

@@ -28,6 +28,7 @@ pub use number::Numeric;
 pub use order::{compare, is_canonical, is_ordered, sort_key};
 pub use resolve::{Resolved, Signature, common_type, resolve};
 pub use session::{Objects, Session};
+pub use text::quote_identifier;
 pub use time::{Interval, Zone, interval_with_fields, to_iso, zone_names};
 pub use types::Type;
 pub use value::{Field, Value};

@@ -10,7 +10,7 @@ use crate::{Error, Result, Type, Zone};
 pub struct Session {
     /// The `TimeZone` setting.
     pub zone: Zone,
-    /// When the query began, as a `timestamptz`.
+    /// When the transaction began, as a `timestamptz`.
     pub now: i64,
     /// The limit for one value, or for the rows of one call of a set-returning function.
     pub max_value_bytes: usize,

@@ -10,6 +10,8 @@ mod quote;
 mod regex;
 mod strings;
 
+pub use quote::identifier as quote_identifier;
+
 pub(crate) use convert::{apply_modifiers, cast, from_binary, from_text, to_binary, to_text};
 
 use crate::{Aggregate, Call, Error, Function, Result, Type, Value};

@@ -35,7 +35,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("parse_ident", &[Text, Bool], Array(&Text), parse_ident),
 ];
 
-pub(super) fn identifier(name: &str) -> String {
+/// Quotes a name if SQL requires it.
+pub fn identifier(name: &str) -> String {
     let is_plain = name.starts_with(|c: char| !c.is_ascii_digit())
         && name.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'_'));
     match is_plain && KEYWORDS.binary_search(&name).is_err() {

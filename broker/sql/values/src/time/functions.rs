@@ -12,7 +12,6 @@ use crate::{Call, Error, Function, Result, Value, cast, to_text};
 pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("now", &[], TimestampTz, |_, call| Ok(call.session.now.into())),
     Function::new("transaction_timestamp", &[], TimestampTz, |_, call| Ok(call.session.now.into())),
-    Function::new("statement_timestamp", &[], TimestampTz, |_, call| Ok(call.session.now.into())),
     Function::new("clock_timestamp", &[], TimestampTz, |_, _| Ok(jiff::Timestamp::now().as_microsecond().into())).volatile(),
     Function::new("isfinite", &[Date], Bool, |it, _| Ok(is_finite(it[0].int()).into())),
     Function::new("isfinite", &[Timestamp], Bool, |it, _| Ok(is_finite(it[0].int()).into())),

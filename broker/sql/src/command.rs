@@ -1,0 +1,233 @@
+//! The statements that return no rows: those on transactions, settings, prepared statements and portals.
+
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::settings::Change;
+use crate::statement::{is_keyword, word};
+use crate::{Error, Fault, Result};
+
+/// Of the names of savepoints, which a session keeps.
+const MAX_NAME_BYTES: usize = 255;
+
+#[derive(Debug, Clone)]
+pub(crate) enum Command {
+    /// With its command tag.
+    Set(&'static str, Vec<Change>),
+    ResetAll,
+    Begin(&'static str, Vec<Change>),
+    End {
+        commits: bool,
+        /// `AND CHAIN`
+        chains: bool,
+    },
+    Savepoint(String),
+    Release(String),
+    RollbackTo(String),
+    /// One prepared statement, or all.
+    Deallocate(Option<String>),
+    /// One portal, or all.
+    Close(Option<String>),
+    DiscardAll,
+    /// It removes what cannot exist here. Only its tag is sent.
+    Nothing(&'static str),
+}
+
+impl Command {
+    /// Returns nothing if the first word begins no command.
+    pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<Self>> {
+        let tokens: Vec<_> = tokens.iter().map(|it| &it.token).collect();
+        let words: Vec<_> = tokens.iter().map(|token| word(token)).collect();
+        let words: Vec<_> = words.iter().map(String::as_str).collect();
+        let name_or_all = |name: &str| (!is_keyword(tokens[tokens.len() - 1], "all")).then(|| name.to_owned());
+        let savepoint = |name: &str| match name.len() <= MAX_NAME_BYTES {
+            true => Ok(name.to_owned()),
+            false => Err(Fault::TooLarge.because(format!("a savepoint's name exceeds {MAX_NAME_BYTES} bytes"))),
+        };
+        let rest = match &words[1..] {
+            ["work" | "transaction", rest @ ..] | rest => rest,
+        };
+        Ok(Some(match (words[0], &words[1..], rest) {
+            ("begin", _, modes) => Command::Begin("BEGIN", transaction_modes(modes, true)?),
+            ("start", ["transaction", ..], modes) => {
+                Command::Begin("START TRANSACTION", transaction_modes(modes, true)?)
+            }
+            ("commit" | "end" | "rollback" | "abort", _, [] | ["and", "chain"] | ["and", "no", "chain"]) => {
+                Command::End {
+                    commits: matches!(words[0], "commit" | "end"),
+                    chains: rest.len() == 2,
+                }
+            }
+            ("rollback", _, ["to", name] | ["to", "savepoint", name]) => Command::RollbackTo((*name).to_owned()),
+            ("savepoint", [name], _) => Command::Savepoint(savepoint(name)?),
+            ("release", [name] | ["savepoint", name], _) => Command::Release((*name).to_owned()),
+            ("set", ["transaction", modes @ ..] | ["local" | "session", "transaction", modes @ ..], _) => {
+                Command::Set("SET", transaction_modes(modes, true)?)
+            }
+            ("set", ["session", "characteristics", "as", "transaction", modes @ ..], _) => {
+                Command::Set("SET", transaction_modes(modes, false)?)
+            }
+            ("set", ["constraints", "all", "deferred" | "immediate"], _) => Command::Nothing("SET CONSTRAINTS"),
+            ("set", ["session" | "local", next, ..], _) if !matches!(*next, "authorization" | ".") => {
+                Command::Set("SET", vec![assignment(&tokens[2..], words[1] == "local")?])
+            }
+            ("set", ..) => Command::Set("SET", vec![assignment(&tokens[1..], false)?]),
+            ("reset", ["all"], _) => Command::ResetAll,
+            ("reset", ..) => {
+                let change = Change {
+                    name: only_name(&tokens[1..])?,
+                    value: None,
+                    is_local: false,
+                };
+                Command::Set("RESET", vec![change])
+            }
+            ("discard", ["all"], _) => Command::DiscardAll,
+            ("discard", ["plans"], _) => Command::Nothing("DISCARD PLANS"),
+            ("discard", ["sequences"], _) => Command::Nothing("DISCARD SEQUENCES"),
+            ("discard", ["temp" | "temporary"], _) => Command::Nothing("DISCARD TEMP"),
+            ("deallocate", [name] | ["prepare", name], _) => Command::Deallocate(name_or_all(name)),
+            ("close", [name], _) => Command::Close(name_or_all(name)),
+            ("unlisten", [_], _) => Command::Nothing("UNLISTEN"),
+            ("declare" | "fetch" | "move" | "prepare" | "execute" | "listen", ..)
+            | ("commit" | "rollback", ["prepared", ..], _) => {
+                let statement = if words.get(1) == Some(&"prepared") {
+                    "two-phase commit"
+                } else {
+                    words[0]
+                };
+                return Err(Fault::Unsupported.because(format!("{} is not supported", statement.to_uppercase())));
+            }
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Whether it can run in a failed transaction.
+    pub(crate) fn is_allowed_after_failure(&self) -> bool {
+        matches!(self, Command::End { .. } | Command::RollbackTo(_))
+    }
+}
+
+/// The name of a setting, as in `SHOW` and `RESET`.
+pub(crate) fn only_name(tokens: &[&Token]) -> Result<String> {
+    match setting_name(tokens)? {
+        (name, []) => Ok(name),
+        (_, rest) => Err(syntax_error(rest)),
+    }
+}
+
+/// Of these, only the isolation level has an effect: nothing can be written, whatever the access mode.
+fn transaction_modes(mut words: &[&str], is_local: bool) -> Result<Vec<Change>> {
+    let mut changes = Vec::new();
+    while let [first, ..] = words {
+        words = match words {
+            [
+                "isolation",
+                "level",
+                "read",
+                level @ ("committed" | "uncommitted"),
+                rest @ ..,
+            ] => {
+                changes = vec![Change {
+                    name: format!("{}transaction_isolation", if is_local { "" } else { "default_" }),
+                    value: Some(format!("read {level}")),
+                    is_local,
+                }];
+                rest
+            }
+            ["isolation" | "snapshot", ..] => {
+                return Err(Fault::Unsupported.because("only the READ COMMITTED isolation level is supported"));
+            }
+            ["read", "only" | "write", rest @ ..]
+            | ["not", "deferrable", rest @ ..]
+            | ["deferrable" | ",", rest @ ..] => rest,
+            _ => return Err(Fault::Syntax.because(format!("syntax error at or near \"{first}\""))),
+        };
+    }
+    Ok(changes)
+}
+
+/// A name and the tokens after it.
+fn setting_name<'a, 't>(tokens: &'a [&'t Token]) -> Result<(String, &'a [&'t Token])> {
+    const PHRASES: [(&[&str], &str); 3] = [
+        (&["time", "zone"], "TimeZone"),
+        (&["session", "authorization"], "session_authorization"),
+        (&["transaction", "isolation", "level"], "transaction_isolation"),
+    ];
+    for (phrase, name) in PHRASES {
+        if tokens.len() >= phrase.len() && tokens.iter().zip(phrase).all(|(token, it)| is_keyword(token, it)) {
+            return Ok((name.to_owned(), &tokens[phrase.len()..]));
+        }
+    }
+    let [first @ Token::Word(_), rest @ ..] = tokens else {
+        return Err(syntax_error(tokens));
+    };
+    let (mut name, mut rest) = (word(first), rest);
+    while let [Token::Period, part @ Token::Word(_), after @ ..] = rest {
+        name.push('.');
+        name.push_str(&word(part));
+        rest = after;
+    }
+    Ok((name, rest))
+}
+
+/// What follows `SET`.
+fn assignment(tokens: &[&Token], is_local: bool) -> Result<Change> {
+    let (name, rest) = setting_name(tokens)?;
+    let (name, value) = match (name.as_str(), rest) {
+        (name, [to, value @ ..]) if is_keyword(to, "to") || **to == Token::Eq => (name, value),
+        ("names", value) => ("client_encoding", value),
+        ("schema", value) => ("search_path", value),
+        (name @ ("TimeZone" | "role" | "session_authorization"), value) => (name, value),
+        (_, rest) => return Err(syntax_error(rest)),
+    };
+    let is_zone = name.eq_ignore_ascii_case("TimeZone");
+    let value = match value {
+        [only] if is_keyword(only, "default") || (is_zone && is_keyword(only, "local")) => None,
+        [interval, text @ Token::SingleQuotedString(_), fields @ ..] if is_zone && is_keyword(interval, "interval") => {
+            Some(interval_hours(&word(text), fields)?)
+        }
+        list => {
+            let is_path = name.eq_ignore_ascii_case("search_path");
+            let items = list.split(|token| **token == Token::Comma).map(|item| match item {
+                [Token::Minus | Token::Plus, Token::Number(..)] => Ok(format!("{}{}", item[0], item[1])),
+                [only @ (Token::Word(_) | Token::SingleQuotedString(_))] if is_path => {
+                    Ok(values::quote_identifier(&word(only)))
+                }
+                [
+                    only @ (Token::Word(_)
+                    | Token::Number(..)
+                    | Token::SingleQuotedString(_)
+                    | Token::EscapedStringLiteral(_)),
+                ] => Ok(word(only)),
+                other => Err(syntax_error(other)),
+            });
+            Some(items.collect::<Result<Vec<_>>>()?.join(", "))
+        }
+    };
+    let name = name.to_owned();
+    Ok(Change { name, value, is_local })
+}
+
+/// The offset of `SET TIME ZONE INTERVAL`, as a number of hours.
+fn interval_hours(text: &str, fields: &[&Token]) -> Result<String> {
+    let fields: Vec<_> = fields.iter().map(|token| word(token)).collect();
+    let (first, last) = match fields.join(" ").as_str() {
+        "" => ("hour", "second"),
+        "hour" => ("hour", "hour"),
+        "hour to minute" => ("hour", "minute"),
+        _ => return Err(Fault::Syntax.because("time zone interval must be HOUR or HOUR TO MINUTE")),
+    };
+    let interval = values::interval_with_fields(text, first, last)?;
+    if interval.months != 0 || interval.days != 0 {
+        return Err(Fault::Data.with_code("22023", "a time zone interval cannot have months or days"));
+    }
+    // Hours are truncated to seconds, so half a second more makes up for rounding.
+    let seconds = (interval.micros / 1_000_000) as f64;
+    Ok(((seconds + 0.5_f64.copysign(seconds)) / 3600.0).to_string())
+}
+
+fn syntax_error(tokens: &[&Token]) -> Error {
+    Fault::Syntax.because(match tokens.first() {
+        Some(token) => format!("syntax error at or near \"{token}\""),
+        None => "syntax error at end of input".to_owned(),
+    })
+}
