@@ -181,22 +181,22 @@ fn lines(steps: &DisplayableExecutionPlan<'_>) -> Vec<String> {
 async fn subquery_lines(bound: &Bound, runtime: &Arc<Runtime>) -> Result<Vec<String>> {
     let (mut pending, mut all) = (bound.relation.subqueries(), Vec::new());
     while let Some(subquery) = pending.pop() {
-        let relation = subquery
-            .keyed
-            .as_ref()
-            .map_or(&subquery.relation, |keyed| &keyed.relation);
-        pending.extend(relation.subqueries());
-        if subquery.keyed.is_none() && !subquery.parameters.is_empty() {
-            all.push("Subquery, planned and run for each distinct set of outer values".to_owned());
-            continue;
+        let (title, relations) = match (&subquery.keyed, &subquery.inline) {
+            (Some(keyed), _) => ("run once for all keys", vec![&keyed.relation]),
+            (_, Some(inline)) => ("evaluated for each row", inline.stored_relations()),
+            _ if subquery.parameters.is_empty() => ("run once", vec![&subquery.relation]),
+            _ => ("planned and run for each distinct set of outer values", Vec::new()),
+        };
+        all.push(format!("Subquery, {title}"));
+        pending.extend(subquery.relation.subqueries());
+        for relation in relations {
+            let steps = runtime.plan(relation).await?;
+            all.extend(
+                lines(&DisplayableExecutionPlan::new(&*steps))
+                    .iter()
+                    .map(|line| format!("  {line}")),
+            );
         }
-        all.push("Subquery, run once".to_owned());
-        let steps = runtime.plan(relation).await?;
-        all.extend(
-            lines(&DisplayableExecutionPlan::new(&*steps))
-                .iter()
-                .map(|line| format!("  {line}")),
-        );
     }
     Ok(all)
 }

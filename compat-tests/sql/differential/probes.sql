@@ -181,7 +181,24 @@ select (select count(*) from b where b.id = a.id), count(*) from a group by (sel
 select (select count(*) from b), (with b as (select 1) values ((select count(*) from b))) from c
 select make_interval(secs := 5)
 
+select key, v, y from a, lateral (values (id), (qty)) t (v), lateral (select v * 2 y union all select 7 from c where c.id > v) l
+select key from a where exists (select 1 from jsonb_each_text(value::jsonb) e where e.value = '3') and (name, id) in (select name, max(id) from a group by 1)
+select key, (id, qty) in (select id, qty from b), (id, qty) not in (select id, 3 from c), (select count(distinct value) from jsonb_each(a.value::jsonb)) from a
+select a.key, l.* from a left join lateral (select ok, sum(qty), min(name), string_agg(key, '' order by key desc) from b where b.id <= a.id group by 1) l on l.ok
+select key, array(select distinct x from unnest(array[id, qty, 3]) x order by 1 desc offset 1 limit id) from a
+select key, (select count(*) from b join c on b.id = c.id and c.qty < a.qty), (select max(r) from (select rank() over (order by qty) r from b where b.id < a.id) q) from a
+select (select 12 / qty from a x where x.key = a.key) from a where qty <> 0
+with recursive y as (select * from c), c as (select 1) select * from y --> refused
+
 -- Aggregates and windows
+select x, max(x) over w, min(x) over w, max(x) over (order by y) from (values ('-Infinity'::float8, 1), ('NaN', 2), (1, 3), ('Infinity', 4), (null, 5)) v (x, y) window w as (order by y rows 1 preceding)
+select key, count(*) over (order by qty range between 9223372036854775807 preceding and 9223372036854775807 following) from a
+select x, count(*) over (order by x range between '1 day' preceding and '1 day' following) from (values ('infinity'::timestamp), (null)) v (x)
+select 'x' k, 1, count(*) from c group by rollup (1)
+select -qty as "Qty" from c order by qty
+select distinct on (id) qty as "ID" from c order by id, key
+select "Qty" / 2 as qty, count(*) from (select qty "Qty" from a) x group by qty
+select "userId" as userid, c::text from (select 1 "userId", 2 "C") c
 select ok, id, sum(qty), grouping(ok, id) from a group by rollup (ok, id)
 select count(*), grouping(ok) from a where false group by cube (ok)
 select 1 from a having count(*) > 3

@@ -274,6 +274,18 @@ impl Binder<'_> {
             let array = Subquery::scalar(of, Mode::Array, relation, &mut self.next_id);
             return self.quantified_array(value.clone(), symbol, is_all, array);
         }
+        if symbol == "=" && !is_all && relation.outer_columns().is_empty() {
+            let pairs = self.pairs(
+                symbol,
+                row,
+                relation.columns.iter().map(|column| column.read()).collect(),
+            )?;
+            let (mut values, columns): (Vec<_>, _) = pairs.into_iter().map(<(_, _)>::from).unzip();
+            let relation = self.project(relation, columns);
+            let rows = Subquery::scalar(Type::Array(&Type::Record), Mode::Rows, relation, &mut self.next_id);
+            values.push(rows);
+            return Ok(Scalar::test(Kind::InRows(Cache::default()), values));
+        }
         let field =
             |local, at, of| Scalar::new(of, Kind::Field(at), [Scalar::new(Type::Record, Kind::Local(local), [])]);
         let (mut values, mut left, mut right) = (Vec::new(), Vec::new(), Vec::new());

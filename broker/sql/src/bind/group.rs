@@ -4,8 +4,10 @@ use datafusion::logical_expr::JoinType;
 use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr};
 use values::{Type, Value};
 
+use super::coerce::or_text;
 use super::expression::require_single_row;
-use super::scope::Named;
+use super::names::normalized;
+use super::scope::{Named, find};
 use super::{Binder, invalid, unsupported};
 use crate::tree::{Column, Kind, Op, Relation, Scalar};
 use crate::{Fault, Result};
@@ -89,7 +91,9 @@ impl Binder<'_> {
     fn group_key(&mut self, key: &Expr, outputs: &[Named]) -> Result<Scalar> {
         let is_input = match (key, self.scopes.last()) {
             (Expr::Identifier(name), Some(scope)) => {
-                super::scope::find(&scope.columns, std::slice::from_ref(name), false)?.is_some()
+                let name = std::slice::from_ref(name);
+                let is_output = outputs.iter().any(|output| output.name == normalized(&name[0]));
+                find(&scope.columns, name, is_output)?.is_some()
             }
             _ => false,
         };
@@ -123,6 +127,16 @@ impl Binder<'_> {
         scalars: &mut [&mut Scalar],
     ) -> Result<Relation> {
         for scalar in scalars {
+            // A constant key is NULL in the sets that lack it.
+            let is_same =
+                |key: &Scalar| key.value().is_some() && key.value() == scalar.value() && key.of == or_text(scalar.of);
+            if let Some((column, _)) = grouping
+                .keys
+                .iter()
+                .find(|(_, key)| grouping.sets.len() > 1 && scalar.of != Type::Bool && is_same(key))
+            {
+                **scalar = column.read();
+            }
             self.over_groups(scalar, &input, &mut grouping)?;
         }
         let Grouping {

@@ -78,6 +78,8 @@ struct Binder<'a> {
     /// Innermost last.
     scopes: Vec<Scope>,
     common_tables: Vec<CommonTable>,
+    /// The queries of `WITH RECURSIVE` that are not bound yet, and where their list starts in `common_tables`.
+    later_tables: Vec<(String, usize)>,
     /// The fields of columns of type `record`.
     records: HashMap<Id, Vec<(String, Type)>>,
     next_id: Id,
@@ -99,6 +101,7 @@ pub(crate) fn bind(
         parameter_types: parameters.iter().map(|parameter| parameter.of).collect(),
         scopes: Vec::new(),
         common_tables: Vec::new(),
+        later_tables: Vec::new(),
         records: HashMap::new(),
         next_id: 0,
         copied_parts: 0,

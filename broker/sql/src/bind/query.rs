@@ -91,7 +91,16 @@ impl Binder<'_> {
                     format!("WITH query name \"{name}\" specified more than once"),
                 ));
             }
+            let outer = self.later_tables.len();
+            let later = query
+                .with
+                .iter()
+                .filter(|with| with.recursive)
+                .flat_map(|with| &with.cte_tables[self.common_tables.len() - visible..]);
+            self.later_tables
+                .extend(later.map(|it| (normalized(&it.alias.name), visible)));
             let table = self.common_table(table, query.with.as_ref().is_some_and(|with| with.recursive))?;
+            self.later_tables.truncate(outer);
             self.common_tables.push(table);
         }
         let order = match query.order_by.as_ref().map(|order| &order.kind) {
@@ -358,6 +367,15 @@ impl Binder<'_> {
 
     /// One use of the `WITH` query with this name, if there is one.
     pub(super) fn use_common_table(&mut self, name: &str) -> Result<Option<(Relation, Vec<String>)>> {
+        let is_defined = |since: usize| self.common_tables[since..].iter().any(|table| table.name == name);
+        let is_later = self
+            .later_tables
+            .iter()
+            .any(|(later, since)| later == name && !is_defined(*since));
+        reject([(
+            is_later,
+            "using a WITH query before its definition, except in its own UNION,",
+        )])?;
         let Some(table) = self.common_tables.iter_mut().rev().find(|table| table.name == name) else {
             return Ok(None);
         };

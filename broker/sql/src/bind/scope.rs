@@ -111,8 +111,19 @@ impl Binder<'_> {
         result
     }
 
+    /// Whether a name means a column or a table by SQL's rule for case.
+    pub(super) fn is_exact(&self, name: &Ident) -> bool {
+        let path = std::slice::from_ref(name);
+        self.scopes
+            .iter()
+            .any(|scope| scope.range(path).is_some() || !matches!(scope.column(path, true), Ok(None)))
+    }
+
     pub(super) fn find_column(&self, path: &[Ident]) -> Result<Option<Named>> {
         for is_exact in [true, false] {
+            if !is_exact && matches!(path, [name] if self.is_exact(name)) {
+                break;
+            }
             for scope in self.scopes.iter().rev() {
                 if let Some(column) = scope.column(path, is_exact)? {
                     return Ok(Some(column.clone()));

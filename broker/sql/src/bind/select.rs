@@ -258,8 +258,12 @@ impl Binder<'_> {
                     return Err(Fault::Syntax.because(format!("syntax error at or near {alias}")));
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
-                    // An alias that names a mixed-case field keeps that field's case.
-                    let field = self.find_column(std::slice::from_ref(alias)).ok().flatten();
+                    // An alias that is spelled like a mixed-case field keeps its case.
+                    let field = self
+                        .find_column(std::slice::from_ref(alias))
+                        .ok()
+                        .flatten()
+                        .filter(|field| field.name == alias.value);
                     outputs.push(Named {
                         name: field.map_or_else(|| normalized(alias), |it| it.name),
                         value: self.expression(expr)?,
@@ -302,7 +306,7 @@ impl Binder<'_> {
     pub(super) fn output_or_expression(&mut self, key: &Expr, outputs: &[Named], clause: &str) -> Result<Scalar> {
         let output = match key {
             Expr::Nested(inner) => return self.output_or_expression(inner, outputs, clause),
-            Expr::Identifier(name) => find(outputs, std::slice::from_ref(name), false)?,
+            Expr::Identifier(name) => find(outputs, std::slice::from_ref(name), self.is_exact(name))?,
             Expr::Value(literal) if !matches!(literal.value, ast::Value::Placeholder(_) | ast::Value::Boolean(_)) => {
                 let constant = self.expression(key)?;
                 let Some(Value::Int(position)) = constant.value() else {

@@ -1,5 +1,6 @@
 //! Binds calls of window functions.
 
+use datafusion::functions_aggregate::min_max;
 use datafusion::functions_window::{cume_dist, lead_lag, nth_value, ntile, rank, row_number};
 use datafusion::logical_expr::{WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::scalar::ScalarValue;
@@ -72,7 +73,13 @@ impl Binder<'_> {
             return Err(unsupported(function));
         };
         if is_aggregate(name) && !name.ends_with("t_value") {
-            let (of, call, operands) = self.aggregate_parts(name, function)?;
+            let (of, mut call, operands) = self.aggregate_parts(name, function)?;
+            // In a window, DataFusion's are right for floats too, and do not read a moving frame again for each row.
+            match (name, of) {
+                ("min", Type::Float4 | Type::Float8) => call.reducer = Reducer::Native(min_max::min_udaf()),
+                ("max", Type::Float4 | Type::Float8) => call.reducer = Reducer::Native(min_max::max_udaf()),
+                _ => {}
+            }
             if !call.order.is_empty() || (call.is_distinct && name != "count") {
                 return Err(unsupported("DISTINCT or ORDER BY in a window aggregate"));
             }
@@ -254,7 +261,10 @@ impl Binder<'_> {
         };
         let (is_range, is_utc) = (
             units == WindowFrameUnits::Range,
-            self.runtime.session.zone.name() == "UTC",
+            matches!(
+                self.runtime.session.zone.name().trim_start_matches("Etc/"),
+                "UTC" | "GMT"
+            ),
         );
         let to = match keys {
             _ if !is_range => Type::Int8,
@@ -282,7 +292,7 @@ impl Binder<'_> {
         let offset = match self.convert(offset, to)?.value() {
             Some(Value::Null) if self.parameters.iter().any(|it| it.is_unbound) => Some(ScalarValue::UInt64(Some(0))),
             Some(Value::Int(count)) if !is_range => u64::try_from(*count).ok().map(|it| it.min(1 << 48).into()),
-            Some(Value::Int(distance)) if *distance >= 0 => Some((*distance).into()),
+            Some(Value::Int(distance)) if *distance >= 0 => Some(wide(*distance)),
             Some(Value::Float(distance)) if *distance >= 0.0 && distance.is_finite() => Some((*distance).into()),
             // Months, and days with daylight saving time, have no fixed length.
             Some(Value::Interval(it))
@@ -291,7 +301,7 @@ impl Binder<'_> {
                 let micros = i64::from(it.days)
                     .checked_mul(DAY_MICROS)
                     .and_then(|days| days.checked_add(it.micros));
-                micros.filter(|micros| *micros >= 0).map(ScalarValue::from)
+                micros.filter(|micros| *micros >= 0).map(wide)
             }
             _ => None,
         };
@@ -299,4 +309,9 @@ impl Binder<'_> {
             Fault::Unsupported.because("a frame offset must be a constant of fixed length that is not negative")
         })
     }
+}
+
+/// An offset that cannot overflow when it is added to a key.
+fn wide(offset: i64) -> ScalarValue {
+    ScalarValue::Decimal128(Some(offset.into()), 38, 0)
 }

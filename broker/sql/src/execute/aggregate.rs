@@ -33,7 +33,7 @@ pub(super) struct Rowwise {
 }
 
 /// The state of one group.
-struct Group {
+pub(super) struct Group {
     state: Box<dyn values::Accumulator>,
     /// The state is not current, and the result is computed from the rows.
     is_stale: bool,
@@ -43,18 +43,18 @@ struct Group {
 }
 
 impl Rowwise {
-    pub(super) fn function(
+    pub(super) fn new(
         aggregate: &'static Aggregate,
         call: &AggregateCall,
         operands: &[Scalar],
         returns: Type,
         runtime: &Arc<Runtime>,
-    ) -> Arc<AggregateUDF> {
+    ) -> Self {
         let types: Vec<_> = operands[..operands.len() - 1]
             .iter()
             .map(|operand| operand.of)
             .collect();
-        let rowwise = Rowwise {
+        Rowwise {
             aggregate,
             arguments: types.len() - call.order.len(),
             types,
@@ -63,8 +63,11 @@ impl Rowwise {
             order: call.order.clone(),
             runtime: runtime.clone(),
             signature: Signature::variadic_any(Volatility::Immutable),
-        };
-        Arc::new(AggregateUDF::from(Shared(Arc::new(rowwise))))
+        }
+    }
+
+    pub(super) fn into_function(self) -> Arc<AggregateUDF> {
+        Arc::new(AggregateUDF::from(Shared(Arc::new(self))))
     }
 
     fn call(&self) -> Call<'_> {
@@ -75,7 +78,7 @@ impl Rowwise {
         }
     }
 
-    fn start(&self) -> Group {
+    pub(super) fn start(&self) -> Group {
         Group {
             state: (self.aggregate.start)(),
             is_stale: self.is_sorted(),
@@ -105,6 +108,12 @@ impl Rowwise {
         self.is_distinct || !self.order.is_empty()
     }
 
+    /// Adds the arguments and sort keys of a row that passed the filter.
+    pub(super) fn add_values(&self, group: &mut Group, row: &[Value]) -> Result<()> {
+        let is_skipped = row[..self.aggregate.strict_arguments].iter().any(Value::is_null);
+        self.add(group, if is_skipped { &[] } else { row }, false)
+    }
+
     fn add(&self, group: &mut Group, row: &[Value], is_sliding: bool) -> Result<()> {
         if is_sliding || (self.is_sorted() && !row.is_empty()) {
             group.row_bytes += row_bytes(row);
@@ -116,7 +125,7 @@ impl Rowwise {
         Ok(())
     }
 
-    fn result(&self, group: &Group) -> Result<Value> {
+    pub(super) fn result(&self, group: &Group) -> Result<Value> {
         if !group.is_stale {
             return Ok(group.state.result(&self.call())?);
         }
@@ -137,12 +146,7 @@ impl Rowwise {
     fn sort_key(&self, row: &[Value]) -> Vec<u8> {
         let mut key = Vec::new();
         for (at, direction) in (self.arguments..).zip(&self.order) {
-            key.push(u8::from(row[at].is_null() != direction.nulls_first));
-            let start = key.len();
-            values::sort_key(self.types[at], &row[at], &mut key);
-            if direction.is_descending {
-                key[start..].iter_mut().for_each(|byte| *byte = !*byte);
-            }
+            order_key(self.types[at], &row[at], *direction, &mut key);
         }
         if self.is_distinct {
             (0..self.arguments).for_each(|at| values::sort_key(self.types[at], &row[at], &mut key));
@@ -151,12 +155,22 @@ impl Rowwise {
     }
 }
 
-fn row_bytes(row: &[Value]) -> usize {
+/// Appends a key that sorts in this direction.
+pub(super) fn order_key(of: Type, value: &Value, direction: Direction, key: &mut Vec<u8>) {
+    key.push(u8::from(value.is_null() != direction.nulls_first));
+    let start = key.len();
+    values::sort_key(of, value, key);
+    if direction.is_descending {
+        key[start..].iter_mut().for_each(|byte| *byte = !*byte);
+    }
+}
+
+pub(super) fn row_bytes(row: &[Value]) -> usize {
     size_of::<Vec<Value>>() + row.iter().map(Value::size).sum::<usize>()
 }
 
 impl Group {
-    fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         size_of::<Group>() + size_of_val(&*self.state) + self.state.size() + self.row_bytes
     }
 }

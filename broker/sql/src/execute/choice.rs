@@ -1,4 +1,4 @@
-//! The aggregates that return one of their values, for any type.
+//! The aggregates for any type: those that return one of their values, and `count`.
 
 use std::cmp::Ordering;
 
@@ -11,6 +11,21 @@ pub(crate) static FIRST: Aggregate =
     Aggregate::new("first_value", ELEMENT, Type::AnyElement, || choose(|_| false)).strict_in(0);
 pub(crate) static LAST: Aggregate =
     Aggregate::new("last_value", ELEMENT, Type::AnyElement, || choose(|_| true)).strict_in(0);
+
+pub(super) static COUNT: Aggregate = Aggregate::new("count", ELEMENT, Type::Int8, || Box::new(Count(0)));
+
+struct Count(i64);
+
+impl values::Accumulator for Count {
+    fn add(&mut self, _: &[Value], _: &Call<'_>) -> values::Result<()> {
+        self.0 += 1;
+        Ok(())
+    }
+
+    fn result(&self, _: &Call<'_>) -> values::Result<Value> {
+        Ok(Value::Int(self.0))
+    }
+}
 
 /// Keeps one value. `replaces` decides by how the next value compares with it.
 struct Choice {

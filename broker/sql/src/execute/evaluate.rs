@@ -7,7 +7,7 @@ use std::sync::Arc;
 use values::{Call, Field, Type, Value};
 
 use super::Runtime;
-use crate::tree::{Cache, Id, Kind, Overload, Scalar};
+use crate::tree::{Cache, Id, Kind, Overload, RowIndex, Scalar};
 use crate::{Fault, Result};
 
 pub(super) struct Evaluator<'a> {
@@ -104,6 +104,7 @@ impl Evaluator<'_> {
             Kind::Local(depth) => self.locals[self.locals.len() - 1 - depth].clone(),
             Kind::Quantified { is_all } => self.quantified(*is_all, operands)?,
             Kind::In(keys) => self.is_in(keys.as_ref(), &operands[0], &operands[1])?,
+            Kind::InRows(index) => self.is_in_rows(index, operands)?,
             Kind::SortKey => match self.evaluate(&operands[0])? {
                 Value::Null => Value::Null,
                 Value::Float(number) => Value::Float(number + 0.0),
@@ -201,6 +202,35 @@ impl Evaluator<'_> {
             },
         )
     }
+
+    fn is_in_rows(&mut self, index: &Cache<RowIndex>, operands: &[Scalar]) -> Result<Value> {
+        let (rows, fields) = operands.split_last().expect("the last operand is the subquery");
+        let (row, rows) = (self.all(fields)?, self.borrow(rows)?);
+        let (types, rows) = (fields.iter().map(|field| field.of), rows.array());
+        let row_key = |row: &[Value]| {
+            types
+                .clone()
+                .zip(row)
+                .flat_map(|(of, value)| key(of, value))
+                .collect::<Vec<_>>()
+        };
+        let has_null = |row: &[Value]| row.iter().any(Value::is_null);
+        let index = index.0.get_or_init(|| RowIndex {
+            keys: rows.iter().map(|row| row_key(row.array())).collect(),
+            with_nulls: (0..rows.len()).filter(|at| has_null(rows[*at].array())).collect(),
+        });
+        let may_equal = |other: &Value| {
+            let mut pairs = types.clone().zip(row.iter().zip(other.array()));
+            pairs.all(|(of, (one, other))| one.is_null() || other.is_null() || values::compare(of, one, other).is_eq())
+        };
+        self.runtime.check_awaited()?;
+        let is_unknown = match has_null(&row) {
+            true => rows.iter().any(may_equal),
+            false if index.keys.contains(&row_key(&row)) => return Ok(Value::Bool(true)),
+            false => index.with_nulls.iter().any(|at| may_equal(&rows[*at])),
+        };
+        Ok(if is_unknown { Value::Null } else { Value::Bool(false) })
+    }
 }
 
 /// `OR` if the decisive value is true, otherwise `AND`. Stops at the first decisive value.
@@ -216,7 +246,7 @@ fn decide(decisive: bool, results: impl Iterator<Item = Result<Value>>) -> Resul
     Ok(otherwise)
 }
 
-fn zip(sets: Vec<Value>) -> Value {
+pub(super) fn zip(sets: Vec<Value>) -> Value {
     let rows_of = |set| {
         if let Value::Array(rows) = set {
             rows.into_iter()

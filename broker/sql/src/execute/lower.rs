@@ -8,17 +8,19 @@ use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::common::{NullHandling, UnnestOptions};
 use datafusion::datasource::provider_as_source;
 use datafusion::functions_table::generate_series::{GenSeriesArgs, GenerateSeriesTable};
+use datafusion::logical_expr::WindowFrameBound::{Following, Preceding};
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, WindowFunction};
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, JoinType, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition, ident, lit,
+    Expr, ExprSchemable, JoinType, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition, cast, ident, lit,
 };
+use datafusion::scalar::ScalarValue::Decimal128;
 use values::{Type, Value};
 
 use super::aggregate::Rowwise;
 use super::lower_scalar::{Lowering, column, name};
 use super::{FIRST, arrays};
+use crate::Result;
 use crate::tree::{AggregateCall, Column, Direction, Kind, Op, Reducer, Relation, Scalar, is_native};
-use crate::{Fault, Result};
 
 /// The operands of aggregates and window functions, which a projection computes before them.
 #[derive(Default)]
@@ -62,8 +64,10 @@ impl Lowering<'_> {
                 input(0)?.sort(keys.collect::<Result<Vec<_>>>()?)?
             }
             Op::Limit => input(0)?.limit(
-                self.count(&scalars[0], "OFFSET")?.unwrap_or(0),
-                self.count(&scalars[1], "LIMIT")?,
+                self.runtime
+                    .row_count(&scalars[0], &self.parameters, "OFFSET")?
+                    .unwrap_or(0),
+                self.runtime.row_count(&scalars[1], &self.parameters, "LIMIT")?,
             )?,
             Op::Union => renamed(input(0)?, columns)?.union(renamed(input(1)?, columns)?.build()?)?,
             Op::Recursive { table, is_distinct } => {
@@ -97,15 +101,6 @@ impl Lowering<'_> {
             scan("t", arrays::table(&names, &rows.collect::<Result<Vec<_>>>()?)?)?,
             columns,
         )
-    }
-
-    fn count(&self, scalar: &Scalar, clause: &str) -> Result<Option<usize>> {
-        match self.runtime.constant_with(scalar, &self.parameters)? {
-            Value::Int(count) if count < 0 => Err(Fault::Data.because(format!("{clause} must not be negative"))),
-            // DataFusion adds the two.
-            Value::Int(count) => Ok(Some(count.min(i64::MAX / 4) as usize)),
-            _ => Ok(None),
-        }
     }
 
     fn aggregate(
@@ -172,6 +167,12 @@ impl Lowering<'_> {
                 .iter()
                 .map(|key| self.operand(relation.inputs[0].sort_key(key), output, &mut operands));
             let mut keys = keys.collect::<Result<Vec<_>>>()?;
+            for bound in [&window.frame.start_bound, &window.frame.end_bound] {
+                if let Preceding(offset @ Decimal128(..)) | Following(offset @ Decimal128(..)) = bound {
+                    let key = keys.pop().expect("an offset of RANGE has a key");
+                    keys.push(cast(key, offset.data_type()));
+                }
+            }
             let order = keys.split_off(window.partitions).into_iter().zip(&window.order);
             let mut call = WindowFunction::new(function, arguments);
             call.params.order_by = order
@@ -203,7 +204,7 @@ impl Lowering<'_> {
         let filtered = |argument: &Scalar| argument.clone().only_if(filter.clone());
         let (function, arguments, is_distinct): (_, Vec<_>, _) = match &call.reducer {
             Reducer::Rowwise(aggregate) => {
-                let function = Rowwise::function(aggregate, call, scalars, returns, self.runtime);
+                let function = Rowwise::new(aggregate, call, scalars, returns, self.runtime).into_function();
                 (
                     function.into(),
                     arguments.iter().map(filtered).chain([filter.clone()]).collect(),

@@ -9,6 +9,7 @@ pub(crate) mod arrays;
 mod choice;
 mod evaluate;
 mod in_order;
+mod inline;
 mod join_cancellation;
 mod library;
 mod lower;
@@ -19,6 +20,7 @@ mod subquery;
 mod window_memory;
 
 pub(crate) use choice::{FIRST, LAST, MAX, MIN};
+pub(crate) use inline::StoredRows;
 pub(crate) use library::LibraryCall;
 pub(crate) use runtime::Runtime;
 pub(crate) use subquery::SubqueryResults;

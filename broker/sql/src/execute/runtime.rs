@@ -109,6 +109,21 @@ impl Runtime {
         .evaluate(scalar)
     }
 
+    /// The value of `LIMIT` or `OFFSET`.
+    pub(super) fn row_count(
+        self: &Arc<Self>,
+        scalar: &Scalar,
+        parameters: &Parameters,
+        clause: &str,
+    ) -> Result<Option<usize>> {
+        match self.constant_with(scalar, parameters)? {
+            Value::Int(count) if count < 0 => Err(Fault::Data.because(format!("{clause} must not be negative"))),
+            // The two are added.
+            Value::Int(count) => Ok(Some(count.min(i64::MAX / 4) as usize)),
+            _ => Ok(None),
+        }
+    }
+
     /// Passes a subquery's rows to `each`, until that returns false. It blocks, because expressions are evaluated synchronously.
     pub(super) fn for_each_row(
         self: &Arc<Self>,

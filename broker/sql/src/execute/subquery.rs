@@ -8,9 +8,10 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use parking_lot::Mutex;
 use values::Value;
 
+use super::inline::Interpreter;
 use super::{Runtime, arrays};
-use crate::tree::{Keyed, Mode, Subquery};
-use crate::{Fault, Result};
+use crate::tree::{Inline, Keyed, Mode, Subquery};
+use crate::{Error, Fault, Result};
 
 /// Results for further parameters are not cached.
 const MAX_CACHED_BYTES: usize = 4 << 20;
@@ -24,37 +25,56 @@ pub(crate) struct SubqueryResults {
     /// The only result, or that for keys without rows.
     default: OnceLock<(Value, MemoryReservation)>,
     by_key: OnceLock<(RowsByKey, MemoryReservation)>,
+    keyed_failed: OnceLock<()>,
+    inline_failed: OnceLock<()>,
     /// With their total size.
     by_parameters: Mutex<(HashMap<Vec<u8>, Value>, usize)>,
 }
 
 impl Subquery {
     pub(super) fn result(&self, operands: &[Value], runtime: &Arc<Runtime>) -> Result<Cow<'_, Value>> {
-        let mut key = Vec::new();
-        if let Some(keyed) = &self.keyed {
+        let ((operands, keys), mut key) = (operands.split_at(self.parameters.len()), Vec::new());
+        let by_key = match self
+            .keyed
+            .as_ref()
+            .filter(|_| self.results.keyed_failed.get().is_none())
+        {
+            Some(keyed) => match get_or_try(&self.results.by_key, || self.run_keyed(keyed, runtime)) {
+                Err(error) if falls_back(&error, &self.results.keyed_failed) => None,
+                result => Some((keyed, &result?.0)),
+            },
+            None => None,
+        };
+        if let Some((keyed, by_key)) = by_key {
             keyed
                 .keys
                 .iter()
-                .zip(operands)
+                .zip(keys)
                 .for_each(|(column, value)| values::sort_key(column.of, value, &mut key));
-            if let Some(rows) = get_or_try(&self.results.by_key, || self.run_keyed(keyed, runtime))?
-                .0
-                .get(&key)
-            {
+            if let Some(rows) = by_key.get(&key) {
                 return self.combine(rows.clone()).map(Cow::Owned);
             }
         }
-        if self.keyed.is_some() || operands.is_empty() {
-            let nulls = vec![Value::Null; self.parameters.len()];
+        if by_key.is_some() || operands.is_empty() {
+            let nulls = vec![Value::Null; operands.len()];
             return Ok(Cow::Borrowed(
-                &get_or_try(&self.results.default, || self.run(&nulls, runtime))?.0,
+                &get_or_try(&self.results.default, || self.run(&nulls, None, runtime))?.0,
             ));
         }
         operands.iter().for_each(|value| arrays::encode(value, &mut key));
         if let Some(value) = self.results.by_parameters.lock().0.get(&key) {
             return Ok(Cow::Owned(value.clone()));
         }
-        let (value, _) = self.run(operands, runtime)?;
+        let inline = self
+            .inline
+            .as_ref()
+            .filter(|_| self.results.inline_failed.get().is_none());
+        let (value, _) = match self.run(operands, inline, runtime) {
+            Err(error) if inline.is_some() && falls_back(&error, &self.results.inline_failed) => {
+                self.run(operands, None, runtime)?
+            }
+            result => result?,
+        };
         let (cached, bytes) = &mut *self.results.by_parameters.lock();
         *bytes += ENTRY_BYTES + key.len() + value.size();
         if *bytes <= MAX_CACHED_BYTES && !self.is_volatile {
@@ -63,16 +83,37 @@ impl Subquery {
         Ok(Cow::Owned(value))
     }
 
-    fn run(&self, parameters: &[Value], runtime: &Arc<Runtime>) -> Result<(Value, MemoryReservation)> {
-        let parameters = self.parameters.iter().copied().zip(parameters.iter().cloned());
+    fn run(
+        &self,
+        parameters: &[Value],
+        inline: Option<&Inline>,
+        runtime: &Arc<Runtime>,
+    ) -> Result<(Value, MemoryReservation)> {
+        let parameters = Arc::new(
+            self.parameters
+                .iter()
+                .copied()
+                .zip(parameters.iter().cloned())
+                .collect(),
+        );
         let (mut rows, memory) = (Vec::new(), runtime.reservation());
-        runtime.for_each_row(&self.relation, Arc::new(parameters.collect()), |row| {
+        let mut add = |row| {
             let row = self.element(row);
             // `IN` also keeps each element's key.
             memory.try_grow(2 * row.size())?;
             rows.push(row);
             Ok(rows.len() < self.rows_needed())
-        })?;
+        };
+        match inline {
+            Some(inline) => {
+                _ = Interpreter {
+                    runtime,
+                    parameters: &parameters,
+                }
+                .run(inline, &mut |row| add(row.to_vec()))?
+            }
+            None => runtime.for_each_row(&self.relation, parameters, add)?,
+        }
         Ok((self.combine(rows)?, memory))
     }
 
@@ -135,7 +176,16 @@ impl Subquery {
     }
 }
 
-fn get_or_try<T>(cell: &OnceLock<T>, compute: impl FnOnce() -> Result<T>) -> Result<&T> {
+/// Whether rows that no outer row needs may have caused this error. If so, the form that read them is given up.
+fn falls_back(error: &Error, has_failed: &OnceLock<()>) -> bool {
+    let may_be_spurious = matches!(error.fault, Fault::Data | Fault::Memory);
+    if may_be_spurious {
+        _ = has_failed.set(());
+    }
+    may_be_spurious
+}
+
+pub(super) fn get_or_try<T>(cell: &OnceLock<T>, compute: impl FnOnce() -> Result<T>) -> Result<&T> {
     match cell.get() {
         Some(value) => Ok(value),
         None => compute().map(|value| cell.get_or_init(|| value)),

@@ -66,6 +66,8 @@ pub(crate) enum Kind {
     },
     /// A value and an array. If the array is the same for all rows, this holds the sort keys of its elements.
     In(Option<Cache<HashSet<Vec<u8>>>>),
+    /// The fields of a row, then an uncorrelated subquery whose columns have their types.
+    InRows(Cache<RowIndex>),
     /// Bytes that order as the value does; for a float, the float without a negative zero.
     SortKey,
     /// The operands are its parameters or keys.
@@ -126,6 +128,13 @@ pub(crate) struct WindowCall {
 pub(crate) struct Direction {
     pub(crate) is_descending: bool,
     pub(crate) nulls_first: bool,
+}
+
+/// The sort keys of a subquery's rows, and the positions of the rows that have a NULL.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct RowIndex {
+    pub(crate) keys: HashSet<Vec<u8>>,
+    pub(crate) with_nulls: Vec<usize>,
 }
 
 /// Equal only to its own clones.

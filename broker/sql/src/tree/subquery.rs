@@ -1,22 +1,23 @@
 //! Subqueries in expressions.
 //!
-//! A correlated subquery normally runs once per distinct set of parameters. If only equalities in its `WHERE` correlate it, it runs
-//! once for all keys instead.
+//! If only equalities in its `WHERE` correlate a subquery, it runs once for all keys. Any other correlated subquery runs for each distinct
+//! set of parameters: [inline](Inline) if it can, otherwise with a new plan.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use values::{Type, Value};
 
-use super::{Column, Comparison, Id, Kind, Op, Relation, Scalar, Shared};
+use super::{Column, Comparison, Id, Inline, Kind, Op, Relation, Scalar, Shared};
 use crate::execute::SubqueryResults;
 
 pub(crate) struct Subquery {
     pub(crate) mode: Mode,
     pub(crate) relation: Relation,
-    /// The outer columns that it uses. Unless it is keyed, the operands are their values.
+    /// The outer columns that it uses. The first operands are their values.
     pub(crate) parameters: Vec<Id>,
     pub(crate) keyed: Option<Keyed>,
+    pub(crate) inline: Option<Inline>,
     pub(crate) is_volatile: bool,
     pub(crate) size: usize,
     pub(crate) results: SubqueryResults,
@@ -33,7 +34,7 @@ pub(crate) enum Mode {
     Rows,
 }
 
-/// The uncorrelated form of a subquery. The operands are the values of its keys.
+/// The uncorrelated form of a subquery. The last operands are the values of its keys.
 pub(crate) struct Keyed {
     /// Has the subquery's columns, and the keys.
     pub(crate) relation: Relation,
@@ -70,12 +71,11 @@ impl Subquery {
             keys: state.keys,
             limit: state.limit,
         });
-        let operands = match keyed {
-            Some(_) => state.operands,
-            None => outer.iter().map(|(&id, &of)| Column { id, of }.read()).collect(),
-        };
+        let mut operands: Vec<_> = outer.iter().map(|(&id, &of)| Column { id, of }.read()).collect();
+        operands.extend(state.operands.into_iter().filter(|_| keyed.is_some()));
         let subquery = Subquery {
             mode,
+            inline: (!outer.is_empty()).then(|| Inline::of(&relation, next_id)).flatten(),
             size: relation.size(),
             relation,
             parameters: outer.keys().copied().collect(),

@@ -145,7 +145,7 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
         ),
         ("select generate_series(1, 9000000)", Fault::Memory),
         (
-            "select (select max(h) from generate_series(1, 9000000) h where h = g) from generate_series(1, 2) g",
+            "select (select array_agg(h) from generate_series(1, 9000000) h where h > g) from generate_series(1, 2) g",
             Fault::Memory,
         ),
     ] {

@@ -198,7 +198,7 @@ async fn explain_says_what_is_pushed() {
 }
 
 #[tokio::test]
-async fn a_subquery_correlated_by_equality_reads_its_table_once() {
+async fn a_subquery_reads_its_table_once() {
     let values = (0..50).map(|at| json!({"n": at, "parent": at / 2}));
     let (engine, source) = (Engine::new(LIMITS), Arc::new(Memory::default().table("t", "", values)));
     for (query, expected) in [
@@ -214,6 +214,18 @@ async fn a_subquery_correlated_by_equality_reads_its_table_once() {
         (
             "select count(*) from t, lateral (select n from t c where c.parent = t.n) c",
             50,
+        ),
+        (
+            "select sum((select count(*) from t c where c.parent = t.parent and c.n < t.n)) from t",
+            25,
+        ),
+        (
+            "select sum((select n from t c where c.n < t.n order by n desc limit 1)) from t",
+            1_176,
+        ),
+        (
+            "select count(*) from t where (parent, n) in (select parent, max(n) from t group by 1)",
+            25,
         ),
     ] {
         source.read.store(0, Relaxed);

@@ -1,0 +1,195 @@
+//! Interprets an [`Inline`] subquery for one outer row.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use datafusion::execution::memory_pool::MemoryReservation;
+use values::{Type, Value};
+
+use super::aggregate::{Rowwise, order_key, row_bytes};
+use super::evaluate::{Evaluator, zip};
+use super::program::Parameters;
+use super::subquery::get_or_try;
+use super::{Runtime, choice};
+use crate::tree::{Id, Inline, Kind, Op, Reducer, Relation, Scalar, Step};
+use crate::{Fault, Result};
+
+type Rows = Vec<Vec<Value>>;
+/// Receives a row, and returns whether it wants more.
+type Sink<'a> = &'a mut dyn FnMut(&[Value]) -> Result<bool>;
+
+#[derive(Default)]
+pub(crate) struct StoredRows(OnceLock<(HashMap<Vec<u8>, Rows>, MemoryReservation)>);
+
+pub(super) struct Interpreter<'a> {
+    pub(super) runtime: &'a Arc<Runtime>,
+    pub(super) parameters: &'a Parameters,
+}
+
+impl Interpreter<'_> {
+    /// Returns false if the sink wanted no more rows.
+    pub(super) fn run(&self, node: &Inline, sink: Sink<'_>) -> Result<bool> {
+        let scalars = &node.scalars[..];
+        let op = match &node.step {
+            Step::Stored(relation, rows) => return self.stored(node, relation, rows, sink),
+            Step::Run(op) => op,
+        };
+        match (op, &node.inputs[..]) {
+            (Op::Values(rows), _) => {
+                let width = node.columns.len();
+                all((0..*rows).map(|row| sink(&self.values(&scalars[row * width..][..width], &[], &[])?)))
+            }
+            (Op::Union, inputs) => all(inputs.iter().map(|input| self.run(input, sink))),
+            (Op::Project, [input]) => self.run(input, &mut |row| sink(&self.values(scalars, &input.columns, row)?)),
+            (Op::Filter, [input]) => self.run(input, &mut |row| match self.value(&scalars[0], &input.columns, row)? {
+                Value::Bool(true) => sink(row),
+                _ => Ok(true),
+            }),
+            (Op::Unnest { is_outer }, [input]) => {
+                self.run(
+                    input,
+                    &mut |row| match zip(self.values(scalars, &input.columns, row)?).array() {
+                        [] if *is_outer => sink(&[row, &vec![Value::Null; scalars.len() + 1]].concat()),
+                        sets => all(sets.iter().map(|added| sink(&[row, added.array()].concat()))),
+                    },
+                )
+            }
+            (Op::Limit, [input]) => {
+                let count = |at: usize, clause| self.runtime.row_count(&scalars[at], self.parameters, clause);
+                let (offset, limit, mut seen, mut is_wanted) =
+                    (count(0, "OFFSET")?.unwrap_or(0), count(1, "LIMIT")?, 0, true);
+                if limit != Some(0) {
+                    self.run(input, &mut |row| {
+                        seen += 1;
+                        is_wanted = seen <= offset || sink(row)?;
+                        Ok(is_wanted && limit.is_none_or(|limit| seen < offset + limit))
+                    })?;
+                }
+                Ok(is_wanted)
+            }
+            (Op::Sort(directions), [input]) => {
+                let (mut rows, memory) = (Vec::new(), self.runtime.reservation());
+                self.run(input, &mut |row| {
+                    let (values, mut key) = (self.values(scalars, &input.columns, row)?, Vec::new());
+                    (0..values.len()).for_each(|at| order_key(scalars[at].of, &values[at], directions[at], &mut key));
+                    memory.try_grow(key.len() + row_bytes(row))?;
+                    rows.push((key, row.to_vec()));
+                    Ok(true)
+                })?;
+                rows.sort_by(|one, other| one.0.cmp(&other.0));
+                all(rows.iter().map(|(_, row)| sink(row)))
+            }
+            (Op::Aggregate, [input]) => self.aggregate(scalars, input, sink),
+            _ => Err(Fault::Internal.because("an operator cannot be interpreted")),
+        }
+    }
+
+    fn stored(&self, node: &Inline, relation: &Relation, rows: &StoredRows, sink: Sink<'_>) -> Result<bool> {
+        let (rows, _) = get_or_try(&rows.0, || {
+            let (mut rows, memory) = (HashMap::<_, Rows>::new(), self.runtime.reservation());
+            self.runtime.for_each_row(relation, Arc::default(), |mut row| {
+                let values = row.split_off(node.columns.len());
+                if !values.iter().any(Value::is_null) {
+                    let key = key(&node.scalars, &values);
+                    memory.try_grow(key.len() + row_bytes(&row) + row_bytes(&values))?;
+                    rows.entry(key).or_default().push(row);
+                }
+                Ok(true)
+            })?;
+            Ok((rows, memory))
+        })?;
+        self.runtime.check_deadline()?;
+        let found = rows.get(&key(&node.scalars, &self.values(&node.scalars, &[], &[])?));
+        all(found.into_iter().flatten().map(|row| sink(row)))
+    }
+
+    fn aggregate(&self, scalars: &[Scalar], input: &Inline, sink: Sink<'_>) -> Result<bool> {
+        let (keys, calls) = scalars.split_at(scalars.partition_point(|scalar| !scalar.kind.is_aggregate()));
+        let aggregates = calls.iter().map(|scalar| {
+            let Kind::Aggregate(call) = &scalar.kind else {
+                unreachable!("the keys come before the calls")
+            };
+            let aggregate = match (&call.reducer, call.reducer.name()) {
+                (Reducer::Rowwise(aggregate), _) => *aggregate,
+                (_, "min") => &choice::MIN,
+                (_, "max") => &choice::MAX,
+                _ => &choice::COUNT,
+            };
+            Rowwise::new(aggregate, call, &scalar.operands, scalar.of, self.runtime)
+        });
+        let aggregates: Vec<_> = aggregates.collect();
+        let start = |keys: Vec<Value>| (keys, aggregates.iter().map(Rowwise::start).collect::<Vec<_>>());
+        let mut groups: HashMap<_, _> = keys
+            .is_empty()
+            .then(|| (Vec::new(), start(Vec::new())))
+            .into_iter()
+            .collect();
+        let (memory, mut bytes) = (self.runtime.reservation(), 0);
+        self.run(input, &mut |row| {
+            let values = self.values(keys, &input.columns, row)?;
+            let (_, states) = groups.entry(key(keys, &values)).or_insert_with(|| {
+                bytes += 2 * row_bytes(&values) + 256 * calls.len();
+                start(values)
+            });
+            for ((aggregate, state), call) in aggregates.iter().zip(states).zip(calls) {
+                let (filter, operands) = call.operands.split_last().expect("the last operand is the filter");
+                if self.value(filter, &input.columns, row)? == Value::Bool(true) {
+                    let before = state.size();
+                    aggregate.add_values(state, &self.values(operands, &input.columns, row)?)?;
+                    bytes += state.size().saturating_sub(before);
+                }
+            }
+            if bytes > memory.size() {
+                memory.try_resize(bytes + bytes / 8)?;
+            }
+            Ok(true)
+        })?;
+        all(groups.into_values().map(|(mut row, states)| {
+            for (aggregate, state) in aggregates.iter().zip(&states) {
+                row.push(aggregate.result(state)?);
+            }
+            sink(&row)
+        }))
+    }
+
+    fn value(&self, scalar: &Scalar, columns: &[Id], row: &[Value]) -> Result<Value> {
+        let column = |id: Id, _: Type| {
+            Ok(columns
+                .iter()
+                .position(|it| *it == id)
+                .map_or_else(|| &self.parameters[&id], |at| &row[at])
+                .clone())
+        };
+        Evaluator {
+            runtime: self.runtime,
+            column: &column,
+            locals: Vec::new(),
+        }
+        .evaluate(scalar)
+    }
+
+    fn values(&self, scalars: &[Scalar], columns: &[Id], row: &[Value]) -> Result<Vec<Value>> {
+        let mut bytes = 0;
+        let each = scalars.iter().map(|scalar| {
+            let value = self.value(scalar, columns, row)?;
+            bytes += value.size();
+            self.runtime.session.check_size(bytes / 2)?;
+            Ok(value)
+        });
+        each.collect()
+    }
+}
+
+fn key(scalars: &[Scalar], values: &[Value]) -> Vec<u8> {
+    let mut key = Vec::new();
+    scalars
+        .iter()
+        .zip(values)
+        .for_each(|(scalar, value)| values::sort_key(scalar.of, value, &mut key));
+    key
+}
+
+/// Stops at the first error or false.
+fn all(mut results: impl Iterator<Item = Result<bool>>) -> Result<bool> {
+    results.find(|result| *result != Ok(true)).unwrap_or(Ok(true))
+}

@@ -1,0 +1,153 @@
+//! The form of a correlated subquery that is interpreted for each outer row, because planning it each time would take far longer.
+//!
+//! Its uncorrelated parts run once. Their rows are stored by the values that equalities compare with outer columns.
+
+use std::collections::BTreeSet;
+
+use super::{Column, Comparison, Id, Kind, Op, Reducer, Relation, Scalar};
+use crate::execute::StoredRows;
+
+pub(crate) struct Inline {
+    pub(crate) step: Step,
+    pub(crate) inputs: Vec<Inline>,
+    pub(crate) scalars: Vec<Scalar>,
+    pub(crate) columns: Vec<Id>,
+}
+
+pub(crate) enum Step {
+    Run(Op),
+    /// The relation has the columns, then one key for each scalar.
+    Stored(Relation, StoredRows),
+}
+
+impl Inline {
+    /// None if a correlated operator needs DataFusion.
+    pub(super) fn of(relation: &Relation, next_id: &mut Id) -> Option<Inline> {
+        let mut used = relation.columns.iter().map(|column| column.id).collect();
+        Inline::build(relation, &mut used, next_id)
+    }
+
+    /// `used` has the columns that the operators above it need.
+    fn build(relation: &Relation, used: &mut BTreeSet<Id>, next_id: &mut Id) -> Option<Inline> {
+        let is_correlated = |relation: &Relation| !relation.outer_columns().is_empty();
+        if !is_correlated(relation) && !relation.is_unit() {
+            return Inline::stored(relation.clone(), Vec::new(), used, next_id);
+        }
+        let (mut scalars, mut inputs) = (relation.scalars.clone(), Vec::new());
+        match (&relation.op, &relation.inputs[..]) {
+            (Op::Filter, [input]) if !is_correlated(input) && !input.is_unit() => {
+                let (mut own, mut keys, mut others) = (Vec::new(), Vec::new(), Vec::new());
+                let is_inner = |scalar: &Scalar| scalar.columns().iter().all(|id| input.has(*id));
+                let is_outer = |scalar: &Scalar| !scalar.columns().iter().any(|id| input.has(*id));
+                for condition in scalars.remove(0).conjuncts() {
+                    match (&condition.kind, &condition.operands[..]) {
+                        _ if condition.is_volatile() => others.push(condition),
+                        _ if is_inner(&condition) => own.push(condition),
+                        (Kind::Compare(Comparison::Equal), [inner, outer] | [outer, inner])
+                            if is_inner(inner) && is_outer(outer) =>
+                        {
+                            keys.push((inner.clone(), outer.clone()));
+                        }
+                        _ => others.push(condition),
+                    }
+                }
+                scalars.push(Scalar::all(others));
+                used.extend(scalars[0].columns());
+                inputs.push(Inline::stored(
+                    input.clone().filter(Scalar::all(own)),
+                    keys,
+                    used,
+                    next_id,
+                )?);
+            }
+            (
+                Op::Values(_)
+                | Op::Project
+                | Op::Filter
+                | Op::Unnest { .. }
+                | Op::Sort(_)
+                | Op::Limit
+                | Op::Union
+                | Op::Aggregate,
+                all,
+            ) => {
+                let needs_library = |it: &Scalar| match &it.kind {
+                    Kind::Aggregate(call) => {
+                        matches!(call.reducer, Reducer::Native(_))
+                            && !["count", "min", "max"].contains(&call.reducer.name())
+                    }
+                    _ => false,
+                };
+                if scalars.iter().any(needs_library) {
+                    return None;
+                }
+                used.extend(scalars.iter().flat_map(Scalar::columns));
+                for input in all {
+                    used.extend(
+                        input
+                            .columns
+                            .iter()
+                            .map(|it| it.id)
+                            .filter(|_| matches!(relation.op, Op::Union)),
+                    );
+                    inputs.push(Inline::build(input, used, next_id)?);
+                }
+            }
+            _ => return None,
+        }
+        let all = relation.columns.iter().map(|column| column.id);
+        let columns = match relation.op {
+            Op::Values(_) | Op::Project | Op::Aggregate | Op::Union => all.collect(),
+            _ => inputs[0]
+                .columns
+                .iter()
+                .copied()
+                .chain(all.skip(relation.inputs[0].columns.len()))
+                .collect(),
+        };
+        Some(Inline {
+            step: Step::Run(relation.op.clone()),
+            inputs,
+            scalars,
+            columns,
+        })
+    }
+
+    /// `keys` are pairs of an inner and an outer expression.
+    fn stored(
+        relation: Relation,
+        keys: Vec<(Scalar, Scalar)>,
+        used: &BTreeSet<Id>,
+        next_id: &mut Id,
+    ) -> Option<Inline> {
+        let kept = relation.columns.iter().filter(|column| used.contains(&column.id));
+        let mut computed: Vec<_> = kept.map(|column| (*column, column.read())).collect();
+        let (columns, mut scalars) = (computed.iter().map(|(column, _)| column.id).collect(), Vec::new());
+        for (inner, outer) in keys {
+            *next_id += 1;
+            computed.push((
+                Column {
+                    id: *next_id,
+                    of: inner.of,
+                },
+                inner,
+            ));
+            scalars.push(outer);
+        }
+        let relation = Some(relation.compute(Op::Project, computed)).filter(|relation| !relation.is_volatile())?;
+        Some(Inline {
+            step: Step::Stored(relation, StoredRows::default()),
+            inputs: Vec::new(),
+            scalars,
+            columns,
+        })
+    }
+
+    /// Its parts that run once.
+    pub(crate) fn stored_relations(&self) -> Vec<&Relation> {
+        match &self.step {
+            Step::Stored(relation, _) => vec![relation],
+            Step::Run(_) => self.inputs.iter().flat_map(Inline::stored_relations).collect(),
+        }
+    }
+}
