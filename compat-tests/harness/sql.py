@@ -42,7 +42,7 @@ LISTINGS = {
     r"\du": "ana", r"\dp": "users", r"\db": "pg_default", r"\dT int8": "bigint", r"\df chr": "chr|text|integer|func", r"\da sum": "numeric",
     r"\dconfig time*": "TimeZone|UTC",
 }
-NOTHING_TO_LIST = [rf"\d{letters}" for letters in ("i", "v", "m", "s", "E", "f", "T", "D", "x", "y", "P", "X", "Rp", "es", "dp", "O")]
+NOTHING_TO_LIST = [rf"\d{letters}" for letters in ("f", "T", "D", "x", "y", "P", "X", "Rp", "es", "dp", "O", "Rs", "l")]
 
 
 def _call(command: list[str], given: str = "", refusal: str = "", **environment: str) -> str:
@@ -96,7 +96,7 @@ def _catalogs(broker: Broker) -> str:
         if shown not in _psql(place, command):
             raise AssertionError(f"{command} does not show {shown}")
     for command in NOTHING_TO_LIST:
-        _same((command, _psql(place, command).startswith(("public", "pg_"))), (command, False))
+        _same((command, _psql(place, command)), (command, ""))
     return f"{2 + len(LISTINGS) + len(NOTHING_TO_LIST)} commands"
 
 

@@ -24,6 +24,7 @@ select concat_ws(' ', relnamespace::regnamespace, relname, c.oid, relkind, (
             when t.oid in (select oid from types) and t.typname <> 'anyarray' then t.typname
             -- The nearest type that Weir has.
             when t.typname = 'int2vector' then '_int2'
+            when t.typname = 'oidvector' and relname <> 'pg_proc' then '_oid'
             when t.typname = 'xid' then 'oid'
             when t.typname in ('_aclitem', 'anyarray') then '_text'
             else 'text' end || case when attnotnull then '!' else '' end, ' ' order by attnum)
@@ -38,7 +39,8 @@ from pg_class c
 where relnamespace = 'pg_catalog'::regnamespace and relname = any ('{pg_aggregate,pg_am,pg_attrdef,pg_attribute,pg_auth_members,
         pg_available_extensions,pg_class,pg_collation,pg_constraint,pg_conversion,pg_database,pg_db_role_setting,pg_default_acl,pg_depend,
         pg_description,pg_enum,pg_event_trigger,pg_extension,pg_foreign_data_wrapper,pg_foreign_server,pg_foreign_table,pg_index,pg_indexes,
-        pg_inherits,pg_language,pg_matviews,pg_namespace,pg_opclass,pg_partitioned_table,pg_policies,pg_policy,pg_proc,pg_publication,
+        pg_inherits,pg_language,pg_largeobject_metadata,pg_subscription,
+        pg_matviews,pg_namespace,pg_opclass,pg_partitioned_table,pg_policies,pg_policy,pg_proc,pg_publication,
         pg_publication_namespace,pg_publication_rel,pg_range,pg_rewrite,pg_roles,pg_rules,pg_sequence,pg_sequences,pg_settings,
         pg_shdescription,pg_stat_user_tables,pg_statistic_ext,pg_tables,pg_tablespace,pg_timezone_names,pg_trigger,pg_type,pg_user,pg_views}')
     or relnamespace = 'information_schema'::regnamespace and relname = any ('{check_constraints,columns,constraint_column_usage,

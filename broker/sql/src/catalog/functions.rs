@@ -71,6 +71,10 @@ static OBJECTS: &[Function] = &[
     Function::new("pg_get_viewdef", &[Oid, Bool], Text, view_definition),
     Function::new("pg_get_keywords", &[], Record, list_keywords)
         .set(&[("word", Text), ("catcode", Char), ("barelabel", Bool), ("catdesc", Text), ("baredesc", Text)]),
+    Function::new("pg_char_to_encoding", &[Name], Int4, |it, _| match it[0].text().eq_ignore_ascii_case("UTF8") {
+        true => Ok(UTF8.into()),
+        false => Err(Error::unsupported("an encoding other than UTF8")),
+    }),
     Function::new("pg_encoding_to_char", &[Int4], Name, |it, _| match it[0].int() {
         ..0 => Ok("".into()),
         number if number == i64::from(UTF8) => Ok("UTF8".into()),
@@ -87,7 +91,7 @@ static ALWAYS_NULL: &[(&str, &[&[values::Type]], values::Type)] = &[
     ("pg_get_expr", &[&[Text, Oid], &[Text, Oid, Bool]], Text),
     ("pg_get_constraintdef pg_get_ruledef pg_get_triggerdef", &[&[Oid], &[Oid, Bool]], Text),
     ("pg_get_indexdef", &[&[Oid], &[Oid, Int4, Bool]], Text),
-    ("pg_get_partkeydef pg_get_statisticsobjdef pg_get_statisticsobjdef_columns", &[&[Oid]], Text),
+    ("pg_get_function_sqlbody pg_get_partkeydef pg_get_statisticsobjdef pg_get_statisticsobjdef_columns", &[&[Oid]], Text),
     ("pg_opclass_is_visible pg_conversion_is_visible pg_statistics_obj_is_visible", &[&[Oid]], Bool),
     ("pg_indexam_has_property", &[&[Oid, Text]], Bool),
     ("pg_stat_get_numscans", &[&[Oid]], Int8),

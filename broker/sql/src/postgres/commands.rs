@@ -75,7 +75,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             }
             Command::Nothing(tag) => tag,
         };
-        self.line.say(b'C', &[tag]);
+        self.line.complete(tag);
         Ok(())
     }
 

@@ -2,12 +2,15 @@
 //!
 //! Each run is planned anew, with its values in place: so they reach the indexes, and rules and columns are those of now.
 
-use bytes::BufMut;
+use pgwire::messages::data::{NoData, ParameterDescription};
+use pgwire::messages::extendedquery::{
+    Bind, BindComplete, Close, CloseComplete, Describe, Execute, Parse, ParseComplete,
+};
+use pgwire::messages::response::EmptyQueryResponse;
 use tokio::io::{AsyncRead, AsyncWrite};
 use values::Type;
 
 use super::session::{OpenResult, Session};
-use super::wire::Fields;
 use crate::encode::{RowFormat, is_binary};
 use crate::job::ResultHeader;
 use crate::statement::{Parameter, Statement};
@@ -39,9 +42,8 @@ pub(super) struct Portal {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
-    pub(super) fn parse(&mut self, mut fields: Fields) -> Result<()> {
-        let (name, text) = (fields.text()?, fields.text()?);
-        let mut oids = fields.list(|it| it.take().map(u32::from_be_bytes))?;
+    pub(super) fn parse(&mut self, message: Parse) -> Result<()> {
+        let (name, text, mut oids) = (message.name.unwrap_or_default(), message.query, message.type_oids);
         if name.is_empty() {
             self.prepared.remove(&name);
         } else if self.prepared.contains_key(&name) {
@@ -77,16 +79,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             bytes,
         };
         self.prepared.insert(name, prepared);
-        self.line.write(b'1', &[]);
+        self.line.write(ParseComplete::new());
         Ok(())
     }
 
-    pub(super) fn bind(&mut self, mut fields: Fields) -> Result<()> {
-        let (name, of) = (fields.text()?, fields.text()?);
-        let given = fields.list(Fields::u16)?;
-        let values = fields.list(Fields::value)?;
-        let formats = fields.list(Fields::u16)?;
-        let (given, formats) = (binary_flags(&given)?, binary_flags(&formats)?);
+    pub(super) fn bind(&mut self, message: Bind) -> Result<()> {
+        let (name, of) = (
+            message.portal_name.unwrap_or_default(),
+            message.statement_name.unwrap_or_default(),
+        );
+        let (given, values) = (binary_flags(&message.parameter_format_codes)?, message.parameters);
+        let formats = binary_flags(&message.result_column_format_codes)?;
         if name.is_empty() {
             self.portals.remove(&name);
         } else if self.portals.contains_key(&name) {
@@ -123,20 +126,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             bytes,
         };
         self.portals.insert(name, portal);
-        self.line.write(b'2', &[]);
+        self.line.write(BindComplete::new());
         Ok(())
     }
 
-    pub(super) async fn describe(&mut self, mut fields: Fields) -> Result<()> {
-        let (kind, name) = (fields.take()?, fields.text()?);
-        if kind == *b"S" {
+    pub(super) async fn describe(&mut self, message: Describe) -> Result<()> {
+        let name = message.name.unwrap_or_default();
+        if is_statement(message.target_type)? {
             let head = self.find_types(&name).await?;
             let prepared = self.prepared.get_mut(&name).ok_or_else(|| missing_statement(&name))?;
-            let mut oids = Vec::new();
-            oids.put_u16(prepared.oids.len() as u16);
-            prepared.oids.iter().for_each(|oid| oids.put_u32(*oid));
             prepared.told = head.as_ref().map(|head| head.types.clone());
-            self.line.write(b't', &oids);
+            self.line.write(ParameterDescription::new(prepared.oids.clone()));
             self.tell(head.as_ref(), &[]);
             return Ok(());
         }
@@ -151,9 +151,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         Ok(())
     }
 
-    pub(super) async fn execute(&mut self, mut fields: Fields) -> Result<()> {
-        let (name, most) = (fields.text()?, fields.i32()?);
-        let most = usize::try_from(most).ok().filter(|most| *most > 0);
+    pub(super) async fn execute(&mut self, message: Execute) -> Result<()> {
+        let name = message.name.unwrap_or_default();
+        let most = usize::try_from(message.max_rows).ok().filter(|most| *most > 0);
         let mut portal = self.open(&name).await?;
         match (&mut portal.answer, &portal.statement) {
             (Some(answer), _) if portal.told.as_ref().is_some_and(|told| *told != answer.head.types) => {
@@ -163,18 +163,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             }
             (Some(answer), _) => self.send(answer, most.unwrap_or(usize::MAX)).await?,
             (None, Some(Statement::Command(command))) => self.command(command)?,
-            (None, _) => self.line.write(b'I', &[]),
+            (None, _) => self.line.write(EmptyQueryResponse::new()),
         }
         self.portals.insert(name, portal);
         Ok(())
     }
 
-    pub(super) fn close(&mut self, mut fields: Fields) -> Result<()> {
-        match (fields.take()?, fields.text()?) {
-            ([b'S'], name) => drop(self.prepared.remove(&name)),
-            (_, name) => drop(self.portals.remove(&name)),
+    pub(super) fn close(&mut self, message: Close) -> Result<()> {
+        let name = message.name.unwrap_or_default();
+        match is_statement(message.target_type)? {
+            true => drop(self.prepared.remove(&name)),
+            false => drop(self.portals.remove(&name)),
         }
-        self.line.write(b'3', &[]);
+        self.line.write(CloseComplete::new());
         Ok(())
     }
 
@@ -214,7 +215,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
     fn tell(&mut self, head: Option<&ResultHeader>, formats: &[bool]) {
         match head {
             Some(head) => self.line.describe(head, formats),
-            None => self.line.write(b'n', &[]),
+            None => self.line.write(NoData::new()),
         }
     }
 }
@@ -239,7 +240,15 @@ fn check_room(what: &str, most: usize, bytes: usize, kept: impl ExactSizeIterato
     }
 }
 
-fn binary_flags(codes: &[u16]) -> Result<Vec<bool>> {
+/// Whether `Describe` or `Close` means a statement rather than a portal.
+fn is_statement(target: u8) -> Result<bool> {
+    match target {
+        b'S' | b'P' => Ok(target == b'S'),
+        _ => Err(Fault::Invalid.with_code("08P01", format!("invalid message subtype {target}"))),
+    }
+}
+
+fn binary_flags(codes: &[i16]) -> Result<Vec<bool>> {
     let flags = codes.iter().map(|code| match code {
         0 | 1 => Ok(*code == 1),
         _ => Err(Fault::Data.with_code("22023", format!("unsupported format code: {code}"))),

@@ -5,13 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pgwire::messages::PgWireFrontendMessage as Request;
+use pgwire::messages::extendedquery::PortalSuspended;
+use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery};
+use pgwire::messages::startup::{Authentication, BackendKeyData, ParameterStatus, SecretKey};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
 use super::Key;
 use super::extended::{Portal, Prepared};
 use super::transaction::{Status, Transaction};
-use super::wire::{Connection, Fields};
+use super::wire::{Connection, Frame, string};
 use crate::encode::RowFormat;
 use crate::engine::Running;
 use crate::job::{ResultHeader, Rows};
@@ -65,28 +69,24 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
 
     /// Answers messages until the client leaves, or something ends the connection. `started` is the outcome of its startup settings.
     pub(super) async fn run(&mut self, key: Key, started: Result<()>, idle: Option<Duration>) -> Result<()> {
-        self.line.write(b'R', &[0; 4]);
+        self.line.write(Authentication::Ok);
         started?;
-        self.line.write(b'K', &key);
+        let key = i64::from_be_bytes(key);
+        self.line
+            .write(BackendKeyData::new((key >> 32) as i32, SecretKey::I32(key as i32)));
         self.ready();
         // After an error all up to the next Sync is passed over.
         let mut has_failed = false;
         loop {
             let (limit, silent) = self.idle_limit(idle);
             let read = tokio::time::timeout(limit, self.line.read()).await;
-            let (letter, fields) = read.map_err(|_| silent())??;
+            let frame = read.map_err(|_| silent())??;
+            let letter = frame.letter();
             let done = match letter {
                 b'X' => return Ok(()),
                 b'S' => Ok(()),
                 _ if has_failed => continue,
-                b'Q' => self.simple(fields).await,
-                b'P' => self.parse(fields),
-                b'B' => self.bind(fields),
-                b'D' => self.describe(fields).await,
-                b'E' => self.execute(fields).await,
-                b'C' => self.close(fields),
-                b'H' => self.line.flush().await,
-                _ => Err(Fault::Protocol.because(format!("unsupported message type '{}'", letter.escape_ascii()))),
+                _ => self.answer(frame).await,
             };
             match done {
                 Err(error) if matches!(error.fault, Fault::Ended | Fault::Protocol) => return Err(error),
@@ -104,11 +104,25 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         }
     }
 
+    async fn answer(&mut self, frame: Frame) -> Result<()> {
+        let letter = frame.letter();
+        match frame.decode()? {
+            Request::Query(message) => self.simple(&message.query).await,
+            Request::Parse(message) => self.parse(message),
+            Request::Bind(message) => self.bind(message),
+            Request::Describe(message) => self.describe(message).await,
+            Request::Execute(message) => self.execute(message).await,
+            Request::Close(message) => self.close(message),
+            Request::Flush(_) => self.line.flush().await,
+            _ => Err(Fault::Protocol.because(format!("unsupported message type '{}'", letter.escape_ascii()))),
+        }
+    }
+
     /// How long the client may be silent, and the error after that.
     fn idle_limit(&self, idle: Option<Duration>) -> (Duration, impl FnOnce() -> Error + use<S>) {
         let (setting, code) = match self.transaction.status() {
             Status::Idle => ("idle_session_timeout", "57P05"),
-            Status::Open | Status::Failed => ("idle_in_transaction_session_timeout", "25P03"),
+            Status::Transaction | Status::Error => ("idle_in_transaction_session_timeout", "25P03"),
         };
         let idle = idle.unwrap_or(Duration::MAX);
         let (limit, setting, code) = match self.transaction.settings().duration(setting) {
@@ -128,17 +142,17 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         let settings = self.transaction.settings();
         for (name, value) in settings.reported() {
             if self.told.as_ref().is_none_or(|told| told.get(name) != Ok(value)) {
-                self.line.say(b'S', &[name, value]);
+                self.line.write(ParameterStatus::new(name.to_owned(), string(value)));
             }
         }
         self.told = Some(settings.clone());
-        self.line.write(b'Z', &[self.transaction.status() as u8]);
+        self.line.write(ReadyForQuery::new(self.transaction.status()));
     }
 
-    async fn simple(&mut self, mut fields: Fields) -> Result<()> {
-        let statements = Statement::read(&fields.text()?)?;
+    async fn simple(&mut self, text: &str) -> Result<()> {
+        let statements = Statement::read(text)?;
         if statements.is_empty() {
-            self.line.write(b'I', &[]);
+            self.line.write(EmptyQueryResponse::new());
         }
         for statement in statements {
             match statement {
@@ -191,12 +205,12 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             answer.rest = (to < rows.ends.len()).then_some((rows, to));
         }
         if !answer.has_ended {
-            self.line.write(b's', &[]);
+            self.line.write(PortalSuspended::new());
             return Ok(());
         }
         let changes = std::mem::take(&mut *answer.requested.lock());
         changes.iter().try_for_each(|change| self.transaction.set(change))?;
-        self.line.say(b'C', &[answer.tag.unwrap_or(&format!("SELECT {count}"))]);
+        self.line.complete(answer.tag.unwrap_or(&format!("SELECT {count}")));
         Ok(())
     }
 }

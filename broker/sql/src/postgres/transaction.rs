@@ -2,19 +2,16 @@
 //!
 //! Outside of a block, an implicit transaction lasts until the server is ready for the next query.
 
+use std::sync::Arc;
+
+pub(super) use pgwire::messages::response::TransactionStatus as Status;
+
 use crate::settings::{Change, Settings};
 use crate::{Error, Fault, Result};
 
-const MAX_SAVEPOINTS: usize = 1_000;
-
-/// With the protocol's letters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
-pub(super) enum Status {
-    Idle = b'I',
-    Open = b'T',
-    Failed = b'E',
-}
+const MAX_SAVEPOINTS: usize = 10_000;
+/// Savepoints share their copy of the settings until one changes.
+const MAX_SAVED_SCOPES: usize = 100;
 
 pub(super) struct Transaction {
     status: Status,
@@ -23,8 +20,8 @@ pub(super) struct Transaction {
     initial: Settings,
     /// What a rollback restores.
     committed: Settings,
-    current: Scope,
-    savepoints: Vec<(String, Scope)>,
+    current: Arc<Scope>,
+    savepoints: Vec<(String, Arc<Scope>)>,
 }
 
 #[derive(Clone)]
@@ -57,18 +54,18 @@ impl Transaction {
     /// Admits a statement other than one that ends a failure. Returns when the transaction began.
     pub(super) fn enter(&mut self, now: i64) -> Result<i64> {
         match self.status {
-            Status::Failed => Err(Fault::Aborted.because("current transaction is aborted; end it with ROLLBACK")),
-            Status::Idle | Status::Open => Ok(*self.started.get_or_insert(now)),
+            Status::Error => Err(Fault::Aborted.because("current transaction is aborted; end it with ROLLBACK")),
+            Status::Idle | Status::Transaction => Ok(*self.started.get_or_insert(now)),
         }
     }
 
     pub(super) fn begin(&mut self) {
-        self.status = Status::Open;
+        self.status = Status::Transaction;
     }
 
     /// Returns whether it committed.
     pub(super) fn end(&mut self, commits: bool) -> bool {
-        let commits = commits && self.status != Status::Failed;
+        let commits = commits && self.status != Status::Error;
         if commits {
             self.committed = self.current.lasting.clone();
         }
@@ -80,15 +77,16 @@ impl Transaction {
     pub(super) fn fail(&mut self) {
         match self.status {
             Status::Idle => _ = self.end(false),
-            Status::Open | Status::Failed => self.status = Status::Failed,
+            Status::Transaction | Status::Error => self.status = Status::Error,
         }
     }
 
     pub(super) fn set(&mut self, change: &Change) -> Result<()> {
-        self.current.effective.apply(change, &self.initial)?;
+        let current = Arc::make_mut(&mut self.current);
+        current.effective.apply(change, &self.initial)?;
         match change.is_local || change.name.eq_ignore_ascii_case("transaction_isolation") {
             true => Ok(()),
-            false => self.current.lasting.apply(change, &self.initial),
+            false => current.lasting.apply(change, &self.initial),
         }
     }
 
@@ -98,8 +96,14 @@ impl Transaction {
 
     pub(super) fn save(&mut self, name: &str) -> Result<()> {
         self.require_block("SAVEPOINT")?;
-        if self.savepoints.len() >= MAX_SAVEPOINTS {
-            return Err(Fault::TooLarge.because(format!("a transaction can have {MAX_SAVEPOINTS} savepoints")));
+        let scopes = self
+            .savepoints
+            .chunk_by(|one, next| Arc::ptr_eq(&one.1, &next.1))
+            .count();
+        if self.savepoints.len() >= MAX_SAVEPOINTS || scopes >= MAX_SAVED_SCOPES {
+            return Err(Fault::TooLarge.because(format!(
+                "a transaction can have {MAX_SAVEPOINTS} savepoints, {MAX_SAVED_SCOPES} of them with different settings; release some"
+            )));
         }
         self.savepoints.push((name.to_owned(), self.current.clone()));
         Ok(())
@@ -115,14 +119,14 @@ impl Transaction {
         self.require_block("ROLLBACK TO SAVEPOINT")?;
         let at = self.savepoint(name)?;
         self.savepoints.truncate(at + 1);
-        (self.status, self.current) = (Status::Open, self.savepoints[at].1.clone());
+        (self.status, self.current) = (Status::Transaction, self.savepoints[at].1.clone());
         Ok(())
     }
 
     pub(super) fn require_block(&self, statement: &str) -> Result<()> {
         match self.status {
             Status::Idle => Err(outside_block(statement)),
-            Status::Open | Status::Failed => Ok(()),
+            Status::Transaction | Status::Error => Ok(()),
         }
     }
 
@@ -133,11 +137,11 @@ impl Transaction {
 }
 
 impl Scope {
-    fn of(settings: &Settings) -> Self {
-        Scope {
+    fn of(settings: &Settings) -> Arc<Self> {
+        Arc::new(Scope {
             effective: settings.clone(),
             lasting: settings.clone(),
-        }
+        })
     }
 }
 

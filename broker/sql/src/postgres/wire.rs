@@ -1,8 +1,11 @@
-//! Messages: a letter, a length, and fields.
+//! Reads and writes messages with pgwire's codec, and adds what that lacks: a size limit, and checks of strings.
 
 use std::future::pending;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::BytesMut;
+use pgwire::messages::data::{FieldDescription, RowDescription};
+use pgwire::messages::response::{CommandComplete, ErrorResponse, NoticeResponse};
+use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage, ProtocolVersion};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::encode::is_binary;
@@ -18,22 +21,25 @@ const GATHERED: usize = 64 << 10;
 pub(super) struct Connection<S> {
     stream: S,
     input: BytesMut,
-    output: Vec<u8>,
+    output: BytesMut,
 }
+
+/// A whole message from the client.
+pub(super) struct Frame(BytesMut);
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) fn new(stream: S) -> Self {
         Connection {
             stream,
             input: BytesMut::new(),
-            output: Vec::new(),
+            output: BytesMut::new(),
         }
     }
 
     /// The next message. What was written is sent before it is waited for.
-    pub(super) async fn read(&mut self) -> Result<(u8, Fields)> {
+    pub(super) async fn read(&mut self) -> Result<Frame> {
         loop {
-            if let [letter, a, b, c, d, ..] = self.input[..] {
+            if let [_, a, b, c, d, ..] = self.input[..] {
                 let length = u32::from_be_bytes([a, b, c, d]) as usize;
                 if !(4..=MAX_BYTES).contains(&length) {
                     return Err(
@@ -42,7 +48,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 if self.input.len() > length {
                     self.flush_if_full().await?;
-                    return Ok((letter, Fields(self.input.split_to(1 + length).freeze().slice(5..))));
+                    return Ok(Frame(self.input.split_to(1 + length)));
                 }
             }
             self.flush().await?;
@@ -74,7 +80,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) async fn flush(&mut self) -> Result<()> {
         self.stream.write_all(&self.output).await?;
         self.output.clear();
-        self.output.shrink_to(GATHERED);
+        if self.output.capacity() > 2 * GATHERED {
+            self.output = BytesMut::with_capacity(GATHERED);
+        }
         Ok(self.stream.flush().await?)
     }
 
@@ -94,100 +102,86 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    pub(super) fn write(&mut self, letter: u8, fields: &[u8]) {
-        self.output.push(letter);
-        self.output.put_u32(4 + fields.len() as u32);
-        self.output.extend_from_slice(fields);
+    pub(super) fn write(&mut self, message: impl Message) {
+        (message.encode(&mut self.output)).expect("tags, settings and errors are shorter than the codec's limits");
     }
 
-    /// A message of strings.
-    pub(super) fn say(&mut self, letter: u8, texts: &[&str]) {
-        self.write(letter, &texts.iter().flat_map(|text| string(text)).collect::<Vec<_>>());
+    pub(super) fn complete(&mut self, tag: &str) {
+        self.write(CommandComplete::new(tag.to_owned()));
     }
 
     pub(super) fn refuse(&mut self, severity: &str, error: &Error) {
-        self.report(b'E', severity, error);
+        self.write(ErrorResponse::new(error_fields(severity, error)));
     }
 
     pub(super) fn warn(&mut self, warning: &Error) {
-        self.report(b'N', "WARNING", warning);
-    }
-
-    fn report(&mut self, letter: u8, severity: &str, error: &Error) {
-        // By this name drivers know that a statement is to be prepared anew.
-        let routine = if error.fault == Fault::Changed {
-            "RRevalidateCachedQuery"
-        } else {
-            "Rweir"
-        };
-        let [told, plain] = ['S', 'V'].map(|field| format!("{field}{severity}"));
-        let (code, message) = (format!("C{}", error.code), format!("M{}", error.message));
-        self.say(letter, &[&told, &plain, &code, &message, routine, ""]);
+        self.write(NoticeResponse::new(error_fields("WARNING", warning)));
     }
 
     pub(super) fn describe(&mut self, head: &ResultHeader, formats: &[bool]) {
-        let mut fields = Vec::new();
-        fields.put_u16(head.names.len() as u16);
-        for (place, (name, of)) in head.names.iter().zip(&head.types).enumerate() {
-            fields.extend(string(name));
-            // It is no column of a table, and its type has no modifier.
-            fields.put_bytes(0, 6);
-            fields.put_u32(of.oid());
-            fields.put_i16(of.length());
-            fields.put_i32(-1);
-            fields.put_u16(is_binary(formats, place).into());
+        let columns = head.names.iter().zip(&head.types).enumerate();
+        // None is a column of a table, and no type has a modifier.
+        let fields = columns.map(|(at, (name, of))| {
+            FieldDescription::new(
+                string(name),
+                0,
+                0,
+                of.oid(),
+                of.length(),
+                -1,
+                is_binary(formats, at).into(),
+            )
+        });
+        self.write(RowDescription::new(fields.collect()));
+    }
+}
+
+impl Frame {
+    pub(super) fn letter(&self) -> u8 {
+        self.0[0]
+    }
+
+    pub(super) fn decode(mut self) -> Result<PgWireFrontendMessage> {
+        // The codec would replace invalid UTF-8, and take an unterminated string for an empty one.
+        let (start, strings) = match self.letter() {
+            b'P' | b'B' => (5, 2),
+            b'Q' | b'E' => (5, 1),
+            b'D' | b'C' => (6, 1),
+            _ => (5, 0),
+        };
+        let truncated = || Fault::Protocol.because("truncated message");
+        let mut rest = self.0.get(start..).ok_or_else(truncated)?;
+        for _ in 0..strings {
+            let end = rest.iter().position(|byte| *byte == 0).ok_or_else(truncated)?;
+            str::from_utf8(&rest[..end])
+                .map_err(|_| Fault::Data.with_code("22021", "the client sent invalid UTF-8"))?;
+            rest = &rest[end + 1..];
         }
-        self.write(b'T', &fields);
+        let mut context = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
+        (context.awaiting_frontend_ssl, context.awaiting_frontend_startup) = (false, false);
+        let message = PgWireFrontendMessage::decode(&mut self.0, &context);
+        (message.map_err(|error| Fault::Protocol.because(format!("invalid message: {error}")))?).ok_or_else(truncated)
     }
 }
 
-/// A text that cannot end before its end.
-fn string(text: &str) -> impl Iterator<Item = u8> {
-    text.bytes().map(|byte| if byte == 0 { b' ' } else { byte }).chain([0])
+/// A text without the NUL that would end it early.
+pub(super) fn string(text: &str) -> String {
+    text.replace('\0', " ")
 }
 
-/// What is left of a message, or of a binary value.
-pub(super) struct Fields(pub(super) Bytes);
-
-impl Fields {
-    pub(super) fn take<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let taken = *self.0.first_chunk().ok_or_else(short)?;
-        self.0.advance(N);
-        Ok(taken)
-    }
-
-    pub(super) fn u16(&mut self) -> Result<u16> {
-        self.take().map(u16::from_be_bytes)
-    }
-
-    pub(super) fn i32(&mut self) -> Result<i32> {
-        self.take().map(i32::from_be_bytes)
-    }
-
-    pub(super) fn text(&mut self) -> Result<String> {
-        let end = self.0.iter().position(|byte| *byte == 0).ok_or_else(short)?;
-        utf8(&self.0.split_to(end + 1)[..end])
-    }
-
-    /// Bytes behind their length; nothing for NULL.
-    pub(super) fn value(&mut self) -> Result<Option<Bytes>> {
-        match usize::try_from(self.i32()?) {
-            Ok(length) if length > self.0.len() => Err(short()),
-            Ok(length) => Ok(Some(self.0.split_to(length))),
-            Err(_) => Ok(None),
-        }
-    }
-
-    /// Things behind their number.
-    pub(super) fn list<T>(&mut self, mut read: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
-        (0..self.u16()?).map(|_| read(self)).collect()
-    }
-}
-
-pub(super) fn utf8(bytes: &[u8]) -> Result<String> {
-    String::from_utf8(bytes.to_vec()).map_err(|_| Fault::Data.with_code("22021", "the client sent invalid UTF-8"))
-}
-
-fn short() -> Error {
-    Fault::Protocol.because("truncated message or value")
+fn error_fields(severity: &str, error: &Error) -> Vec<(u8, String)> {
+    // By this name drivers know that a statement is to be prepared anew.
+    let routine = if error.fault == Fault::Changed {
+        "RevalidateCachedQuery"
+    } else {
+        "weir"
+    };
+    let fields = [
+        (b'S', severity),
+        (b'V', severity),
+        (b'C', error.code),
+        (b'M', &error.message),
+        (b'R', routine),
+    ];
+    fields.map(|(field, text)| (field, string(text))).into()
 }

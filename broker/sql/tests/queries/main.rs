@@ -1,8 +1,10 @@
 //! Queries over topics in memory.
 
 mod answers;
+mod catalogs;
 mod limits;
 mod memory;
+mod protocol;
 mod pushed;
 
 use std::sync::Arc;
