@@ -134,7 +134,7 @@ def exactly_once(database: Database) -> str:
 
 
 def later_rows(database: Database) -> str:
-    """A follower makes its table at the first row, and again if it is dropped; what does not fit later is kept."""
+    """A follower makes its table at the first row, and again if it is dropped; later rows come back as they were."""
     name = f"{database.name}-later"
     make(name)
     with ExitStack() as stack:
@@ -142,7 +142,7 @@ def later_rows(database: Database) -> str:
         produce(name, {"a": {"n": 1, "at": "2026-05-01T09:30:00Z"}})
         follower.says("following")
         produce(name, {"b": {"n": "many", "new": [1]}, "c": {"n": "3", "at": "2026-05-01T11:30:00.25+02:00"}})
-        follower.says('"new" has no column')
+        follower.says('added columns for new fields: "new"')
         until("all are there", lambda: database.one("select count(*) from later") == "3")
         call("kv", "import", f"{name}-back", database.address(), "--table", "later")
         same(rows(f"{name}-back"), rows(name))

@@ -13,15 +13,20 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+import changing
 import following
 import guards
 import once
+import pooled
 import tool
 from servers import PASSWORD, Database, MariaDb, Postgres, Sqlite
 
 OF_EACH = [once.there_and_back, once.their_types, once.their_table, following.exactly_once, following.later_rows, following.polling,
-           guards.other_tables, guards.colliding_keys, guards.changed_values, guards.large_rows]
-OF_SERVERS = [guards.hidden_rows, guards.certificates]
+           guards.other_tables, guards.colliding_keys, guards.changed_values, guards.large_rows,
+           changing.moving_values, changing.random_writes, changing.required_columns, changing.widening, changing.earlier_release]
+OF_SERVERS = [guards.hidden_rows, guards.certificates, changing.refused_widening]
+OF_POSTGRES = [pooled.session_pool, pooled.transaction_pool]
+CHECK_FILES = ("once", "following", "guards", "changing", "pooled")
 
 
 def tell(*words: object) -> None:
@@ -36,7 +41,7 @@ def run(name: str, check: tool.Check) -> None:
         outcome, detail = "ok", check()
     except Exception as problem:
         traceback.print_exc()
-        lines = [frame.lineno for frame in traceback.extract_tb(problem.__traceback__) if Path(frame.filename).stem in ("once", "following", "guards")]
+        lines = [frame.lineno for frame in traceback.extract_tb(problem.__traceback__) if Path(frame.filename).stem in CHECK_FILES]
         outcome, detail = "fail", f"lines {lines}: {problem!r}"[:1500]
     tell("CHECK", name, outcome, int((time.monotonic() - begun) * 1000), detail)
 
@@ -57,7 +62,8 @@ def main() -> None:
             run(name, check)
 
     def run_on(kind: str, start: Callable[[ExitStack], Database]) -> None:
-        fitting: list[Callable[..., str]] = [*OF_EACH, *([] if kind == "sqlite" else OF_SERVERS)]
+        fitting: list[Callable[..., str]] = [*OF_EACH, *([] if kind == "sqlite" else OF_SERVERS),
+                                             *(OF_POSTGRES if kind == "postgres" else [])]
         checks = {name: check for check in fitting if is_planned(name := f"databases.{kind}.{check.__name__}")}
         if checks:
             with ExitStack() as stack:
@@ -67,10 +73,11 @@ def main() -> None:
 
     if group == "cluster":
         return run_alone(following.cluster)
-    with ThreadPoolExecutor(4) as pool:
+    with ThreadPoolExecutor(5) as pool:
         for future in [pool.submit(run_on, "sqlite", lambda _: Sqlite()),
                        pool.submit(run_on, "postgres", lambda stack: Postgres(stack, Path(unpacked))),
                        pool.submit(run_on, "mariadb", lambda stack: MariaDb(stack, Path(unpacked))),
+                       pool.submit(run_alone, changing.lasting_duplicate),
                        pool.submit(run_alone, guards.endless_value),
                        pool.submit(run_alone, following.broker_lost)]:
             future.result()

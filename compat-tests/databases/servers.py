@@ -121,10 +121,11 @@ class Postgres(Server):
             # The project lies where its user may not look, and so may TMPDIR.
             copy = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp")))
             copy.chmod(0o755)
-            for part in (it for it in ("lib", "usr/lib", "usr/share/postgresql") if (unpacked / it).exists()):
-                shutil.copytree(unpacked / part, copy / part, symlinks=True, ignore=shutil.ignore_patterns("bitcode", "mysql"))
+            for part in (it for it in ("lib", "usr/lib", "usr/sbin", "usr/share/postgresql") if (unpacked / it).exists()):
+                shutil.copytree(unpacked / part, copy / part, symlinks=True, ignore=shutil.ignore_patterns("bitcode", "mysql", "mariadbd"))
             home, unpacked = copy / "postgres", copy
         home.mkdir()
+        self.unpacked, self.user = unpacked, user
         self.certificates = certify(home)
         (home / "password").write_text(PASSWORD)
         for path in [home, *home.iterdir()] if user else []:
@@ -146,6 +147,28 @@ class Postgres(Server):
     def address(self, port: int = 0) -> str:
         security = "sslmode=disable" if port else f"sslmode=verify-full&sslrootcert={self.certificates / 'ca.pem'}"
         return f"postgres://ana@127.0.0.1:{port or self.port}/postgres?{security}"
+
+
+class PgBouncer(Server):
+    """With default settings, but for the pool mode. `direct` is the server behind it."""
+
+    name = "postgres"
+
+    def __init__(self, stack: ExitStack, direct: Postgres, *settings: str) -> None:
+        self.port, self.direct, log = free_port(), direct, Path("pgbouncer.log")
+        config, users = direct.certificates / f"pgbouncer-{self.port}.ini", direct.certificates / "users.txt"
+        users.write_text(f'"ana" "{PASSWORD}"\n')
+        config.write_text("\n".join(["[databases]", f"postgres = host=127.0.0.1 port={direct.port}", "[pgbouncer]", "listen_addr = 127.0.0.1",
+                                     f"listen_port = {self.port}", "unix_socket_dir =", "auth_type = md5", f"auth_file = {users}", *settings, ""]))
+        for path in (config, users):
+            path.chmod(0o644)
+        program = str(direct.unpacked / "usr/sbin/pgbouncer")
+        process = started(stack, [*direct.user, "env", _libraries(direct.unpacked), program, str(config)], log)
+        self.client = [str(self.port) if word == str(direct.port) else word for word in direct.client]
+        self.await_ready(process, log)
+
+    def address(self, port: int = 0) -> str:
+        return f"postgres://ana@127.0.0.1:{port or self.port}/postgres"
 
 
 class MariaDb(Server):

@@ -1,4 +1,4 @@
-"""The suite of SQL databases: tables to and from SQLite, and Debian's PostgreSQL and MariaDB.
+"""The suite of SQL databases: tables to and from SQLite, and Debian's PostgreSQL, PgBouncer and MariaDB.
 
 The servers are unpacked, for to install them would start services. The checks in `databases/` start them.
 """
@@ -64,7 +64,7 @@ def _packages() -> list[str]:
     version = re.search(r"Depends: postgresql-(\d+)", _asked("apt-cache", "depends", "postgresql"))
     if not version:
         raise Failure("apt does not know PostgreSQL; run apt-get update")
-    programs = [f"postgresql-{version[1]}", f"postgresql-client-{version[1]}", *MARIADB]
+    programs = [f"postgresql-{version[1]}", f"postgresql-client-{version[1]}", "pgbouncer", *MARIADB]
     planned = _asked("apt-get", "install", "--simulate", "--no-install-recommends", *programs)
     libraries = re.findall(r"^Inst (lib\S+) \(", planned, re.MULTILINE)
     return programs + [name for name in libraries if not re.search("llvm|z3|perl", name)]

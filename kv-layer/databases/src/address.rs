@@ -101,6 +101,8 @@ impl Address {
         let (connect_options, verification) = if dialect == Dialect::Postgres {
             let options: PgConnectOptions = whole.parse().map_err(unread)?;
             let options = password.into_iter().fold(options, PgConnectOptions::password);
+            // PgBouncer rejects this startup parameter. Each transaction sets it instead.
+            let options = options.extra_float_digits(None);
             let verification = postgres_verification(&options, query, &variable)?;
             (ConnectOptions::Postgres(Box::new(options)), verification)
         } else {

@@ -9,15 +9,16 @@ use crate::value::Cell;
 use crate::{Error, Result, TableAddress};
 
 // For each column: its name, its type, the type that tells its kind, whether it has a default (2: one that never changes),
-// whether it is computed, and its place in the primary key.
-const SQLITE_COLUMNS: &str = "SELECT name, type, type, dflt_value IS NOT NULL, hidden > 0, pk \
-    FROM pragma_table_xinfo(?) WHERE hidden <> 1 ORDER BY cid";
+// whether it is computed, its place in the primary key, whether it is NOT NULL, and how an UPDATE spells its default.
+const SQLITE_COLUMNS: &str = "SELECT name, type, type, dflt_value IS NOT NULL, hidden > 0, pk, \"notnull\", \
+    '(' || dflt_value || ')' FROM pragma_table_xinfo(?) WHERE hidden <> 1 ORDER BY cid";
 const POSTGRES_COLUMNS: &str = "SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), \
     CASE t.typtype WHEN 'd' THEN format_type(t.typbasetype, t.typtypmod) ELSE format_type(a.atttypid, a.atttypmod) END, \
     CASE a.attidentity WHEN 'a' THEN 2 ELSE (a.atthasdef OR a.attidentity <> '' OR t.typdefault IS NOT NULL)::int END::text, \
     (a.attgenerated <> '')::int::text, \
     (SELECT k.place::text FROM pg_index i, unnest(i.indkey::int2[]) WITH ORDINALITY k(attnum, place) \
-     WHERE i.indrelid = a.attrelid AND i.indisprimary AND k.attnum = a.attnum AND k.place <= i.indnkeyatts) \
+     WHERE i.indrelid = a.attrelid AND i.indisprimary AND k.attnum = a.attnum AND k.place <= i.indnkeyatts), \
+    a.attnotnull::int::text, 'DEFAULT'::text \
     FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid \
     WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
 /// MariaDB's JSON is a text with a check; MySQL passes over that comment.
@@ -28,7 +29,8 @@ const MYSQL_COLUMNS: &str = "SELECT CAST(c.column_name AS CHAR), CAST(c.column_t
       FROM information_schema.check_constraints WHERE constraint_schema = DATABASE() AND table_name = @weir_table) THEN 'json' */ \
      ELSE c.column_type END AS CHAR), \
     CAST(c.column_default <> 'NULL' OR c.extra LIKE '%auto_increment%' AS CHAR), \
-    CAST(c.extra LIKE '%VIRTUAL%' OR c.extra LIKE '%STORED%' AS CHAR), CAST(k.seq_in_index AS CHAR) \
+    CAST(c.extra LIKE '%VIRTUAL%' OR c.extra LIKE '%STORED%' AS CHAR), CAST(k.seq_in_index AS CHAR), \
+    CAST(c.is_nullable = 'NO' AS CHAR), 'DEFAULT' \
     FROM information_schema.columns c LEFT JOIN (SELECT column_name, seq_in_index FROM information_schema.statistics \
      WHERE table_schema = DATABASE() AND table_name = ? AND index_name = 'PRIMARY') k ON BINARY k.column_name = BINARY c.column_name \
     WHERE c.table_schema = DATABASE() AND c.table_name = ? ORDER BY c.ordinal_position";
@@ -51,7 +53,27 @@ pub(crate) const POSTGRES_STORAGE: &str = "WITH RECURSIVE storage(oid) AS (SELEC
      UNION ALL SELECT d.refobjid FROM pg_rewrite r JOIN pg_depend d ON d.objid = r.oid \
      WHERE r.ev_class = s.oid AND r.ev_type = '1' AND d.classid = 'pg_rewrite'::regclass AND d.refclassid = 'pg_class'::regclass) below)";
 const SQLITE_CONFLICT_CLAUSE: &str = "SELECT 'yes' FROM sqlite_schema WHERE type = 'table' AND name = ? COLLATE NOCASE \
-    AND (sql LIKE '%on%conflict%replace%' OR sql LIKE '%on%conflict%ignore%')";
+    AND (sql LIKE '%on%conflict%replace%' OR sql LIKE '%on%conflict%ignore%' OR sql LIKE '%on%conflict%rollback%')";
+
+// The columns of unique indexes and exclusion constraints. NULL stands for an expression or a predicate.
+const SQLITE_UNIQUE_COLUMNS: &str = "SELECT c.name FROM pragma_index_list(?1) i, pragma_index_info(i.name) c WHERE i.\"unique\" \
+    UNION SELECT NULL FROM pragma_index_list(?1) WHERE \"unique\" AND partial UNION SELECT name FROM pragma_table_info(?1) WHERE pk";
+const POSTGRES_UNIQUE_COLUMNS: &str = "SELECT a.attname::text FROM pg_index i \
+    CROSS JOIN unnest(i.indkey::int2[] || CASE WHEN i.indpred IS NOT NULL THEN '{0}'::int2[] END) k(attnum) \
+    LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum \
+    WHERE i.indrelid IN (SELECT oid FROM storage) AND (i.indisunique OR i.indisexclusion)";
+const MYSQL_UNIQUE_COLUMNS: &str = "SELECT CAST(column_name AS CHAR) FROM information_schema.statistics \
+    WHERE table_schema = DATABASE() AND table_name = ? AND non_unique = 0";
+
+// The columns whose updates a foreign key copies to other rows.
+const SQLITE_CASCADING: &str = "SELECT c.name FROM sqlite_schema t, pragma_foreign_key_list(t.name) k, pragma_table_info(?1) c \
+    WHERE t.type = 'table' AND k.\"table\" = ?1 COLLATE NOCASE AND k.on_update = 'CASCADE' \
+    AND (c.name = k.\"to\" COLLATE NOCASE OR k.\"to\" IS NULL AND c.pk)";
+const POSTGRES_CASCADING: &str = "SELECT a.attname::text FROM pg_constraint k JOIN pg_attribute a ON a.attrelid = k.confrelid \
+    AND a.attnum = ANY (k.confkey) WHERE k.confrelid IN (SELECT oid FROM storage) AND k.confupdtype = 'c'";
+const MYSQL_CASCADING: &str = "SELECT CAST(c.referenced_column_name AS CHAR) FROM information_schema.key_column_usage c \
+    JOIN information_schema.referential_constraints k USING (constraint_schema, constraint_name) \
+    WHERE c.referenced_table_schema = DATABASE() AND c.referenced_table_name = ? AND k.update_rule = 'CASCADE'";
 
 const POSTGRES_SCHEMA: &str = "SELECT COALESCE((SELECT n.nspname FROM pg_class c \
     JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = to_regclass($1)), current_schema())::text";
@@ -62,7 +84,7 @@ const MYSQL_TRANSACTIONS: &str = "SELECT 'yes' FROM information_schema.tables t 
     ON e.engine = t.engine WHERE t.table_schema = DATABASE() AND t.table_name = ? AND e.transactions = 'YES'";
 
 /// A column of theirs.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Column {
     pub(crate) name: String,
     /// Its type, as the database spells it.
@@ -70,7 +92,9 @@ pub(crate) struct Column {
     /// The same in lower case; of a domain, the underlying type.
     pub(crate) base: String,
     pub(crate) kind: Kind,
-    pub(crate) has_default: bool,
+    /// The expression that assigns its default, if it has one.
+    pub(crate) default: Option<String>,
+    pub(crate) is_required: bool,
     /// A row keeps the value that it was inserted with.
     pub(crate) is_fixed: bool,
     pub(crate) is_computed: bool,
@@ -83,8 +107,8 @@ pub(crate) struct Table {
     /// As a statement names it.
     pub(crate) sql: String,
     pub(crate) columns: Vec<Column>,
-    /// A constraint of SQLite may delete or skip a row instead of failing.
-    pub(crate) has_conflict_clause: bool,
+    /// A constraint of SQLite may delete or skip a row, or end the transaction, instead of failing.
+    has_conflict_clause: bool,
     primary: Vec<usize>,
 }
 
@@ -104,7 +128,17 @@ impl Table {
         };
         let (mut columns, mut primary) = (Vec::new(), Vec::new());
         for row in &rows {
-            let [name, declared, base, has_default, is_computed, place] = &row[..] else {
+            let [
+                name,
+                declared,
+                base,
+                has_default,
+                is_computed,
+                place,
+                is_required,
+                default,
+            ] = &row[..]
+            else {
                 continue;
             };
             primary.extend((place.whole() > 0).then_some((place.whole(), columns.len())));
@@ -113,7 +147,8 @@ impl Table {
                 declared: declared.text().to_owned(),
                 base: base.text().to_ascii_lowercase(),
                 kind: Kind::of(base.text(), dialect),
-                has_default: has_default.whole() > 0,
+                default: (has_default.whole() > 0).then(|| default.text().to_owned()),
+                is_required: is_required.whole() == 1,
                 is_fixed: has_default.whole() == 2,
                 is_computed: is_computed.whole() == 1,
             });
@@ -131,6 +166,11 @@ impl Table {
             has_conflict_clause,
             primary: primary.into_iter().map(|(_, at)| at).collect(),
         }))
+    }
+
+    pub(crate) async fn has_rows(&self, session: &mut Session) -> Result<bool> {
+        let sql = format!("SELECT 'yes' FROM {} LIMIT 1", self.sql);
+        Ok(!session.ask(&sql, &[]).await?.is_empty())
     }
 
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
@@ -159,6 +199,16 @@ impl Table {
         }
     }
 
+    /// Whether it has the columns that only a table created by an export has.
+    pub(crate) fn is_managed(&self) -> bool {
+        self.find(files::columns::REST).is_some() && self.find(files::columns::EXPIRES).is_some()
+    }
+
+    /// What follows INSERT or UPDATE. Not always `OR ABORT`, since that also overrides the conflict clauses of triggers.
+    pub(crate) fn on_conflict(&self) -> &'static str {
+        if self.has_conflict_clause { " OR ABORT" } else { "" }
+    }
+
     /// A column, as a statement names it.
     pub(crate) fn quoted(&self, at: usize) -> String {
         self.dialect.quote(&self.columns[at].name)
@@ -178,10 +228,38 @@ pub(crate) async fn located(session: &mut Session, target: &TableAddress) -> Res
 
 /// The other tables that a foreign key changes when a row is deleted. MySQL shows only those that the user has privileges on.
 pub(crate) async fn dependents(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
+    names(
+        session,
+        target,
+        [SQLITE_DEPENDENTS, POSTGRES_DEPENDENTS, MYSQL_DEPENDENTS],
+    )
+    .await
+}
+
+/// The columns that unique indexes cover. An empty name stands for an expression.
+pub(crate) async fn unique_columns(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
+    names(
+        session,
+        target,
+        [SQLITE_UNIQUE_COLUMNS, POSTGRES_UNIQUE_COLUMNS, MYSQL_UNIQUE_COLUMNS],
+    )
+    .await
+}
+
+/// The columns that a visible foreign key references with ON UPDATE CASCADE.
+pub(crate) async fn cascading_columns(session: &mut Session, target: &TableAddress) -> Result<Vec<String>> {
+    names(session, target, [SQLITE_CASCADING, POSTGRES_CASCADING, MYSQL_CASCADING]).await
+}
+
+async fn names(
+    session: &mut Session,
+    target: &TableAddress,
+    [sqlite, postgres, mysql]: [&str; 3],
+) -> Result<Vec<String>> {
     let sql = match session.dialect {
-        Dialect::Sqlite => SQLITE_DEPENDENTS,
-        Dialect::Postgres => &format!("{POSTGRES_STORAGE} {POSTGRES_DEPENDENTS}"),
-        Dialect::MySql => MYSQL_DEPENDENTS,
+        Dialect::Sqlite => sqlite,
+        Dialect::Postgres => &format!("{POSTGRES_STORAGE} {postgres}"),
+        Dialect::MySql => mysql,
     };
     let rows = session.ask(sql, &[parameter(target)]).await?;
     Ok(rows.iter().flatten().map(|name| name.text().to_owned()).collect())

@@ -1,6 +1,6 @@
 //! Why rows cannot be carried, and whether that may pass.
 
-use sqlx::error::DatabaseError;
+use sqlx::error::{DatabaseError, ErrorKind};
 use sqlx::mysql::MySqlDatabaseError;
 use sqlx::postgres::PgDatabaseError;
 
@@ -8,6 +8,8 @@ use sqlx::postgres::PgDatabaseError;
 const SHOWN: usize = 600;
 /// SQLite's code for a file whose writer has died in a commit, at one who only reads.
 const HALF_WRITTEN: &str = "776";
+/// PgBouncer reports this with the code of a broken connection.
+const POOLER_REFUSAL: &str = "unsupported startup parameter";
 
 /// A value, or why there is none.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -29,6 +31,59 @@ pub enum Error {
     Rows(#[from] files::Error),
 }
 
+/// A kind of constraint that has rejected a row.
+///
+/// [`Error`] is released and cannot grow, so the kind travels as the advice in the message. A database cannot imitate that line,
+/// because [`printable`] removes its line breaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Violation {
+    Unique,
+    ForeignKey,
+    NotNull,
+    Check,
+}
+
+impl Error {
+    /// Whether two rows would share a value of a unique index. A later change of either row may resolve that.
+    pub fn is_duplicate(&self) -> bool {
+        self.violation() == Some(Violation::Unique)
+    }
+
+    pub(crate) fn violation(&self) -> Option<Violation> {
+        use Violation::{Check, ForeignKey, NotNull, Unique};
+        let Error::Wrong(message) = self else { return None };
+        let mut kinds = [Unique, ForeignKey, NotNull, Check].into_iter();
+        kinds.find(|kind| message.contains(kind.advice()))
+    }
+}
+
+impl Violation {
+    pub(crate) fn error(self, problem: &str) -> Error {
+        Error::Wrong(format!("{problem}{}", self.advice()))
+    }
+
+    fn of(said: &dyn DatabaseError) -> Option<Self> {
+        match said.kind() {
+            ErrorKind::UniqueViolation | ErrorKind::ExclusionViolation => Some(Violation::Unique),
+            ErrorKind::ForeignKeyViolation => Some(Violation::ForeignKey),
+            ErrorKind::NotNullViolation => Some(Violation::NotNull),
+            ErrorKind::CheckViolation => Some(Violation::Check),
+            _ => None,
+        }
+    }
+
+    fn advice(self) -> &'static str {
+        match self {
+            Violation::Unique => {
+                "\n  two rows need the same unique value: change or delete one of them, or drop the index"
+            }
+            Violation::ForeignKey => "\n  change the row, or the rows on the other side of the foreign key",
+            Violation::NotNull => "\n  add the field to the row, or give the column a default",
+            Violation::Check => "\n  change the row, or the check constraint",
+        }
+    }
+}
+
 impl From<sqlx::Error> for Error {
     fn from(problem: sqlx::Error) -> Self {
         match &problem {
@@ -42,8 +97,16 @@ impl From<sqlx::Error> for Error {
                  rows by adding options=-c%20row_security=on to the URL",
                 words(&**said)
             )),
+            sqlx::Error::Database(said) if said.message().starts_with(POOLER_REFUSAL) => Error::Wrong(format!(
+                "{}\n  the connection pooler does not forward it: remove it from the URL and from PGOPTIONS, and use --schema or \
+                 ALTER ROLE ... SET",
+                words(&**said)
+            )),
             sqlx::Error::Database(said) if may_pass(&**said) => Error::Away(words(&**said)),
-            sqlx::Error::Database(said) => Error::Wrong(words(&**said)),
+            sqlx::Error::Database(said) => match Violation::of(&**said) {
+                Some(violation) => violation.error(&words(&**said)),
+                None => Error::Wrong(words(&**said)),
+            },
             sqlx::Error::Io(problem) => Error::Away(format!("connection failed: {problem}")),
             sqlx::Error::Protocol(_) | sqlx::Error::Tls(_) => Error::Away(printable(&problem.to_string())),
             sqlx::Error::Configuration(why) if why.to_string().contains("RSA") => {

@@ -1,6 +1,9 @@
 //! A connection to SQLite, PostgreSQL or MySQL. Every wait for a database is here, and has a timeout.
 //!
 //! A session that fails is dropped, and the database rolls back its open transaction.
+//!
+//! Invariant: on PostgreSQL every statement runs in an explicit transaction, and no setting, lock or prepared statement outlives it.
+//! A pooler may give each transaction another server connection, and would otherwise do so between a statement's Parse and Bind.
 
 use std::time::{Duration, Instant};
 
@@ -27,10 +30,11 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(600);
 const IDLE: Duration = Duration::from_secs(60);
 /// Rows that SQLite's thread reads ahead. Each can be as large as an import's record limit.
 const SQLITE_ROWS_AHEAD: usize = 8;
-const POSTGRES_SESSION: &str = "SET TIME ZONE 'UTC'; SET idle_in_transaction_session_timeout = '120s'";
+const POSTGRES_BEGIN: &str = "BEGIN; SET LOCAL TIME ZONE 'UTC'; SET LOCAL extra_float_digits = 3; \
+                              SET LOCAL idle_in_transaction_session_timeout = '120s'";
 /// With this a statement fails if a policy would hide rows from it, unless the address's `options` ask for the policies.
 const POSTGRES_ALL_ROWS: &str =
-    "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name = 'row_security' AND source <> 'client'";
+    "SELECT set_config(name, 'off', true) FROM pg_settings WHERE name = 'row_security' AND source <> 'client'";
 /// Without the strict mode MySQL cuts what does not fit, and a server-wide `sql_select_limit` would cut an import short.
 const MYSQL_SESSION: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,NO_AUTO_VALUE_ON_ZERO', \
                              time_zone = '+00:00', autocommit = 1, wait_timeout = 120, foreign_key_checks = 1, unique_checks = 1, \
@@ -48,6 +52,9 @@ pub(crate) struct Session {
     pub(crate) dialect: Dialect,
     wire: Driver,
     used: Instant,
+    in_transaction: bool,
+    /// See [`Session::require_all_rows`].
+    needs_all_rows: bool,
 }
 
 /// The driver's connection.
@@ -79,14 +86,11 @@ impl Session {
             dialect: address.dialect(),
             wire: within(CONNECT_TIMEOUT, Driver::connect(address, access)).await??,
             used: Instant::now(),
+            in_transaction: false,
+            needs_all_rows: access == Access::Read,
         };
-        match session.dialect {
-            Dialect::Sqlite => {}
-            Dialect::Postgres => session.command(POSTGRES_SESSION).await?,
-            Dialect::MySql => session.command(MYSQL_SESSION).await?,
-        }
-        if access == Access::Read {
-            session.require_all_rows().await?;
+        if session.dialect == Dialect::MySql {
+            session.run(MYSQL_SESSION).await?;
         }
         Ok(session)
     }
@@ -99,24 +103,48 @@ impl Session {
         Ok(())
     }
 
-    /// Makes statements fail that row-level security would restrict to some of the rows.
-    pub(crate) async fn require_all_rows(&mut self) -> Result<()> {
+    /// From the next transaction on, makes statements fail that row-level security would restrict to some of the rows.
+    pub(crate) fn require_all_rows(&mut self) {
+        self.needs_all_rows = true;
+    }
+
+    /// Starts a transaction. On SQLite it takes the write lock.
+    pub(crate) async fn begin(&mut self) -> Result<()> {
+        assert!(!self.in_transaction, "transactions do not nest");
+        self.in_transaction = true;
         match self.dialect {
-            Dialect::Postgres => self.command(POSTGRES_ALL_ROWS).await,
-            _ => Ok(()),
+            Dialect::Sqlite => self.run("BEGIN IMMEDIATE").await,
+            Dialect::Postgres if self.needs_all_rows => {
+                self.run(&format!("{POSTGRES_BEGIN}; {POSTGRES_ALL_ROWS}")).await
+            }
+            Dialect::Postgres => self.run(POSTGRES_BEGIN).await,
+            Dialect::MySql => self.run("BEGIN").await,
         }
     }
 
-    /// Runs statements without parameters.
-    pub(crate) async fn command(&mut self, sql: &str) -> Result<()> {
-        self.used = Instant::now();
-        Ok(within(STATEMENT_TIMEOUT, self.wire.command(sql)).await??)
+    pub(crate) async fn commit(&mut self) -> Result<()> {
+        assert!(self.in_transaction, "no transaction to commit");
+        self.in_transaction = false;
+        self.run("COMMIT").await
     }
 
-    /// Runs a statement, and says how many rows it has changed.
+    /// Runs statements without parameters. Outside a transaction, the session remains usable if the database rejects them.
+    pub(crate) async fn command(&mut self, sql: &str) -> Result<()> {
+        let is_alone = self.enter().await?;
+        let done = self.run(sql).await;
+        if is_alone && matches!(done, Err(Error::Wrong(_))) {
+            self.in_transaction = false;
+            self.run("ROLLBACK").await?;
+        }
+        done?;
+        self.leave(is_alone).await
+    }
+
+    /// Runs a statement, and says how many rows it has matched.
     pub(crate) async fn change(&mut self, sql: &str, cells: &[Cell]) -> Result<u64> {
-        self.used = Instant::now();
-        Ok(within(STATEMENT_TIMEOUT, self.wire.change(sql, cells)).await??)
+        let is_alone = self.enter().await?;
+        let changed = within(STATEMENT_TIMEOUT, self.wire.change(sql, cells)).await??;
+        self.leave(is_alone).await.map(|()| changed)
     }
 
     /// Shows the rows of a query as they come. Of a server all columns have to be text, but those for which `are_bytes` says otherwise.
@@ -127,12 +155,13 @@ impl Session {
         are_bytes: &[bool],
         take: &mut dyn FnMut(Vec<Cell>) -> Result<()>,
     ) -> Result<()> {
-        self.used = Instant::now();
+        let is_alone = self.enter().await?;
         let mut rows = self.wire.rows(sql, cells, are_bytes);
         while let Some(row) = within(STATEMENT_TIMEOUT, rows.next()).await? {
             take(row?)?;
         }
-        Ok(())
+        drop(rows);
+        self.leave(is_alone).await
     }
 
     /// The rows of a small query.
@@ -144,6 +173,25 @@ impl Session {
         };
         self.each(sql, cells, &[], &mut take).await?;
         Ok(rows)
+    }
+
+    /// Precedes a statement. Returns whether it has started a transaction for that statement alone.
+    async fn enter(&mut self) -> Result<bool> {
+        self.used = Instant::now();
+        let is_alone = self.dialect == Dialect::Postgres && !self.in_transaction;
+        if is_alone {
+            self.begin().await?;
+        }
+        Ok(is_alone)
+    }
+
+    async fn leave(&mut self, is_alone: bool) -> Result<()> {
+        if is_alone { self.commit().await } else { Ok(()) }
+    }
+
+    async fn run(&mut self, sql: &str) -> Result<()> {
+        self.used = Instant::now();
+        Ok(within(STATEMENT_TIMEOUT, self.wire.command(sql)).await??)
     }
 }
 

@@ -1,28 +1,28 @@
 //! Rows into a table of theirs, in one transaction.
 
 mod create_table;
+mod evolve;
+mod placeholder;
 mod plan;
 mod position;
 mod statement;
+mod survey;
 mod truncate;
+mod update;
+mod writer;
 
 use std::collections::BTreeSet;
 
 use files::{Layout, Rows};
-use tokio::sync::mpsc;
 
 use crate::catalog::{self, Table};
 use crate::dialect::Dialect;
 use crate::session::{Access, Session};
 use crate::{Error, Result, TableAddress};
+use evolve::Evolution;
 use plan::Plan;
 pub use position::Position;
 use position::Positions;
-use statement::Batches;
-
-/// Statements that are made ahead of the one that runs.
-const WAITING: usize = 2;
-const SAME_KEY: &str = "the key column treats two different keys as equal, such as Ana and ana: use a binary collation, or delete one of the rows";
 
 /// A table of theirs that is written to. After an error it is of no more use.
 pub struct Sink {
@@ -30,6 +30,7 @@ pub struct Sink {
     target: TableAddress,
     /// Whether the foreign keys that deletions act on were looked up.
     knows_dependents: bool,
+    evolution: Evolution,
 }
 
 /// What rows are, beside those that the table has.
@@ -83,6 +84,7 @@ impl Sink {
             session,
             target,
             knows_dependents: false,
+            evolution: Evolution::default(),
         })
     }
 
@@ -96,21 +98,26 @@ impl Sink {
         let Some(table) = Table::describe(&mut self.session, &self.target).await? else {
             return Ok(None);
         };
-        let sql = format!("SELECT 'yes' FROM {} LIMIT 1", table.sql);
-        Ok(Some(!self.session.ask(&sql, &[]).await?.is_empty()))
+        table.has_rows(&mut self.session).await.map(Some)
     }
 
-    /// Writes all of these rows and their position, or nothing. A table that is not there is made.
+    /// Writes all of these rows and their position, or nothing. A table that is not there is made; one that an export has made gets
+    /// the columns and types that the rows need.
     pub async fn write(&mut self, mut rows: Rows, mut writing: WriteOptions) -> Result<WriteResult> {
         let (session, target) = (&mut self.session, &self.target);
         let positions = Positions::of(target);
         session.refresh(&target.address, Access::Write).await?;
+        let (mut needs, mut notes) = (None, BTreeSet::new());
         let (plan, creation) = match Table::describe(session, target).await? {
             Some(table) => {
                 let plan = Plan::new(table, &writing)?;
-                let checked = beside(move || Ok((plan.check(&mut rows)?, rows))).await?;
-                rows = checked.1;
-                (Some(checked.0), None)
+                let checked = beside(move || {
+                    let plan = plan.check(&mut rows)?;
+                    Ok((evolve::Needs::of(&plan, &mut rows)?, plan, rows))
+                });
+                let plan;
+                (needs, plan, rows) = checked.await?;
+                (Some(plan), None)
             }
             None if writing.extent == Extent::Changes => return Err(Error::Away("the table was dropped".to_owned())),
             None => {
@@ -132,28 +139,37 @@ impl Sink {
         }
         // Row-level security makes an upsert fail, but a deletion would skip hidden rows.
         if writing.extent != Extent::Rows || writing.after.is_some() {
-            session.require_all_rows().await?;
+            session.require_all_rows();
         }
-        let is_sqlite = session.dialect == Dialect::Sqlite;
-        session
-            .command(if is_sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" })
-            .await?;
+        let mut change = match (&plan, needs) {
+            (Some(plan), Some(needs)) => self.evolution.prepare(session, target, plan, needs, &writing).await?,
+            _ => None,
+        };
+        if let (Dialect::MySql, Some(change)) = (session.dialect, &mut change) {
+            self.evolution.alter(session, change, &mut notes).await?;
+        }
+        session.begin().await?;
         // From here on others wait for this row, and then find that they were overtaken.
         let claim = positions.claim(session, &writing).await?;
         if let Some(creation) = creation.filter(|_| session.dialect != Dialect::MySql) {
             session.command(&creation).await?;
         }
-        let plan = match plan {
-            Some(plan) => plan,
-            None => {
+        let plan = match (plan, change) {
+            (_, Some(mut change)) => {
+                if session.dialect != Dialect::MySql {
+                    self.evolution.alter(session, &mut change, &mut notes).await?;
+                }
+                change.finish(session).await?
+            }
+            (Some(plan), None) => plan,
+            (None, None) => {
                 let table = Table::describe(session, target).await?;
                 Plan::new(table.ok_or(Error::Overtaken)?, &writing)?.feeding_all()
             }
         };
         catalog::check_writing(session, target, &plan.key_names()).await?;
-        let mut notes = BTreeSet::new();
         if writing.extent == Extent::Whole {
-            notes = truncate::empty(session, target, &plan.table).await?;
+            notes.extend(truncate::empty(session, target, &plan.table).await?);
         } else if writing.after.is_some() && !std::mem::replace(&mut self.knows_dependents, true) {
             let dependents = catalog::dependents(session, target).await?;
             notes.extend(dependents.iter().map(|name| {
@@ -162,35 +178,18 @@ impl Sink {
             }));
         }
         let position = claim.map(|position| position.feeding(plan.fed_names()));
-        let mut written = fill(session, plan, rows, writing.extent).await?;
+        let mut written = writer::fill(session, target, &plan, rows, writing.extent).await?;
+        // Another export may have widened a column since the rows were converted. The write's own locks prevent it from now on.
+        if plan.table.is_managed() && written.rows > 0 {
+            evolve::check_unchanged(session, target, &plan.table).await?;
+        }
         written.notes.append(&mut notes);
         if let Some(position) = &position {
             positions.write(session, position).await?;
         }
-        session.command("COMMIT").await?;
+        session.commit().await?;
         Ok(WriteResult { position, ..written })
     }
-}
-
-/// Runs the statements for some rows, which another thread makes meanwhile.
-async fn fill(session: &mut Session, plan: Plan, mut rows: Rows, extent: Extent) -> Result<WriteResult> {
-    let (sender, mut statements) = mpsc::channel(WAITING);
-    let made = tokio::task::spawn_blocking(move || {
-        let ended = |_| files::Error::File("the database write failed".to_owned());
-        Batches::all(&plan, &mut rows, extent, &mut |it| {
-            sender.blocking_send(it).map_err(ended)
-        })
-    });
-    while let Some((sql, cells)) = statements.recv().await {
-        session.change(&sql, &cells).await.map_err(|problem| match problem {
-            Error::Wrong(said) if said.contains(statement::MET_ANOTHER) => Error::Wrong(
-                format!("two rows with different keys have the same value in a unique index: change one, or drop the index\n  or {SAME_KEY}"),
-            ),
-            Error::Wrong(said) if statement::KEY_COLLISION.iter().any(|it| said.contains(it)) => Error::Wrong(SAME_KEY.to_owned()),
-            other => other,
-        })?;
-    }
-    Ok(joined(made.await)?)
 }
 
 async fn beside<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {

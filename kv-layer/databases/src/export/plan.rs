@@ -17,6 +17,7 @@ use crate::{Error, Result};
 /// So many things are told of one write.
 const MAX_NOTES: usize = 20;
 
+#[derive(Clone)]
 pub(super) struct Plan {
     pub(super) table: Table,
     pub(super) key: Vec<usize>,
@@ -73,6 +74,18 @@ impl Plan {
         self
     }
 
+    /// Also writes these columns from now on.
+    pub(super) fn feeding(mut self, names: &BTreeSet<String>) -> Self {
+        let columns = self.fed.iter_mut().zip(&self.table.columns);
+        columns.for_each(|(fed, column)| *fed |= names.contains(&column.name));
+        self
+    }
+
+    /// The columns that a write changes in an existing row.
+    pub(super) fn assigned(&self) -> impl Iterator<Item = usize> {
+        (0..self.fed.len()).filter(|at| self.fed[*at] && !self.key.contains(at) && !self.table.columns[*at].is_fixed)
+    }
+
     /// Sees that all rows fit, and which columns they have something for.
     pub(super) fn check(mut self, rows: &mut Rows) -> Result<Self> {
         let mut fed = self.fed.clone();
@@ -127,6 +140,11 @@ impl Plan {
             .filter(|(_, fed)| **fed)
             .map(|(it, _)| it.name.clone())
             .collect()
+    }
+
+    /// Whether values are JSON objects.
+    pub(super) fn has_fields(&self) -> bool {
+        self.value.is_none()
     }
 
     pub(super) fn is_row(&self, row: Row<'_>) -> bool {
@@ -196,6 +214,8 @@ impl Plan {
         let mut note = |name: &str, what: &str| {
             if notes.len() < MAX_NOTES {
                 notes.insert(format!("field {} {what}", quoted(name)));
+            } else if notes.len() == MAX_NOTES {
+                notes.insert("further notices about fields are omitted".to_owned());
             }
         };
         for field in fields {
@@ -251,7 +271,7 @@ impl Plan {
     }
 
     /// The column of a field. In a table that need not give rows back, `createdAt` also finds the `createdat` that SQL makes of it.
-    fn place(&self, name: &str) -> Option<usize> {
+    pub(super) fn place(&self, name: &str) -> Option<usize> {
         let folded = || self.places.get(&name.to_lowercase()).filter(|_| self.rest.is_none());
         self.places.get(name).or_else(folded).copied()
     }
@@ -267,7 +287,7 @@ impl Plan {
         self.fit_with_loss(json, at).0
     }
 
-    fn fit_with_loss(&self, json: &str, at: usize) -> (Fit, Loss) {
+    pub(super) fn fit_with_loss(&self, json: &str, at: usize) -> (Fit, Loss) {
         let (column, dialect) = (&self.table.columns[at], self.table.dialect);
         let fit = to_cell(json, column.kind, dialect);
         let loss = match &fit {

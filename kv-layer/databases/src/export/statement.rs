@@ -29,14 +29,46 @@ pub(super) const KEY_COLLISION: [&str; 2] = ["weir: key collision", "cannot affe
 /// A statement and its parameters.
 pub(super) type Statement = (String, Vec<Cell>);
 
+/// Rows that name the same columns, which include the key.
+#[derive(Debug, Clone)]
+pub(super) struct Group {
+    pub(super) columns: Vec<usize>,
+    /// Row after row.
+    pub(super) cells: Vec<Cell>,
+}
+
+/// The next thing to write.
+pub(super) enum Step {
+    Delete(Statement),
+    /// With its rows, in case the database rejects the statement.
+    Upsert(Statement, Group),
+}
+
 /// Rows on their way, by the columns that they name.
 pub(super) struct Batches<'b> {
     plan: &'b Plan,
-    send: &'b mut dyn FnMut(Statement) -> files::Result<()>,
-    make: fn(&Plan, &[usize], Vec<Cell>) -> Statement,
+    send: &'b mut dyn FnMut(Step) -> files::Result<()>,
+    make: fn(&Plan, Group) -> Step,
     waiting: BTreeMap<Vec<usize>, Vec<Cell>>,
     bytes: usize,
     rows: usize,
+}
+
+impl Group {
+    pub(super) fn rows(&self) -> std::slice::Chunks<'_, Cell> {
+        self.cells.chunks(self.columns.len())
+    }
+
+    /// Other rows with the same columns.
+    pub(super) fn with(&self, cells: Vec<Cell>) -> Self {
+        let columns = self.columns.clone();
+        Group { columns, cells }
+    }
+
+    /// What the first row has for a column of the table.
+    pub(super) fn first(&self, at: usize) -> Option<&Cell> {
+        self.cells.get(self.columns.iter().position(|it| *it == at)?)
+    }
 }
 
 impl<'b> Batches<'b> {
@@ -45,12 +77,12 @@ impl<'b> Batches<'b> {
         plan: &'b Plan,
         rows: &mut Rows,
         extent: Extent,
-        send: &'b mut dyn FnMut(Statement) -> files::Result<()>,
+        send: &'b mut dyn FnMut(Step) -> files::Result<()>,
     ) -> files::Result<WriteResult> {
         let mut batches = Batches {
             plan,
             send,
-            make: deletion,
+            make: |plan, keys| Step::Delete(deletion(plan, &keys.columns, keys.cells)),
             waiting: BTreeMap::new(),
             bytes: 0,
             rows: 0,
@@ -63,7 +95,7 @@ impl<'b> Batches<'b> {
             })?;
             batches.flush()?;
         }
-        batches.make = upsert;
+        batches.make = |plan, rows| Step::Upsert(upsert(plan, &rows), rows);
         let mut written = WriteResult::default();
         rows.each(|row| match plan.cells(row, &mut written.notes)? {
             Some(cells) => batches.push_row(cells).map(|()| written.rows += 1),
@@ -76,8 +108,9 @@ impl<'b> Batches<'b> {
     /// A column that a row has nothing for is not named if it has a default, and is NULL if not.
     fn push_row(&mut self, cells: Cells) -> files::Result<()> {
         let plan = self.plan;
-        let is_named =
-            |at: usize, cell: &Option<Cell>| plan.fed[at] && (cell.is_some() || !plan.table.columns[at].has_default);
+        let is_named = |at: usize, cell: &Option<Cell>| {
+            plan.fed[at] && (cell.is_some() || plan.table.columns[at].default.is_none())
+        };
         let named = cells.into_iter().enumerate().filter(|(at, cell)| is_named(*at, cell));
         let (columns, cells) = named.map(|(at, cell)| (at, cell.unwrap_or(Cell::Null))).unzip();
         self.push(columns, cells)
@@ -97,12 +130,12 @@ impl<'b> Batches<'b> {
     fn flush(&mut self) -> files::Result<()> {
         (self.bytes, self.rows) = (0, 0);
         let mut waiting = std::mem::take(&mut self.waiting).into_iter();
-        waiting.try_for_each(|(columns, cells)| (self.send)((self.make)(self.plan, &columns, cells)))
+        waiting.try_for_each(|(columns, cells)| (self.send)((self.make)(self.plan, Group { columns, cells })))
     }
 }
 
 fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
-    let (rows, mut cells) = rows(plan, key, cells, widest);
+    let (rows, mut cells) = rows(plan, key, &cells, widest);
     let rows = match plan.table.dialect {
         Dialect::MySql => rows.trim_start_matches("VALUES "),
         _ => &rows,
@@ -124,7 +157,7 @@ fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
 }
 
 /// Whether a column may take different texts for equal.
-fn is_collated(plan: &Plan, at: usize) -> bool {
+pub(super) fn is_collated(plan: &Plan, at: usize) -> bool {
     let column = &plan.table.columns[at];
     match plan.table.dialect {
         Dialect::MySql => column.kind == Kind::Text && (column.base.contains("char(") || column.base.ends_with("text")),
@@ -159,11 +192,10 @@ fn key_guard(plan: &Plan, set: &str) -> String {
     }
 }
 
-fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
-    let table = &plan.table;
-    let (rows, cells) = rows(plan, columns, cells, |column| &column.declared);
-    let set = (0..plan.fed.len()).filter(|at| plan.fed[*at] && !plan.key.contains(at) && !table.columns[*at].is_fixed);
-    let set = set.map(|at| table.quoted(at));
+pub(super) fn upsert(plan: &Plan, group: &Group) -> Statement {
+    let (table, columns) = (&plan.table, &group.columns);
+    let (rows, cells) = rows(plan, columns, &group.cells, |column| &column.declared);
+    let set = plan.assigned().map(|at| table.quoted(at));
     let otherwise = if table.dialect == Dialect::MySql {
         // MySQL takes a row with the same in any unique index for the one that is meant. That has to fail, and a number too large does.
         let key: Vec<_> = plan.key.iter().map(|at| table.quoted(*at)).collect();
@@ -195,8 +227,7 @@ fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
         Dialect::MySql => ("", ""),
     };
     let columns = names(plan, columns);
-    // Not always, since it also overrides the conflict clauses of triggers.
-    let abort = if table.has_conflict_clause { " OR ABORT" } else { "" };
+    let abort = table.on_conflict();
     let sql = format!(
         "INSERT{abort} INTO {}{alias} ({columns}){overriding} {rows} {otherwise}",
         table.sql
@@ -205,23 +236,29 @@ fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
 }
 
 /// What gives these rows in a statement, and its parameters. PostgreSQL reads them as these types.
-fn rows(plan: &Plan, columns: &[usize], cells: Vec<Cell>, type_of: fn(&Column) -> &str) -> Statement {
+fn rows(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: fn(&Column) -> &str) -> Statement {
     if plan.table.dialect == Dialect::Postgres {
-        return records(plan, columns, &cells, type_of);
+        return records(plan, columns, cells, type_of);
     }
-    let marks = columns.iter().map(|at| match plan.table.columns[*at].kind {
-        // MySQL would compare it with a text as floats are compared.
-        Kind::Decimal { scale, .. } if plan.key.contains(at) => format!("CAST(? AS DECIMAL(65,{scale}))"),
-        _ => "?".to_owned(),
-    });
+    let marks = columns.iter().map(|at| mark(plan, *at));
     let row = format!("({})", joined(marks, ","));
     (
         format!("VALUES {}", vec![row; cells.len() / columns.len()].join(",")),
-        cells,
+        cells.to_vec(),
     )
 }
 
-fn records(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: fn(&Column) -> &str) -> Statement {
+/// A parameter of MySQL or SQLite for a column.
+pub(super) fn mark(plan: &Plan, at: usize) -> String {
+    match plan.table.columns[at].kind {
+        // MySQL would compare it with a text as floats are compared.
+        Kind::Decimal { scale, .. } if plan.key.contains(&at) => format!("CAST(? AS DECIMAL(65,{scale}))"),
+        _ => "?".to_owned(),
+    }
+}
+
+/// A PostgreSQL query for these rows, with the columns `c0`, `c1` and so on.
+pub(super) fn records(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: fn(&Column) -> &str) -> Statement {
     let columns: Vec<_> = columns.iter().map(|at| &plan.table.columns[*at]).collect();
     let (mut selected, mut declared) = (Vec::new(), Vec::new());
     for (at, column) in columns.iter().enumerate() {
@@ -275,6 +312,6 @@ fn names(plan: &Plan, columns: &[usize]) -> String {
     joined(columns.iter().map(|at| plan.table.quoted(*at)), ", ")
 }
 
-fn joined(pieces: impl Iterator<Item = String>, between: &str) -> String {
+pub(super) fn joined(pieces: impl Iterator<Item = String>, between: &str) -> String {
     pieces.collect::<Vec<_>>().join(between)
 }

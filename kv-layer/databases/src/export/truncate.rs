@@ -59,9 +59,8 @@ pub(super) async fn empty(session: &mut Session, target: &TableAddress, table: &
         Dialect::MySql => empty_mysql(session, target, table).await?,
         _ => empty_measured(session, target).await?,
     };
-    let any_row = format!("SELECT 'yes' FROM {} LIMIT 1", table.sql);
     // MySQL's triggers cannot skip a deletion.
-    match session.dialect == Dialect::MySql || session.ask(&any_row, &[]).await?.is_empty() {
+    match session.dialect == Dialect::MySql || !table.has_rows(session).await? {
         true => Ok(notes),
         false => Err(refusal(
             "leaves rows behind because of a trigger, a rule or another writer",

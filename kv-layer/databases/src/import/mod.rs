@@ -15,6 +15,7 @@ use crate::session::{Access, Session};
 use crate::value::Cell;
 use crate::{Error, Result, TableAddress};
 pub use difference::{changed, count_missing};
+pub(crate) use query::selected;
 pub use watermarks::{PollRange, Watermark, Watermarks};
 
 /// A table or view of theirs that is read. After an error it is of no more use.

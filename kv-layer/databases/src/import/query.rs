@@ -111,7 +111,8 @@ fn sum(terms: &[String]) -> String {
     }
 }
 
-fn selected(table: &Table, at: usize) -> String {
+/// The expression that reads a column without loss.
+pub(crate) fn selected(table: &Table, at: usize) -> String {
     let name = table.quoted(at);
     match (table.dialect, table.columns[at].kind) {
         (Dialect::Sqlite, _) | (_, Kind::Bytes) => name,

@@ -3,4 +3,7 @@
 mod address;
 mod marks;
 mod sqlite;
+mod target;
+mod unique;
 mod values;
+mod widening;

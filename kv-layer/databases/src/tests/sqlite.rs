@@ -9,7 +9,7 @@ use crate::session::{Access, Session};
 use crate::{Address, Error, Extent, Position, Sink, Source, TableAddress, WriteOptions, changed, count_missing};
 
 /// A key, and its value unless it is deleted.
-type Record = (String, Option<String>);
+pub(super) type Record = (String, Option<String>);
 type Table = BTreeMap<String, Value>;
 
 fn target(folder: &Path) -> TableAddress {
@@ -17,7 +17,7 @@ fn target(folder: &Path) -> TableAddress {
     address.unwrap().unwrap().table(None, "a \"b\".c?").unwrap()
 }
 
-fn spooled(mut spool: Spool, records: &[Record]) -> Rows {
+pub(super) fn spooled(mut spool: Spool, records: &[Record]) -> Rows {
     for (key, value) in records {
         let (key, expires) = (key.as_bytes(), None);
         match value.as_deref().map(str::as_bytes) {

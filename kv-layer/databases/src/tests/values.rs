@@ -81,7 +81,8 @@ fn what_a_column_would_change_is_known() {
             declared: declared.to_owned(),
             base: declared.to_owned(),
             kind: Kind::of(declared, dialect),
-            has_default: false,
+            default: Option::None,
+            is_required: false,
             is_fixed: false,
             is_computed: false,
         };

@@ -25,8 +25,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const QUIET: Duration = Duration::from_secs(30);
 /// For so long a new leader may tell an end that lies before one which was read.
 const BEHIND: Duration = Duration::from_secs(10);
-/// So many things are told about fields, each once.
-const MAX_NOTES: usize = 100;
+/// So many notices are remembered, in order to print each once.
+const MAX_NOTES: usize = 10_000;
 
 pub(super) struct Follower<'f> {
     args: &'f ToDatabase,
@@ -183,7 +183,10 @@ impl<'f> Follower<'f> {
     }
 
     fn note(&mut self, note: String) {
-        if self.told.len() < MAX_NOTES && !self.told.contains(&note) {
+        if self.told.len() >= MAX_NOTES {
+            self.told.clear();
+        }
+        if !self.told.contains(&note) {
             tell(format_args!("weir: {}: {note}", self.theirs));
             self.told.insert(note);
         }

@@ -1,7 +1,7 @@
 //! Runs a continuous export or import until it is stopped, and retries after either side fails.
 
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use databases::TableAddress;
 
@@ -12,6 +12,9 @@ use crate::signals;
 /// Between two attempts; it doubles while they fail.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// How long the same duplicate in a unique index is retried, and how often. A swap is two writes, and a round may see only one.
+const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(30);
+const DUPLICATE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why an attempt failed.
 pub(super) enum AttemptError {
@@ -30,6 +33,7 @@ pub(super) trait Retryable {
 pub(super) async fn until_stopped(work: &mut impl Retryable, theirs: &TableAddress) -> Result<(), ToolError> {
     let attempts = async {
         let (mut has_ever_worked, mut pause, mut told) = (false, FIRST_PAUSE, String::new());
+        let mut first_told = Instant::now();
         loop {
             let mut has_worked = false;
             let Err(error) = work.attempt(&mut has_worked).await;
@@ -41,6 +45,16 @@ pub(super) async fn until_stopped(work: &mut impl Retryable, theirs: &TableAddre
                 told.clear();
             }
             let problem = match error {
+                AttemptError::Database(problem) if problem.is_duplicate() => {
+                    let seconds = DUPLICATE_TIMEOUT.as_secs();
+                    let waiting =
+                        format!("{theirs}: {problem}\n  waiting up to {seconds} s for a write that resolves it");
+                    if waiting == told && first_told.elapsed() >= DUPLICATE_TIMEOUT {
+                        return AttemptError::Database(problem).ending(theirs);
+                    }
+                    pause = pause.min(DUPLICATE_PAUSE);
+                    waiting
+                }
                 AttemptError::Database(problem @ databases::Error::Overtaken) => {
                     format!("{theirs}: {problem}; resuming from its position")
                 }
@@ -54,7 +68,7 @@ pub(super) async fn until_stopped(work: &mut impl Retryable, theirs: &TableAddre
             };
             if problem != told {
                 tell(format_args!("weir: {problem}"));
-                told = problem;
+                (told, first_told) = (problem, Instant::now());
             }
             tokio::time::sleep(pause).await;
             pause = LONGEST_PAUSE.min(2 * pause);

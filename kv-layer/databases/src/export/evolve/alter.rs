@@ -1,0 +1,93 @@
+//! The statements that add and widen columns.
+
+use files::quoted;
+
+use super::needs::Widening;
+use crate::catalog::{self, Table};
+use crate::column_type::Kind;
+use crate::dialect::Dialect;
+use crate::export::statement::joined;
+use crate::session::Session;
+use crate::value::Cell;
+use crate::{Result, TableAddress};
+
+const SQLITE_DEFINITION: &str = "WHERE type = 'table' AND name = ? COLLATE NOCASE";
+
+/// The statements that add columns with these names and types.
+pub(super) fn addition(table: &Table, columns: &[(&str, String)]) -> String {
+    let alter = format!("ALTER TABLE {} ", table.sql);
+    let between = match table.dialect {
+        Dialect::Sqlite => &format!("; {alter}"),
+        _ => ", ",
+    };
+    let add = |(name, declared): &(&str, String)| format!("ADD COLUMN {} {declared}", table.dialect.quote(name));
+    format!("{alter}{}", joined(columns.iter().map(add), between))
+}
+
+/// Changes the types of columns. Their positions, indexes and constraints stay.
+pub(super) async fn widen(
+    session: &mut Session,
+    target: &TableAddress,
+    table: &Table,
+    widenings: &[Widening],
+) -> Result<()> {
+    let mut clauses = Vec::new();
+    for Widening { at, kind, declared, .. } in widenings {
+        let (column, name) = (&table.columns[*at], table.quoted(*at));
+        clauses.push(match table.dialect {
+            Dialect::Sqlite => return widen_sqlite(session, target, table, widenings).await,
+            Dialect::Postgres if *kind == Kind::Json => format!("ALTER {name} TYPE {declared} USING to_jsonb({name})"),
+            // A direct cast from a float keeps only 15 digits.
+            Dialect::Postgres => format!("ALTER {name} TYPE {declared} USING {name}::text::{declared}"),
+            Dialect::MySql if column.default.is_some() => {
+                bail!("MySQL would drop the default of {}", quoted(&column.name))
+            }
+            Dialect::MySql => format!(
+                "MODIFY {name} {declared}{}",
+                if column.is_required { " NOT NULL" } else { "" }
+            ),
+        });
+    }
+    session
+        .command(&format!("ALTER TABLE {} {}", table.sql, clauses.join(", ")))
+        .await
+}
+
+/// SQLite cannot alter a type, and rebuilding the table would fire the foreign keys that reference it. But a type only sets the
+/// affinity for later writes, so this edits the definition, by the procedure in SQLite's documentation of ALTER TABLE.
+async fn widen_sqlite(
+    session: &mut Session,
+    target: &TableAddress,
+    table: &Table,
+    widenings: &[Widening],
+) -> Result<()> {
+    let name = catalog::parameter(target);
+    let read = format!("SELECT sql FROM sqlite_schema {SQLITE_DEFINITION}");
+    let rows = session.ask(&read, std::slice::from_ref(&name)).await?;
+    let mut definition: String = rows.iter().flatten().map(Cell::text).collect();
+    for Widening { at, declared, .. } in widenings {
+        let (column, name) = (&table.columns[*at], table.quoted(*at));
+        let old = format!(", {name} {}", column.declared);
+        let is_whole = |(start, _): &(usize, &str)| definition[start + old.len()..].starts_with([',', ')']);
+        let starts: Vec<_> = definition.match_indices(&old).filter(is_whole).map(|it| it.0).collect();
+        let [start] = starts[..] else {
+            bail!(
+                "the definition of {} is not the one that an export has written",
+                quoted(&column.name)
+            );
+        };
+        definition.replace_range(start..start + old.len(), &format!(", {name} {declared}"));
+    }
+    let version = session.ask("PRAGMA schema_version", &[]).await?;
+    let version = 1 + version.iter().flatten().map(Cell::whole).sum::<i64>();
+    session.command("PRAGMA writable_schema = ON").await?;
+    let write = format!("UPDATE sqlite_schema SET sql = ? {SQLITE_DEFINITION}");
+    session.change(&write, &[Cell::Text(definition), name]).await?;
+    session
+        .command(&format!(
+            "PRAGMA schema_version = {version}; PRAGMA writable_schema = RESET"
+        ))
+        .await?;
+    // An index on an expression may depend on the affinity.
+    session.command(&format!("REINDEX main.{}", table.sql)).await
+}

@@ -1,0 +1,190 @@
+//! Reads the stored rows of a table, and moves values between its columns and `_rest`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use files::Field;
+use files::columns::REST;
+
+use super::needs::{Needs, is_managed};
+use crate::Result;
+use crate::column_type::Kind;
+use crate::dialect::Dialect;
+use crate::export::plan::Plan;
+use crate::export::statement::{Group, joined};
+use crate::export::update::{Assign, update};
+use crate::import::selected;
+use crate::session::Session;
+use crate::value::{Cell, Fit, json_text, to_json};
+
+/// Rows that are rewritten at a time.
+const PAGE_ROWS: usize = 500;
+
+/// New cells for some columns of a stored row.
+type Edit = BTreeMap<usize, Cell>;
+
+/// Notes the values in `_rest`.
+pub(super) async fn survey(session: &mut Session, plan: &Plan, needs: &mut Needs) -> Result<()> {
+    let rest = plan.table.named(REST, "fields")?;
+    let sql = format!(
+        "{} WHERE {} IS NOT NULL",
+        select(plan, &all(plan)),
+        plan.table.quoted(rest)
+    );
+    let mut take = |row: Vec<Cell>| {
+        fields(&row[rest]).iter().for_each(|field| needs.note(plan, field));
+        needs.promotes |= !promotion(plan, &row, rest, &[]).is_empty();
+        Ok(())
+    };
+    session.each(&sql, &[], &are_bytes(plan), &mut take).await
+}
+
+/// Notes the numbers in the columns that are too narrow: their next type must hold these too.
+pub(super) async fn survey_numbers(session: &mut Session, plan: &Plan, needs: &mut Needs) -> Result<()> {
+    let mut columns = needs.narrow_columns();
+    columns.retain(|at| plan.table.columns[*at].kind.is_number());
+    if columns.is_empty() {
+        return Ok(());
+    }
+    let mut take = |row: Vec<Cell>| {
+        for (at, cell) in columns.iter().zip(&row) {
+            needs.note_number(*at, cell, plan.table.columns[*at].kind);
+        }
+        Ok(())
+    };
+    session.each(&select(plan, &columns), &[], &[], &mut take).await
+}
+
+/// Copies the values of these columns to `_rest`, unless it has their exact form already.
+pub(super) async fn stash(session: &mut Session, plan: &Plan, columns: &[usize]) -> Result<()> {
+    let rest = plan.table.named(REST, "fields")?;
+    let edit = |row: &[Cell]| {
+        let mut fields = fields(&row[rest]);
+        let copies = columns.iter().filter(|at| row[**at] != Cell::Null).filter_map(|at| {
+            let column = &plan.table.columns[*at];
+            let is_there = fields
+                .iter()
+                .any(|it| it.name().is_some_and(|name| name == column.name));
+            (!is_there).then(|| format!("{}:{}", json_text(&column.name), to_json(&row[*at], column.kind)))
+        });
+        let copies = Cell::Text(format!("{{{}}}", joined(copies, ",")));
+        let count = fields.len();
+        fields.extend(self::fields(&copies));
+        Edit::from_iter((fields.len() > count).then(|| (rest, Cell::Text(Field::object(&fields)))))
+    };
+    rewrite(session, plan, columns, &edit).await.map(drop)
+}
+
+/// Moves values from `_rest` to their columns. Returns the names of the columns that it has written.
+pub(super) async fn promote(session: &mut Session, plan: &Plan, widened: &[usize]) -> Result<BTreeSet<String>> {
+    let rest = plan.table.named(REST, "fields")?;
+    rewrite(session, plan, &[rest], &|row| promotion(plan, row, rest, widened)).await
+}
+
+/// A value that fits exactly is in `_rest` only because the column has changed since. Any other stays there, and is copied to a
+/// column that is empty or was widened just now.
+fn promotion(plan: &Plan, row: &[Cell], rest: usize, widened: &[usize]) -> Edit {
+    let (mut edit, mut kept) = (Edit::new(), Vec::new());
+    for field in fields(&row[rest]) {
+        let at = field
+            .name()
+            .and_then(|name| plan.place(&name))
+            .filter(|at| is_managed(plan, *at));
+        match at.map(|at| (at, plan.fit_with_loss(field.value, at).0)) {
+            Some((at, Fit::Exact(cell))) => _ = edit.insert(at, cell),
+            Some((at, Fit::Near(cell))) if cell != Cell::Null && (row[at] == Cell::Null || widened.contains(&at)) => {
+                edit.insert(at, cell);
+                kept.push(field);
+            }
+            _ => kept.push(field),
+        }
+    }
+    if !edit.is_empty() {
+        edit.insert(
+            rest,
+            if kept.is_empty() {
+                Cell::Null
+            } else {
+                Cell::Text(Field::object(&kept))
+            },
+        );
+    }
+    edit
+}
+
+/// Edits the rows that have a value in one of these columns, in pages by key. Returns the names of the columns that it has written.
+async fn rewrite(
+    session: &mut Session,
+    plan: &Plan,
+    any_of: &[usize],
+    edit: &dyn Fn(&[Cell]) -> Edit,
+) -> Result<BTreeSet<String>> {
+    let (table, mut last, mut written) = (&plan.table, Vec::new(), BTreeSet::new());
+    // Qualified, because ORDER BY would prefer the output column of the same name, which is a text.
+    let key = joined(
+        plan.key.iter().map(|at| format!("{}.{}", table.sql, table.quoted(*at))),
+        ", ",
+    );
+    let marks = table.dialect.numbered(&vec!["?"; plan.key.len()].join(", "));
+    let filter = joined(
+        any_of.iter().map(|at| format!("{} IS NOT NULL", table.quoted(*at))),
+        " OR ",
+    );
+    let lock = if table.dialect == Dialect::Sqlite {
+        ""
+    } else {
+        " FOR UPDATE"
+    };
+    let (select, are_bytes) = (select(plan, &all(plan)), are_bytes(plan));
+    let mut has_more = !any_of.is_empty();
+    while has_more {
+        let after = if last.is_empty() {
+            String::new()
+        } else {
+            format!(" AND ({key}) > ({marks})")
+        };
+        let sql = format!("{select} WHERE ({filter}){after} ORDER BY {key} LIMIT {PAGE_ROWS}{lock}");
+        let (from, mut count, mut groups) = (last.clone(), 0, BTreeMap::<Vec<usize>, Vec<Cell>>::new());
+        let mut take = |row: Vec<Cell>| {
+            let part = |at: &usize| match table.columns[*at].kind {
+                Kind::Whole => Cell::Whole(row[*at].whole()),
+                _ => row[*at].clone(),
+            };
+            (last, count) = (plan.key.iter().map(part).collect(), count + 1);
+            let edit = edit(&row);
+            if !edit.is_empty() {
+                let cells = groups
+                    .entry(plan.key.iter().chain(edit.keys()).copied().collect())
+                    .or_default();
+                cells.extend(last.iter().cloned().chain(edit.into_values()));
+            }
+            Ok(())
+        };
+        session.each(&sql, &from, &are_bytes, &mut take).await?;
+        for (columns, cells) in groups {
+            written.extend(columns.iter().map(|at| table.columns[*at].name.clone()));
+            let skipped = update(session, plan, &Group { columns, cells }, Assign::Named).await?;
+            if !skipped.cells.is_empty() {
+                bail!("a trigger or a policy has skipped an update that moves values between {REST} and the columns");
+            }
+        }
+        has_more = count == PAGE_ROWS;
+    }
+    Ok(written)
+}
+
+fn select(plan: &Plan, columns: &[usize]) -> String {
+    let columns = columns.iter().map(|at| selected(&plan.table, *at));
+    format!("SELECT {} FROM {}", joined(columns, ", "), plan.table.sql)
+}
+
+fn all(plan: &Plan) -> Vec<usize> {
+    (0..plan.table.columns.len()).collect()
+}
+
+fn are_bytes(plan: &Plan) -> Vec<bool> {
+    plan.table.columns.iter().map(|it| it.kind == Kind::Bytes).collect()
+}
+
+fn fields(rest: &Cell) -> Vec<Field<'_>> {
+    Field::all(rest.text().as_bytes()).unwrap_or_default()
+}

@@ -1,0 +1,102 @@
+//! UPDATE statements for rows that exist. PostgreSQL gets one for many rows, the others one per row.
+
+use super::plan::Plan;
+use super::statement::{Group, Statement, is_collated, joined, mark, records};
+use crate::Result;
+use crate::dialect::Dialect;
+use crate::session::Session;
+use crate::value::Cell;
+
+/// What an UPDATE does with the columns of a [`Group`] that are not in the key.
+#[derive(Clone, Copy)]
+pub(super) enum Assign {
+    /// Sets them, and resets the plan's other columns to their defaults, as an upsert does.
+    Row,
+    /// Sets only them.
+    Named,
+    /// The same, but a row counts as missing if it already has the last column's value.
+    IfDifferent,
+}
+
+/// Updates the rows that have exactly these keys. Returns the others.
+pub(super) async fn update(session: &mut Session, plan: &Plan, group: &Group, assign: Assign) -> Result<Group> {
+    let mut found = vec![false; group.rows().len()];
+    let (sql, parameters) = statement(plan, group, assign);
+    if session.dialect == Dialect::Postgres {
+        let (given, cells): Statement = records(plan, &group.columns, &group.cells, |column| &column.declared);
+        let given = format!("WITH weir_given AS (SELECT *, row_number() OVER () - 1 AS place FROM ({given}) numbered)");
+        let sql = format!("{given} {sql} RETURNING weir_given.place::text");
+        for place in session.ask(&sql, &cells).await?.iter().flatten() {
+            if let Some(found) = found.get_mut(place.whole() as usize) {
+                *found = true;
+            }
+        }
+    } else {
+        for (found, row) in found.iter_mut().zip(group.rows()) {
+            let cells: Vec<Cell> = parameters.iter().map(|place| row[*place].clone()).collect();
+            *found = session.change(&sql, &cells).await? > 0;
+        }
+    }
+    let missing = group.rows().zip(found).filter(|(_, found)| !found);
+    Ok(group.with(missing.flat_map(|(row, _)| row.to_vec()).collect()))
+}
+
+/// The statement, and for each of its parameters the place in a row of the group.
+fn statement(plan: &Plan, group: &Group, assign: Assign) -> (String, Vec<usize>) {
+    let (table, dialect, mut parameters) = (&plan.table, plan.table.dialect, Vec::new());
+    let mut given = |place: usize| {
+        parameters.push(place);
+        match dialect {
+            Dialect::Postgres => format!("weir_given.c{place}"),
+            _ => mark(plan, group.columns[place]),
+        }
+    };
+    // MySQL allows no alias under LOCK TABLES.
+    let (alias, qualifier, from) = match dialect {
+        Dialect::Postgres => (" AS theirs", "theirs.", " FROM weir_given"),
+        _ => ("", "", ""),
+    };
+    let stored = |at: usize| format!("{qualifier}{}", table.quoted(at));
+    let compared = matches!(assign, Assign::IfDifferent).then(|| group.columns.len() - 1);
+    let named = group.columns.iter().copied().enumerate();
+    let (key, values): (Vec<_>, Vec<_>) = named.partition(|(_, at)| plan.key.contains(at));
+
+    let mut set = Vec::new();
+    for (place, at) in values {
+        if !table.columns[at].is_fixed {
+            set.push((at, given(place)));
+        }
+    }
+    if matches!(assign, Assign::Row) {
+        let absent = plan.assigned().filter(|at| !group.columns.contains(at));
+        set.extend(absent.filter_map(|at| Some((at, table.columns[at].default.clone()?))));
+    }
+    if set.is_empty() {
+        // The rows have only keys, and an UPDATE needs an assignment.
+        let writable = table.columns.iter().position(|it| !it.is_fixed && !it.is_computed);
+        set.extend(writable.map(|at| (at, stored(at))));
+    }
+
+    let mut conditions = Vec::new();
+    for (place, at) in key {
+        // The first condition uses the index. The second keeps `ana` from updating the row `Ana`.
+        conditions.push(format!("{} = {}", stored(at), given(place)));
+        if is_collated(plan, at) {
+            let (stored, given) = (dialect.bytewise(&stored(at)), dialect.bytewise(&given(place)));
+            conditions.push(format!("{stored} = {given}"));
+        }
+    }
+    if let Some(place) = compared {
+        let (stored, given) = (stored(group.columns[place]), given(place));
+        conditions.push(match dialect {
+            Dialect::MySql => format!("NOT ({stored} <=> {given})"),
+            _ => format!("{stored} IS DISTINCT FROM {given}"),
+        });
+    }
+    let set = set.iter().map(|(at, value)| format!("{} = {value}", table.quoted(*at)));
+    let (abort, set, conditions) = (table.on_conflict(), joined(set, ", "), conditions.join(" AND "));
+    (
+        format!("UPDATE{abort} {}{alias} SET {set}{from} WHERE {conditions}", table.sql),
+        parameters,
+    )
+}

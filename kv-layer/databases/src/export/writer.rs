@@ -1,0 +1,320 @@
+//! Writes a batch in an order that the table's constraints accept.
+//!
+//! A batch has each row's last value, but unique indexes are checked after every row. A row whose value another row still holds is
+//! *blocked*, and is retried after the others. If blocked rows wait for each other, one is *parked*: the columns that are about to
+//! change get a temporary value. Any kind of index works, because the database decides what conflicts.
+//!
+//! Invariants: no row is deleted to resolve a conflict, and every parked row gets its real values before the transaction commits.
+
+use files::{Rows, quoted};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use tokio::sync::mpsc;
+
+use super::placeholder::{CANDIDATES, candidate};
+use super::plan::Plan;
+use super::statement::{self, Batches, Group, Statement, Step};
+use super::update::{Assign, update};
+use super::{Extent, WriteResult, joined};
+use crate::dialect::Dialect;
+use crate::error::Violation;
+use crate::session::Session;
+use crate::value::{Cell, text_of, to_json};
+use crate::{Error, Result, TableAddress, catalog};
+
+/// Statements that are made ahead of the one that runs.
+const WAITING: usize = 2;
+/// A rejected statement is split into this many.
+const PIECES: usize = 32;
+/// Blocked rows wait in memory.
+const MAX_BLOCKED_BYTES: usize = 1 << 30;
+/// Up to this many rows are retried for as long as one advances. More are parked early, or a long chain would take quadratic time.
+const MAX_PATIENT_ROWS: usize = 64;
+/// Consecutive passes without a written row, after which the duplicate is real.
+const MAX_IDLE_PASSES: usize = 4;
+/// Consecutive rejected candidates, after which a column is no longer parked.
+const MAX_REJECTIONS: usize = 10 * CANDIDATES;
+
+const SAME_KEY: &str = "the key column treats two different keys as equal, such as Ana and ana: use a binary collation, or delete one of the rows";
+const NO_PLACEHOLDER: &str = "if rows swap values, the column must accept NULL or an unused value meanwhile, or the constraint must be DEFERRABLE";
+
+struct Writer<'w> {
+    session: &'w mut Session,
+    plan: &'w Plan,
+    /// Whether the savepoint for the next attempt exists.
+    has_savepoint: bool,
+    /// An upsert checks its row as if it were new, which fails if the table requires columns that the rows lack.
+    updates_first: bool,
+    has_met_duplicate: bool,
+    /// One row each, with the reason.
+    blocked: Vec<(Group, Error)>,
+    blocked_bytes: usize,
+    random: StdRng,
+}
+
+/// A column that parking may change.
+struct Parking {
+    at: usize,
+    /// Rows that reference it would follow it to NULL, and never come back.
+    cascades: bool,
+    /// The candidate that was accepted last.
+    first: usize,
+    rejections: usize,
+}
+
+/// Runs the statements for some rows, which another thread makes meanwhile.
+pub(super) async fn fill(
+    session: &mut Session,
+    target: &TableAddress,
+    plan: &Plan,
+    mut rows: Rows,
+    extent: Extent,
+) -> Result<WriteResult> {
+    // In an empty table no row is updated, so every rejection is final.
+    let has_rows = extent == Extent::Changes || plan.table.has_rows(session).await?;
+    let (sender, mut steps) = mpsc::channel(WAITING);
+    let own_plan = plan.clone();
+    let made = tokio::task::spawn_blocking(move || {
+        let ended = |_| files::Error::File("the database write failed".to_owned());
+        Batches::all(&own_plan, &mut rows, extent, &mut |it| {
+            sender.blocking_send(it).map_err(ended)
+        })
+    });
+    let mut writer = Writer {
+        session,
+        plan,
+        has_savepoint: false,
+        updates_first: false,
+        has_met_duplicate: false,
+        blocked: Vec::new(),
+        blocked_bytes: 0,
+        random: StdRng::seed_from_u64(0),
+    };
+    while let Some(step) = steps.recv().await {
+        match step {
+            Step::Upsert(statement, rows) if has_rows => writer.write(rows, statement).await?,
+            Step::Upsert(statement, _) | Step::Delete(statement) => {
+                assert!(
+                    !writer.has_savepoint,
+                    "a rollback to the savepoint would undo this statement"
+                );
+                writer.run(statement).await?;
+            }
+        }
+    }
+    let written = joined(made.await)?;
+    writer.unblock(target).await.map(|()| written)
+}
+
+impl Writer<'_> {
+    /// Writes the rows that are not blocked.
+    async fn write(&mut self, rows: Group, statement: Statement) -> Result<()> {
+        let (mut groups, mut statement) = (vec![rows], Some(statement));
+        while let Some(rows) = groups.pop() {
+            let Some(reason) = self.attempt(&rows, statement.take()).await? else {
+                continue;
+            };
+            if rows.rows().len() > 1 {
+                let pieces = rows
+                    .cells
+                    .chunks(rows.rows().len().div_ceil(PIECES) * rows.columns.len());
+                groups.extend(pieces.rev().map(|cells| rows.with(cells.to_vec())));
+                continue;
+            }
+            self.blocked_bytes += rows.cells.iter().map(Cell::size).sum::<usize>() + reason.to_string().len();
+            if self.blocked_bytes > MAX_BLOCKED_BYTES {
+                bail!(
+                    "more than {MAX_BLOCKED_BYTES} bytes of rows wait for unique values of other rows: reload the table with --replace"
+                );
+            }
+            self.blocked.push((rows, reason));
+        }
+        Ok(())
+    }
+
+    /// Retries the blocked rows until all are written.
+    async fn unblock(&mut self, target: &TableAddress) -> Result<()> {
+        if self.blocked.is_empty() {
+            return Ok(());
+        }
+        let mut columns = self.parking_columns(target).await?;
+        let (mut parks, mut idle_passes) = (false, 0);
+        while !self.blocked.is_empty() {
+            let waiting = std::mem::take(&mut self.blocked);
+            let before = waiting.len();
+            // Each pass reverses the order, so a chain in either direction resolves in one.
+            for (row, _) in waiting.into_iter().rev() {
+                let Some(reason) = self.attempt(&row, None).await? else {
+                    continue;
+                };
+                for column in columns.iter_mut().filter(|_| parks) {
+                    self.park(&row, column).await?;
+                }
+                self.blocked.push((row, reason));
+            }
+            let written = before - self.blocked.len();
+            idle_passes = if written == 0 { idle_passes + 1 } else { 0 };
+            if idle_passes > MAX_IDLE_PASSES {
+                return Err(self.failure(columns.iter().any(|it| it.rejections >= CANDIDATES)));
+            }
+            parks = written == 0 || (!parks && self.blocked.len() > MAX_PATIENT_ROWS.max(4 * written));
+        }
+        Ok(())
+    }
+
+    /// Writes all of these rows, or none and returns why they are blocked.
+    async fn attempt(&mut self, rows: &Group, mut upsert: Option<Statement>) -> Result<Option<Error>> {
+        if !std::mem::replace(&mut self.has_savepoint, true) {
+            self.session.command("SAVEPOINT weir_rows").await?;
+        }
+        loop {
+            let outcome = match (self.updates_first, upsert.take()) {
+                (true, _) => self.update_or_insert(rows).await,
+                (false, ready) => {
+                    self.run(ready.unwrap_or_else(|| statement::upsert(self.plan, rows)))
+                        .await
+                }
+            };
+            let Err(error) = outcome else {
+                return self.keep().await.map(|()| None);
+            };
+            match error.violation() {
+                Some(Violation::NotNull | Violation::Check) if !self.updates_first => {
+                    self.undo().await?;
+                    self.updates_first = true;
+                }
+                Some(Violation::Unique) if !self.has_met_duplicate && self.session.dialect == Dialect::Postgres => {
+                    self.undo().await?;
+                    self.session.command("SET CONSTRAINTS ALL DEFERRED").await?;
+                    self.keep().await?;
+                    self.has_met_duplicate = true;
+                }
+                Some(Violation::Unique) => {
+                    self.has_met_duplicate = true;
+                    return self.undo().await.map(|()| Some(error));
+                }
+                // The row that it references may be blocked, or be inserted after the updates.
+                Some(Violation::ForeignKey) if self.has_met_duplicate || self.updates_first => {
+                    return self.undo().await.map(|()| Some(error));
+                }
+                _ => return Err(error),
+            }
+        }
+    }
+
+    async fn update_or_insert(&mut self, rows: &Group) -> Result<()> {
+        let new = update(self.session, self.plan, rows, Assign::Row).await?;
+        match new.cells.is_empty() {
+            true => Ok(()),
+            false => self.run(statement::upsert(self.plan, &new)).await,
+        }
+    }
+
+    /// Frees the value that a row has in a column, if the row is going to change it and the database accepts a temporary one.
+    async fn park(&mut self, row: &Group, column: &mut Parking) -> Result<()> {
+        let (plan, at) = (self.plan, column.at);
+        // The default that a row gets instead of a missing field is unknown here, so only NULL can stand in for it.
+        let Some(wanted) = row.first(at).or((!column.cascades).then_some(&Cell::Null)) else {
+            return Ok(());
+        };
+        if column.rejections >= MAX_REJECTIONS {
+            return Ok(());
+        }
+        // A trial with the real value tells whether the row exists and has another one.
+        let is_changing = self.assign(row, at, wanted.clone()).await? != Some(false);
+        self.undo().await?;
+        for attempt in (column.first..CANDIDATES)
+            .chain(0..column.first)
+            .filter(|_| is_changing)
+        {
+            let temporary = candidate(wanted, plan.table.columns[at].kind, attempt, &mut self.random);
+            let is_usable = match temporary {
+                Cell::Null => !column.cascades || *wanted == Cell::Null,
+                _ => temporary != *wanted,
+            };
+            if is_usable && self.assign(row, at, temporary).await? == Some(true) {
+                (column.first, column.rejections) = (attempt, 0);
+                return self.keep().await;
+            }
+            column.rejections += 1;
+            self.undo().await?;
+        }
+        Ok(())
+    }
+
+    /// Sets one column of a row. Returns whether that has changed it; nothing if the database has rejected the value.
+    async fn assign(&mut self, row: &Group, at: usize, value: Cell) -> Result<Option<bool>> {
+        let key = self.plan.key.iter().filter_map(|at| row.first(*at).cloned());
+        let assigned = Group {
+            columns: [&self.plan.key[..], &[at]].concat(),
+            cells: key.chain([value]).collect(),
+        };
+        match update(self.session, self.plan, &assigned, Assign::IfDifferent).await {
+            Ok(unchanged) => Ok(Some(unchanged.cells.is_empty())),
+            Err(Error::Wrong(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The written columns of unique indexes; all written columns if an index is computed from unknown ones.
+    async fn parking_columns(&mut self, target: &TableAddress) -> Result<Vec<Parking>> {
+        let table = &self.plan.table;
+        let unique = catalog::unique_columns(self.session, target).await?;
+        let cascading = catalog::cascading_columns(self.session, target).await?;
+        let is_opaque = unique
+            .iter()
+            .any(|name| table.find(name).is_none_or(|at| table.columns[at].is_computed));
+        let columns = self
+            .plan
+            .assigned()
+            .filter(|at| is_opaque || unique.contains(&table.columns[*at].name));
+        let parking = |at: usize| Parking {
+            at,
+            cascades: cascading.contains(&table.columns[at].name),
+            first: 0,
+            rejections: 0,
+        };
+        Ok(columns.map(parking).collect())
+    }
+
+    /// The error for rows that stay blocked. A duplicate comes first, since rows that reference it fail only because of it.
+    fn failure(&self, lacks_placeholder: bool) -> Error {
+        let duplicate = self.blocked.iter().find(|(_, reason)| reason.is_duplicate());
+        let (row, reason) = duplicate.unwrap_or(&self.blocked[0]);
+        let key = self.plan.key.iter().filter_map(|at| {
+            let json = to_json(row.first(*at)?, self.plan.table.columns[*at].kind);
+            Some(text_of(&json).unwrap_or(json))
+        });
+        let key = quoted(statement::joined(key, "/"));
+        match lacks_placeholder {
+            true => Error::Wrong(format!("row {key}: {reason}\n  {NO_PLACEHOLDER}")),
+            false => Error::Wrong(format!("row {key}: {reason}")),
+        }
+    }
+
+    async fn run(&mut self, (sql, cells): Statement) -> Result<()> {
+        self.session
+            .change(&sql, &cells)
+            .await
+            .map(drop)
+            .map_err(|problem| match problem {
+                Error::Wrong(said) if said.contains(statement::MET_ANOTHER) => Violation::Unique.error(&format!(
+                    "a row with another key has the same value in a unique index, or {SAME_KEY}"
+                )),
+                Error::Wrong(said) if statement::KEY_COLLISION.iter().any(|it| said.contains(it)) => {
+                    Error::Wrong(SAME_KEY.to_owned())
+                }
+                other => other,
+            })
+    }
+
+    async fn keep(&mut self) -> Result<()> {
+        self.session
+            .command("RELEASE SAVEPOINT weir_rows; SAVEPOINT weir_rows")
+            .await
+    }
+
+    async fn undo(&mut self) -> Result<()> {
+        self.session.command("ROLLBACK TO SAVEPOINT weir_rows").await
+    }
+}
