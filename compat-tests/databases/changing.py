@@ -73,7 +73,7 @@ def random_writes(database: Database) -> str:
     """Random swaps, moves, deletions and kills in three partitions. The target equals the table at the end."""
     name, chance = f"{database.name}-random", random.Random(SEED)
     pools: dict[str, list[Any]] = {"email": [f"{at}@x" for at in range(40)], "place": list(range(40))}
-    table = {str(key): {"email": f"{key}@x", "place": key} for key in range(30)}
+    table: dict[str, dict[str, Any]] = {str(key): {"email": f"{key}@x", "place": key} for key in range(30)}
     database.ask("create table shuffled (id int primary key, email varchar(5) not null unique, place int not null unique, extra int default -1);"
                  "insert into shuffled values " + ", ".join(f"({key}, '{key}@x', {key}, {key})" for key in table))
     export = ("kv", "export", name, database.address(), "--table", "shuffled", "--follow")

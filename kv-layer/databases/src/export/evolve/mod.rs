@@ -122,8 +122,7 @@ impl Change {
 
         rest::survey_numbers(session, &self.plan, &mut self.needs).await?;
         let widenings = self.needs.widenings(&self.plan);
-        let respelled: Vec<_> = widenings.iter().filter(|it| it.respells).map(|it| it.at).collect();
-        rest::stash(session, &self.plan, &respelled).await?;
+        rest::stash(session, &self.plan, &widenings).await?;
         alter::widen(session, &self.target, &self.plan.table, &widenings).await?;
         let before = self.replan(session).await?;
         let widened: Vec<_> = widenings.iter().map(|it| it.at).collect();

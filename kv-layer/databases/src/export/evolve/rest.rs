@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use files::Field;
 use files::columns::REST;
 
-use super::needs::{Needs, is_managed};
+use super::needs::{Needs, Widening, is_managed};
 use crate::Result;
 use crate::column_type::Kind;
 use crate::dialect::Dialect;
@@ -14,6 +14,7 @@ use crate::export::statement::{Group, joined};
 use crate::export::update::{Assign, update};
 use crate::import::selected;
 use crate::session::Session;
+use crate::value::number::Digits;
 use crate::value::{Cell, Fit, json_text, to_json};
 
 /// Rows that are rewritten at a time.
@@ -54,24 +55,37 @@ pub(super) async fn survey_numbers(session: &mut Session, plan: &Plan, needs: &m
     session.each(&select(plan, &columns), &[], &[], &mut take).await
 }
 
-/// Copies the values of these columns to `_rest`, unless it has their exact form already.
-pub(super) async fn stash(session: &mut Session, plan: &Plan, columns: &[usize]) -> Result<()> {
-    let rest = plan.table.named(REST, "fields")?;
+/// Copies the values that a widening would respell to `_rest`, unless it has their exact form already.
+pub(super) async fn stash(session: &mut Session, plan: &Plan, widenings: &[Widening]) -> Result<()> {
+    let (table, rest) = (&plan.table, plan.table.named(REST, "fields")?);
+    // PostgreSQL does not always print a float with the fewest digits: 1e23 is 9.999999999999999e+22.
+    let is_misprinted = |at: usize| table.dialect == Dialect::Postgres && table.columns[at].kind == Kind::Float;
+    let widenings: Vec<_> = widenings
+        .iter()
+        .filter(|it| it.respells || is_misprinted(it.at))
+        .collect();
     let edit = |row: &[Cell]| {
         let mut fields = fields(&row[rest]);
-        let copies = columns.iter().filter(|at| row[**at] != Cell::Null).filter_map(|at| {
-            let column = &plan.table.columns[*at];
+        let copies = widenings.iter().filter(|it| row[it.at] != Cell::Null).filter_map(|it| {
+            let column = &table.columns[it.at];
+            let json = to_json(&row[it.at], column.kind);
+            let json = match (json.parse::<f64>(), Digits::of(&json)) {
+                (Ok(float), Some(digits)) if is_misprinted(it.at) && !digits.is(float) => format!("{float:e}"),
+                _ if it.respells => json,
+                _ => return None,
+            };
             let is_there = fields
                 .iter()
                 .any(|it| it.name().is_some_and(|name| name == column.name));
-            (!is_there).then(|| format!("{}:{}", json_text(&column.name), to_json(&row[*at], column.kind)))
+            (!is_there).then(|| format!("{}:{json}", json_text(&column.name)))
         });
         let copies = Cell::Text(format!("{{{}}}", joined(copies, ",")));
         let count = fields.len();
         fields.extend(self::fields(&copies));
         Edit::from_iter((fields.len() > count).then(|| (rest, Cell::Text(Field::object(&fields)))))
     };
-    rewrite(session, plan, columns, &edit).await.map(drop)
+    let columns: Vec<_> = widenings.iter().map(|it| it.at).collect();
+    rewrite(session, plan, &columns, &edit).await.map(drop)
 }
 
 /// Moves values from `_rest` to their columns. Returns the names of the columns that it has written.
