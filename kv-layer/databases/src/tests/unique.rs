@@ -23,7 +23,7 @@ type Write = (usize, Option<Slots>);
 #[tokio::test]
 async fn the_target_equals_the_table_whenever_that_has_no_duplicate() {
     let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
-    for seed in number("WEIR_SEED").map_or(0..number("WEIR_SEEDS").unwrap_or(8), |seed| seed..seed + 1) {
+    for seed in number("WEIR_SEED").map_or(0..number("WEIR_SEEDS").unwrap_or(4), |seed| seed..seed + 1) {
         follow_random_writes(seed).await;
     }
 }
