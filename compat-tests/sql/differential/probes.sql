@@ -67,6 +67,8 @@ select current_date = now()::date, localtimestamp = now()::timestamp, current_ti
 select d from generate_series(date '2024-01-29', date '2024-02-02', interval '2 days') d
 select key, sum(qty) over (order by ts::timestamp range between interval '31 days' preceding and current row) from a
 select key, count(*) over (order by ts::date range between '1 day' preceding and '29 days' following) from a
+select key, count(*) over (order by ts::timestamptz desc range between '1 month' preceding and '1 month 1 day' following) from a
+select key, count(*) over (order by ts::date range interval '1 month' preceding) from a
 -- zone Europe/Oslo
 select timestamptz '2024-01-30 23:30+00' >= date '2024-01-31', timestamptz '2024-01-30 23:30+00'::date, date '2024-01-31'::timestamptz
 select timestamptz '2024-03-30 12:00' + interval '1 day', timestamptz '2024-03-30 12:00' + interval '24 hours', timestamptz '2024-03-31 02:30'
@@ -112,8 +114,11 @@ select key, qty in (1, 2) and qty in (3, 5), qty not in (1, 2) or qty not in (3,
 select qty from a order by qty desc limit 4
 select qty from a order by qty limit 4 offset 12
 select a.key, b.key from a join b on a.qty is not distinct from b.qty
+select row(null::int) = row(null::int), row(1) < row(2.5)
 
 -- Joins and names
+select top from (select 1 top) x
+with x as (select random() r) select (select r from x where g > 0) from generate_series(1, 5) g --> refused
 select id from a right join b using (id)
 select * from c full join b using (id, qty)
 select id, a.id, b.id from a full join b using (id) where id is null or id > 5
@@ -224,4 +229,5 @@ select round(price, 1), date_trunc('day', ts), ts > now(), substr(name, id) from
 select ok, count(*) n, median(qty), approx_distinct(id), first_value(key order by qty) from a group by all having n > 1 --> only Weir answers
 select * exclude (doc), try_cast(name as int) from a qualify row_number() over (partition by id order by key) = 1 --> only Weir answers
 select id::boolean, ok::bigint, coalesce(name, qty), cbrt(qty), qty <=> id, count() over () from a --> only Weir answers
+select last_value(qty order by key) ignore nulls, '{"a": 1}'::text -> 'a', date_bin('1 month', max(ts::timestamp), timestamp '2000-01-01') from a --> only Weir answers
 select ends_with(name, 'b'), nvl(qty, 0), to_timestamp_millis(qty), date_bin('1 day', to_timestamp(ts)), from_unixtime(id) from a --> only Weir answers

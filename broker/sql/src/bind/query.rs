@@ -47,7 +47,18 @@ impl Output {
 impl Binder<'_> {
     /// A query as a relation with exactly its result columns, and their names.
     pub(super) fn subquery(&mut self, query: &ast::Query) -> Result<(Relation, Vec<String>)> {
-        self.query(query).and_then(|output| self.with_own_types(output))
+        let uses: Vec<_> = self.common_tables.iter().map(|table| table.uses).collect();
+        let (relation, names) = self.query(query).and_then(|output| self.with_own_types(output))?;
+        let is_volatile = self
+            .common_tables
+            .iter()
+            .zip(uses)
+            .any(|(table, uses)| table.uses > uses && table.relation.is_volatile());
+        reject([(
+            is_volatile && !relation.outer_columns().is_empty(),
+            "using a volatile WITH query in a correlated subquery",
+        )])?;
+        Ok((relation, names))
     }
 
     fn with_own_types(&mut self, output: Output) -> Result<(Relation, Vec<String>)> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, TimeUnit};
 use datafusion::catalog::TableProvider;
 use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::common::{NullHandling, UnnestOptions};
@@ -13,7 +13,6 @@ use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, WindowFun
 use datafusion::logical_expr::{
     Expr, ExprSchemable, JoinType, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition, cast, ident, lit,
 };
-use datafusion::scalar::ScalarValue::Decimal128;
 use values::{Type, Value};
 
 use super::aggregate::Rowwise;
@@ -40,7 +39,7 @@ impl Lowering<'_> {
                 let computed = scalars
                     .iter()
                     .zip(columns)
-                    .map(|(it, to)| Ok(named(self.scalar(it)?, to)));
+                    .map(|(it, to)| Ok(named(self.projected(it, &relation.inputs[0])?, to)));
                 input(0)?.project(computed.collect::<Result<Vec<_>>>()?)?
             }
             Op::Filter => input(0)?.filter(self.condition(&scalars[0])?.unwrap_or(lit(true)))?,
@@ -48,7 +47,7 @@ impl Lowering<'_> {
                 (left, right, None) if *kind == JoinType::Inner => left.cross_join(right)?,
                 (left, right, on) => left.join_on(right, *kind, [on.unwrap_or(lit(true))])?,
             },
-            Op::Aggregate => self.aggregate(input(0)?, scalars, columns)?,
+            Op::Aggregate => self.aggregate(input(0)?, relation)?,
             Op::Window => self.window(input(0)?, relation)?,
             Op::Unnest { is_outer } => match self.series(relation).filter(|_| !is_outer) {
                 Some(series) => series?,
@@ -103,12 +102,8 @@ impl Lowering<'_> {
         )
     }
 
-    fn aggregate(
-        &self,
-        input: LogicalPlanBuilder,
-        scalars: &[Scalar],
-        columns: &[Column],
-    ) -> Result<LogicalPlanBuilder> {
+    fn aggregate(&self, input: LogicalPlanBuilder, relation: &Relation) -> Result<LogicalPlanBuilder> {
+        let (scalars, columns) = (&relation.scalars, &relation.columns);
         let (mut operands, mut keys, mut calls) = (Operands::default(), Vec::new(), Vec::new());
         for (scalar, output) in scalars.iter().zip(columns) {
             let first = AggregateCall {
@@ -119,7 +114,9 @@ impl Lowering<'_> {
             let (call, arguments) = match &scalar.kind {
                 Kind::Aggregate(call) => (call, scalar.operands.clone()),
                 _ if is_native(scalar.of) => {
-                    operands.computed.push(named(self.scalar(scalar)?, output));
+                    operands
+                        .computed
+                        .push(named(self.projected(scalar, &relation.inputs[0])?, output));
                     keys.push(column(output.id));
                     continue;
                 }
@@ -168,10 +165,16 @@ impl Lowering<'_> {
                 .map(|key| self.operand(relation.inputs[0].sort_key(key), output, &mut operands));
             let mut keys = keys.collect::<Result<Vec<_>>>()?;
             for bound in [&window.frame.start_bound, &window.frame.end_bound] {
-                if let Preceding(offset @ Decimal128(..)) | Following(offset @ Decimal128(..)) = bound {
-                    let key = keys.pop().expect("an offset of RANGE has a key");
-                    keys.push(cast(key, offset.data_type()));
-                }
+                let (Preceding(offset) | Following(offset)) = bound else {
+                    continue;
+                };
+                let layout = match offset.data_type() {
+                    DataType::Interval(_) => DataType::Timestamp(TimeUnit::Microsecond, None),
+                    wide @ DataType::Decimal128(..) => wide,
+                    _ => continue,
+                };
+                let key = keys.pop().expect("an offset of RANGE has a key");
+                keys.push(cast(key, layout));
             }
             let order = keys.split_off(window.partitions).into_iter().zip(&window.order);
             let mut call = WindowFunction::new(function, arguments);

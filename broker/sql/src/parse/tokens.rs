@@ -1,7 +1,8 @@
 //! Rewrites the forms that sqlparser misreads into equivalent ones.
 
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Word};
 
 use super::is_word;
 use crate::{Fault, Result};
@@ -42,6 +43,11 @@ pub(super) fn rewrite(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
                     .into_iter()
                     .for_each(push);
             }
+            // Here it is a column.
+            Token::Word(word) if is_at(at, &["top"]) => push(Token::Word(Word {
+                keyword: Keyword::NoKeyword,
+                ..word.clone()
+            })),
             // No table inherits from another.
             _ if at >= 1 && is_at(at, &["only"]) && is_at(at - 1, &["from", "join"]) => {}
             _ if is_at(at, &["between"]) && is_at(at + 1, &["symmetric"]) => {
