@@ -15,7 +15,7 @@ from google.type import money_pb2  # type: ignore[import-untyped]
 
 from harness.brokers import Broker
 from harness.schemas import GO, JAVA
-from rig import SECONDS, Sender, checked_topic, registry
+from rig import SECONDS, Sender, checked_topic, framed, registry
 
 # As protoc describes them.
 FILES = [
@@ -118,8 +118,22 @@ def protobuf(broker: Broker) -> str:
     ways = [{}, {"auto.register.schemas": False}, {"auto.register.schemas": False, "use.latest.version": True}]
     assert len({ProtobufSerializer(type(_order()), _client(broker), way)(_order(), _of("py-protobuf")) for way in ways}) == 1
     text = _client(broker).get_latest_version("py-protobuf-value").schema.schema_str or ""
-    assert "map<string, sint32> counts = 4;" in text, text
+    assert "repeated .shop.Order.CountsEntry counts = 4;" in text and "option map_entry = true;" in text, text
     return f"kept as a .proto of {len(text)} bytes"
+
+
+def connect(broker: Broker) -> str:
+    """Kafka Connect's converter uses Confluent's options without importing them. Python's deserializer fetches that as a descriptor."""
+    text = """syntax = "proto3"; package test;
+    message DependencyMessage { bool is_active = 1 [(confluent.field_meta) = { params: [{ key: "connect.name", value: "flag" }] }]; }"""
+    schema = _client(broker).register_schema("connect-value", Schema(text, "PROTOBUF"))
+    value = framed(schema, b"\0\x08\x01")
+    _passes(broker, "connect", value)
+    message: Any = ProtobufDeserializer(_class("test.DependencyMessage"), None, _client(broker))(value, _of("connect"))
+    assert message.is_active
+    fetched = _client(broker).get_schema(schema)
+    assert _client(broker).lookup_schema("connect-value", fetched).schema_id == schema
+    return "registered, validated, decoded and looked up"
 
 
 def go(broker: Broker) -> str:

@@ -21,8 +21,8 @@ def main() -> None:
     Weir.binary, wanted = Path(sys.argv[1]), sys.argv[2:] or [""]
     directory = Path(os.environ["WEIR_COMPAT_DIRECTORY"]) / "schemas"
     with Weir(directory / "shared", COMMON) as broker:
-        shared = (clients.avro, clients.json_schema, clients.protobuf, clients.go, clients.java, alone.validation, alone.doors, alone.pages,
-                  typed.avro_table, typed.other_tables)
+        shared = (clients.avro, clients.json_schema, clients.protobuf, clients.connect, clients.go, clients.java, alone.validation,
+                  alone.doors, alone.pages, typed.avro_table, typed.other_tables)
         checks: dict[str, Callable[[], str]] = {f"schemas.{check.__name__}": partial(check, broker) for check in shared}
         for own in (alone.topic, alone.compaction, together.cluster, together.growth, guarded.secured, typed.late_schema, typed.cluster_table):
             checks[f"schemas.{own.__name__}"] = partial(own, directory / own.__name__)

@@ -21,7 +21,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use schemas::registry::{ApiError, Change, Code, Decision, Request, SchemaCache, decide};
+use node::metadata::features::NEEDS_LEVEL_2;
+use schemas::registry::{ApiError, Change, Code, Decision, Request, SchemaCache, decide, decide_before_upgrade};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -202,8 +203,11 @@ impl Registry {
         permit: &Arc<Permit>,
     ) -> Result<Decision, ApiError> {
         let (this, request, state, permit) = (self.clone(), request.clone(), known.state.clone(), permit.clone());
-        self.on_thread(&self.deciding, move || decide(&request, &state, &this.parsed, &*permit))
-            .await?
+        let work = move || match this.topic.has_only_current_readers() {
+            true => decide(&request, &state, &this.parsed, &*permit),
+            false => decide_before_upgrade(&request, &state, &this.parsed, &*permit, NEEDS_LEVEL_2),
+        };
+        self.on_thread(&self.deciding, work).await?
     }
 
     /// Does what may take long, when it has one of these turns.

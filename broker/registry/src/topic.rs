@@ -16,6 +16,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{CreateTopicsRequest, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use node::Node;
+use node::metadata::features::has_level_2;
 use node::metadata::image::{Image, ResourceType};
 use schemas::registry::{ApiError, Code, Record};
 use storage::compression::Codec;
@@ -87,6 +88,12 @@ impl Topic {
             replicas,
             client,
         }
+    }
+
+    /// Whether no node of release 0.1 can be reading it: the cluster is upgraded, or the broker is standalone.
+    pub(super) fn has_only_current_readers(&self) -> bool {
+        let image = self.node.image();
+        has_level_2(&image) || image.brokers().all(|broker| broker.directory.is_none())
     }
 
     /// Its id, as far as this node has heard.

@@ -10,6 +10,7 @@
 mod avro;
 mod json;
 mod json_input;
+mod json_tree;
 mod json_writer;
 mod proto;
 pub mod registry;

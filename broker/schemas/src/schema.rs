@@ -57,23 +57,44 @@ pub struct Source<'s> {
 #[error("{0}")]
 pub struct Invalid(pub(crate) String);
 
-/// The ways to write one schema.
+/// The ways to write one schema. Each pair is without and with `normalize`.
 pub(crate) struct Forms {
-    /// As it is kept.
+    /// As it was sent, or close to that. Release 0.1 stored this text.
     pub(crate) text: String,
-    /// Without what only a parser sees, such as blanks.
-    pub(crate) plain: String,
-    /// The same in an order of its own, where order means nothing.
-    pub(crate) normal: String,
+    /// As Confluent's registry stores it.
+    pub(crate) canonical: [String; 2],
+    /// Equal for schemas that release 0.1 took for the same. This must not change, or stored versions could swap ids.
+    pub(crate) same: [String; 2],
+    /// Equal for schemas that Confluent's registry takes for the same.
+    pub(crate) equivalent: [String; 2],
 }
 
-/// Hashes of a schema as written, and normalized.
+/// Reasons to refuse a new schema that parses.
+#[derive(Default)]
+pub(crate) struct Flaws {
+    /// Java clients could not parse the schema.
+    pub(crate) fatal: Option<String>,
+    /// A default does not match its field's type.
+    pub(crate) default: Option<String>,
+    /// A name or namespace violates the specification.
+    pub(crate) name: Option<String>,
+}
+
+/// How alike two schemas must be. See [`Forms`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Likeness {
+    Same,
+    Equivalent,
+}
+
+/// Hashes of a schema's forms, by likeness and by `normalize`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Fingerprints([[u8; 32]; 2]);
+pub(crate) struct Fingerprints([[[u8; 32]; 2]; 2]);
 
 impl Fingerprints {
-    pub(crate) fn are_same(&self, other: &Fingerprints, normalized: bool) -> bool {
-        self.0[usize::from(normalized)] == other.0[usize::from(normalized)]
+    pub(crate) fn are(&self, likeness: Likeness, other: &Fingerprints, normalized: bool) -> bool {
+        let [one, other] = [self, other].map(|it| it.0[likeness as usize][usize::from(normalized)]);
+        one == other
     }
 }
 
@@ -81,6 +102,7 @@ impl Fingerprints {
 pub struct Schema {
     inner: Inner,
     text: String,
+    canonical: [String; 2],
     fingerprints: Fingerprints,
 }
 
@@ -104,9 +126,10 @@ impl Schema {
         Ok(Schema {
             inner,
             fingerprints: Fingerprints(
-                [&forms.plain, &forms.normal].map(|form| Sha256::digest(form.as_bytes()).into()),
+                [forms.same, forms.equivalent].map(|pair| pair.map(|form| Sha256::digest(form.as_bytes()).into())),
             ),
             text: forms.text,
+            canonical: forms.canonical,
         })
     }
 
@@ -119,7 +142,7 @@ impl Schema {
         }
     }
 
-    /// Its text as it is kept: JSON without blanks, a `.proto` also where it has come as a descriptor.
+    /// Its text: JSON without blanks, a `.proto` also where it has come as a descriptor.
     pub fn text(&self) -> &str {
         &self.text
     }
@@ -197,12 +220,42 @@ impl Schema {
         self.fingerprints
     }
 
-    /// Of Protobuf: its descriptor in base64.
-    pub(crate) fn serialized(&self) -> Option<String> {
-        match &self.inner {
-            Inner::Protobuf(proto) => Some(proto.serialized()),
-            Inner::Avro(_) | Inner::Json(_) => None,
+    /// The text that Confluent's registry would store.
+    pub(crate) fn canonical(&self, normalized: bool) -> &str {
+        &self.canonical[usize::from(normalized)]
+    }
+
+    /// Whether a payload's message indexes select the same messages in both.
+    pub(crate) fn has_indexes_of(&self, other: &Schema) -> bool {
+        match (&self.inner, &other.inner) {
+            (Inner::Protobuf(one), Inner::Protobuf(other)) => one.indexes() == other.indexes(),
+            _ => true,
         }
+    }
+
+    /// Whether it is a Protobuf file that compiles only after repairs, which release 0.1 does not make.
+    pub(crate) fn is_repaired(&self) -> bool {
+        matches!(&self.inner, Inner::Protobuf(proto) if proto.is_repaired())
+    }
+
+    pub(crate) fn flaws(&self) -> Option<&Flaws> {
+        match &self.inner {
+            Inner::Avro(avro) => Some(&avro.flaws),
+            Inner::Json(_) | Inner::Protobuf(_) => None,
+        }
+    }
+
+    /// The text for `?format=`. `None` if this type of schema has no such format, which Confluent's registry ignores too.
+    pub(crate) fn formatted(&self, format: &str) -> Option<Result<String, Invalid>> {
+        let (text, problem) = match (&self.inner, format) {
+            (Inner::Avro(avro), "resolved") => (avro.resolved.clone(), "it is nested too deeply"),
+            (Inner::Protobuf(proto), "serialized") => return Some(Ok(proto.serialized())),
+            (Inner::Protobuf(_), "ignore_extensions") => {
+                (Proto::without_extensions(&self.text), "its syntax is not supported")
+            }
+            _ => return None,
+        };
+        Some(text.ok_or_else(|| Invalid(format!("the schema cannot be written with format={format}: {problem}"))))
     }
 
     /// Bytes that it takes in memory, about. `sources`: those of its texts.

@@ -1,9 +1,11 @@
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.ParsedSchema;
 import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.avro.AvroSchema;
 import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.CachedSchemaRegistryClient;
 import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.SchemaRegistryClient;
+import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.rest.RestService;
 import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.rest.entities.SchemaReference;
 import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schemaregistry.client.rest.exceptions.RestClientException;
 
@@ -37,6 +39,18 @@ public final class Program {
         same(List.of(SUBJECT), List.copyOf(reader.getAllSubjectsById(id)));
         same(2, reader.getSchemas("java/", false, false).size());
 
+        // The client reprints what it fetches before it looks that up.
+        String spelled = "// A comment\n{'type':'record','name':'x.R','aliases':[],'fields':[{'name':'a','order':'ascending',"
+                + "'type':{'type':'double','doc':'dropped'},'z':1e10,'b':2,'default':'1.5','aliases':['q','q']}]}";
+        int raw = new RestService(arguments[0]).registerSchema(spelled.replace('\'', '"'), "java-spelled");
+        ParsedSchema fetched = reader.getSchemaById(raw);
+        same(fetched.canonicalString(), reader.getLatestSchemaMetadata("java-spelled").getSchema());
+        same(raw, reader.getId("java-spelled", fetched));
+        same(raw, writer.getId("java-spelled", fetched, true));
+        same(raw, writer.register("java-spelled", fetched));
+        AvroSchema invalid = user(",{'name':'city','type':'string','default':null}");
+        refused(42201, () -> writer.register("java-invalid", invalid, true));
+
         refused(40408, () -> reader.getCompatibility(SUBJECT));
         same("NONE", writer.updateCompatibility(SUBJECT, "NONE"));
         same("NONE", reader.getCompatibility(SUBJECT));
@@ -46,6 +60,7 @@ public final class Program {
                 Map.of("shop.User", first.canonicalString()), null);
         int outer = writer.register("java-lists", list);
         same(list.rawSchema(), reader.getSchemaById(outer).rawSchema());
+        same(outer, reader.getId("java-lists", new AvroSchema(list.rawSchema())));
         refused(42206, () -> writer.deleteSubject(SUBJECT));
         same(2, writer.deleteSchemaVersion(SUBJECT, "2"));
         same(List.of(1), writer.deleteSubject("java-lists"));

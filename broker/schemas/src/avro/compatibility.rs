@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{Avro, Field, Id, Name, Type, split};
+use super::{Avro, Field, Id, Name, Type, qualified, split};
 use crate::WorkBudget;
 use crate::schema::MAX_REASONS;
 use crate::validation_error::{Result, deeper};
@@ -14,6 +14,8 @@ struct Comparison<'c> {
     reader: &'c [Type],
     writer: &'c [Type],
     seen: HashSet<(Id, Id)>,
+    /// The same pairs in the order of their visits.
+    visits: Vec<(Id, Id)>,
     path: Vec<&'c str>,
     reasons: Vec<String>,
     budget: &'c mut WorkBudget,
@@ -25,6 +27,7 @@ impl Avro {
             reader: &self.types,
             writer: &writer.types,
             seen: HashSet::new(),
+            visits: Vec::new(),
             path: Vec::new(),
             reasons: Vec::new(),
             budget,
@@ -40,6 +43,7 @@ impl<'c> Comparison<'c> {
         if !self.seen.insert((reader, writer)) {
             return Ok(());
         }
+        self.visits.push((reader, writer));
         let (depth, readers, writers) = (deeper(depth)?, self.reader, self.writer);
         let (reads, writes) = (&readers[reader], &writers[writer]);
         match (reads, writes) {
@@ -48,13 +52,7 @@ impl<'c> Comparison<'c> {
                     self.types(reader, *branch, depth)?;
                 }
             }
-            (Type::Union(branches), _) => match self.branch_for(branches, writes)? {
-                Some(branch) => self.types(branch, writer, depth)?,
-                None => self.note(
-                    "MISSING_UNION_BRANCH",
-                    format!("the reader's union has no branch for {}", writes.word()),
-                ),
-            },
+            (Type::Union(branches), _) => self.union(branches, writer, depth)?,
             _ if !is_read_as(writes, reads) => {
                 let is_name = std::mem::discriminant(reads) == std::mem::discriminant(writes);
                 let kind = if is_name { "NAME_MISMATCH" } else { "TYPE_MISMATCH" };
@@ -90,17 +88,26 @@ impl<'c> Comparison<'c> {
         Ok(())
     }
 
-    /// The branch of the same kind and name, else the first that the value can become.
-    fn branch_for(&mut self, branches: &[Id], writes: &Type) -> Result<Option<Id>> {
-        let aliases = |id: &Id| self.reader[*id].name().map_or(0, |name| name.aliases.len());
+    /// One branch that reads the writer's type is enough. If none does, the reasons are those of the last that could.
+    fn union(&mut self, branches: &[Id], writer: Id, depth: usize) -> Result<()> {
+        let (readers, writes) = (self.reader, &self.writer[writer]);
+        let aliases = |id: &Id| readers[*id].name().map_or(0, |name| name.aliases.len());
         self.budget
             .spend(branches.iter().map(|id| 1 + aliases(id) as u64).sum())?;
-        let mut fitting = branches
-            .iter()
-            .copied()
-            .filter(|id| is_read_as(writes, &self.reader[*id]));
-        let same = fitting.clone().find(|id| self.reader[*id].word() == writes.word());
-        Ok(same.or_else(|| fitting.next()))
+        let (reasons, visits) = (self.reasons.len(), self.visits.len());
+        for branch in branches.iter().filter(|id| is_read_as(writes, &readers[**id])) {
+            self.reasons.truncate(reasons);
+            self.visits.drain(visits..).for_each(|pair| _ = self.seen.remove(&pair));
+            self.types(*branch, writer, depth)?;
+            if self.reasons.len() == reasons {
+                return Ok(());
+            }
+        }
+        if self.reasons.len() == reasons {
+            let reason = format!("the reader's union has no branch for {}", writes.word());
+            self.note("MISSING_UNION_BRANCH", reason);
+        }
+        Ok(())
     }
 
     fn fields(&mut self, wanted: &'c [Field], written: &[Field], depth: usize) -> Result<()> {
@@ -109,13 +116,18 @@ impl<'c> Comparison<'c> {
         for field in wanted {
             self.budget.spend(1 + field.aliases.len() as u64)?;
             self.path.push(&field.name);
-            let mut names = std::iter::once(&field.name).chain(&field.aliases);
-            match names.find_map(|name| written.get(name)) {
+            let names: HashSet<_> = std::iter::once(&field.name).chain(&field.aliases).collect();
+            let mut found = names.into_iter().filter_map(|name| written.get(name));
+            match found.next() {
+                Some(_) if found.next().is_some() => {
+                    let reason = "its name and aliases match several of the writer's fields";
+                    self.note("NAME_MISMATCH", reason.to_owned());
+                }
                 Some(of) => self.types(field.of, *of, depth)?,
                 None if field.has_default => {}
                 None => self.note(
                     "READER_FIELD_MISSING_DEFAULT_VALUE",
-                    "the writer lacks this field, and the reader has no valid default for it".to_owned(),
+                    "the writer lacks this field, and the reader has no default for it".to_owned(),
                 ),
             }
             self.path.pop();
@@ -147,8 +159,8 @@ fn is_read_as(writes: &Type, reads: &Type) -> bool {
     }
 }
 
-/// Namespaces do not count.
+/// Namespaces count in aliases, but not in names.
 fn is_called(read: &Name, written: &Name) -> bool {
-    let mut names = std::iter::once(&read.full).chain(&read.aliases);
-    names.any(|name| split(name).1 == split(&written.full).1)
+    let (namespace, name) = split(&read.full);
+    name == split(&written.full).1 || read.aliases.iter().any(|it| qualified(it, namespace) == written.full)
 }

@@ -1,12 +1,16 @@
-//! Avro: its schemas ([`parse`], [`normalize`]), its binary encoding ([`decode`], [`encode`]), and its rules of resolution ([`compatibility`]).
+//! Avro: its schemas ([`parse`], [`canonical`]), its binary encoding ([`decode`], [`encode`]), and its rules of resolution ([`compatibility`]).
 
+mod canonical;
 mod compatibility;
 mod decode;
 mod encode;
-mod normalize;
+mod flaws;
 mod parse;
+mod spelling;
 
 use std::collections::HashMap;
+
+use crate::schema::Flaws;
 
 /// The place of a type among those of its schema.
 type Id = usize;
@@ -16,6 +20,9 @@ pub(crate) struct Avro {
     types: Vec<Type>,
     root: Id,
     limits: HashMap<Id, Limit>,
+    pub(crate) flaws: Flaws,
+    /// The text with all references inlined, unless that nests too deeply.
+    pub(crate) resolved: Option<String>,
 }
 
 enum Type {
@@ -70,8 +77,9 @@ struct Field {
     name: String,
     aliases: Vec<String>,
     of: Id,
+    /// Also an invalid one, as in Avro's own compatibility check.
     has_default: bool,
-    /// As JSON, if it has one.
+    /// As JSON, if it has a valid one.
     default: Option<String>,
 }
 
@@ -100,6 +108,10 @@ impl Type {
             Type::Record(name, _) | Type::Enum { name, .. } | Type::Fixed(name, ..) => &name.full,
         }
     }
+}
+
+fn is_primitive(name: &str) -> bool {
+    ["null", "boolean", "int", "long", "float", "double", "bytes", "string"].contains(&name)
 }
 
 /// A name's namespace, and the rest.

@@ -4,8 +4,10 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::{Avro, Field, Id, Limit, LogicalType, Name, Type, normalize, qualified, split};
-use crate::schema::Forms;
+use super::canonical::{Document, Form};
+use super::{Avro, Field, Id, Limit, LogicalType, Name, Type, qualified, spelling, split};
+use crate::json_tree::{self, Tree};
+use crate::schema::{Flaws, Forms};
 use crate::validation_error::clipped;
 use crate::{Invalid, Source};
 
@@ -27,28 +29,47 @@ struct Parser {
 
 impl Avro {
     pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, Forms), Invalid> {
-        let mut parser = Parser::default();
+        let (mut parser, mut trees) = (Parser::default(), Vec::new());
         for Source { name, text } in sources {
             let read = parser.text(text);
-            read.map_err(|problem| Invalid(format!("the reference '{}': {problem}", clipped(name))))?;
+            let (id, _, tree) =
+                read.map_err(|problem| Invalid(format!("the reference '{}': {problem}", clipped(name))))?;
+            trees.push((id, tree));
         }
-        let (root, json) = parser.text(text).map_err(Invalid)?;
-        let text = normalize::of(&json);
+        let referenced: Vec<_> = trees.iter().map(|(id, _)| *id).collect();
+        let (root, json, tree) = parser.text(text).map_err(Invalid)?;
+        trees.push((root, tree));
+        let mut avro = Avro {
+            types: parser.types,
+            root,
+            limits: parser.limits,
+            flaws: Flaws::default(),
+            resolved: None,
+        };
+        let mut document = Document {
+            avro: &avro,
+            objects: HashMap::new(),
+            first: parser.first,
+        };
+        trees.iter().for_each(|(id, tree)| document.add(*id, tree));
+        let text = spelling::of(&json);
+        let write = |form, referenced| document.write(form, referenced).unwrap_or_else(|| text.clone());
         let forms = Forms {
-            plain: text.clone(),
-            normal: text.clone(),
+            canonical: [Form::Canonical, Form::Normalized].map(|form| write(form, &referenced)),
+            equivalent: [Form::Sorted, Form::Normalized].map(|form| write(form, &[])),
+            same: [text.clone(), text.clone()],
             text,
         };
-        let Parser { types, limits, .. } = parser;
-        Ok((Avro { types, root, limits }, forms))
+        (avro.flaws, avro.resolved) = (document.flaws(), document.write(Form::Canonical, &[]));
+        Ok((avro, forms))
     }
 }
 
 impl Parser {
-    fn text(&mut self, text: &str) -> Result<(Id, Value), String> {
-        let json = serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
+    fn text(&mut self, text: &str) -> Result<(Id, Value, Tree), String> {
+        let (json, tree) = json_tree::parse(&json_tree::without_comments(text))?;
         self.first = self.types.len();
-        Ok((self.of(&json, "")?, json))
+        Ok((self.of(&json, "")?, json, tree))
     }
 
     fn of(&mut self, json: &Value, namespace: &str) -> Result<Id, String> {
@@ -137,12 +158,12 @@ impl Parser {
             name,
             aliases: texts(object, "aliases")?,
             of,
-            has_default: default.is_some(),
+            has_default: object.contains_key("default"),
             default: default.map(Value::to_string),
         })
     }
 
-    /// Schemas in use have defaults of another type than their field's. They are taken, and such a default counts as none.
+    /// Schemas in use have defaults of another type than their field's. They are taken, and such a default is never written.
     fn is_default(&self, of: Id, value: &Value) -> bool {
         match &self.types[of] {
             Type::Null => value.is_null(),

@@ -53,7 +53,28 @@ fn what_a_reader_can_read() {
         (
             record(json!([{"name": "a", "type": "int", "default": null}])),
             record(json!([])),
-            "READER_FIELD",
+            "",
+        ),
+        (
+            record(json!([{"name": "b", "type": "int", "aliases": ["a"]}])),
+            record(json!([of("int"), {"name": "b", "type": "int"}])),
+            "NAME_MISMATCH at /b",
+        ),
+        (
+            json!({"type": "fixed", "name": "x.G", "size": 2, "aliases": ["F"]}),
+            fixed("x.F", 2),
+            "",
+        ),
+        (
+            json!({"type": "fixed", "name": "x.G", "size": 2, "aliases": ["F"]}),
+            fixed("y.F", 2),
+            "NAME_MISMATCH",
+        ),
+        (json!([fixed("F", 3), fixed("x.F", 2)]), fixed("F", 2), ""),
+        (
+            json!([fixed("F", 3), fixed("x.F", 4)]),
+            fixed("F", 2),
+            "FIXED_SIZE_MISMATCH",
         ),
         (
             record(json!([{"name": "b", "type": "int", "aliases": ["a"]}])),

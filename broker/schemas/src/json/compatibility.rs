@@ -1,45 +1,35 @@
-//! Checks that a reader's schema accepts every value that a writer's accepts. What cannot be proved counts as incompatible.
+//! Checks that a reader's schema can replace a writer's, with the verdicts of Confluent's registry under its strict policy.
 //!
-//! Two things are taken on trust, as registries do: that the branches of a reader's `oneOf` exclude each other, and that a reader
-//! fills in a required property that has a default.
+//! The check is structural (see [`outline`](super::outline)). It refuses some safe changes, such as from an `enum` to a `type`, and
+//! overlooks some unsafe ones: it does not compare conditions, `propertyNames`, `contains` or `patternProperties` themselves.
 
 mod keywords;
-mod unevaluated;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
-use super::validate::Checker;
-use super::{Id, Json, Node, Types};
-use crate::validation_error::{Result, clipped, deeper, mismatch};
+use super::outline::Part;
+use super::{Id, Json, NEVER, Node};
+use crate::validation_error::{Result, deeper, mismatch};
 use crate::{ValidationError, WorkBudget};
 
-/// What a claim costs, which is remembered.
-const CLAIM_STEPS: u64 = 16;
+/// What it costs to compare and remember a pair.
+const PAIR_STEPS: u64 = 16;
 
-/// A node of one of the two schemas.
+/// A part of a node of one of the two schemas.
 #[derive(Clone, Copy)]
-struct NodeRef<'c> {
+struct View<'c> {
     schema: &'c Json,
     id: Id,
+    part: Part,
 }
 
-/// What of a reader's node is to take the writer's values.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Part {
-    /// Its own keywords.
-    Own,
-    AnyOf,
-    OneOf,
-}
-
-/// That a part of the reader's node takes the writer's values of some types.
-type Claim = (Part, *const Node, *const Node, Types);
+type Pair = [(*const Node, Part); 2];
 
 struct Comparison<'c> {
     budget: &'c mut WorkBudget,
-    /// What is shown, or is being shown: a schema that has itself in it rests on that. The list has their order.
-    held: HashSet<Claim>,
-    order: Vec<Claim>,
+    /// Pairs that are compatible, or assumed to be while they are compared, so that recursion ends. The list has their order.
+    assumed: HashSet<Pair>,
+    order: Vec<Pair>,
     depth: usize,
 }
 
@@ -47,15 +37,16 @@ impl Json {
     pub(crate) fn cannot_read(&self, writer: &Json, budget: &mut WorkBudget) -> Result<Vec<String>> {
         let mut comparison = Comparison {
             budget,
-            held: HashSet::new(),
+            assumed: HashSet::new(),
             order: Vec::new(),
             depth: 0,
         };
-        let [reader, writer] = [self, writer].map(|schema| NodeRef {
+        let [reader, writer] = [self, writer].map(|schema| View {
             schema,
             id: schema.root,
+            part: Part::Whole,
         });
-        match comparison.takes(reader, writer) {
+        match comparison.reads(reader, writer) {
             Ok(()) => Ok(Vec::new()),
             Err(ValidationError::Wrong { mut path, reason }) => {
                 path.reverse();
@@ -67,166 +58,223 @@ impl Json {
     }
 }
 
-impl<'c> NodeRef<'c> {
+impl<'c> View<'c> {
     fn node(self) -> &'c Node {
         &self.schema.nodes[self.id]
     }
 
     fn to(self, id: Id) -> Self {
-        NodeRef { id, ..self }
+        View {
+            id,
+            ..self.with(Part::Whole)
+        }
     }
 
-    fn pattern(self, place: usize) -> &'c str {
-        &self.schema.patterns[place].text
+    fn with(self, part: Part) -> Self {
+        View { part, ..self }
+    }
+
+    /// Follows references, and replaces an object that has one part with that part.
+    fn resolved(mut self) -> Result<Self> {
+        let mut depth = 0;
+        loop {
+            self = match (self.part, self.node().outline.parts.as_slice()) {
+                (Part::Whole, [only]) => self.with(*only),
+                (Part::Reference(index), _) => {
+                    depth = deeper(depth)?;
+                    self.to(self.node().all_of[index])
+                }
+                _ => return Ok(self),
+            };
+        }
+    }
+
+    fn is_empty(self) -> bool {
+        self.id != NEVER && self.node().outline.parts.is_empty()
+    }
+
+    /// `AllOf`, `AnyOf` or `OneOf` with the subschemas, if it combines some.
+    fn combination(self) -> Option<(Part, Vec<Self>)> {
+        let (node, each) = (self.node(), |ids: &[Id]| ids.iter().map(|id| self.to(*id)).collect());
+        Some(match self.part {
+            Part::Whole if node.outline.parts.len() > 1 => (
+                Part::AllOf,
+                node.outline.parts.iter().map(|part| self.with(*part)).collect(),
+            ),
+            Part::TypeList => (
+                Part::AnyOf,
+                node.outline
+                    .listed
+                    .iter()
+                    .map(|it| self.with(Part::Type(*it)))
+                    .collect(),
+            ),
+            Part::AllOf => (Part::AllOf, each(&node.all_of[node.outline.references..])),
+            Part::AnyOf => (Part::AnyOf, each(&node.any_of)),
+            Part::OneOf => (Part::OneOf, each(&node.one_of)),
+            _ => return None,
+        })
+    }
+
+    fn described(self) -> String {
+        match self.part {
+            Part::Type(types) => types.to_string(),
+            Part::Enum => "an enum".to_owned(),
+            Part::Const => "a const".to_owned(),
+            Part::Not => "a negation".to_owned(),
+            Part::Condition => "a condition".to_owned(),
+            Part::AnyOf | Part::OneOf | Part::TypeList => "a union".to_owned(),
+            _ if self.id == NEVER => "false".to_owned(),
+            _ if self.is_empty() => "any value".to_owned(),
+            _ => "a conjunction".to_owned(),
+        }
     }
 }
 
 impl Comparison<'_> {
-    fn takes(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
-        self.takes_of(reader, writer, Types::default())
-    }
-
-    /// The same of the writer's values that have these types.
-    fn takes_of(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
-        self.budget.spend(CLAIM_STEPS)?;
-        let node = reader.node();
-        if *node == Node::default() {
-            return Ok(());
-        }
-        self.below(|this| {
-            this.claim(Part::Own, reader, writer, types)?;
-            for (part, branches) in [(Part::AnyOf, &node.any_of), (Part::OneOf, &node.one_of)] {
-                if !branches.is_empty() {
-                    this.claim(part, reader, writer, types)?;
-                }
-            }
-            node.all_of
-                .iter()
-                .try_for_each(|id| this.takes_of(reader.to(*id), writer, types))
-        })
-    }
-
-    fn claim(&mut self, part: Part, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
-        self.budget.spend(CLAIM_STEPS)?;
-        let types = types.and(writer.node().types);
-        let claim = (
-            part,
-            std::ptr::from_ref(reader.node()),
-            std::ptr::from_ref(writer.node()),
-            types,
-        );
-        if types == Types::NONE || !self.held.insert(claim) {
+    fn reads(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+        self.budget.spend(PAIR_STEPS)?;
+        let (reader, writer) = (reader.resolved()?, writer.resolved()?);
+        let pair = [reader, writer].map(|it| (std::ptr::from_ref(it.node()), it.part));
+        if reader.is_empty() || writer.id == NEVER || !self.assumed.insert(pair) {
             return Ok(());
         }
         let before = self.order.len();
-        self.order.push(claim);
-        let shown = self.show(part, reader, writer, types);
-        if shown.is_err() {
-            // All that was shown since may rest on it.
+        self.order.push(pair);
+        self.depth = deeper(self.depth)?;
+        let outcome = self.parts(reader, writer);
+        self.depth -= 1;
+        if outcome.is_err() {
+            // Later pairs may have relied on this one.
             self.order
                 .drain(before..)
-                .for_each(|claim| _ = self.held.remove(&claim));
+                .for_each(|pair| _ = self.assumed.remove(&pair));
         }
-        shown
+        outcome
     }
 
-    /// The writer's values are those of each of its parts: it is enough that those of one are taken.
-    fn show(&mut self, part: Part, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
-        let node = writer.node();
-        let mut shown = match (part, &node.values) {
-            (_, Some(values)) => return self.takes_each(part, reader, writer, values.iter(), types),
-            (Part::Own, _) => self.own(reader, writer, types),
-            (Part::AnyOf, _) => self.branches(&reader.node().any_of, reader, writer, types),
-            (Part::OneOf, _) => self.branches(&reader.node().one_of, reader, writer, types),
+    fn parts(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+        let (reads, writes) = (reader.combination(), writer.combination());
+        self.budget
+            .spend(reads.iter().chain(&writes).map(|it| it.1.len() as u64).sum())?;
+        let candidates: Vec<_> = match (reads, writes) {
+            (Some(reads), Some(writes)) => return self.combinations(&reads, &writes),
+            (Some((kind, branches)), None) if kind != Part::AllOf || branches.len() == 1 => {
+                branches.into_iter().map(|branch| (branch, writer)).collect()
+            }
+            (None, Some((kind, branches))) if kind == Part::AllOf || branches.len() == 1 => {
+                branches.into_iter().map(|branch| (reader, branch)).collect()
+            }
+            _ => Vec::new(),
         };
-        let parts = node.all_of.chunks(1).chain([&*node.any_of, &*node.one_of]);
-        for branches in parts.filter(|branches| !branches.is_empty()) {
-            if is_so(&shown)? {
-                break;
+        for (reader, writer) in candidates {
+            if holds(self.reads(reader, writer))? {
+                return Ok(());
             }
-            let each = |this: &mut Self| {
-                branches
-                    .iter()
-                    .try_for_each(|id| this.claim(part, reader, writer.to(*id), types))
-            };
-            shown = self.below(each);
         }
-        shown
+        let (reads, writes) = (reader.node(), writer.node());
+        match (reader.part, writer.part) {
+            (Part::Type(wanted), Part::Type(written)) if wanted.meets(written) => {
+                self.keywords(reader, writer, wanted, written)
+            }
+            (Part::Enum, Part::Enum) | (Part::Const, Part::Const) => {
+                self.budget
+                    .spend(writes.values.iter().flatten().map(|it| it.len() as u64).sum())?;
+                let both = reads.values.as_ref().zip(writes.values.as_ref());
+                let is_wider = both.is_some_and(|(wanted, written)| wanted.is_superset(written));
+                require(is_wider, "ENUM_ARRAY_NARROWED", "enum or const")
+            }
+            (Part::Not, Part::Not) => {
+                let [wanted, written] = [reader, writer].map(|it| it.to(it.node().not.unwrap_or(NEVER)));
+                require(holds(self.reads(written, wanted))?, "NOT_TYPE_EXTENDED", "not")
+            }
+            (Part::Condition, Part::Condition) => Ok(()),
+            _ if reads.outline.is_connect_bytes && writes.outline.is_connect_bytes => Ok(()),
+            _ => Err(incompatible(
+                "TYPE_CHANGED",
+                format!(
+                    "the writer has {}, the reader {}",
+                    writer.described(),
+                    reader.described()
+                ),
+            )),
+        }
     }
 
-    fn branches(&mut self, branches: &[Id], reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
-        for one in types.each() {
-            let mut shown = Err(narrower(
-                "SUM_TYPE_NARROWED",
-                format!("no branch of the reader accepts {one}"),
-            ));
-            for branch in branches.iter().map(|id| reader.to(*id)) {
-                self.budget.spend(1)?;
-                if !is_so(&shown)? && branch.node().types.meets(one) {
-                    shown = self.takes_of(branch, writer, one);
-                }
-            }
-            shown?;
-        }
-        Ok(())
-    }
-
-    /// A writer that lists its values is asked no more than that.
-    fn takes_each<'v>(
+    /// Subschemas must pair off one to one. A union may gain subschemas, and a conjunction may lose some.
+    fn combinations(
         &mut self,
-        part: Part,
-        reader: NodeRef<'_>,
-        writer: NodeRef<'_>,
-        values: impl Iterator<Item = &'v String>,
-        types: Types,
+        (kind, reads): &(Part, Vec<View<'_>>),
+        (was, writes): &(Part, Vec<View<'_>>),
     ) -> Result<()> {
-        // The writer may be one branch of a schema whose other keywords rule out some of these values.
-        let alternatives = match part {
-            Part::Own => std::slice::from_ref(&reader.id),
-            Part::AnyOf => &reader.node().any_of,
-            Part::OneOf => &reader.node().one_of,
-        };
-        for text in values {
-            self.budget.spend(text.len() as u64)?;
-            let value = serde_json::from_str(text).map_err(|_| ValidationError::TooDeep)?;
-            let depth = self.depth;
-            let mut fits = |at: NodeRef<'_>| self.checker(at).fits(at.id, &value, &mut [], depth);
-            let mut is_accepted = !types.meets(Types::of(&value)) || !fits(writer)?;
-            for id in alternatives {
-                is_accepted = is_accepted || fits(reader.to(*id))?;
-            }
-            if !is_accepted {
-                let reason = format!("the reader does not accept {}", clipped(text));
-                return Err(narrower("ENUM_ARRAY_NARROWED", reason));
-            }
+        let is_wider = kind == was
+            || *kind == Part::AnyOf
+            || writes.len() == 1 && (reads.len() == 1 || *kind == Part::OneOf)
+            || reads.len() == 1 && *was == Part::AllOf;
+        require(is_wider, "COMBINED_TYPE_CHANGED", "way of combining subschemas")?;
+        require(
+            reads.len() <= writes.len() || *kind != Part::AllOf,
+            "PRODUCT_TYPE_EXTENDED",
+            "added constraint",
+        )?;
+        require(
+            reads.len() >= writes.len() || *was == Part::AllOf,
+            "SUM_TYPE_NARROWED",
+            "smaller union",
+        )?;
+        let (mut partners, mut unmatched) = (HashMap::new(), 0);
+        for writer in 0..writes.len() {
+            unmatched += usize::from(!self.pair_off(writer, [reads, writes], &mut partners, &mut HashSet::new())?);
         }
-        Ok(())
+        let is_paired = unmatched <= writes.len().saturating_sub(reads.len());
+        require(is_paired, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", "changed subschema")
     }
 
-    fn checker<'s>(&'s mut self, at: NodeRef<'s>) -> Checker<'s> {
-        Checker {
-            schema: at.schema,
-            budget: self.budget,
+    /// Finds a reader for one writer by an augmenting path. `partners` has the writer of each reader that is taken.
+    fn pair_off(
+        &mut self,
+        writer: usize,
+        [reads, writes]: [&[View<'_>]; 2],
+        partners: &mut HashMap<usize, usize>,
+        visited: &mut HashSet<usize>,
+    ) -> Result<bool> {
+        // Subschemas mostly keep their positions.
+        let start = writer.min(reads.len());
+        for reader in (start..reads.len()).chain(0..start) {
+            self.budget.spend(1)?;
+            if visited.contains(&reader) || !holds(self.reads(reads[reader], writes[writer]))? {
+                continue;
+            }
+            visited.insert(reader);
+            self.depth = deeper(self.depth)?;
+            let is_free = match partners.get(&reader) {
+                Some(other) => self.pair_off(*other, [reads, writes], partners, visited)?,
+                None => true,
+            };
+            self.depth -= 1;
+            if is_free {
+                partners.insert(reader, writer);
+                return Ok(true);
+            }
         }
-    }
-
-    fn below(&mut self, show: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        self.depth = deeper(self.depth)?;
-        let shown = show(self);
-        self.depth -= 1;
-        shown
+        Ok(false)
     }
 }
 
-/// Whether something was shown; an error where nothing more can be.
-fn is_so(shown: &Result<()>) -> Result<bool> {
-    match shown {
+/// Whether a comparison found no incompatibility. Running out of budget or depth stays an error.
+fn holds(outcome: Result<()>) -> Result<bool> {
+    match outcome {
         Ok(()) => Ok(true),
         Err(ValidationError::Wrong { .. }) => Ok(false),
-        Err(other) => Err(other.clone()),
+        Err(other) => Err(other),
     }
 }
 
-fn narrower(kind: &str, reason: impl std::fmt::Display) -> ValidationError {
+fn require(condition: bool, kind: &str, what: &str) -> Result<()> {
+    let reason = format_args!("the reader's {what} may reject what the writer allows");
+    condition.then_some(()).ok_or_else(|| incompatible(kind, reason))
+}
+
+fn incompatible(kind: &str, reason: impl std::fmt::Display) -> ValidationError {
     mismatch(format!("{kind}: {reason}"))
 }

@@ -8,7 +8,7 @@ use serde_json::{Number, Value};
 use super::compile::Compiler;
 use super::resolve::Scope;
 use super::value::{float, key, order};
-use super::{ANY, Bound, Count, Id, List, Node, Object, Types};
+use super::{ANY, Bound, Count, Id, List, Node, Object, Outline, Types};
 
 const REFERENCES: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
 
@@ -30,11 +30,13 @@ impl<'v> Keywords<'_, 'v> {
         let has_default = self.json.get("default").is_some();
         if self.scope.is_old && !all_of.is_empty() {
             return Ok(Node {
+                outline: Outline::of_references(all_of.len()),
                 all_of,
                 has_default,
                 ..Node::default()
             });
         }
+        let outline = Outline::of(self.json, all_of.len());
         all_of.extend(self.several("allOf")?);
         let multiple_of = self.get("multipleOf", "positive number", |it| {
             it.as_number().filter(|it| float(it) > 0.0)
@@ -60,6 +62,7 @@ impl<'v> Keywords<'_, 'v> {
             not: self.one("not")?,
             condition,
             has_default,
+            outline,
         };
         simplify(&mut node);
         Ok(node)

@@ -5,6 +5,7 @@
 mod compatibility;
 mod compile;
 mod keywords;
+mod outline;
 mod pattern;
 mod resolve;
 mod validate;
@@ -13,12 +14,14 @@ mod value;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::IgnoredAny;
-use serde_json::{Number, Value};
+use serde_json::Number;
 
+use crate::json_tree::{self, Style};
 use crate::schema::Forms;
 use crate::validation_error::{Result, invalid_json};
 use crate::wire::utf8;
 use crate::{Invalid, Source, WorkBudget};
+use outline::Outline;
 use pattern::Pattern;
 use value::Types;
 
@@ -37,7 +40,7 @@ pub(crate) struct Json {
 }
 
 /// One schema object. As it is by default it takes any value.
-#[derive(Default, PartialEq)]
+#[derive(Default)]
 struct Node {
     types: Types,
     /// `enum` and `const`, each value as [`value::key`] writes it.
@@ -58,6 +61,7 @@ struct Node {
     /// `if`, `then` and `else`.
     condition: Option<[Id; 3]>,
     has_default: bool,
+    outline: Outline,
 }
 
 #[derive(Default, PartialEq)]
@@ -100,24 +104,22 @@ impl Count {
     fn has(self, count: u64) -> bool {
         count >= self.least && self.most.is_none_or(|most| count <= most)
     }
-
-    fn includes(self, other: Count) -> bool {
-        other.least >= self.least && other.most.unwrap_or(u64::MAX) <= self.most.unwrap_or(u64::MAX)
-    }
 }
 
 impl Json {
     pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, Forms), Invalid> {
-        let read =
-            |text| serde_json::from_str::<Value>(text).map_err(|error| Invalid(format!("invalid JSON: {error}")));
-        let root = read(text)?;
+        let (root, tree) = json_tree::parse(text).map_err(Invalid)?;
+        let read = |text| json_tree::parse(text).map(|(value, _)| value).map_err(Invalid);
         let others = sources.iter().map(|source| Ok((source.name, read(source.text)?)));
         let others = others.collect::<Result<Vec<_>, Invalid>>()?;
         let json = compile::compile(&root, &others).map_err(Invalid)?;
         let text = value::without_blanks(text);
+        let fraction = json_tree::as_decimal;
+        let canonical = [false, true].map(|sorts| tree.written(Style { sorts, fraction }));
         let forms = Forms {
-            plain: text.clone(),
-            normal: value::key(&root),
+            same: [text.clone(), value::key(&root)],
+            equivalent: canonical.clone(),
+            canonical,
             text,
         };
         Ok((json, forms))

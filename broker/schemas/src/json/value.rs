@@ -61,10 +61,6 @@ impl Types {
         Types(self.0 | other.0)
     }
 
-    pub(super) fn and(self, other: Self) -> Self {
-        Types(self.0 & other.0)
-    }
-
     pub(super) fn without(self, other: Self) -> Self {
         Types(self.0 & !other.0)
     }

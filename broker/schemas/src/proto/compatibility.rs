@@ -1,11 +1,12 @@
-//! Checks that a reader's file can read all messages of a writer's, by Protobuf's rules for updating a message.
+//! Checks that a reader's file can read all messages of a writer's, with the verdicts of Confluent's registry.
 //!
-//! Fields are the same by their numbers, messages by their full names. What the reader lacks he skips, but for a member of a oneof.
+//! Fields match by number, and messages by their name within the package. As in that registry, groups are not compared, and a label
+//! matters only if both files write one.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use prost_reflect::prost::encoding::WireType;
-use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
+use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax};
 
 use super::Proto;
 use super::print::name_of;
@@ -18,8 +19,8 @@ const FIELD_STEPS: u64 = 16;
 
 #[derive(Default)]
 struct Comparison {
-    /// The writer's messages that are still to be looked at.
-    waiting: Vec<MessageDescriptor>,
+    /// The reader's and the writer's messages that are still to be compared.
+    waiting: Vec<(MessageDescriptor, MessageDescriptor)>,
     reasons: Vec<String>,
 }
 
@@ -32,37 +33,52 @@ impl Proto {
             )]);
         }
         let (mut comparison, mut seen) = (Comparison::default(), HashSet::new());
-        comparison.waiting.extend(writer.0.messages());
-        while let Some(written) = comparison.waiting.pop() {
-            if !seen.insert(written.full_name().to_owned()) {
+        comparison.pair(self.0.messages(), writer.0.messages());
+        while let Some((read, written)) = comparison.waiting.pop() {
+            if !seen.insert([&read, &written].map(|it| it.full_name().to_owned())) {
                 continue;
             }
-            let Some(read) = self.0.parent_pool().get_message_by_name(written.full_name()) else {
-                comparison.note("MESSAGE_REMOVED", written.full_name(), "the reader lacks this message");
-                continue;
-            };
-            budget.spend(FIELD_STEPS * (1 + read.fields().len() + written.fields().len()) as u64)?;
+            let size = |it: &MessageDescriptor| it.fields().len() + it.child_messages().len();
+            budget.spend(FIELD_STEPS * (1 + size(&read) + size(&written)) as u64)?;
             comparison.message(&read, &written);
-            if written.parent_file() == writer.0 {
-                comparison
-                    .waiting
-                    .extend(written.child_messages().filter(|it| !it.is_map_entry()));
-            }
+            let groups = written.fields().filter(FieldDescriptor::is_group);
+            let groups: HashSet<_> = groups.map(|it| name_of(&it.kind())).collect();
+            let is_declared =
+                |it: &MessageDescriptor| !it.is_map_entry() && !groups.contains(&format!(".{}", it.full_name()));
+            comparison.pair(read.child_messages(), written.child_messages().filter(is_declared));
         }
         Ok(comparison.reasons)
     }
 }
 
 impl Comparison {
-    fn message(&mut self, read: &MessageDescriptor, written: &MessageDescriptor) {
-        for field in read.fields().filter(FieldDescriptor::is_required) {
-            if !written.get_field(field.number()).is_some_and(|it| it.is_required()) {
-                self.note("REQUIRED_FIELD_ADDED", field.full_name(), "the writer may omit it");
+    fn pair(
+        &mut self,
+        read: impl Iterator<Item = MessageDescriptor>,
+        written: impl Iterator<Item = MessageDescriptor>,
+    ) {
+        let mut read: HashMap<_, _> = read.map(|it| (it.name().to_owned(), it)).collect();
+        for written in written {
+            match read.remove(written.name()) {
+                Some(read) => self.waiting.push((read, written)),
+                None => self.note("MESSAGE_REMOVED", written.full_name(), "the reader lacks this message"),
             }
         }
-        let oneofs: HashSet<_> = read.oneofs().map(|oneof| oneof.name().to_owned()).collect();
-        for field in written.fields() {
-            match read.get_field(field.number()) {
+    }
+
+    fn message(&mut self, read: &MessageDescriptor, written: &MessageDescriptor) {
+        let field_of = |message: &MessageDescriptor, number| message.get_field(number).filter(|it| !it.is_group());
+        for field in read.fields().filter(|it| it.is_required() && !it.is_group()) {
+            if field_of(written, field.number()).is_none() {
+                self.note("REQUIRED_FIELD_ADDED", field.full_name(), "the writer lacks it");
+            }
+        }
+        // A oneof may be removed only as a whole: both its name and all of its fields.
+        let kept = written.fields().filter(|it| field_of(read, it.number()).is_some());
+        let oneofs = kept.filter_map(|it| oneof_of(&it)).chain(read.oneofs());
+        let oneofs: HashSet<_> = oneofs.map(|oneof| oneof.name().to_owned()).collect();
+        for field in written.fields().filter(|it| !it.is_group()) {
+            match field_of(read, field.number()) {
                 Some(wanted) => self.field(&wanted, &field),
                 None if field.is_required() => {
                     self.note("REQUIRED_FIELD_REMOVED", field.full_name(), "the reader lacks it")
@@ -79,13 +95,17 @@ impl Comparison {
         }
         for oneof in read.oneofs() {
             // Each field that is in no oneof can be set beside any other.
-            let fields = oneof.fields().filter_map(|field| written.get_field(field.number()));
+            let fields = oneof.fields().filter_map(|field| field_of(written, field.number()));
             let apart: BTreeSet<_> = fields
                 .map(|field| oneof_of(&field).map(|it| it.name().to_owned()).ok_or(field.number()))
                 .collect();
             if apart.len() > 1 {
                 let reason = "the writer can set several of its fields at once";
-                self.note("MULTIPLE_FIELDS_MOVED_TO_ONEOF", oneof.full_name(), reason);
+                let kind = match apart.iter().filter(|it| it.is_err()).count() {
+                    0 | 1 => "FIELD_MOVED_TO_EXISTING_ONEOF",
+                    _ => "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
+                };
+                self.note(kind, oneof.full_name(), reason);
             }
         }
     }
@@ -96,20 +116,20 @@ impl Comparison {
             (Kind::Message(read), Kind::Message(written)) if wanted.is_map() && field.is_map() => {
                 return self.message(read, written);
             }
-            _ if wanted.is_map() != field.is_map() || wanted.is_group() != field.is_group() => "FIELD_KIND_CHANGED",
-            (Kind::Message(read), Kind::Message(written)) if read.full_name() == written.full_name() => {
-                return self.waiting.push(written.clone());
+            _ if wanted.is_map() != field.is_map() => "FIELD_KIND_CHANGED",
+            (Kind::Message(read), Kind::Message(written)) if local_name(read) == local_name(written) => {
+                return self.waiting.push((read.clone(), written.clone()));
             }
             (Kind::Message(_), Kind::Message(_)) => "FIELD_NAMED_TYPE_CHANGED",
             (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
             _ if family(&reads) != family(&writes) => "FIELD_SCALAR_KIND_CHANGED",
-            // A list of numbers may be packed, and is no number then.
-            _ if field.is_list() && !wanted.is_list() && writes.wire_type() != WireType::LengthDelimited => {
-                return self.note(
-                    "FIELD_NUMERIC_LABEL_CHANGED",
-                    field.full_name(),
-                    "a repeated number cannot be read as a single number",
-                );
+            _ if writes.wire_type() != WireType::LengthDelimited
+                && label(wanted)
+                    .zip(label(field))
+                    .is_some_and(|(reads, writes)| reads != writes) =>
+            {
+                let reason = "a number cannot change between optional, required and repeated";
+                return self.note("FIELD_NUMERIC_LABEL_CHANGED", field.full_name(), reason);
             }
             _ => return,
         };
@@ -125,6 +145,17 @@ impl Comparison {
             ));
         }
     }
+}
+
+fn local_name(message: &MessageDescriptor) -> &str {
+    message.full_name()[message.package_name().len()..].trim_start_matches('.')
+}
+
+/// The label that the file writes before a field, if any.
+fn label(field: &FieldDescriptor) -> Option<Cardinality> {
+    let is_old = field.parent_file().syntax() == Syntax::Proto2 && field.containing_oneof().is_none();
+    let is_written = is_old || field.is_list() || field.field_descriptor_proto().proto3_optional();
+    (is_written && !field.parent_message().is_map_entry()).then(|| field.cardinality())
 }
 
 fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {

@@ -2,18 +2,21 @@
 
 use std::collections::HashMap;
 
+use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, Value};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
-use super::well_known;
+use super::{print, well_known};
 use crate::Source;
 
 /// What the file itself is called.
 const NAME: &str = "default";
 /// Brackets in each other, and parts of one name: the libraries recurse for each.
 pub(super) const MAX_NESTING: usize = 32;
+
+pub(super) const NOT_FETCHED: &str = "imports are not fetched, so register the file and list it in references";
 
 struct Files {
     own: File,
@@ -52,6 +55,19 @@ pub(super) fn descriptor(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Result<F
     )
 }
 
+/// The text and file of a descriptor that has Confluent's options without importing them, with that import added.
+pub(super) fn with_confluent_options(mut bytes: Vec<u8>, sources: &[Source<'_>]) -> Option<(String, FileDescriptor)> {
+    const META: &str = "confluent/meta.proto";
+    let imports = FileDescriptorProto::decode(bytes.as_slice()).ok()?.dependency;
+    if imports.iter().any(|it| it == META) {
+        return None;
+    }
+    bytes.extend([3 << 3 | 2, META.len() as u8]);
+    bytes.extend(META.bytes());
+    let file = descriptor(bytes, sources).ok()?;
+    Some((print::file(&file, false), file)).filter(|(text, _)| text.contains("(.confluent."))
+}
+
 fn compile(own: File, sources: &[Source<'_>]) -> Result<FileDescriptor, String> {
     let others = sources
         .iter()
@@ -77,7 +93,7 @@ fn told(error: Error) -> String {
     let text = format!("{error:?}");
     let text = text.strip_prefix("default:").unwrap_or(&text).trim_start();
     match error.is_file_not_found() {
-        true => format!("{text}: imports are not fetched, so register the file and list it in references"),
+        true => format!("{text}: {NOT_FETCHED}"),
         false => text.to_owned(),
     }
 }

@@ -1,16 +1,24 @@
 //! Protobuf, `proto2` and `proto3`: a schema is a `.proto` file, or its descriptor in base64, of which [`print`] makes one.
 //!
+//! The stored text is printed from the file's [`syntax`], by [`rewrite`] and [`canonical`].
+//!
 //! A payload begins with the place of its message in the file. [`validate`] and [`decode`] read it, [`encode`] makes it, [`compatibility`] looks at two files.
 
+mod canonical;
 mod compatibility;
 mod compile;
 mod decode;
 mod encode;
 mod item;
+mod lenient;
 mod options;
 mod print;
+mod rewrite;
+mod syntax;
 mod validate;
 mod well_known;
+
+use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -24,29 +32,72 @@ const SOURCE_CODE_INFO: u32 = 9;
 /// What a message takes in memory, also one of a file that is imported.
 const MESSAGE_BYTES: usize = 16 << 10;
 
-/// A file with those that it imports.
-pub(crate) struct Proto(FileDescriptor);
+/// A file with those that it imports, and whether it needed [`lenient`] compilation.
+pub(crate) struct Proto(FileDescriptor, bool);
 
 impl Proto {
     pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, Forms), Invalid> {
         let parse = || {
-            let text = match BASE64_STANDARD.decode(text.trim()) {
-                Ok(descriptor) => print::file(&compile::descriptor(descriptor, sources)?, false),
-                Err(_) => text.to_owned(),
+            let descriptor = BASE64_STANDARD.decode(text.trim()).ok();
+            let text = match &descriptor {
+                Some(descriptor) => print::file(&compile::descriptor(descriptor.clone(), sources)?, false),
+                None => text.to_owned(),
             };
-            let file = compile::text(&text, sources)?;
+            let strict = compile::text(&text, sources);
+            let is_strict = strict.is_ok();
+            let file = strict.or_else(|refusal| lenient::compile(&text, sources, refusal))?;
+            let annotated = descriptor
+                .clone()
+                .and_then(|it| compile::with_confluent_options(it, sources));
+            let (printed, pool) = match &annotated {
+                Some((text, file)) => (text, file.parent_pool()),
+                None => (&text, file.parent_pool()),
+            };
+            let canonical = syntax::parse(printed).map(|mut tree| {
+                if descriptor.is_some() {
+                    rewrite::from_descriptor(&mut tree);
+                }
+                rewrite::canonicalize(&mut tree);
+                let plain = canonical::file(&tree);
+                rewrite::normalize(&mut tree, pool);
+                [plain, canonical::file(&tree)]
+            });
+            let canonical = canonical.unwrap_or_else(|| [text.clone(), text.clone()]);
             let forms = Forms {
+                // The descriptor of a repaired file lacks parts of it.
+                same: match is_strict {
+                    true => [false, true].map(|sorts| print::file(&file, sorts)),
+                    false => canonical.clone(),
+                },
+                equivalent: canonical.clone(),
+                canonical,
                 text,
-                plain: print::file(&file, false),
-                normal: print::file(&file, true),
             };
-            Ok((Proto(file), forms))
+            Ok((Proto(file, !is_strict), forms))
         };
         // The libraries trust descriptors more than those of strangers deserve.
         let parsed = std::panic::catch_unwind(parse);
         parsed
             .unwrap_or_else(|_| Err("the descriptor is inconsistent".to_owned()))
             .map_err(Invalid)
+    }
+
+    pub(crate) fn is_repaired(&self) -> bool {
+        self.1
+    }
+
+    pub(crate) fn without_extensions(text: &str) -> Option<String> {
+        let mut tree = syntax::parse(text)?;
+        rewrite::canonicalize(&mut tree);
+        rewrite::remove_extensions(&mut tree);
+        Some(canonical::file(&tree))
+    }
+
+    /// The position of each declared message, counting the entries of maps.
+    pub(crate) fn indexes(&self) -> BTreeMap<String, Vec<i32>> {
+        let all = self.0.parent_pool().all_messages();
+        let own = all.filter(|it| it.parent_file() == self.0 && !it.is_map_entry());
+        own.map(|it| (it.full_name().to_owned(), it.path().to_vec())).collect()
     }
 
     pub(crate) fn serialized(&self) -> String {

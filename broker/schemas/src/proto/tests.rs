@@ -2,6 +2,7 @@ use proptest::prelude::*;
 use prost_reflect::DynamicMessage;
 
 use super::Proto;
+use crate::schema::Likeness::Same;
 use crate::{Format, Schema, Source, ValidationError, WorkBudget};
 
 const WIDE: &str = r#"
@@ -50,9 +51,9 @@ fn shown(schema: &Schema, payload: &[u8]) -> Result<String, ValidationError> {
 fn a_descriptor_comes_back_as_the_same_file() {
     for text in [WIDE, OLD] {
         let schema = proto(text);
-        let again = proto(&schema.serialized().unwrap());
+        let again = proto(&schema.formatted("serialized").unwrap().unwrap());
         assert!(
-            schema.fingerprints().are_same(&again.fingerprints(), false),
+            schema.fingerprints().are(Same, &again.fingerprints(), false),
             "{again:?}"
         );
         let [one, other] = [text, again.text()].map(|text| {
@@ -68,7 +69,7 @@ fn a_descriptor_comes_back_as_the_same_file() {
     }
     let [one, other] =
         ["int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"].map(|fields| message(fields).fingerprints());
-    assert!(one.are_same(&other, true) && !one.are_same(&other, false));
+    assert!(one.are(Same, &other, true) && !one.are(Same, &other, false));
 }
 
 fn message(fields: &str) -> Schema {
@@ -90,7 +91,44 @@ fn what_a_reader_can_read() {
         ("int64 renamed = 1;", "E a = 1;", ""),
         ("bytes a = 1;", "repeated string a = 1;", ""),
         ("sint32 a = 1;", "int32 a = 1;", "FIELD_SCALAR_KIND_CHANGED at M.a"),
-        ("int32 a = 1;", "repeated int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED"),
+        ("int32 a = 1;", "repeated int32 a = 1;", ""),
+        (
+            "optional int32 a = 1;",
+            "repeated int32 a = 1;",
+            "FIELD_NUMERIC_LABEL_CHANGED",
+        ),
+        (
+            "optional int32 a = 1;",
+            "required int32 a = 1;",
+            "FIELD_NUMERIC_LABEL_CHANGED",
+        ),
+        ("required string a = 1;", "optional string a = 1;", ""),
+        (
+            "oneof p { int32 a = 1; }",
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            "ONEOF_FIELD_REMOVED at M.b",
+        ),
+        (
+            "int32 a = 1;",
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            "ONEOF_FIELD_REMOVED at M.b",
+        ),
+        (
+            "oneof p { int32 a = 1; int32 b = 2; }",
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            "",
+        ),
+        (
+            "oneof p { string a = 1; }",
+            "oneof o { int32 a = 1; }",
+            "FIELD_SCALAR_KIND_CHANGED",
+        ),
+        ("", "oneof o { int32 a = 1; int32 b = 2; }", ""),
+        (
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            "oneof o { int32 a = 1; } oneof p { int32 b = 2; }",
+            "FIELD_MOVED_TO_EXISTING_ONEOF",
+        ),
         ("N a = 1;", "int32 a = 1;", "FIELD_KIND_CHANGED"),
         ("N a = 1;", "M a = 1;", "FIELD_NAMED_TYPE_CHANGED"),
         ("map<string, int64> b = 1;", "map<string, int32> a = 1;", ""),
@@ -100,7 +138,7 @@ fn what_a_reader_can_read() {
             "FIELD_SCALAR_KIND_CHANGED",
         ),
         ("", "message Inner {}", "MESSAGE_REMOVED at M.Inner"),
-        ("required int32 a = 1;", "optional int32 a = 1;", "REQUIRED_FIELD_ADDED"),
+        ("required int32 a = 1;", "", "REQUIRED_FIELD_ADDED"),
         ("", "required int32 a = 1;", "REQUIRED_FIELD_REMOVED"),
         ("oneof o { int32 a = 1; int32 b = 2; }", "int32 a = 1;", ""),
         (
@@ -206,7 +244,7 @@ fn hostile_schemas_and_values_end_soon() {
     }
     let deepest = format!("{}{}", "message M {".repeat(30), "}".repeat(30));
     assert!(
-        proto(&proto(&deepest).serialized().unwrap())
+        proto(&proto(&deepest).formatted("serialized").unwrap().unwrap())
             .text()
             .contains("message M")
     );

@@ -1,5 +1,24 @@
 //! The files besides `google/protobuf` that serializers import without registering them: only names, numbers and types.
 
+use std::sync::LazyLock;
+
+use prost_reflect::{DescriptorPool, FileDescriptor};
+
+/// The files in `google/protobuf`, which the compiler has.
+const BUILT_IN: [&str; 11] = [
+    "any",
+    "api",
+    "descriptor",
+    "duration",
+    "empty",
+    "field_mask",
+    "source_context",
+    "struct",
+    "timestamp",
+    "type",
+    "wrappers",
+];
+
 /// Each file's path, without its ending, and what it has. Its package is its folder.
 const FILES: [(&str, &str); 21] = [
     (
@@ -85,12 +104,21 @@ pub(super) fn file(import: &str) -> Option<String> {
     Some(format!("syntax = \"proto3\"; package {package}; {body}"))
 }
 
-#[cfg(test)]
-#[test]
-fn each_can_be_imported() {
-    let imports: String = FILES
-        .iter()
-        .map(|(path, _)| format!("import \"{path}.proto\";"))
-        .collect();
-    super::compile::text(&imports, &[]).unwrap();
+pub(super) fn exists(import: &str) -> bool {
+    ALL.get_file_by_name(import).is_some()
 }
+
+/// The file that defines the type or option with this full name.
+pub(super) fn defining(name: &str) -> Option<FileDescriptor> {
+    let message = ALL.get_message_by_name(name).map(|it| it.parent_file());
+    let enumeration = || ALL.get_enum_by_name(name).map(|it| it.parent_file());
+    let option = || ALL.get_extension_by_name(name).map(|it| it.parent_file());
+    message.or_else(enumeration).or_else(option)
+}
+
+static ALL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    let built_in = BUILT_IN.map(|name| format!("import \"google/protobuf/{name}.proto\";"));
+    let imports = FILES.map(|(path, _)| format!("import \"{path}.proto\";"));
+    let file = super::compile::text(&(built_in.concat() + &imports.concat()), &[]);
+    file.expect("the well-known files compile").parent_pool().clone()
+});

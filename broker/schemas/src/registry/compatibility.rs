@@ -58,14 +58,18 @@ impl Context<'_> {
 
     /// Whether it could be if there were this version alone.
     pub(super) fn test_against(&self, subject: &str, number: Option<i32>) -> Outcome {
-        match self.find(subject, number, false) {
-            Err(refusal) if number.is_some() => Err(refusal),
-            found => self.verdict(subject, found.into_iter()),
+        match (self.find(subject, number, false), number) {
+            (Err(_), Some(number)) => Err(Code::NoVersion.because(format!("Version {number} not found."))),
+            (found, _) => self.verdict(subject, found.into_iter()),
         }
     }
 
     fn verdict<'v>(&self, subject: &str, earlier: impl Iterator<Item = (i32, &'v Version)>) -> Outcome {
-        let messages = self.conflicts(subject, &Submission::of(self, subject)?.schema, earlier);
+        let submitted = Submission::of(self, subject)?;
+        if submitted.find(self, self.state.versions(subject, false)).is_none() {
+            submitted.check_flaws(self, subject)?;
+        }
+        let messages = self.conflicts(subject, &submitted.schema, earlier);
         match self.request.says("verbose") {
             true => told(json!({"is_compatible": messages.is_empty(), "messages": messages})),
             false => told(json!({"is_compatible": messages.is_empty()})),

@@ -20,7 +20,7 @@ pub use cache::SchemaCache;
 pub use error::{ApiError, Code};
 pub use record::Record;
 pub use request::{MAX_BODY_BYTES, ROOTS, Request, is_path};
-pub use route::decide;
+pub use route::{decide, decide_before_upgrade};
 pub use state::State;
 pub use values::{ValueError, Values};
 
@@ -75,6 +75,8 @@ struct Context<'c> {
     state: &'c State,
     parsed: &'c SchemaCache,
     permissions: &'c dyn Permissions,
+    /// Why schemas that release 0.1 cannot parse must not be stored yet.
+    not_upgraded: Option<&'c str>,
 }
 
 type Result<T, E = ApiError> = std::result::Result<T, E>;

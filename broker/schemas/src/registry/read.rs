@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::json;
 
@@ -10,7 +11,7 @@ use super::register::Submission;
 use super::route::no_such_path;
 use super::state::Version;
 use super::{ApiError, Code, Context, Decision, Need, Outcome, Result, told};
-use crate::Format;
+use crate::{Format, Invalid, Schema};
 
 impl<'c> Context<'c> {
     pub(super) fn subjects(&self) -> Outcome {
@@ -94,17 +95,16 @@ impl<'c> Context<'c> {
             let metadata = version.stored.definition.metadata.as_ref();
             metadata.is_some_and(|metadata| asked.all(|(key, value)| metadata["properties"][key] == value))
         };
-        self.latest_matching(subject, has_all)
+        self.found(subject, self.listed(subject).rfind(|(_, it)| has_all(it)))
     }
 
     pub(super) fn look_up(&self, subject: &str) -> Outcome {
         self.find(subject, None, self.with_deleted())?;
         let submitted = Submission::of(self, subject)?;
-        self.latest_matching(subject, |version| submitted.is(self, version))
+        self.found(subject, submitted.find(self, self.listed(subject)))
     }
 
-    fn latest_matching(&self, subject: &str, matches: impl Fn(&Version) -> bool) -> Outcome {
-        let found = self.listed(subject).rfind(|(_, it)| matches(it));
+    fn found(&self, subject: &str, found: Option<(i32, &Version)>) -> Outcome {
         let (number, version) = found.ok_or_else(|| Code::NoSchema.because("Schema not found"))?;
         self.registered(subject, number, version)
     }
@@ -123,7 +123,7 @@ impl<'c> Context<'c> {
             .ok_or_else(|| Code::NoVersion.because(format!("Version {number} not found.")))
     }
 
-    fn registered(&self, subject: &str, number: i32, version: &Version) -> Outcome {
+    pub(super) fn registered(&self, subject: &str, number: i32, version: &Version) -> Outcome {
         let definition = &*self.formatted(version)?;
         told(Registered {
             definition,
@@ -137,10 +137,26 @@ impl<'c> Context<'c> {
     }
 
     fn formatted<'v>(&self, version: &'v Version) -> Result<Cow<'v, Definition>> {
-        let mut definition = Cow::Borrowed(&version.stored.definition);
-        if definition.schema_type == Format::Protobuf && self.request.values("format").any(|it| it == "serialized") {
-            let schema = self.parsed.of(self.state, version).map_err(ApiError::invalid)?;
-            definition.to_mut().schema = schema.serialized().unwrap_or_default();
+        self.in_format(&version.stored.definition, || self.parsed.of(self.state, version))
+    }
+
+    /// A definition with its text in the requested `format`. `schema` is called only if there is such a format.
+    pub(super) fn in_format<'d>(
+        &self,
+        definition: &'d Definition,
+        schema: impl FnOnce() -> Result<Arc<Schema>, Invalid>,
+    ) -> Result<Cow<'d, Definition>> {
+        let format = self.request.values("format").next().unwrap_or_default();
+        let format = &*format.to_ascii_lowercase();
+        if format == "logical" {
+            return Err(Code::NotPermitted.because("format=logical is not supported"));
+        }
+        let mut definition = Cow::Borrowed(definition);
+        if let (Format::Avro, "resolved") | (Format::Protobuf, "serialized" | "ignore_extensions") =
+            (definition.schema_type, format)
+            && let Some(text) = schema().map_err(ApiError::invalid)?.formatted(format)
+        {
+            definition.to_mut().schema = text.map_err(ApiError::invalid)?;
         }
         Ok(definition)
     }

@@ -1,13 +1,15 @@
 //! Registering: which version and id a schema gets, or has.
 
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::cache::parse;
 use super::record::{Definition, Reference, Registered};
 use super::settings::Mode;
 use super::state::Version;
-use super::{ApiError, Code, Context, Need, Outcome, Result, changed, request, told};
-use crate::{MAX_SCHEMA_BYTES, Schema};
+use super::{ApiError, Code, Context, Need, Outcome, Result, changed, request};
+use crate::schema::Likeness;
+use crate::{Format, MAX_SCHEMA_BYTES, Schema};
 
 /// Versions of one subject, and of all; and the bytes of their records.
 const MAX_VERSIONS: usize = 10_000;
@@ -69,21 +71,69 @@ impl Submission {
         })
     }
 
+    /// The latest of these versions that has this schema. Stored versions may be equivalent to each other, so one that is spelled
+    /// the same comes first: each keeps its id.
+    pub(super) fn find<'v>(
+        &self,
+        context: &Context<'_>,
+        versions: impl Iterator<Item = (i32, &'v Version)>,
+    ) -> Option<(i32, &'v Version)> {
+        let versions: Vec<_> = versions.collect();
+        let latest = |likeness| versions.iter().copied().rfind(|(_, it)| self.is(likeness, context, it));
+        latest(Likeness::Same).or_else(|| latest(Likeness::Equivalent))
+    }
+
+    /// Refuses what parses, but must not become a new version.
+    pub(super) fn check_flaws(&self, context: &Context<'_>, subject: &str) -> Result<()> {
+        let Some(flaws) = self.schema.flaws() else {
+            return Ok(());
+        };
+        let validates = context.config(subject, "validateNewSchemas").and_then(Value::as_bool);
+        let default = flaws.default.as_ref().filter(|_| validates.unwrap_or(self.normalizes));
+        let name = flaws.name.as_ref().filter(|_| validates == Some(true));
+        let flaw = flaws.fatal.as_ref().or(default).or(name);
+        flaw.map_or(Ok(()), |flaw| Err(ApiError::invalid(flaw)))
+    }
+
+    /// What a new id stores: the canonical text, unless that is too large, does not parse, or moves a nested Protobuf message.
+    fn to_store(&self, context: &Context<'_>) -> Definition {
+        let mut canonical = self.definition.clone();
+        self.schema.canonical(self.normalizes).clone_into(&mut canonical.schema);
+        if self.normalizes {
+            canonical.references.sort();
+            canonical.references.dedup();
+        }
+        let is_faithful = |(schema, _): (Schema, _)| {
+            (self.normalizes || schema.has_indexes_of(&self.schema))
+                && (self.schema.is_repaired() || !schema.is_repaired() || context.not_upgraded.is_none())
+        };
+        match canonical == self.definition
+            || canonical.schema.len() <= MAX_SCHEMA_BYTES && parse(context.state, &canonical).is_ok_and(is_faithful)
+        {
+            true => canonical,
+            false => self.definition.clone(),
+        }
+    }
+
     /// Whether a version has this schema. Metadata and rules count where the request has some.
-    pub(super) fn is(&self, context: &Context<'_>, version: &Version) -> bool {
+    fn is(&self, likeness: Likeness, context: &Context<'_>, version: &Version) -> bool {
         let (own, other) = (&self.definition, &version.stored.definition);
         let references = |of: &'_ Definition| {
             let mut references = of.references.clone();
-            if self.normalizes {
+            if self.normalizes || likeness == Likeness::Equivalent {
                 references.sort();
+                references.dedup();
             }
             references
         };
-        let is_alike = |fingerprints| self.schema.fingerprints().are_same(&fingerprints, self.normalizes);
+        let is_alike = |fingerprints| self.schema.fingerprints().are(likeness, &fingerprints, self.normalizes);
+        // Avro serializers send the types of references inline.
+        let is_resolved =
+            likeness == Likeness::Equivalent && own.schema_type == Format::Avro && own.references.is_empty();
         own.schema_type == other.schema_type
             && (own.metadata.is_none() || own.metadata == other.metadata)
             && (own.rule_set.is_none() || own.rule_set == other.rule_set)
-            && references(own) == references(other)
+            && (is_resolved || references(own) == references(other))
             && (own.schema == other.schema
                 || context
                     .parsed
@@ -97,14 +147,18 @@ impl Context<'_> {
         let mut submitted = Submission::of(self, subject)?;
         let is_meant =
             |number, id| submitted.id.is_none_or(|it| it == id) && submitted.version.is_none_or(|it| it == number);
-        let known = self
+        let meant = self
             .state
             .versions(subject, false)
-            .rfind(|(number, it)| is_meant(*number, it.id) && submitted.is(self, it));
-        if let Some((number, version)) = known {
-            return told(version.told(subject, number));
+            .filter(|(number, it)| is_meant(*number, it.id));
+        if let Some((number, version)) = submitted.find(self, meant) {
+            return self.registered(subject, number, version);
         }
         let imports = self.writable(Some(subject))? == Mode::Import;
+        if let Some(reason) = self.not_upgraded.filter(|_| submitted.schema.is_repaired()) {
+            let problem = "protoc would refuse it, for example for a missing import; to store it anyway";
+            return Err(ApiError::invalid(format!("{problem}, {reason}")));
+        }
         self.check_room(subject)?;
         self.check_references(&submitted.definition.references, imports)?;
         let last = self.state.versions(subject, true).next_back();
@@ -117,6 +171,7 @@ impl Context<'_> {
                 return Err(Code::NotPermitted.because(format!("Subject '{subject}' is in IMPORT mode: specify an id")));
             }
             (false, None) if next == Ok(version) => {
+                submitted.check_flaws(self, subject)?;
                 self.check_compatible(subject, &submitted.schema)?;
                 if let Some((_, latest)) = self.state.versions(subject, false).next_back() {
                     let (own, before) = (&mut submitted.definition, &latest.stored.definition);
@@ -131,49 +186,51 @@ impl Context<'_> {
                 return Err(Code::NotPermitted.because(reason));
             }
         };
-        let registered = || Registered {
+        let registered = |definition| Registered {
             subject,
             version,
             id,
             definition,
             deleted: None,
         };
-        let records = vec![registered().record(false)];
-        changed("RegisterSchema", Some(subject), records, registered())
+        let records = vec![registered(&definition).record(false)];
+        let answered = self.in_format(&definition, || {
+            parse(self.state, &definition).map(|(schema, _)| schema.into())
+        })?;
+        changed("RegisterSchema", Some(subject), records, registered(&answered))
     }
 
     /// The id that the schema has already, with its text there; or a new one.
-    fn id_of<'o>(&'o self, subject: &str, submitted: &'o Submission) -> Result<(i32, &'o Definition)> {
-        let anywhere = self
-            .state
-            .all()
-            .map(|(.., it)| it)
-            .find(|it| it.stored.definition == submitted.definition);
-        let mut own = self.state.versions(subject, true).map(|(_, it)| it);
-        if let Some(same) = anywhere.or_else(|| own.rfind(|it| it.is_deleted && submitted.is(self, it))) {
-            return Ok((same.id, &same.stored.definition));
+    fn id_of(&self, subject: &str, submitted: &Submission) -> Result<(i32, Definition)> {
+        let canonical = submitted.to_store(self);
+        let anywhere = |definition: &Definition| {
+            let mut all = self.state.all().map(|(.., it)| it);
+            all.find(|it| it.stored.definition == *definition)
+        };
+        let deleted = self.state.versions(subject, true).filter(|(_, it)| it.is_deleted);
+        let same = anywhere(&submitted.definition)
+            .or_else(|| submitted.find(self, deleted).map(|(_, it)| it))
+            .or_else(|| anywhere(&canonical));
+        if let Some(same) = same {
+            return Ok((same.id, same.stored.definition.clone()));
         }
         let id = self.state.last_id.checked_add(1);
         let id = id.ok_or_else(|| Code::NotPermitted.because("No schema ids are left"))?;
-        Ok((id, &submitted.definition))
+        Ok((id, canonical))
     }
 
     /// What is kept of a schema that comes with its id, unless that or its version is another's.
-    fn imported<'o>(
-        &'o self,
-        subject: &str,
-        number: i32,
-        id: i32,
-        submitted: &'o Submission,
-    ) -> Result<&'o Definition> {
+    fn imported(&self, subject: &str, number: i32, id: i32, submitted: &Submission) -> Result<Definition> {
         // An id that is below the last may be one of another's, whose records would be read by this schema.
         self.permissions.demand(Need::Configure, None)?;
         if self.state.version(subject, number).is_some_and(|it| it.id != id) {
             return Err(Code::NotPermitted.because(format!("Version {number} of '{subject}' has a different id")));
         }
         match self.state.uses(id).next() {
-            None => Ok(&submitted.definition),
-            Some((.., known)) if submitted.is(self, known) => Ok(&known.stored.definition),
+            None => Ok(submitted.to_store(self)),
+            Some((_, number, known)) if submitted.find(self, [(number, known)].into_iter()).is_some() => {
+                Ok(known.stored.definition.clone())
+            }
             Some(_) => Err(Code::NotPermitted.because(format!("Id {id} belongs to a different schema"))),
         }
     }

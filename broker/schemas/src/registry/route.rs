@@ -12,12 +12,34 @@ pub fn decide(
     parsed: &SchemaCache,
     permissions: &dyn Permissions,
 ) -> Result<Decision, ApiError> {
-    let context = Context {
+    route(&Context {
         request,
         state,
         parsed,
         permissions,
-    };
+        not_upgraded: None,
+    })
+}
+
+/// The same in a cluster that may have nodes of release 0.1. A new schema that they could not parse is refused with `reason`.
+pub fn decide_before_upgrade(
+    request: &Request,
+    state: &State,
+    parsed: &SchemaCache,
+    permissions: &dyn Permissions,
+    reason: &str,
+) -> Result<Decision, ApiError> {
+    route(&Context {
+        request,
+        state,
+        parsed,
+        permissions,
+        not_upgraded: Some(reason),
+    })
+}
+
+fn route(context: &Context<'_>) -> Result<Decision, ApiError> {
+    let (request, permissions) = (context.request, context.permissions);
     let segments: Vec<&str> = request.segments.iter().map(String::as_str).collect();
     let to = |need, name| subject(name).and_then(|name| permissions.demand(need, Some(name)).map(|()| name));
     let read = |name| to(Need::Read, name);

@@ -64,13 +64,12 @@ impl Context<'_> {
                         .map_err(|_| Code::InvalidLevel.because(format!("The compatibility level must be {LEVELS}")))?;
                     "compatibilityLevel"
                 }
-                "normalize" if value.is_boolean() => "normalize",
+                "normalize" | "validateNewSchemas" if value.is_boolean() => name,
                 // What is switched off asks for nothing.
                 _ if *value == false || *value == "" => continue,
                 _ => {
-                    return Err(
-                        Code::NotPermitted.because("Only the compatibility and normalize settings are supported")
-                    );
+                    return Err(Code::NotPermitted
+                        .because("Only the compatibility, normalize and validateNewSchemas settings are supported"));
                 }
             };
             config.insert(kept_as.to_owned(), value.clone());

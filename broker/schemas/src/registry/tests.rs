@@ -1,6 +1,7 @@
 //! The API as scripts, and the state against replays of its topic.
 
 mod api;
+mod forms;
 mod replay;
 
 use serde_json::{Value, json};

@@ -1,214 +1,168 @@
-//! Compares the keywords of one reader node with those of one writer node.
+//! Compares the keywords of one type in a reader's node and a writer's.
 
-use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
-use super::{Comparison, NodeRef, is_so, narrower};
-use crate::ValidationError;
-use crate::json::value::{is_multiple, order};
-use crate::json::{ANY, Bound, Count, Id, NEVER, Node, Types};
+use super::{Comparison, View, incompatible, require};
+use crate::json::outline::LIMITS;
+use crate::json::value::is_multiple;
+use crate::json::{ANY, Id, NEVER, Types};
 use crate::validation_error::Result;
 
 impl Comparison<'_> {
-    pub(super) fn own(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
+    pub(super) fn keywords(&mut self, reader: View<'_>, writer: View<'_>, wanted: Types, written: Types) -> Result<()> {
         let (reads, writes) = (reader.node(), writer.node());
-        let untaken = types.without(reads.types);
-        if untaken != Types::NONE {
-            return Err(narrower(
-                "TYPE_NARROWED",
-                format!("the reader does not accept {untaken}"),
-            ));
+        require(written.without(wanted) == Types::NONE, "TYPE_NARROWED", "type")?;
+        for (index, limit) in reads.outline.limits.iter().filter(|it| LIMITS[it.0].0.meets(wanted)) {
+            let (_, keyword, kind) = LIMITS[*index];
+            let is_lower = keyword.starts_with("min") || keyword.ends_with("Minimum");
+            let before = writes.outline.limits.iter().find(|it| it.0 == *index);
+            require(
+                before.is_some_and(|(_, it)| if is_lower { it >= limit } else { it <= limit }),
+                kind,
+                keyword,
+            )?;
         }
-        as_wide(reads.values.is_none(), "ENUM_ARRAY_NARROWED", "enum or const")?;
-        if types.meets(Types::NUMBER) {
-            numbers(reads, writes, types)?;
-        }
-        if types.meets(Types::STRING) {
-            counts(reads.length, writes.length, "Length")?;
-            let written = writes.pattern.map(|place| writer.pattern(place));
-            let is_same = reads.pattern.is_none_or(|place| Some(reader.pattern(place)) == written);
-            as_wide(is_same, "PATTERN_CHANGED", "pattern")?;
-        }
-        if types.meets(Types::ARRAY) {
-            self.list(reader, writer)?;
-        }
-        if types.meets(Types::OBJECT) {
-            self.object(reader, writer)?;
-            self.properties(reader, writer)?;
-        }
-        if let Some(ruled_out) = reads.not {
-            let shown = self.takes_of(writer.to(writes.not.unwrap_or(NEVER)), reader.to(ruled_out), types);
-            as_wide(is_so(&shown)?, "NOT_TYPE_EXTENDED", "not")?;
-        }
-        if let Some([test, then, otherwise]) = reads.condition {
-            let [asked, written, else_written] = writes.condition.unwrap_or([ANY; 3]).map(|id| writer.to(id));
-            let test = reader.to(test);
-            let is_same = is_so(&self.takes(test, asked))? && is_so(&self.takes(asked, test))?;
-            as_wide(is_same, "CONDITION_CHANGED", "if")?;
-            self.takes(reader.to(then), written)?;
-            self.takes(reader.to(otherwise), else_written)?;
-        }
-        self.unevaluated(reader, writer, types)
-    }
-
-    fn list(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
-        let (reads, writes) = (&reader.node().list, &writer.node().list);
-        counts(reads.count, writes.count, "Items")?;
-        let stays_unique = writes.is_unique || !reads.is_unique;
-        as_wide(stays_unique, "UNIQUE_ITEMS_ADDED", "uniqueItems")?;
-        // The place behind those that are listed stands for all the rest.
-        for place in 0..=reads.first.len().max(writes.first.len()) {
-            let [wanted, written] =
-                [reads, writes].map(|list| list.first.get(place).copied().or(list.rest).unwrap_or(ANY));
-            if writes.count.most.is_none_or(|most| (place as u64) < most) {
-                self.takes(reader.to(wanted), writer.to(written))
-                    .map_err(|it| it.inside("items"))?;
+        match wanted {
+            Types::INTEGER | Types::NUMBER => {
+                let divides = |of| writes.multiple_of.as_ref().is_some_and(|step| is_multiple(step, of));
+                require(
+                    reads.multiple_of.as_ref().is_none_or(divides),
+                    "MULTIPLE_OF_CHANGED",
+                    "multipleOf",
+                )
             }
+            Types::STRING => {
+                let [wanted, written] = [reader, writer].map(|it| Some(&it.schema.patterns[it.node().pattern?].text));
+                require(wanted.is_none() || wanted == written, "PATTERN_CHANGED", "pattern")
+            }
+            Types::ARRAY => self.items(reader, writer),
+            Types::OBJECT => {
+                self.properties(reader, writer)?;
+                self.dependencies(reader, writer)?;
+                let rest = [reads, writes].map(|it| it.object.rest.or(it.object.unevaluated));
+                self.rest(
+                    reader,
+                    writer,
+                    rest,
+                    "ADDITIONAL_PROPERTIES_NARROWED",
+                    "additionalProperties",
+                )
+            }
+            _ => Ok(()),
         }
-        let Some((wanted, count)) = reads.contains else {
-            return Ok(());
-        };
-        let written = writes.contains.filter(|(_, written)| count.includes(*written));
-        as_wide(written.is_some(), "CONTAINS_NARROWED", "contains")?;
-        let (wanted, written) = (reader.to(wanted), writer.to(written.unwrap_or_default().0));
-        self.takes(wanted, written)?;
-        count.most.map_or(Ok(()), |_| self.takes(written, wanted))
     }
 
-    fn object(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
-        let (reads, writes) = (&reader.node().object, &writer.node().object);
-        counts(reads.count, writes.count, "Properties")?;
-        self.budget
-            .spend((reads.required.len() + writes.required.len()) as u64)?;
-        let has_default = |name: &&String| {
-            reads
-                .properties
-                .get(*name)
-                .is_some_and(|id| reader.to(*id).node().has_default)
-        };
-        if let Some(name) = reads
-            .required
-            .difference(&writes.required)
-            .find(|name| !has_default(name))
-        {
-            let reason = "the reader requires it and has no default, but the writer may omit it";
-            return Err(narrower("REQUIRED_ATTRIBUTE_ADDED", reason).inside(name));
+    fn items(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+        let (reads, writes) = (&reader.node().list, &writer.node().list);
+        require(
+            writes.is_unique || !reads.is_unique,
+            "UNIQUE_ITEMS_ADDED",
+            "uniqueItems",
+        )?;
+        let rest = [reads, writes].map(|list| list.rest.or(list.unevaluated));
+        for position in 0..reads.first.len().max(writes.first.len()) {
+            let [wanted, written] = [(reads, rest[0]), (writes, rest[1])].map(|(list, rest)| {
+                // `items` for all elements says nothing about the positions of a tuple.
+                let rest = rest.filter(|id| !list.first.is_empty() || *id == NEVER);
+                list.first.get(position).copied().or(rest).unwrap_or(ANY)
+            });
+            let outcome = self.reads(reader.to(wanted), writer.to(written));
+            outcome.map_err(|it| it.inside(&position.to_string()).inside("items"))?;
         }
-        let [wanted, written] = [reads, writes].map(|object| object.names.unwrap_or(ANY));
-        let names = self.takes_of(reader.to(wanted), writer.to(written), Types::STRING);
-        names.map_err(|it| it.inside("propertyNames"))?;
-        for (name, wanted) in &reads.dependent {
-            self.budget.spend(writes.dependent.len() as u64)?;
-            let written = writes.dependent.iter().filter(|(of, _)| of == name).map(|(_, id)| *id);
-            let shown = self.takes_some(reader.to(*wanted), writer, written.collect(), Types::OBJECT);
-            shown.map_err(|it| it.inside(name).inside("dependencies"))?;
+        let is_comparable = reads.first.is_empty() == writes.first.is_empty() || rest[1] == Some(NEVER);
+        let rest = [rest[0], rest[1].filter(|_| is_comparable)];
+        self.rest(reader, writer, rest, "ADDITIONAL_ITEMS_NARROWED", "items")
+    }
+
+    /// Compares the schemas for unlisted items or properties.
+    fn rest(
+        &mut self,
+        reader: View<'_>,
+        writer: View<'_>,
+        rest: [Option<Id>; 2],
+        kind: &str,
+        keyword: &str,
+    ) -> Result<()> {
+        match rest.map(|id| id.unwrap_or(ANY)) {
+            [ANY, _] | [_, NEVER] => Ok(()),
+            [NEVER, _] | [_, ANY] => require(false, kind, keyword),
+            [wanted, written] => self
+                .reads(reader.to(wanted), writer.to(written))
+                .map_err(|it| it.inside(keyword)),
+        }
+    }
+
+    fn properties(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+        let (reads, writes) = (&reader.node().object, &writer.node().object);
+        for name in BTreeSet::from_iter(reads.properties.keys().chain(writes.properties.keys())) {
+            self.budget.spend_on(name.len())?;
+            let (wanted, written) = (self.property(reader, name)?, self.property(writer, name)?);
+            let is_new = !writes.properties.contains_key(name);
+            let is_required = reads.required.contains(name)
+                && reads.properties.contains_key(name)
+                && if is_new {
+                    written != ANY
+                } else {
+                    !writes.required.contains(name)
+                };
+            let outcome = match (wanted, written) {
+                _ if is_required && !reader.to(wanted).node().has_default => Err(incompatible(
+                    "REQUIRED_ATTRIBUTE_ADDED",
+                    "the reader requires it and has no default, but the writer may omit it",
+                )),
+                (_, NEVER) => Ok(()),
+                (NEVER, _) => Err(incompatible(
+                    "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+                    "the writer may have this property, but the reader does not allow it",
+                )),
+                (_, ANY) if is_new && !reader.to(wanted).is_empty() => Err(incompatible(
+                    "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+                    "the writer allows any value under this name: properties can be added only if additionalProperties was false",
+                )),
+                _ => self.reads(reader.to(wanted), writer.to(written)),
+            };
+            outcome.map_err(|it| it.inside(name))?;
         }
         Ok(())
     }
 
-    fn properties(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
-        let (reads, writes) = (&reader.node().object, &writer.node().object);
-        if reads.properties.is_empty() && reads.by_pattern.is_empty() && reads.rest.is_none() {
-            return Ok(());
+    /// The schema of a property. An object with `patternProperties` counts as closed to other names.
+    fn property(&mut self, of: View<'_>, name: &str) -> Result<Id> {
+        let object = &of.node().object;
+        if let Some(id) = object.properties.get(name) {
+            return Ok(*id);
         }
-        let only_written = writes
-            .properties
-            .keys()
-            .filter(|name| !reads.properties.contains_key(*name));
-        for name in reads.properties.keys().chain(only_written) {
-            self.budget.spend_on(name.len())?;
-            let written = self.checker(writer).schemas_of(writes, name)?;
-            let is_open = written.iter().all(|id| *id == ANY);
-            for wanted in self.checker(reader).schemas_of(reads, name)? {
-                let shown = self.takes_some(reader.to(wanted), writer, written.clone(), Types::default());
-                is_so(&shown)?;
-                shown.map_err(|error| explained(wanted, is_open).unwrap_or(error).inside(name))?;
+        for (pattern, id) in &object.by_pattern {
+            if of.schema.patterns[*pattern].matches(name, self.budget)? {
+                return Ok(*id);
             }
         }
-        // What no side has a name for.
-        let rest = writes.rest.unwrap_or(ANY);
-        let patterns = |at: NodeRef<'_>| {
-            let by_pattern = at.node().object.by_pattern.iter();
-            Vec::from_iter(by_pattern.map(|it| (at.pattern(it.0).to_owned(), it.1)))
-        };
-        let (wanted, written) = (patterns(reader), patterns(writer));
-        self.budget.spend(((wanted.len() + 1) * (written.len() + 1)) as u64)?;
-        for (pattern, id) in &wanted {
-            let shown = match written.iter().find(|(same, _)| same == pattern) {
-                Some((_, same)) => self.takes(reader.to(*id), writer.to(*same)),
-                None => self.takes_all(reader.to(*id), writer, written.iter().map(|it| it.1).chain([rest])),
+        let rest = object.rest.or(object.unevaluated).filter(|id| *id != ANY);
+        Ok(rest.unwrap_or(if object.by_pattern.is_empty() { ANY } else { NEVER }))
+    }
+
+    fn dependencies(&mut self, reader: View<'_>, writer: View<'_>) -> Result<()> {
+        let written = &writer.node().object.dependent;
+        for (name, wanted) in &reader.node().object.dependent {
+            self.budget.spend(written.len() as u64)?;
+            // A list of names is a node that has `required` and no parts.
+            let is_list = |it: View<'_>| it.is_empty() && !it.node().object.required.is_empty();
+            let wanted = reader.to(*wanted);
+            let mut same = written
+                .iter()
+                .filter(|(of, _)| of == name)
+                .map(|(_, id)| writer.to(*id));
+            let outcome = match same.find(|it| is_list(*it) == is_list(wanted)) {
+                Some(written) if is_list(wanted) => {
+                    let [wanted, written] = [wanted, written].map(|it| &it.node().object.required);
+                    self.budget.spend(wanted.len() as u64)?;
+                    require(wanted.is_subset(written), "DEPENDENCY_ARRAY_EXTENDED", "dependency")
+                }
+                Some(written) => self.reads(wanted, written),
+                None => require(false, "DEPENDENCY_ADDED", "dependency"),
             };
-            shown.map_err(|it| it.inside(pattern))?;
+            outcome.map_err(|it| it.inside(name).inside("dependencies"))?;
         }
-        let others = written
-            .iter()
-            .filter(|(pattern, _)| !wanted.iter().any(|(same, _)| same == pattern));
-        let shown = self.takes_all(
-            reader.to(reads.rest.unwrap_or(ANY)),
-            writer,
-            others.map(|it| it.1).chain([rest]),
-        );
-        as_wide(is_so(&shown)?, "ADDITIONAL_PROPERTIES_NARROWED", "additionalProperties")
+        Ok(())
     }
-
-    /// The writer's value is of all these: it is enough that those of one are taken.
-    fn takes_some(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, mut ids: Vec<Id>, types: Types) -> Result<()> {
-        let mut shown = self.takes_of(reader, writer.to(ids.pop().unwrap_or(ANY)), types);
-        while let Some(id) = ids.pop()
-            && !is_so(&shown)?
-        {
-            shown = self.takes_of(reader, writer.to(id), types);
-        }
-        shown
-    }
-
-    fn takes_all(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, mut ids: impl Iterator<Item = Id>) -> Result<()> {
-        ids.try_for_each(|id| self.takes(reader, writer.to(id)))
-    }
-}
-
-/// The two surprises of JSON Schema's evolution, in words of their own.
-fn explained(wanted: Id, is_open: bool) -> Option<ValidationError> {
-    if wanted == NEVER {
-        let reason = "the writer may have this property, but the reader does not allow it";
-        return Some(narrower("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", reason));
-    }
-    let reason =
-        "the writer allows any value under this name: properties can be added only if additionalProperties was false";
-    is_open.then(|| narrower("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", reason))
-}
-
-/// Compares the keywords `min{name}` and `max{name}`.
-fn counts(reads: Count, writes: Count, name: &str) -> Result<()> {
-    if reads.includes(writes) {
-        return Ok(());
-    }
-    let kind = format!("{}_NARROWED", name.to_uppercase());
-    as_wide(false, &kind, &format!("min{name} or max{name}"))
-}
-
-fn numbers(reads: &Node, writes: &Node, types: Types) -> Result<()> {
-    let has_minimum = includes(&reads.minimum, &writes.minimum, Ordering::Greater);
-    as_wide(has_minimum, "MINIMUM_INCREASED", "minimum")?;
-    let has_maximum = includes(&reads.maximum, &writes.maximum, Ordering::Less);
-    as_wide(has_maximum, "MAXIMUM_DECREASED", "maximum")?;
-    let whole = (types.and(Types::NUMBER) == Types::INTEGER).then(|| 1.into());
-    let mut steps = writes.multiple_of.iter().chain(&whole);
-    let divides = |of| steps.any(|step| is_multiple(step, of));
-    let is_divisor = reads.multiple_of.as_ref().is_none_or(divides);
-    as_wide(is_divisor, "MULTIPLE_OF_CHANGED", "multipleOf")
-}
-
-fn includes(wanted: &Option<Bound>, written: &Option<Bound>, inwards: Ordering) -> bool {
-    let Some(wanted) = wanted else { return true };
-    written
-        .as_ref()
-        .is_some_and(|written| match order(&written.at, &wanted.at) {
-            Ordering::Equal => written.is_exclusive || !wanted.is_exclusive,
-            side => side == inwards,
-        })
-}
-
-pub(super) fn as_wide(is_so: bool, kind: &str, keyword: &str) -> Result<()> {
-    let reason = format_args!("the reader's {keyword} may reject what the writer allows");
-    is_so.then_some(()).ok_or_else(|| narrower(kind, reason))
 }

@@ -1,8 +1,9 @@
-//! Normalizes the text of a schema. Unlike Avro's canonical form, it keeps defaults, docs and logical types.
+//! The text that release 0.1 stored for a schema. It distinguishes more spellings than the [canonical](super::canonical) text, so
+//! it decides between stored versions that are equivalent.
 
 use serde_json::{Map, Value};
 
-use super::{qualified, split};
+use super::{is_primitive, qualified, split};
 use crate::json_writer::JsonWriter;
 
 /// What comes first in a type, and in a field. The rest is sorted.
@@ -19,7 +20,7 @@ pub(super) fn of(json: &Value) -> String {
 fn write(json: &Value, namespace: &str, out: &mut JsonWriter) {
     match json {
         Value::String(name) => match split(name) {
-            (own, short) if own == namespace && !is_word(short) => out.string(short),
+            (own, short) if own == namespace && !is_primitive(short) => out.string(short),
             _ => out.string(name),
         },
         Value::Array(branches) => {
@@ -34,11 +35,6 @@ fn write(json: &Value, namespace: &str, out: &mut JsonWriter) {
         Value::Object(object) => write_type(object, namespace, out),
         other => out.raw(other),
     }
-}
-
-/// Whether it would be taken for something else without its namespace.
-fn is_word(name: &str) -> bool {
-    ["null", "boolean", "int", "long", "float", "double", "bytes", "string"].contains(&name)
 }
 
 fn write_type(object: &Map<String, Value>, around: &str, out: &mut JsonWriter) {

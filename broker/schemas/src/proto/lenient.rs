@@ -1,0 +1,83 @@
+//! Compiles files that Confluent's registry accepts and `protoc` does not, such as those of Kafka Connect's converter.
+//!
+//! The compiler gets a repaired copy: well-known files are imported where they are used, repeated and missing imports are removed,
+//! hyphens in packages become underscores, and undefined custom options are removed. The stored text keeps all of these.
+
+use std::collections::{BTreeSet, HashSet};
+
+use prost_reflect::FileDescriptor;
+
+use super::syntax::{self, Element, Kind};
+use super::{canonical, compile, rewrite, well_known};
+use crate::Source;
+
+/// `refusal`: the compiler's error for the file as it is.
+pub(super) fn compile(text: &str, sources: &[Source<'_>], refusal: String) -> Result<FileDescriptor, String> {
+    let attempt = |keeps_options| {
+        let own = repaired(text, sources, keeps_options)?;
+        let texts: Vec<_> = sources
+            .iter()
+            .map(|it| repaired(it.text, sources, keeps_options))
+            .collect();
+        let others = sources.iter().zip(&texts).map(|(source, text)| Source {
+            text: text.as_deref().unwrap_or(source.text),
+            ..*source
+        });
+        Some(compile::text(&own, &others.collect::<Vec<_>>()))
+    };
+    match attempt(true).filter(Result::is_ok).or_else(|| attempt(false)) {
+        Some(Ok(file)) => Ok(file),
+        // Lines and columns of the copy would mislead.
+        Some(Err(error)) => match error.trim_start_matches(|it: char| it.is_ascii_digit() || ": ".contains(it)) {
+            reason if refusal.ends_with(reason) || refusal.ends_with(compile::NOT_FETCHED) => Err(refusal),
+            reason => Err(reason.to_owned()),
+        },
+        None => Err(refusal),
+    }
+}
+
+fn repaired(text: &str, sources: &[Source<'_>], keeps_options: bool) -> Option<String> {
+    let mut file = syntax::parse(text)?;
+    let (mut needed, mut imported) = (BTreeSet::new(), HashSet::new());
+    let package = file.children.iter().find(|it| it.kind == Kind::Package);
+    let own = package.map(|it| it.name.clone()).unwrap_or_default();
+    let is_new = file
+        .children
+        .iter()
+        .any(|it| it.kind == Kind::Syntax && it.name == "proto3");
+    file.each(&mut |element| {
+        // Normalizing sorts negative values before the zero that `proto3` wants first.
+        if is_new && element.kind == Kind::Enum {
+            element.children.sort_by_key(|it| it.number != 0);
+        }
+        element
+            .options
+            .retain(|it| keeps_options || !rewrite::is_foreign(it) && element.kind != Kind::Extensions);
+        if element.kind == Kind::Package {
+            element.name = element.name.replace('-', "_");
+        }
+        let options = element
+            .options
+            .iter_mut()
+            .filter(|it| it.is_custom)
+            .map(|it| &mut it.name);
+        for name in options.chain(&mut element.types) {
+            *name = name.replace('-', "_");
+            let known = well_known::defining(name.trim_start_matches('.'));
+            if let Some(known) = known.filter(|it| it.package_name() != own) {
+                needed.insert(known.name().to_owned());
+                // In a package such as `io.confluent.shop`, the relative name would resolve within `io`.
+                *name = format!(".{}", name.trim_start_matches('.'));
+            }
+        }
+    });
+    let exists = |name: &str| sources.iter().any(|it| it.name == name) || well_known::exists(name);
+    file.children.extend(needed.into_iter().map(|name| Element {
+        kind: Kind::Import,
+        name,
+        ..Element::default()
+    }));
+    file.children
+        .retain(|it| it.kind != Kind::Import || exists(&it.name) && imported.insert(it.name.clone()));
+    Some(canonical::in_order(&file))
+}
