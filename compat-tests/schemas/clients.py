@@ -118,7 +118,7 @@ def protobuf(broker: Broker) -> str:
     ways = [{}, {"auto.register.schemas": False}, {"auto.register.schemas": False, "use.latest.version": True}]
     assert len({ProtobufSerializer(type(_order()), _client(broker), way)(_order(), _of("py-protobuf")) for way in ways}) == 1
     text = _client(broker).get_latest_version("py-protobuf-value").schema.schema_str or ""
-    assert "repeated .shop.Order.CountsEntry counts = 4;" in text and "option map_entry = true;" in text, text
+    assert "map<string, sint32> counts = 4;" in text, text
     return f"kept as a .proto of {len(text)} bytes"
 
 

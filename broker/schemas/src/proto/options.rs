@@ -95,7 +95,7 @@ fn aggregate(message: &DynamicMessage) -> String {
 }
 
 /// The name that a field has in JSON unless it says another.
-pub(super) fn camel_case(name: &str) -> String {
+fn camel_case(name: &str) -> String {
     let mut words = name.split('_');
     let mut whole = words.next().unwrap_or_default().to_owned();
     for mut letters in words.map(str::chars) {

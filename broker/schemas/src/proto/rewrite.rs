@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, HashSet};
 use prost_reflect::DescriptorPool;
 
 use super::canonical::{by_key, elements};
-use super::options::camel_case;
 use super::syntax::{Element, Kind, Range, Setting, Value, integer};
 
 /// Moves `default` and `json_name` after the other options of a field, and drops weak imports.
@@ -34,7 +33,7 @@ pub(super) fn is_foreign(option: &Setting) -> bool {
     option.is_custom && !option.name.trim_start_matches('.').starts_with("confluent.")
 }
 
-/// For a file printed from a descriptor: declares the entry of each map, because the client counts it in message indexes.
+/// For a file printed from a descriptor. Maps stay maps, unlike in Confluent's registry: Go's client rejects declared entries.
 pub(super) fn from_descriptor(file: &mut Element) {
     file.each(&mut |element| {
         element.ranges.iter_mut().for_each(shorten);
@@ -42,45 +41,6 @@ pub(super) fn from_descriptor(file: &mut Element) {
             option.name = option.name.trim_start_matches('.').to_owned();
         }
     });
-    let is_old = !file
-        .children
-        .iter()
-        .any(|it| it.kind == Kind::Syntax && it.name == "proto3");
-    let scope = package(file);
-    declare_entries(file, &scope, if is_old { "optional" } else { "" });
-}
-
-fn declare_entries(block: &mut Element, scope: &str, label: &str) {
-    for mut child in std::mem::take(&mut block.children) {
-        let inner = within(scope, &child);
-        declare_entries(&mut child, &inner, label);
-        if child.kind == Kind::Field && child.types.len() == 2 {
-            let name = camel_case(&format!("_{}_entry", child.name));
-            let types = std::mem::replace(&mut child.types, vec![format!("{scope}.{name}")]);
-            let field = |((name, number), of): ((&str, i64), String)| Element {
-                kind: Kind::Field,
-                label: label.to_owned(),
-                name: name.to_owned(),
-                types: vec![of],
-                number,
-                ..Element::default()
-            };
-            "repeated".clone_into(&mut child.label);
-            block.children.push(Element {
-                kind: Kind::Message,
-                name,
-                options: vec![Setting {
-                    name: "map_entry".to_owned(),
-                    is_custom: false,
-                    path: Vec::new(),
-                    value: Value::Word("true".to_owned()),
-                }],
-                children: [("key", 1), ("value", 2)].into_iter().zip(types).map(field).collect(),
-                ..Element::default()
-            });
-        }
-        block.children.push(child);
-    }
 }
 
 /// Qualifies names, merges options, and sorts everything whose order has no meaning. `pool` has the compiled file.

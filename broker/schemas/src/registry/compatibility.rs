@@ -66,8 +66,9 @@ impl Context<'_> {
 
     fn verdict<'v>(&self, subject: &str, earlier: impl Iterator<Item = (i32, &'v Version)>) -> Outcome {
         let submitted = Submission::of(self, subject)?;
-        if submitted.find(self, self.state.versions(subject, false)).is_none() {
-            submitted.check_flaws(self, subject)?;
+        if let Err(flaw) = submitted.check_flaws(self, subject) {
+            // Registering an existing version again succeeds.
+            submitted.find(self, self.state.versions(subject, false)).ok_or(flaw)?;
         }
         let messages = self.conflicts(subject, &submitted.schema, earlier);
         match self.request.says("verbose") {
