@@ -199,7 +199,8 @@ with recursive y as (select * from c), c as (select 1) select * from y --> refus
 select x, max(x) over w, min(x) over w, max(x) over (order by y) from (values ('-Infinity'::float8, 1), ('NaN', 2), (1, 3), ('Infinity', 4), (null, 5)) v (x, y) window w as (order by y rows 1 preceding)
 select key, count(*) over (order by qty range between 9223372036854775807 preceding and 9223372036854775807 following) from a
 select x, count(*) over (order by x range between '1 day' preceding and '1 day' following) from (values ('infinity'::timestamp), (null)) v (x)
-select 'x' k, 1, count(*) from c group by rollup (1)
+select 'x' k, 1, count(*) from c group by rollup (1) --> refused
+select 'x' k, ok, count(*) from c group by 1, rollup (ok)
 select -qty as "Qty" from c order by qty
 select distinct on (id) qty as "ID" from c order by id, key
 select "Qty" / 2 as qty, count(*) from (select qty "Qty" from a) x group by qty

@@ -4,11 +4,10 @@ use datafusion::logical_expr::JoinType;
 use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr};
 use values::{Type, Value};
 
-use super::coerce::or_text;
 use super::expression::require_single_row;
 use super::names::normalized;
 use super::scope::{Named, find};
-use super::{Binder, invalid, unsupported};
+use super::{Binder, invalid, reject, unsupported};
 use crate::tree::{Column, Kind, Op, Relation, Scalar};
 use crate::{Fault, Result};
 
@@ -126,17 +125,13 @@ impl Binder<'_> {
         mut grouping: Grouping,
         scalars: &mut [&mut Scalar],
     ) -> Result<Relation> {
+        // Its uses, which are NULL in the other sets, cannot be told from equal constants.
+        let is_partial = |at: &usize| !grouping.sets.iter().all(|set| set.contains(at));
+        let has_constant = (0..grouping.keys.len())
+            .filter(is_partial)
+            .any(|at| grouping.keys[at].1.value().is_some());
+        reject([(has_constant, "a constant key in only some grouping sets")])?;
         for scalar in scalars {
-            // A constant key is NULL in the sets that lack it.
-            let is_same =
-                |key: &Scalar| key.value().is_some() && key.value() == scalar.value() && key.of == or_text(scalar.of);
-            if let Some((column, _)) = grouping
-                .keys
-                .iter()
-                .find(|(_, key)| grouping.sets.len() > 1 && scalar.of != Type::Bool && is_same(key))
-            {
-                **scalar = column.read();
-            }
             self.over_groups(scalar, &input, &mut grouping)?;
         }
         let Grouping {

@@ -6,23 +6,24 @@ use crate::tree::{Column, Comparison, Kind, Mode, Op, Relation, Scalar};
 
 /// The right side, kind and condition of the join that filters `input` as this condition does.
 pub(super) fn of(condition: &Scalar, input: &Relation) -> Option<(Relation, JoinType, Scalar)> {
-    let (kind, subquery, value) = match (&condition.kind, &condition.operands[..]) {
-        (Kind::Not, [operand]) => (JoinType::LeftAnti, operand, None),
-        (Kind::In(_), [value, array]) => (JoinType::LeftSemi, array, Some(value)),
-        _ => (JoinType::LeftSemi, condition, None),
+    let (kind, mode, subquery, values) = match (&condition.kind, &condition.operands[..]) {
+        (Kind::Not, [operand]) => (JoinType::LeftAnti, Mode::Exists, operand, &[][..]),
+        (Kind::In(_), [values @ .., array]) => (JoinType::LeftSemi, Mode::Array, array, values),
+        (Kind::InRows(_), [values @ .., rows]) => (JoinType::LeftSemi, Mode::Rows, rows, values),
+        _ => (JoinType::LeftSemi, Mode::Exists, condition, &[][..]),
     };
     let Kind::Subquery(subquery) = &subquery.kind else {
         return None;
     };
     let is_joined = |scalar: &Scalar| scalar.columns().iter().any(|id| input.has(*id));
     let is_correlated = |relation: &Relation| relation.outer_columns().keys().any(|id| input.has(*id));
-    if subquery.mode != if value.is_some() { Mode::Array } else { Mode::Exists } || subquery.is_volatile {
+    if subquery.mode != mode || subquery.is_volatile {
         return None;
     }
-    // Skips projections, and keeps what they compute for the compared column.
+    // Skips projections, and keeps what they compute for the compared columns.
     let (mut relation, mut compared) = (
         &subquery.relation,
-        subquery.relation.columns.first().map(|it| it.read()),
+        subquery.relation.columns.iter().map(|it| it.read()).collect::<Vec<_>>(),
     );
     while matches!(relation.op, Op::Project) {
         compared
@@ -37,7 +38,8 @@ pub(super) fn of(condition: &Scalar, input: &Relation) -> Option<(Relation, Join
         (on, right) = (correlated, relation.inputs[0].clone().filter(Scalar::all(others)));
     }
     on.extend(
-        value
+        values
+            .iter()
             .zip(compared)
             .map(|(value, compared)| Scalar::test(Kind::Compare(Comparison::Equal), [value.clone(), compared])),
     );

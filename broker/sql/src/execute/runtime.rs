@@ -8,6 +8,8 @@ use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder};
+use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
+use datafusion::optimizer::{Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
@@ -46,6 +48,10 @@ impl Runtime {
     ) -> Arc<Self> {
         let memory = MemoryConsumer::new("Values").register(&environment.memory_pool);
         let mut rules = PhysicalOptimizer::new().rules;
+        // These two substitute projections into conditions, even pinned ones, which can take exponential time.
+        let mut logical_rules = Optimizer::new().rules;
+        logical_rules.retain(|rule| rule.name() != EliminateOuterJoin::new().name());
+        rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
         rules.insert(0, Arc::new(in_order::KeepOrder));
         // Scans decode on all threads. A single stream after them keeps a topic's order.
         let config = SessionConfig::new().with_target_partitions(1);
@@ -54,7 +60,10 @@ impl Runtime {
             .with_runtime_env(environment);
         Arc::new(Runtime {
             session,
-            state: state.with_physical_optimizer_rules(rules).build(),
+            state: state
+                .with_optimizer_rules(logical_rules)
+                .with_physical_optimizer_rules(rules)
+                .build(),
             awaited,
             deadline,
             memory,

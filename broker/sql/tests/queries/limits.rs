@@ -159,7 +159,7 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
         ),
         ("select generate_series(1, 9000000)", Fault::Memory),
         (
-            "select repeat('x', 400000) from generate_series(1, 200) g order by g limit 1",
+            "select count(s) from (select lag(repeat('x', 400000)) over () s from generate_series(1, 200)) q",
             Fault::Memory,
         ),
         (
