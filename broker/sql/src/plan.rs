@@ -26,6 +26,10 @@ pub(crate) async fn prepare(job: &Job) -> Result<(Bound, Arc<Runtime>)> {
     mentions.literals.extend(texts.map(str::to_owned));
     let now = now();
     let catalog = Catalog::new(job.source.clone(), job.shared.shapes.clone(), job.settings.clone(), now);
+    // Functions cannot wait for I/O.
+    if job.query.has_word("has_column_privilege") {
+        catalog.columns(&mentions.literals).await?;
+    }
     let session = Session {
         zone: job.settings.zone(),
         now: job.settings.transaction_start.unwrap_or(now),

@@ -135,6 +135,10 @@ impl Query {
         })
     }
 
+    pub(crate) fn has_word(&self, wanted: &str) -> bool {
+        self.tokens.iter().any(|it| is(&it.token, wanted))
+    }
+
     /// How many parameters it has.
     pub(crate) fn parameters(&self) -> usize {
         let places = self.tokens.iter().filter_map(|it| parameter(&it.token));
@@ -220,13 +224,16 @@ fn plain(all: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     while let [first, behind @ ..] = rest {
         rest = match behind {
             [open, operator, close, behind @ ..]
-                if is(&first.token, "operator") && open.token == Token::LParen && close.token == Token::RParen =>
+                if is(&first.token, "operator")
+                    && open.token == Token::LParen
+                    && close.token == Token::RParen
+                    && !is_arithmetic(&operator.token) =>
             {
                 plain.push((*operator).clone());
                 behind
             }
             [name, behind @ ..]
-                if is(&first.token, "collate") && (is(&name.token, "default") || is(&name.token, "c")) =>
+                if is(&first.token, "collate") && ["default", "c", "posix"].iter().any(|it| is(&name.token, it)) =>
             {
                 behind
             }
@@ -242,6 +249,14 @@ fn plain(all: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
         };
     }
     plain
+}
+
+/// These bind more tightly without `OPERATOR(…)`, so that it cannot be removed.
+fn is_arithmetic(operator: &Token) -> bool {
+    matches!(
+        operator,
+        Token::Plus | Token::Minus | Token::Mul | Token::Div | Token::Mod | Token::Caret
+    )
 }
 
 /// Which parameter a token is, from 0 on.

@@ -69,6 +69,9 @@ static OBJECTS: &[Function] = &[
     Function::new("pg_get_serial_sequence", &[Text, Text], Text, |it, call| catalog(call).oid(RegClass, it[0].text()).map(|_| Value::Null)),
     Function::new("pg_get_viewdef", &[Oid], Text, view_definition),
     Function::new("pg_get_viewdef", &[Oid, Bool], Text, view_definition),
+    // Every access control list in the catalogs is NULL.
+    Function::new("aclexplode", &[Array(&Text)], Record, |_, _| Err(Error::unsupported("the type aclitem")))
+        .set(&[("grantor", Oid), ("grantee", Oid), ("privilege_type", Text), ("is_grantable", Bool)]),
     Function::new("pg_get_keywords", &[], Record, list_keywords)
         .set(&[("word", Text), ("catcode", Char), ("barelabel", Bool), ("catdesc", Text), ("baredesc", Text)]),
     Function::new("pg_char_to_encoding", &[Name], Int4, |it, _| match it[0].text().eq_ignore_ascii_case("UTF8") {

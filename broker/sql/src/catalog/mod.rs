@@ -49,9 +49,11 @@ pub(crate) struct Catalog {
     /// When the query began, as a `timestamptz`.
     started: i64,
     classes: OnceLock<Classes>,
-    /// The columns of each class.
-    columns: OnceCell<Vec<Vec<Attribute>>>,
+    columns: OnceCell<Columns>,
 }
+
+/// The columns of each class, in the order of [`Classes::all`].
+pub(crate) struct Columns(Vec<Vec<Attribute>>);
 
 /// A row of `pg_class`.
 struct Class {
@@ -98,7 +100,7 @@ impl Catalog {
             return Ok(None);
         };
         let columns = match tables::lists_columns(layout) {
-            true => self.columns.get_or_try_init(|| self.sample(literals)).await?.as_slice(),
+            true => self.columns(literals).await?.0.as_slice(),
             false => &[],
         };
         let rows = tables::rows(layout, self, columns);
@@ -115,6 +117,10 @@ impl Catalog {
             provider: arrays::table(&columns, &rows)?,
             columns,
         }))
+    }
+
+    pub(crate) async fn columns(&self, literals: &HashSet<String>) -> Result<&Columns> {
+        self.columns.get_or_try_init(|| self.sample(literals)).await
     }
 
     /// A topic's OID is a hash of its name, so that it is the same for every query and node.
@@ -151,7 +157,7 @@ impl Catalog {
     }
 
     /// The columns of each class. Topics that the query names are sampled anew.
-    async fn sample(&self, literals: &HashSet<String>) -> Result<Vec<Vec<Attribute>>> {
+    async fn sample(&self, literals: &HashSet<String>) -> Result<Columns> {
         let mut all = Vec::new();
         for class in &self.classes().all {
             let topic = match &class.content {
@@ -181,7 +187,7 @@ impl Catalog {
                 });
             all.push(columns.collect());
         }
-        Ok(all)
+        Ok(Columns(all))
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) fn functions() -> impl Iterator<Item = Function> {
     let all: [(&str, &[&[Type]], Body); 6] = [
         ("has_table_privilege", ON_OBJECT, |it, call| on_table(it, 2, TABLE_PRIVILEGES, call)),
         ("has_any_column_privilege", ON_OBJECT, |it, call| on_table(it, 2, COLUMN_PRIVILEGES, call)),
-        ("has_column_privilege", ON_COLUMN, |it, call| on_table(it, 3, COLUMN_PRIVILEGES, call)),
+        ("has_column_privilege", ON_COLUMN, on_column),
         ("has_schema_privilege", ON_OBJECT, on_schema),
         ("has_database_privilege", ON_OBJECT, on_database),
         ("pg_has_role", ON_ROLE, on_role),
@@ -42,6 +42,33 @@ fn on_table(arguments: &[Value], count: usize, known: &str, call: &Call<'_>) -> 
     let is_asked = asks_for(arguments, &["select"], known)?;
     let class = catalog.classes().with_oid(oid);
     Ok(class.map(|class| is_asked && catalog.may_read(class)).into())
+}
+
+fn on_column(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
+    let (catalog, granted) = (catalog(call), on_table(arguments, 3, COLUMN_PRIVILEGES, call)?);
+    let (oid, classes) = (
+        oid_of(catalog, RegClass, object(catalog, arguments, 3)?)?,
+        catalog.classes(),
+    );
+    let Some(at) = classes
+        .by_oid
+        .get(&oid)
+        .filter(|at| catalog.may_read(&classes.all[**at]))
+    else {
+        return Ok(granted);
+    };
+    let columns = &catalog
+        .columns
+        .get()
+        .expect("sampled for a query that names this function")
+        .0[*at];
+    match &arguments[arguments.len() - 2] {
+        Value::Text(name) if !columns.iter().any(|column| column.name == *name) => {
+            Err(Error::new("42703", format!("column \"{name}\" does not exist")))
+        }
+        Value::Int(number) if !(1..=columns.len() as i64).contains(number) => Ok(Value::Null),
+        _ => Ok(granted),
+    }
 }
 
 fn on_schema(arguments: &[Value], call: &Call<'_>) -> Result<Value> {
