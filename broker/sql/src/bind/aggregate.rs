@@ -51,13 +51,10 @@ impl Binder<'_> {
         let FunctionArguments::List(list) = &function.args else {
             return Err(unsupported(function));
         };
+        let takes_treatment = function.null_treatment.is_none() || name.ends_with("t_value");
         let order = match &list.clauses[..] {
-            [] if function.null_treatment.is_none() => &function.within_group,
-            [FunctionArgumentClause::OrderBy(keys)]
-                if function.within_group.is_empty() && function.null_treatment.is_none() =>
-            {
-                keys
-            }
+            [] if takes_treatment => &function.within_group,
+            [FunctionArgumentClause::OrderBy(keys)] if function.within_group.is_empty() && takes_treatment => keys,
             _ => return Err(unsupported(function)),
         };
         let (mut keys, mut directions) = self.sort_keys(order)?;
@@ -97,7 +94,10 @@ impl Binder<'_> {
                 .and_then(|filter| self.boolean(filter, "FILTER"))?,
             None => Scalar::truth(true),
         };
-        if let ("any_value", [value]) = (name, &arguments[..]) {
+        if let (true, [value]) = (
+            name == "any_value" || function.null_treatment == Some(ast::NullTreatment::IgnoreNulls),
+            &arguments[..],
+        ) {
             filter = Scalar::all([
                 filter,
                 Scalar::test(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),

@@ -87,6 +87,13 @@ impl Binder<'_> {
     }
 
     pub(super) fn row_operator(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Scalar> {
+        if let ([left], [right]) = (&left[..], &right[..])
+            && [left, right]
+                .iter()
+                .all(|it| matches!(&it.kind, Kind::Record(names) if names == &["f1"]))
+        {
+            return self.operator(symbol, left.operands[0].clone(), right.operands[0].clone());
+        }
         let comparison = Comparison::of(symbol).filter(|_| left.len() > 1 && right.len() > 1);
         let Some(comparison) = comparison else {
             if symbol == "OVERLAPS" {

@@ -87,7 +87,7 @@ impl Binder<'_> {
         for (_, rule) in rules.into_iter().filter(|(applies, _)| *applies) {
             let relaxed = |it: &Scalar| {
                 rule.iter()
-                    .find(|(from, _)| *from == it.of && self.is_inferred(it))
+                    .find(|(from, _)| *from == it.of && (is_json || self.is_inferred(it)))
                     .map_or(it.of, |(_, to)| *to)
             };
             // One operand, then all.
@@ -164,6 +164,7 @@ impl Binder<'_> {
 
     pub(super) fn try_cast(&mut self, value: &Expr, to: Type) -> Result<Scalar> {
         let value = self.expression(value).and_then(|value| self.typed(value))?;
+        let value = self.inferred_cast(value, to)?;
         Ok(self.make(to, Kind::TryCast, [value]))
     }
 
@@ -184,7 +185,7 @@ impl Binder<'_> {
                 );
                 return Ok(Some(self.make(of, Kind::Case, operands)));
             }
-            ("date_bin", [stride, time]) => {
+            ("date_bin", [stride, time, origin @ ..]) if origin.len() < 2 => {
                 let stride = self.convert(stride.clone(), Type::Interval)?;
                 if !matches!(stride.value(), Some(Value::Interval(stride)) if stride.months != 0) {
                     let epoch = Scalar::constant(
@@ -195,9 +196,15 @@ impl Binder<'_> {
                         },
                         0,
                     );
-                    return self.call(name, vec![stride, time.clone(), epoch]).map(Some);
+                    return self
+                        .call(
+                            name,
+                            vec![stride, time.clone(), origin.first().cloned().unwrap_or(epoch)],
+                        )
+                        .map(Some);
                 }
-                let operands = vec![stride, self.typed(time.clone())?];
+                let times = [time].into_iter().chain(origin).map(|time| self.typed(time.clone()));
+                let operands = [Ok(stride)].into_iter().chain(times).collect::<Result<_>>()?;
                 return LibraryCall::bind(name, operands, &self.runtime.session).map(Some);
             }
             ("to_char", [value, pattern]) => value.of.category() != 'N' && is_strftime(pattern),

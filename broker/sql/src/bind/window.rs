@@ -80,8 +80,8 @@ impl Binder<'_> {
                 ("max", Type::Float4 | Type::Float8) => call.reducer = Reducer::Native(min_max::max_udaf()),
                 _ => {}
             }
-            if !call.order.is_empty() || (call.is_distinct && name != "count") {
-                return Err(unsupported("DISTINCT or ORDER BY in a window aggregate"));
+            if !call.order.is_empty() {
+                return Err(unsupported("ORDER BY in a window aggregate"));
             }
             return over.call(of, call, operands);
         }
@@ -243,7 +243,16 @@ impl Binder<'_> {
             })
         };
         let (start, end) = (bound(start)?, bound(end)?);
+        let is_in_months = [&start, &end].map(|bound| match bound {
+            WindowFrameBound::Preceding(it) | WindowFrameBound::Following(it) if !it.is_null() => {
+                Some(matches!(it, ScalarValue::IntervalMonthDayNano(_)))
+            }
+            _ => None,
+        });
         match units {
+            _ if matches!(is_in_months, [Some(one), Some(other)] if one != other) => {
+                Err(unsupported("a frame with months in only one offset"))
+            }
             WindowFrameUnits::Groups if keys.is_empty() => {
                 Err(invalid("42P20", "GROUPS mode requires an ORDER BY clause"))
             }
@@ -294,19 +303,27 @@ impl Binder<'_> {
             Some(Value::Int(count)) if !is_range => u64::try_from(*count).ok().map(|it| it.min(1 << 48).into()),
             Some(Value::Int(distance)) if *distance >= 0 => Some(wide(*distance)),
             Some(Value::Float(distance)) if *distance >= 0.0 && distance.is_finite() => Some((*distance).into()),
-            // Months, and days with daylight saving time, have no fixed length.
+            // With daylight saving time, days and months have no fixed length.
             Some(Value::Interval(it))
-                if it.months == 0 && (it.days == 0 || is_utc || keys[0].of == Type::Timestamp) =>
+                if (it.days == 0 && it.months == 0) || is_utc || keys[0].of == Type::Timestamp =>
             {
                 let micros = i64::from(it.days)
                     .checked_mul(DAY_MICROS)
                     .and_then(|days| days.checked_add(it.micros));
-                micros.filter(|micros| *micros >= 0).map(wide)
+                match (it.months, micros.filter(|micros| *micros >= 0)) {
+                    (0, micros) => micros.map(wide),
+                    (months @ 1..=12_000, micros) => micros
+                        .and_then(|it| it.checked_mul(1_000))
+                        .map(|it| ScalarValue::new_interval_mdn(months, 0, it)),
+                    _ => None,
+                }
             }
             _ => None,
         };
         offset.ok_or_else(|| {
-            Fault::Unsupported.because("a frame offset must be a constant of fixed length that is not negative")
+            Fault::Unsupported.because(
+                "a frame offset must be a constant that is not negative; days and months of timestamptz require UTC",
+            )
         })
     }
 }

@@ -12,10 +12,14 @@ use values::{Type, Value};
 use super::program::{Parameters, Program};
 use super::{Runtime, arrays};
 use crate::Result;
-use crate::tree::{Comparison, Id, Kind, Scalar, is_native};
+use crate::tree::{Comparison, Id, Kind, Op, Relation, Scalar, is_native};
 
 /// A longer list is not pushed down.
 const MAX_LIST: usize = 10_000;
+/// DataFusion copies a literal for each row of a batch, without counting that memory.
+const MAX_LITERAL_BYTES: usize = 4_096;
+/// The optimizer substitutes a projection into the conditions above it, so they can grow exponentially with each further one.
+const MAX_SUBSTITUTED_PROJECTIONS: usize = 2;
 
 pub(super) struct Lowering<'a> {
     pub(super) runtime: &'a Arc<Runtime>,
@@ -39,8 +43,16 @@ impl Lowering<'_> {
             (Kind::Compare(Comparison::Equal), [left, right]) => self
                 .scalar(&left.clone().comparable())?
                 .eq(self.scalar(&right.clone().comparable())?),
-            _ => Program::call(scalar, &self.parameters, self.runtime),
+            _ => Program::call(scalar, false, &self.parameters, self.runtime),
         })
+    }
+
+    /// A column of a projection over `input`.
+    pub(super) fn projected(&self, scalar: &Scalar, input: &Relation) -> Result<Expr> {
+        match scalar.operands.is_empty() || computing_projections(input) < MAX_SUBSTITUTED_PROJECTIONS {
+            true => self.scalar(scalar),
+            false => Ok(Program::call(scalar, true, &self.parameters, self.runtime)),
+        }
     }
 
     pub(super) fn condition(&self, condition: &Scalar) -> Result<Option<Expr>> {
@@ -64,7 +76,9 @@ impl Lowering<'_> {
     /// An expression that cannot fail, and needs no program.
     fn native(&self, scalar: &Scalar) -> Result<Option<Expr>> {
         if let Some(value) = self.constant(scalar) {
-            return Ok(Some(lit(arrays::literal(scalar.of, &value)?)));
+            return (value.size() <= MAX_LITERAL_BYTES)
+                .then(|| arrays::literal(scalar.of, &value).map(lit))
+                .transpose();
         }
         let operands = &scalar.operands[..];
         let all = || -> Result<Option<Vec<Expr>>> {
@@ -118,6 +132,12 @@ impl Lowering<'_> {
             _ => Ok(None),
         }
     }
+}
+
+fn computing_projections(relation: &Relation) -> usize {
+    let computes =
+        matches!(relation.op, Op::Project | Op::Aggregate) && relation.scalars.iter().any(|it| !it.operands.is_empty());
+    usize::from(computes) + relation.inputs.iter().map(computing_projections).max().unwrap_or(0)
 }
 
 fn keeps_value(from: Type, to: Type) -> bool {

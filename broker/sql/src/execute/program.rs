@@ -34,14 +34,15 @@ pub(super) struct Program {
 }
 
 impl Program {
-    pub(super) fn call(scalar: &Scalar, parameters: &Parameters, runtime: &Arc<Runtime>) -> Expr {
+    /// The optimizer neither copies nor moves a pinned program.
+    pub(super) fn call(scalar: &Scalar, is_pinned: bool, parameters: &Parameters, runtime: &Arc<Runtime>) -> Expr {
         let columns: Vec<_> = scalar
             .columns()
             .into_iter()
             .filter(|id| !parameters.contains_key(id))
             .collect();
         // DataFusion would evaluate a constant subquery while it plans.
-        let is_volatile = scalar.is_volatile() || columns.is_empty();
+        let is_volatile = is_pinned || scalar.is_volatile() || columns.is_empty();
         let volatility = if is_volatile {
             Volatility::Volatile
         } else {

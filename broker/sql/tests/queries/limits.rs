@@ -66,6 +66,20 @@ async fn the_deepest_query_is_answered_and_a_deeper_one_refused() {
 }
 
 #[tokio::test]
+async fn a_condition_over_many_projections_is_planned_quickly() {
+    let (engine, source) = (
+        Engine::new(LIMITS),
+        Arc::new(Memory::default().table("t0", "", [r#"{"a":true,"b":false}"#])),
+    );
+    let steps = (1..40).map(|at| format!("t{at} as (select a or b as a, a and b as b from t{})", at - 1));
+    let query = format!(
+        "with {} select a, b from t39 where a",
+        steps.collect::<Vec<_>>().join(", ")
+    );
+    assert_eq!(rows(&engine, &source, &query).await, json!([[true, false]]));
+}
+
+#[tokio::test]
 async fn a_query_that_ends_badly_gives_back_its_place_and_its_memory() {
     let limits = Limits {
         queries: 1,
@@ -144,6 +158,10 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
             Fault::Memory,
         ),
         ("select generate_series(1, 9000000)", Fault::Memory),
+        (
+            "select repeat('x', 400000) from generate_series(1, 200) g order by g limit 1",
+            Fault::Memory,
+        ),
         (
             "select (select array_agg(h) from generate_series(1, 9000000) h where h > g) from generate_series(1, 2) g",
             Fault::Memory,
