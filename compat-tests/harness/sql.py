@@ -39,7 +39,7 @@ ANSWERS = {
 LISTINGS = {
     r"\d": "users", r"\d+": "users", r"\d+ users": "score|double precision||||plain", r"\d shop*": "timestamp with time zone", r"\dt+": "users",
     r"\dtS": "pg_class", r"\d pg_class": "relname|name", r"\l": "weir|weir|UTF8", r"\l+": "pg_default", r"\dn": "public", r"\dn+": "public",
-    r"\du": "ana", r"\dp": "users", r"\db": "pg_default", r"\dT int8": "bigint", r"\df chr": "chr|text|integer|func", r"\da sum": "numeric",
+    r"\du": "ANONYMOUS", r"\dp": "users", r"\db": "pg_default", r"\dT int8": "bigint", r"\df chr": "chr|text|integer|func", r"\da sum": "numeric",
     r"\dconfig time*": "TimeZone|UTC",
 }
 NOTHING_TO_LIST = [rf"\d{letters}" for letters in ("f", "T", "D", "x", "y", "P", "X", "Rp", "es", "dp", "O", "Rs", "l")]
@@ -118,7 +118,7 @@ def _odd_rows(broker: Broker, partitions: int = 2) -> str:
         if name == "text":
             _same(_psql(_place(broker), "select key from text where n < 10"), "odd\n")
         else:
-            _psql(_place(broker), f'select key from "{name}" where n < 10', refusal="Cannot cast")
+            _psql(_place(broker), f'select key from "{name}" where n < 10', refusal="invalid input syntax")
         _weir(broker, "topic", "delete", name, "--yes")
     return "a text, a list, an object and a boolean among numbers"
 

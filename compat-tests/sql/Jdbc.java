@@ -103,7 +103,7 @@ public class Jdbc {
 
     static void dbeaver(Connection connection) throws SQLException {
         long users = Long.parseLong(rows(connection.createStatement().executeQuery("select oid from pg_class where relname = 'users'"), "oid").get(0));
-        query(connection, "public ana", "SELECT current_schema(),session_user");
+        query(connection, "public ANONYMOUS", "SELECT current_schema(),session_user");
         query(connection, "\"$user\", public", "SHOW search_path");
         check(false, () -> connection.createStatement().execute("SET search_path = public,\"$user\""));
         query(connection, "UTF8 true", "select pg_encoding_to_char(encoding), datallowconn from pg_catalog.pg_database db where datname = ?",
@@ -131,7 +131,7 @@ public class Jdbc {
             from pg_index i where i.indrelid = ?""", users);
         query(connection, "", "select p.oid as id, p.*, pg_get_expr(p.proargdefaults, 0) from pg_proc p where p.pronamespace = ? order by p.proname", 2200L);
         query(connection, "", "select i.*, c.relnamespace from pg_inherits i, \"pg_catalog\".pg_class c where i.inhrelid = ? and c.oid = i.inhparent", users);
-        query(connection, "ana", "select a.rolname, a.*, d.description from pg_roles a left join pg_shdescription d on a.oid = d.objoid where rolname = user");
+        query(connection, "ANONYMOUS", "select a.rolname, a.*, d.description from pg_roles a left join pg_shdescription d on a.oid = d.objoid where rolname = user");
         query(connection, "1663 pg_default", "select t.*, pg_tablespace_location(t.oid) from pg_tablespace t order by t.oid limit 1");
         for (String table : List.of("pg_enum", "pg_default_acl", "pg_policies", "pg_event_trigger", "pg_foreign_server")) {
             query(connection, "", "select * from pg_catalog." + table);
