@@ -14,11 +14,13 @@ sys.path[:0] = [str(HERE.parent), str(HERE.parent / "python")]
 import kills  # noqa: E402
 import randoms  # noqa: E402
 import scripts  # noqa: E402
+import sequences  # noqa: E402
 import sharing  # noqa: E402
 import waits  # noqa: E402
 from common.checks import Checks, equal, true  # noqa: E402
 from harness import process, redis_clients, scattered  # noqa: E402
 from harness.brokers import Weir  # noqa: E402
+from harness.cluster import Cluster  # noqa: E402
 
 # Ways in which a script is sent: version of the protocol, and whether a connection sends all it has at once.
 WAYS = [(2, False), (3, False), (2, True)]
@@ -34,7 +36,7 @@ def main() -> None:
     [port] = process.free_ports(1)
     with tempfile.TemporaryDirectory() as folder:
         server = process.start(["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--databases", "2000",
-                                "--dir", folder], Path(folder) / "redis.log")
+                                "--hz", "500", "--dir", folder], Path(folder) / "redis.log")
         try:
             process.await_line(server, Path(folder) / "redis.log", "Ready to accept connections", 30)
             if mode := os.environ.get(scattered.VARIABLE):
@@ -51,6 +53,8 @@ def _checks(redis: str, weir: str) -> Checks:
         checks.add(f"redis.{path.stem}", lambda path=path, number=number: _script(path, number, redis, weir))
     for seed in SEEDS:
         checks.add(f"redis.random_{seed}", lambda seed=seed: randoms.run(seed, COMMANDS, redis, weir, str(100 + seed)))
+    checks.add("redis.sequences", lambda: sequences.check(redis, [weir], "200", range(20 * len(SEEDS))))
+    checks.add("redis.sequences_cluster", lambda: _on_three_nodes(partial(sequences.check, redis, database="201", seeds=range(5 * len(SEEDS)))))
     for name, command in redis_clients.COMMANDS.items():
         checks.add(f"redis.{name}", lambda command=command: _program(command, redis, weir))
     checks.add("redis.benchmark", lambda: _benchmark(weir))
@@ -89,6 +93,12 @@ def _scattered_checks(redis: str, mode: str) -> Checks:
     add("typed", [0], waits.typed)
     add("channels", [int(waits.DATABASE)], lambda weir: waits.channels([weir] * 3))
     return checks
+
+
+def _on_three_nodes(check: Callable[[list[str]], str]) -> str:
+    Weir.binary = Path(os.environ.get("WEIR_BINARY", Weir.binary))
+    with tempfile.TemporaryDirectory() as folder, Cluster("weir", Path(folder)) as cluster:
+        return check([broker.bootstrap for broker in cluster.brokers.values()])
 
 
 def _databases(script: int) -> list[int]:
