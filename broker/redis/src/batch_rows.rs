@@ -1,17 +1,20 @@
 //! The rows of a table as one batch of commands sees them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Instant;
 
 use bytes::Bytes;
-use tables::{BatchPause, CommandBatch, Row};
+use tables::{BatchPause, CommandBatch, Keys, Row};
 
+use crate::collection::Collection;
 use crate::commands::OnRows;
 use crate::layout;
 use crate::lua::{Deadline, Scripts, TOO_SLOW};
 use crate::reply::Replies;
-use crate::rows::{Done, Halt, Read, Rows};
+use crate::rows::{CANNOT_LIST, Done, Halt, Read, Rows};
+use crate::staging::{self, Staged};
 use crate::subscriptions::{Message, Subscriptions};
+use crate::write_buffer::{Buffered, WriteBuffer};
 
 // Released names.
 pub use BatchRows as OfTurn;
@@ -25,6 +28,16 @@ const FRAME: usize = 64;
 const MAX_READ_KEY_BYTES: usize = 48 << 20;
 const TOO_MANY_KEYS: &str = "ERR a script or transaction can read at most 48 MiB of keys";
 
+/// A batch that would be larger is staged. The rest is room for heads and owner records.
+const MAX_UNSTAGED: usize = tables::MAX_BYTES_TOGETHER / 4 * 3;
+/// Bytes that a command, script or transaction writes. They are in memory until the commit.
+const MAX_BUFFERED: usize = 1 << 30;
+const TOO_LARGE: &str =
+    "ERR a command, script or transaction can write at most 1 GiB, counting 160 bytes more for each element";
+
+/// Returns the keys of about so many committed records from a cursor on. It may block.
+pub type ListKeys<'t> = &'t dyn Fn(u64, usize) -> Result<Keys, Halt>;
+
 /// What others are to hear of if a turn is done.
 #[derive(Debug, Default)]
 pub struct Effects {
@@ -32,6 +45,8 @@ pub struct Effects {
     pub heads: Vec<Bytes>,
     /// What was published.
     pub messages: Vec<Message>,
+    /// What has to be written before the turn. No further command can join it then.
+    pub staged: Staged,
 }
 
 /// The rows of a table, read and written through one optimistic transaction.
@@ -40,6 +55,13 @@ pub struct BatchRows<'t> {
     pub turn: &'t mut CommandBatch,
     /// What comes of it.
     pub effects: Effects,
+    /// Whether the caller writes [`Effects::staged`].
+    pub can_stage: bool,
+    /// See [`Rows::has_level_2`].
+    pub has_level_2: bool,
+    /// Set if the thread may block.
+    pub list_keys: Option<ListKeys<'t>>,
+    buffer: WriteBuffer,
     table: &'t str,
     subscriptions: &'t Subscriptions,
     scripts: &'t Scripts,
@@ -66,6 +88,10 @@ impl<'t> BatchRows<'t> {
         BatchRows {
             turn,
             effects: Effects::default(),
+            can_stage: false,
+            has_level_2: false,
+            list_keys: None,
+            buffer: WriteBuffer::default(),
             table,
             subscriptions,
             scripts,
@@ -84,6 +110,96 @@ impl<'t> BatchRows<'t> {
         let done = self.pin(&words[1..]).and_then(|()| self.attempt(does, words, out));
         self.turn.unpin();
         done
+    }
+
+    /// Runs `work` as a unit: if it fails, nothing of it is written. Its writes enter the batch when the outermost unit ends.
+    pub fn atomically(&mut self, work: impl FnOnce(&mut Self) -> Done) -> Done {
+        let (mark, messages) = (self.turn.mark(), self.effects.messages.len());
+        self.buffer.begin();
+        let done = match (work(self), self.buffer.depth()) {
+            (Ok(()), 1) => self.flush(),
+            (Ok(()), _) => {
+                self.buffer.release();
+                return Ok(());
+            }
+            (failed, _) => failed,
+        };
+        self.buffer.roll_back();
+        if let Err(halt) = &done {
+            match halt {
+                // What the failure rests on stays.
+                Halt::Error(_) => self.turn.unwrite(mark),
+                Halt::Pause(_) => {
+                    self.turn.back_to(mark);
+                    self.rests_on.clear();
+                }
+            }
+            self.mark = None;
+            self.effects.messages.truncate(messages);
+        }
+        done
+    }
+
+    /// Moves the buffered writes into the batch, and stages what does not fit.
+    fn flush(&mut self) -> Done {
+        if self.buffer.bytes() == 0 {
+            return Ok(());
+        }
+        let (writes, staged) = match self.can_stage && self.turn.bytes() + self.buffer.bytes() > MAX_UNSTAGED {
+            true => self.stage()?,
+            false => (self.buffer.drain(), Staged::default()),
+        };
+        for (key, write) in writes {
+            self.turn.write(&key, write.value, write.ends_ms)?;
+        }
+        let owners = staged.owners.iter().map(|(key, head)| Buffered::size_of(key, head));
+        if self.turn.bytes() + owners.sum::<usize>() > tables::MAX_BYTES_TOGETHER {
+            return Err(Halt::Pause(BatchPause::Full));
+        }
+        (self.mark, self.effects.staged) = (None, staged);
+        Ok(())
+    }
+
+    /// Only a new collection can be staged, so existing ones with too many changes are copied first.
+    fn stage(&mut self) -> Result<(Vec<(Bytes, Buffered)>, Staged), Halt> {
+        let (mut unstaged, mut existing) = (self.turn.bytes() + self.buffer.bytes(), Vec::new());
+        for (id, size) in staging::sizes(&self.buffer) {
+            match self.along(&layout::owner(&id))? {
+                Some(_) => existing.push((id, size)),
+                None => unstaged -= size,
+            }
+        }
+        let mut relocated = HashSet::new();
+        // If the other writes are too many on their own, the batch fails anyway.
+        let can_fit = unstaged - existing.iter().map(|(_, size)| size).sum::<usize>() <= tables::MAX_BYTES_TOGETHER;
+        for (id, size) in &existing {
+            if can_fit && unstaged > MAX_UNSTAGED {
+                Collection::relocate(self, id)?;
+                relocated.insert(*id);
+                unstaged -= size;
+            }
+        }
+        let mut new: HashSet<_> = staging::sizes(&self.buffer).into_iter().map(|(id, _)| id).collect();
+        existing.iter().for_each(|(id, _)| _ = new.remove(id));
+        let mut writes = self.buffer.drain();
+        let staged = Staged::take(&mut writes, &new, &relocated);
+        Ok((writes, staged))
+    }
+
+    /// Whether a write waits in the buffer. That of a single command's string does not: it is the common case, and gains nothing.
+    fn is_buffered(&self, key: &[u8]) -> bool {
+        let is_of_collection = || self.escapes() && (layout::is_head(key) || layout::part_of(key).is_some());
+        self.buffer.depth() > 0 && (self.holds_still || is_of_collection()) && self.is_in_one_piece()
+    }
+
+    fn buffered_row(&self, key: &Bytes, write: &Buffered) -> Option<Row> {
+        let has_expired = write.ends_ms.is_some_and(|ends_ms| ends_ms <= self.now_ms());
+        write.value.clone().filter(|_| !has_expired).map(|value| Row {
+            key: key.clone(),
+            value,
+            offset: i64::MAX,
+            ends_ms: write.ends_ms,
+        })
     }
 
     /// Pins every record that a lookup of these keys can read.
@@ -138,6 +254,9 @@ impl Rows for BatchRows<'_> {
         if self.deadline.is_some_and(Deadline::has_passed) {
             return Err(TOO_SLOW.into());
         }
+        if let Some(write) = self.buffer.get(key) {
+            return Ok(self.buffered_row(key, write));
+        }
         let is_mark = *key == layout::MARK && self.escapes();
         match (how, &self.mark) {
             _ if self.turn.is_pinned() => Ok(self.turn.get(key)?),
@@ -156,7 +275,26 @@ impl Rows for BatchRows<'_> {
         if value.is_some() && layout::is_head(key) {
             self.effects.heads.push(key.clone());
         }
-        Ok(self.turn.write(key, value, ends_ms)?)
+        if !self.is_buffered(key) {
+            return Ok(self.turn.write(key, value, ends_ms)?);
+        }
+        // The table checks the write now, so that an error is that of the right command.
+        let mark = self.turn.mark();
+        self.turn.write(key, value.clone(), ends_ms)?;
+        self.turn.back_to(mark);
+        // A key that is created and deleted again must appear in the log, where `WATCH` looks for it.
+        if value.is_none()
+            && layout::part_of(key).is_none()
+            && let Some(created) = self.buffer.get(key).filter(|it| it.value.is_some()).cloned()
+            && self.along(key)?.is_none()
+        {
+            self.turn.write(key, created.value, created.ends_ms)?;
+        }
+        self.buffer.put(key, value, ends_ms);
+        match self.buffer.bytes() > MAX_BUFFERED {
+            true => Err(TOO_LARGE.into()),
+            false => Ok(()),
+        }
     }
 
     fn now_ms(&self) -> i64 {
@@ -176,26 +314,13 @@ impl Rows for BatchRows<'_> {
     }
 
     fn has_room(&self) -> bool {
-        self.turn.bytes() < ROOMY
+        self.turn.bytes() + self.buffer.bytes() < ROOMY
     }
 
     fn attempt(&mut self, does: OnRows, words: &[Bytes], out: &mut Replies) -> Done {
-        let (mark, begin, messages) = (self.turn.mark(), out.len(), self.effects.messages.len());
-        let done = does(self, words, out).and_then(|()| out.check_length(begin));
-        if let Err(halt) = &done {
-            match halt {
-                // What the failure rests on stays.
-                Halt::Error(_) => self.turn.unwrite(mark),
-                Halt::Pause(_) => {
-                    self.turn.back_to(mark);
-                    self.rests_on.clear();
-                }
-            }
-            self.mark = None;
-            self.effects.messages.truncate(messages);
-            out.truncate(begin);
-        }
-        done
+        let begin = out.len();
+        let done = self.atomically(|rows| does(rows, words, out).and_then(|()| out.check_length(begin)));
+        done.inspect_err(|_| out.truncate(begin))
     }
 
     fn hold_still(&mut self, holds: bool) -> bool {
@@ -217,5 +342,35 @@ impl Rows for BatchRows<'_> {
 
     fn scripts(&self) -> &Scripts {
         self.scripts
+    }
+
+    fn has_level_2(&self) -> bool {
+        self.has_level_2
+    }
+
+    fn keys(&mut self, cursor: u64, count: usize) -> Result<Keys, Halt> {
+        if self.deadline.is_some_and(Deadline::has_passed) {
+            return Err(TOO_SLOW.into());
+        }
+        // Elsewhere the batch's own writes are not in the buffer.
+        let list = self.list_keys.filter(|_| self.is_in_one_piece() || !self.holds_still);
+        let mut page = list.ok_or(CANNOT_LIST)?(cursor, count)?;
+        let exists = |key: &Bytes, write: &Buffered| self.buffered_row(key, write).is_some();
+        page.keys
+            .retain(|key| self.buffer.get(key).is_none_or(|write| exists(key, write)));
+        // The first page also has the keys that the table lacks so far.
+        if cursor == 0 {
+            let written = self
+                .buffer
+                .iter()
+                .filter(|(key, write)| layout::part_of(key).is_none() && exists(key, write));
+            for key in written.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+                // An offset that is not in the log is that of this batch.
+                if self.along(&key)?.is_none_or(|row| row.offset == i64::MAX) {
+                    page.keys.push(key);
+                }
+            }
+        }
+        Ok(page)
     }
 }

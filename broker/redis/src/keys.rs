@@ -3,9 +3,11 @@
 use bytes::Bytes;
 
 use super::collection::{Collection, type_name};
+use super::elements::is;
 use super::expiry::{OnlyIf, Unit};
 use super::reply::Replies;
 use super::rows::{Done, Found, Read, Rows};
+use super::strings::SYNTAX;
 use super::subscriptions::LONGEST_CHANNEL;
 
 pub(super) fn del(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
@@ -61,6 +63,35 @@ pub(super) fn rename<const REPLACES: bool>(rows: &mut dyn Rows, words: &[Bytes],
             }
             Collection::rename(rows, head, to)
         }
+    }
+}
+
+pub(super) fn copy(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let (from, to, mut replaces) = (&words[1], &words[2], false);
+    for (place, option) in words.iter().enumerate().skip(3) {
+        match option {
+            _ if is(option, "replace") => replaces = true,
+            _ if is(option, "db") && place + 1 < words.len() => {
+                return Err("ERR COPY with DB is not supported: each database is a separate topic".into());
+            }
+            _ => return Err(SYNTAX.into()),
+        }
+    }
+    if from == to {
+        return Err("ERR source and destination objects are the same".into());
+    }
+    let (found, is_taken) = (rows.find(from, Read::Rests)?, rows.find(to, Read::Rests)?.is_some());
+    let found = found.filter(|_| replaces || !is_taken);
+    out.number(i64::from(found.is_some()));
+    match found {
+        Some(Found::String(row)) => rows.write(to, Some(row.value), row.ends_ms),
+        Some(Found::Head(head)) => {
+            if is_taken {
+                rows.write(to, None, None)?;
+            }
+            Collection::copy(rows, &head, to)
+        }
+        None => Ok(()),
     }
 }
 

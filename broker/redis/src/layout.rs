@@ -70,6 +70,11 @@ pub(crate) fn page(id: &Id, number: u64) -> Bytes {
     [PART, id, b"p", &number.to_be_bytes()].concat().into()
 }
 
+/// The key of the record that lists the detached pages of a collection. No page has the number 0.
+pub(crate) fn garbage(id: &Id) -> Bytes {
+    page(id, 0)
+}
+
 /// The key of an element.
 pub(crate) fn element(id: &Id, name: &[u8]) -> Bytes {
     match name.len() <= LONGEST_NAME {

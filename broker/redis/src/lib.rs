@@ -13,6 +13,7 @@ pub mod glob;
 mod hashes;
 pub mod import_order;
 mod keys;
+pub mod keyspace;
 pub mod layout;
 mod lists;
 pub mod lua;
@@ -25,11 +26,13 @@ pub mod server_commands;
 mod sets;
 mod sorted_set_ranges;
 mod sorted_sets;
+pub mod staging;
 mod streams;
 mod strings;
 pub mod subscriptions;
 #[cfg(test)]
 mod tests;
+mod write_buffer;
 
 // Released names.
 pub use {batch_rows as of_turn, import_order as arrival, server_commands as talk, subscriptions as hub};

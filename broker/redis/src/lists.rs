@@ -146,9 +146,7 @@ pub(crate) fn ltrim(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> 
     if kept.is_empty() {
         return list.clear(rows);
     }
-    for rank in (kept.end..list.len()).rev() {
-        list.remove(rows, rank)?;
-    }
+    list.remove_range(rows, kept.end..list.len())?;
     list.cut(rows, 0..kept.start)
 }
 

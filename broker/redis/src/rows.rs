@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use model::Error;
-use tables::{BatchPause, Row};
+use tables::{BatchPause, Keys, Row};
 
 use crate::collection::Collection;
 use crate::commands::OnRows;
@@ -14,6 +14,9 @@ use crate::lua::{Deadline, Scripts};
 use crate::reply::Replies;
 
 pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+pub(crate) const CANNOT_LIST: &str =
+    "ERR in a script or transaction, KEYS, SCAN, DBSIZE and RANDOMKEY require a table with one partition";
 
 /// What has become of a command.
 pub type Done = Result<(), Halt>;
@@ -90,6 +93,14 @@ pub trait Rows {
     fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<usize, Halt>;
     /// The scripts that are known.
     fn scripts(&self) -> &Scripts;
+    /// Whether all nodes can read what level 2 of `weir.version` adds.
+    fn has_level_2(&self) -> bool {
+        false
+    }
+    /// The keys of about `count` records from a cursor on, with the effects of this batch. Nothing is validated at the commit.
+    fn keys(&mut self, _cursor: u64, _count: usize) -> Result<Keys, Halt> {
+        Err(CANNOT_LIST.into())
+    }
 }
 
 /// What a key has.
@@ -245,6 +256,17 @@ pub(crate) mod tests {
 
         fn scripts(&self) -> &Scripts {
             &self.scripts
+        }
+
+        fn has_level_2(&self) -> bool {
+            true
+        }
+
+        fn keys(&mut self, _: u64, _: usize) -> Result<Keys, Halt> {
+            let exists = |ends_ms: &Option<i64>| ends_ms.is_none_or(|ends_ms| ends_ms > self.now_ms);
+            let rows = self.rows.iter().filter(|(_, (_, ends_ms))| exists(ends_ms));
+            let keys = rows.map(|(key, _)| key.clone()).collect();
+            Ok(Keys { keys, next: 0 })
         }
     }
 }

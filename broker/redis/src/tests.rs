@@ -1,5 +1,7 @@
 //! What commands decide, over rows in memory. That Redis answers the same is compared in `compat-tests/redis`.
 
+mod trims;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;

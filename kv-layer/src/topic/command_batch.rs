@@ -25,8 +25,10 @@ use crate::transaction::TxnPart;
 
 /// With fewer writes a row is looked for among them one by one.
 const FEW: usize = 8;
-/// The most readings that a turn rests on. Redis' commands need several for each row that they write.
-const MAX_READ: usize = 5 * MAX_TOGETHER;
+/// The most rows that a batch writes to one partition. [`MAX_BYTES_TOGETHER`] is usually reached first.
+const MAX_WRITES: usize = 128 << 10;
+/// Redis commands read several rows for each that they write.
+const READS_PER_WRITE: usize = 5;
 
 /// Why a command cannot be added to a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -350,7 +352,7 @@ impl CommandBatch {
         if self.moment.is_none() {
             self.check_cached(self.table(partition)?, key)?;
         }
-        if self.rests_on.len() == MAX_READ {
+        if self.rests_on.len() >= READS_PER_WRITE * self.max_writes() {
             return Err(BatchPause::Full);
         }
         let row = match &self.moment {
@@ -381,12 +383,16 @@ impl CommandBatch {
             json.check(key, write.value.as_deref())?;
         }
         let bytes = self.bytes + write.size();
-        if self.writes.len() == MAX_TOGETHER || bytes > MAX_BYTES_TOGETHER {
+        if self.writes.len() >= self.max_writes() || bytes > MAX_BYTES_TOGETHER {
             return Err(BatchPause::Full);
         }
         self.bytes = bytes;
         self.writes.push(write);
         Ok(())
+    }
+
+    fn max_writes(&self) -> usize {
+        if self.is_wide { MAX_TOGETHER } else { MAX_WRITES }
     }
 
     /// The bytes that stand for a key in the topic.

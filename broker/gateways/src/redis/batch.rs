@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use model::{Error, Result};
+use node::metadata::features::has_level_2;
 use redis_commands::batch_rows::{BatchRows, Effects};
 use redis_commands::layout::{self, stored};
 use tables::{BatchPause, CommandBatch, Topic, yield_now};
@@ -19,7 +20,7 @@ use super::script_pool::has_lua;
 use super::server_commands::{Client, ServerContext};
 use super::session::MultiQueue;
 use super::watched::WatchedKeys;
-use super::{Inner, sweep};
+use super::{Inner, keyspace, staged, sweep};
 use crate::authorizer::{CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission};
 
 /// So many keys are read in at once that are not in memory, by so many threads.
@@ -56,7 +57,7 @@ impl Runner {
                 Err(Error::Timeout) => break (1, Some(LOADING.to_owned())),
                 Err(error) => break (1, Some(told(&error))),
             };
-            let (mut turn, (done, pause, effects)) = self.fill(turn, asked, most, out).await;
+            let (mut turn, (done, pause, mut effects)) = self.fill(turn, asked, most, out).await;
             self.saw_all |= sees_all && done > 0;
             if let Some(led) = led.filter(|_| done > 0 && turn.has_told()) {
                 self.led.get_or_insert_default().add(led);
@@ -97,7 +98,13 @@ impl Runner {
             if begun.is_none() {
                 turn.share_batch();
             }
-            let decided = self.timer.limit(pin!(turn.decide())).await;
+            let decided = match std::mem::take(&mut effects.staged) {
+                records if records.is_empty() => self.timer.limit(pin!(turn.decide())).await,
+                records => {
+                    begun.get_or_insert_with(Instant::now);
+                    Box::pin(staged::commit(&self.session.topic, turn, records)).await
+                }
+            };
             match decided {
                 Ok(Some(settling)) => {
                     self.announce(effects, begin);
@@ -228,6 +235,10 @@ fn fill(
 ) -> BatchOutcome {
     let mut context = inner.context(client);
     let mut rows = BatchRows::new(turn, table, &inner.subscriptions, &inner.scripts);
+    let list_keys = keyspace::lister(inner, table);
+    rows.list_keys = asked.any(has_lua).then_some(&list_keys);
+    rows.can_stage = true;
+    rows.has_level_2 = inner.cluster.is_none() || has_level_2(&inner.node.image());
     let (commands, first) = match asked {
         BatchInput::Commands(commands, first) => (commands, *first),
         BatchInput::Exec(queue, watched) => {
@@ -255,6 +266,9 @@ fn fill(
             return (done, Some(pause), rows.effects);
         }
         done += 1;
+        if !rows.effects.staged.is_empty() {
+            break;
+        }
     }
     (done, None, rows.effects)
 }
@@ -271,7 +285,8 @@ fn one(
     let done = match command.does {
         Handler::Rows(does) => rows.attempt(does, words, out),
         Handler::Talk(does) => does(context, words, out).and_then(|()| out.check_length(begin)),
-        Handler::Whole(_) | Handler::Flow(_) => {
+        Handler::Whole(kind) => rows.attempt(redis_commands::keyspace::handler(kind), words, out),
+        Handler::Flow(_) => {
             out.ok();
             Ok(())
         }
@@ -296,7 +311,7 @@ fn exec(
     context: &mut ServerContext<'_>,
     out: &mut Replies,
 ) -> Result<(), BatchPause> {
-    let (mark, begin) = (rows.turn.mark(), out.len());
+    let begin = out.len();
     rows.hold_still(true);
     for (_, key, state) in &watched.keys {
         match (&mut *rows as &mut dyn Rows).state(key) {
@@ -309,17 +324,16 @@ fn exec(
         }
     }
     out.array(queue.commands.len());
-    for (command, words) in &queue.commands {
-        one(rows, command, words, context, out)?;
-        if out.len() - begin > MAX_BYTES {
-            rows.turn.unwrite(mark);
-            rows.effects = Effects::default();
-            out.truncate(begin);
-            out.error("ERR transaction not applied: its replies would exceed 32 MiB; split it up");
-            return Ok(());
+    let done = rows.atomically(|rows| {
+        for (command, words) in &queue.commands {
+            one(rows, command, words, context, out).map_err(Halt::Pause)?;
+            if out.len() - begin > MAX_BYTES {
+                return Err("ERR transaction not applied: its replies would exceed 32 MiB; split it up".into());
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    });
+    done.or_else(|halt| fail(halt, begin, out))
 }
 
 /// The key of the head that a stored key may have.

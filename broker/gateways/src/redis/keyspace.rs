@@ -1,5 +1,7 @@
 //! `SCAN`, `KEYS` and `DBSIZE`. They iterate over the whole table, so they run on the blocking pool.
 
+use std::cell::OnceCell;
+
 use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::collection::type_name;
@@ -8,6 +10,7 @@ use redis_commands::layout::{MARK, is_head, shown};
 use redis_commands::scan::{LARGEST_PAGE, Scan};
 use tables::{Keys, Topic, Values};
 
+use super::Inner;
 use super::commands::KeyspaceCommand;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
@@ -60,6 +63,25 @@ pub(super) async fn run(what: KeyspaceCommand, words: &[Bytes], topic: &Topic, o
         .answer(topic.clone(), out)
         .await
         .map_err(halt)
+}
+
+/// Lists a table's keys for commands within a batch. The function blocks, and sees all writes that were appended before its first call.
+pub(super) fn lister(inner: &Inner, table: &str) -> impl Fn(u64, usize) -> Result<Keys, Halt> {
+    let settled = OnceCell::new();
+    move |cursor, count| {
+        let topic = settled.get_or_init(|| {
+            tables::block_on(async {
+                let topic = Topic::new(inner.tables.clone(), table, Values::Bytes, Vec::new());
+                topic.exists().await?;
+                topic.settle_all().await?;
+                topic.as_of_now().await
+            })
+        });
+        let page = topic
+            .clone()
+            .and_then(|topic| tables::block_on(topic.keys(cursor, count)));
+        page.map_err(|error| Halt::Error(told(&error).into()))
+    }
 }
 
 /// A pause if the command has to be routed again.

@@ -20,6 +20,7 @@ mod runner;
 mod script_pool;
 mod session;
 mod session_commands;
+mod staged;
 mod sweep;
 mod timer;
 mod view;

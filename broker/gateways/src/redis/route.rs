@@ -365,7 +365,7 @@ impl Runner {
 
     /// The keys of a command, as the table has them.
     fn keys(&self, command: &Command, words: &[Bytes]) -> Vec<Bytes> {
-        if command.is_script() && command.keys(words).next().is_none() {
+        if command.lists_keys() || command.is_script() && command.keys(words).next().is_none() {
             // It may use keys that it does not name: some leader has to run it.
             return vec![Bytes::from_static(b"script")];
         }

@@ -195,13 +195,13 @@ impl Runner {
                     .run_batch(&BatchInput::Commands(commands, first), usize::MAX, out)
                     .await;
             }
-            (Handler::Rows(_) | Handler::Talk(_) | Handler::Flow(SessionCommand::Unwatch), Some(queue)) => queue
+            (
+                Handler::Rows(_) | Handler::Talk(_) | Handler::Whole(_) | Handler::Flow(SessionCommand::Unwatch),
+                Some(queue),
+            ) => queue
                 .push(command, words)
                 .map(|()| out.simple("QUEUED"))
                 .map_err(Halt::from),
-            (Handler::Whole(_), Some(_)) => {
-                Err("ERR SCAN, KEYS and DBSIZE are not allowed in a transaction; run them before MULTI".into())
-            }
             (Handler::Whole(kind), None) => {
                 self.settle(out).await;
                 if self.session.quits {
@@ -354,8 +354,8 @@ impl Runner {
     }
 }
 
-pub(super) const TOO_MUCH: &str =
-    "ERR command or transaction too large: at most 10000 rows and 16 MiB can be written at once";
+pub(super) const TOO_MUCH: &str = "ERR command or transaction too large: at most 16 MiB of strings and key names can be written at once, \
+     counting 128 bytes more for each key, and at most 10000 keys across partitions";
 
 pub(super) const CONTENDED: &str = "ERR too many conflicts with concurrent writes to these keys; retry the command";
 

@@ -31,9 +31,9 @@ impl Default for ScriptPool {
     }
 }
 
-/// Whether a command may compile or run a script.
+/// Whether a command may compile or run a script, or list keys, which blocks as well.
 pub(super) fn has_lua(command: &Command) -> bool {
-    command.is_script() || command.name == "script"
+    command.is_script() || command.name == "script" || command.lists_keys()
 }
 
 impl BatchInput<'_> {

@@ -1,4 +1,4 @@
-//! Deletes the records that large collections have left behind when they were deleted, and all that have ended.
+//! Deletes the records that large collections have left behind when they were deleted or trimmed, and all that have ended.
 //!
 //! It keeps nothing on the disk: what is nobody's is seen in the table itself, so a crash or another leader loses nothing. It looks after
 //! the tables that Redis' clients have used on this node since its start, while the node leads them.
@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use model::{Error, Result};
 use parking_lot::Mutex;
 use redis_commands::batch_rows::BatchRows;
-use redis_commands::collection::is_abandoned;
-use redis_commands::layout::part_of;
+use redis_commands::collection::{collect_garbage, is_abandoned, is_garbage_record};
+use redis_commands::layout::{Id, part_of};
 use tables::{CommandBatch, Route, Topic, Values};
 
 use super::Inner;
@@ -28,6 +28,8 @@ const RESTS_FOR_WORK: u32 = 20;
 const ANYWAY: Duration = Duration::from_secs(600);
 /// Records that are looked at in one turn.
 const PAGE: usize = 1_000;
+/// After so many conflicts in a row, a collection's garbage is left to its writers and the next round.
+const MAX_CONFLICTS: u32 = 5;
 
 /// The tables that are looked after. A task does so while there are any.
 #[derive(Default)]
@@ -97,13 +99,13 @@ async fn sweep(
     if before.is_some_and(|before| before.len == len && before.at.elapsed() < ANYWAY) {
         return Ok(before);
     }
-    let mut cursor = 0;
+    let (mut cursor, mut is_complete) = (0, true);
     loop {
-        let (begun, inner, topic) = (Instant::now(), inner.clone(), topic.clone());
-        let (turn, deleted, next) = off_thread(async move { look(&inner, &topic, cursor).await }).await?;
+        let (begun, looking) = (Instant::now(), (inner.clone(), topic.clone()));
+        let (turn, deleted, trimmed, next) =
+            off_thread(async move { look(&looking.0, &looking.1, cursor).await }).await?;
         *worked += begun.elapsed();
         if deleted > 0 {
-            let failed = |error| Halt::from(tables::BatchPause::Refused(error));
             // One was renamed meanwhile.
             let Some(settling) = in_time(turn.decide()).await.map_err(failed)? else {
                 continue;
@@ -111,8 +113,11 @@ async fn sweep(
             in_time(settling.done()).await.map_err(failed)?;
             len = len.saturating_sub(deleted);
         }
+        for id in trimmed {
+            is_complete &= collect(inner, &topic, id).await?;
+        }
         if next == 0 {
-            return Ok(Some(LastSweep {
+            return Ok(is_complete.then_some(LastSweep {
                 at: Instant::now(),
                 len,
             }));
@@ -121,13 +126,43 @@ async fn sweep(
     }
 }
 
-/// A turn that deletes what is nobody's in a page of records, how many those are, and where the next page begins.
-async fn look(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(CommandBatch, u64, u64)> {
+fn failed(error: Error) -> Halt {
+    Halt::from(tables::BatchPause::Refused(error))
+}
+
+/// Deletes what was trimmed off a collection. Returns whether that is complete.
+async fn collect(inner: &Arc<Inner>, topic: &Topic, id: Id) -> Result<bool, Halt> {
+    let mut conflicts = 0;
+    while conflicts < MAX_CONFLICTS {
+        let (inner, topic) = (inner.clone(), topic.clone());
+        let collecting = off_thread(async move {
+            let mut turn = topic.turn(false, true).await?;
+            let mut rows = BatchRows::new(&mut turn, topic.name(), &inner.subscriptions, &inner.scripts);
+            let deleted = collect_garbage(&mut rows, &id, PAGE);
+            Ok((turn, deleted))
+        });
+        let settling = match collecting.await? {
+            (_, Ok(0)) => return Ok(true),
+            (turn, Ok(_)) => in_time(turn.decide()).await.map_err(failed)?,
+            // It has read pages of two versions of the tree.
+            (_, Err(_)) => None,
+        };
+        conflicts = if settling.is_some() { 0 } else { conflicts + 1 };
+        if let Some(settling) = settling {
+            in_time(settling.done()).await.map_err(failed)?;
+        }
+    }
+    Ok(false)
+}
+
+/// A turn that deletes what is nobody's in a page of records, how many those are, the collections with garbage, and where the next page
+/// begins.
+async fn look(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(CommandBatch, u64, Vec<Id>, u64)> {
     let page = topic.keys(cursor, PAGE).await?;
     let mut turn = topic.turn(false, true).await?;
     let mut rows = BatchRows::new(&mut turn, topic.name(), &inner.subscriptions, &inner.scripts);
     let failed = |halt: Halt| Error::Unavailable(format!("{halt:?}"));
-    let (mut known, mut deleted) = (HashMap::new(), 0);
+    let (mut known, mut deleted, mut trimmed) = (HashMap::new(), 0, Vec::new());
     for key in &page.keys {
         let Some(id) = part_of(key) else { continue };
         let mark = rows.turn.mark();
@@ -142,6 +177,7 @@ async fn look(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(CommandBatch
             false => rows.turn.back_to(mark),
         }
         deleted += u64::from(goes);
+        trimmed.extend((!goes && is_garbage_record(key, &id)).then_some(id));
     }
-    Ok((turn, deleted, page.next))
+    Ok((turn, deleted, trimmed, page.next))
 }

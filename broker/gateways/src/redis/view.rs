@@ -3,7 +3,7 @@
 use model::Result;
 use tables::{Freshness, is_view};
 
-use super::commands::{Command, Handler};
+use super::commands::Command;
 use super::parse::Commands;
 use super::runner::Runner;
 
@@ -21,7 +21,7 @@ impl Runner {
         let mut keys = Some(Vec::new());
         for words in (first..commands.len()).map(|index| commands.get(index)) {
             match (Command::of(words), &mut keys) {
-                (Ok(command), _) if command.is_script() || matches!(command.does, Handler::Whole(_)) => keys = None,
+                (Ok(command), _) if command.is_script() || command.lists_keys() => keys = None,
                 (Ok(command), Some(keys)) => keys.extend(command.keys(words).cloned()),
                 _ => {}
             }

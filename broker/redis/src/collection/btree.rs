@@ -154,6 +154,11 @@ impl Pages {
     /// Takes the entry of a rank out.
     pub(super) fn remove(&mut self, rows: &mut dyn Rows, root: &mut Page, rank: u64) -> Result<Bytes, Halt> {
         let entry = self.remove_below(rows, root, rank)?;
+        self.shrink(rows, root).map(|()| entry)
+    }
+
+    /// Removes levels that have a single page.
+    fn shrink(&mut self, rows: &mut dyn Rows, root: &mut Page) -> Done {
         while root.height > 0 && root.items.len() == 1 {
             let below = self.take(rows, root, 0)?;
             self.changed.insert(root.items[0].page, None);
@@ -162,7 +167,43 @@ impl Pages {
         if root.items.is_empty() {
             root.height = 0;
         }
-        Ok(entry)
+        Ok(())
+    }
+
+    /// Unlinks a range of entries, and returns the numbers of the new pages that hold them. It changes at most four pages per level.
+    pub(super) fn detach(&mut self, rows: &mut dyn Rows, root: &mut Page, ranks: Range<u64>) -> Result<Vec<u64>, Halt> {
+        let mut detached = Vec::new();
+        self.detach_below(rows, root, ranks, &mut detached)?;
+        self.shrink(rows, root).map(|()| detached)
+    }
+
+    fn detach_below(
+        &mut self,
+        rows: &mut dyn Rows,
+        page: &mut Page,
+        ranks: Range<u64>,
+        detached: &mut Vec<u64>,
+    ) -> Done {
+        let (mut kept, mut items, mut begin) = (Vec::new(), Vec::new(), 0);
+        for (place, item) in page.items.iter().enumerate() {
+            let within = ranks.start.saturating_sub(begin)..ranks.end.saturating_sub(begin).min(item.count);
+            begin += item.count;
+            if within.is_empty() {
+                kept.push(item.clone());
+            } else if within == (0..item.count) {
+                items.push(item.clone());
+            } else {
+                let mut below = self.take(rows, page, place)?;
+                self.detach_below(rows, &mut below, within, detached)?;
+                kept.push(self.keep(item.page, below));
+            }
+        }
+        if !items.is_empty() {
+            let height = page.height;
+            detached.push(self.keep_new(Page { height, items }).page);
+        }
+        page.items = kept;
+        Ok(())
     }
 
     fn remove_below(&mut self, rows: &mut dyn Rows, page: &mut Page, rank: u64) -> Result<Bytes, Halt> {

@@ -4,6 +4,8 @@
 //! Invariant: the other records are named by an id that no other collection ever has. Once no head has it they are nobody's, for good.
 
 mod btree;
+mod copy;
+mod garbage;
 mod named_elements;
 mod page;
 
@@ -16,6 +18,7 @@ use crate::layout::{self, Id, stored};
 use crate::rows::{Done, Found, Halt, Read, Rows, WRONG_TYPE};
 pub(crate) use btree::{MAX_READ, TOO_MANY};
 use btree::{MAX_READ_BYTES, Pages};
+pub use garbage::{collect_garbage, is_garbage_record};
 pub(crate) use named_elements::{name_of, number_of};
 use page::Page;
 
@@ -90,6 +93,8 @@ pub(crate) struct Collection {
     pages: Pages,
     is_new: bool,
     has_changed: bool,
+    /// Whether it has a garbage record, if that is known.
+    has_garbage: Option<bool>,
     /// Bytes of the elements that were read to be kept.
     read: usize,
 }
@@ -126,6 +131,7 @@ impl Collection {
             root: Page::default(),
             pages: Pages::new(rand::random(), 1),
             is_new: true,
+            has_garbage: Some(false),
             has_changed: false,
             read: 0,
         }
@@ -149,6 +155,7 @@ impl Collection {
             root: Page::read(bytes)?,
             pages: Pages::new(id, next),
             is_new: false,
+            has_garbage: None,
             has_changed: false,
             read: 0,
         })
@@ -163,6 +170,7 @@ impl Collection {
         if self.len() == 0 && self.kind != Kind::Stream {
             return self.clear(rows);
         }
+        self.collect_some(rows)?;
         if self.is_new {
             if rows.read(&layout::MARK, Read::Rests)?.is_none() {
                 rows.put(&layout::MARK, Some(Bytes::from_static(&[VERSION])), None)?;
@@ -302,9 +310,7 @@ impl Collection {
         if ranks == (0..self.len()) && self.kind != Kind::Stream {
             return self.clear(rows);
         }
-        for rank in ranks.rev() {
-            self.remove(rows, rank)?;
-        }
+        self.remove_range(rows, ranks)?;
         self.save(rows)
     }
 }

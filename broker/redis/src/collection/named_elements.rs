@@ -3,7 +3,7 @@
 
 use bytes::{Buf, Bytes};
 
-use super::{Collection, DAMAGED};
+use super::{Collection, DAMAGED, Kind};
 use crate::layout;
 use crate::rows::{Done, Halt, Read, Rows};
 
@@ -27,14 +27,26 @@ fn joined(number: u64, bytes: &[u8]) -> Bytes {
 impl Collection {
     /// The number and the value of an element.
     pub(crate) fn get(&mut self, rows: &mut dyn Rows, name: &[u8]) -> Result<Option<(u64, Bytes)>, Halt> {
+        let found = self.lookup(rows, name)?;
+        self.count_read(found.as_ref().map_or(&[], |(_, value)| value))?;
+        Ok(found)
+    }
+
+    fn lookup(&mut self, rows: &mut dyn Rows, name: &[u8]) -> Result<Option<(u64, Bytes)>, Halt> {
         if self.len() == 0 {
             return Ok(None);
         }
+        let may_be_trimmed = self.kind == Kind::Sorted && self.has_garbage(rows)?;
         let Some(mut row) = rows.read(&layout::element(&self.pages.id, name), Read::Along)? else {
             return Ok(None);
         };
-        self.count_read(&row.value)?;
         let number = row.value.try_get_u64().map_err(|_| DAMAGED)?;
+        if may_be_trimmed {
+            let entry = joined(number, name);
+            if !self.has_any(rows, &entry, &entry)? {
+                return Ok(None);
+            }
+        }
         Ok(Some((number, row.value)))
     }
 
@@ -54,7 +66,7 @@ impl Collection {
 
     /// Gives an element a value, and puts it last if it is new; whether it is.
     pub(crate) fn set(&mut self, rows: &mut dyn Rows, name: &[u8], value: &[u8]) -> Result<bool, Halt> {
-        let before = self.get(rows, name)?;
+        let before = self.lookup(rows, name)?;
         match before {
             Some((number, _)) => self.set_value(rows, &joined(number, name), joined(number, value))?,
             None => {
@@ -67,7 +79,7 @@ impl Collection {
 
     /// Takes an element out; whether it was there.
     pub(crate) fn unset(&mut self, rows: &mut dyn Rows, name: &[u8]) -> Result<bool, Halt> {
-        let Some((number, _)) = self.get(rows, name)? else {
+        let Some((number, _)) = self.lookup(rows, name)? else {
             return Ok(false);
         };
         let rank = self.rank_of(rows, number, name)?;

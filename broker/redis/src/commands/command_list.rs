@@ -6,7 +6,7 @@ use crate::collection::Kind;
 use crate::sets::{COMMON, DIFFERENCE, UNION};
 use crate::sorted_set_ranges::{BYTES, RANK, SCORE, count, range, remove};
 use crate::subscriptions::Source;
-use crate::{elements, hashes, keys, lists, lua, server_commands, sets, sorted_sets, streams, strings};
+use crate::{elements, hashes, keys, keyspace, lists, lua, server_commands, sets, sorted_sets, streams, strings};
 
 /// What several types have, for one of them.
 macro_rules! of {
@@ -98,6 +98,8 @@ pub static COMMANDS: &[Command] = &[
     rows("unlink", -2, END, ALL_KEYS, keys::del),
     rows("rename", 3, DELETE, TWO_KEYS, keys::rename::<true>),
     rows("renamenx", 3, END, TWO_KEYS, keys::rename::<false>),
+    rows("copy", -3, WRITE, TWO_KEYS, keys::copy),
+    rows("randomkey", 1, READ_SLOW, NO_KEY, keyspace::random_key),
     rows("publish", 3, PUBLISH, NO_KEY, keys::publish),
     rows("hset", -4, WRITE_FAST, ONE_KEY, hashes::hset),
     rows("hmset", -4, WRITE_FAST, ONE_KEY, hashes::hmset),

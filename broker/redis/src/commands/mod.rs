@@ -115,6 +115,11 @@ impl Command {
         self.name.starts_with("eval")
     }
 
+    /// Whether it reads the keys of the whole table.
+    pub fn lists_keys(&self) -> bool {
+        matches!(self.does, Handler::Whole(_)) || self.name == "randomkey"
+    }
+
     /// Whether it reads or writes rows by their keys.
     pub fn is_on_rows(&self) -> bool {
         matches!(self.does, Handler::Rows(_))

@@ -19,7 +19,7 @@ use crate::commands::{Command, Handler};
 use crate::elements::{integer, is};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
-use crate::{score, server_commands};
+use crate::{keyspace, score, server_commands};
 pub use cache::Scripts;
 pub(crate) use cache::script;
 
@@ -280,6 +280,7 @@ impl Host<'_> {
                 Err(UNDECLARED.into())
             }
             Handler::Rows(does) if !command.is_script() => rows.attempt(does, words, out),
+            Handler::Whole(kind) => rows.attempt(keyspace::handler(kind), words, out),
             _ if is(&words[0], "time") => {
                 server_commands::tell_time(out);
                 Ok(())

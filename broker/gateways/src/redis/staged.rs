@@ -1,0 +1,62 @@
+//! Commits a batch whose new collections are [staged](redis_commands::staging).
+
+use bytes::Bytes;
+use model::{Error, Result};
+use redis_commands::staging::Staged;
+use tables::{BatchPause, CommandBatch, Settling, Topic};
+
+use super::runner::in_time;
+
+/// After this time the sweeper removes what an interrupted command has staged.
+const HOLD_MS: i64 = 10 * 60 * 1_000;
+/// Bytes of one batch of staged records.
+const BATCH_BYTES: usize = 2 << 20;
+
+/// Writes the staged records and then the batch. Returns `None` after a conflict, as [`CommandBatch::decide`] does.
+pub(super) async fn commit(topic: &Topic, mut turn: CommandBatch, staged: Staged) -> Result<Option<Settling>> {
+    let Staged { owners, records } = staged;
+    let holds: Vec<_> = owners.iter().map(|(key, _)| (key.clone(), Some(key.clone()))).collect();
+    write_all(topic, holds, Some(turn.now_ms() + HOLD_MS)).await?;
+    let mut is_held = true;
+    for (key, head) in &owners {
+        match turn.get_to_write(key) {
+            Ok(Some(_)) => turn.write(key, Some(head.clone()), None).map_err(error)?,
+            Ok(None) | Err(BatchPause::Cold) => is_held = false,
+            Err(pause) => return Err(error(pause)),
+        }
+    }
+    if is_held {
+        let records: Vec<_> = records.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        write_all(topic, records, None).await?;
+        // After an error the batch may have been committed, so the holds are left to expire.
+        if let Some(settling) = in_time(turn.decide()).await? {
+            return Ok(Some(settling));
+        }
+    }
+    let released: Vec<_> = owners.into_iter().map(|(key, _)| (key, None)).collect();
+    write_all(topic, released, None).await?;
+    Ok(None)
+}
+
+/// Waits for each batch to be committed: a change of leader must not lose one while a later one succeeds.
+async fn write_all(topic: &Topic, records: Vec<(Bytes, Option<Bytes>)>, ends_ms: Option<i64>) -> Result<()> {
+    let mut records = records.into_iter().peekable();
+    while records.peek().is_some() {
+        let mut turn = in_time(topic.turn(false, false)).await?;
+        while turn.bytes() < BATCH_BYTES
+            && let Some((key, value)) = records.next()
+        {
+            turn.write(&key, value, ends_ms).map_err(error)?;
+        }
+        let settling = in_time(turn.decide()).await?;
+        in_time(settling.expect("a batch without reads has no conflict").done()).await?;
+    }
+    Ok(())
+}
+
+fn error(pause: BatchPause) -> Error {
+    match pause {
+        BatchPause::Refused(error) => error,
+        _ => Error::invalid("the command's records do not fit into a batch"),
+    }
+}

@@ -1,0 +1,109 @@
+//! `RANDOMKEY`, and `KEYS`, `SCAN` and `DBSIZE` within a script or transaction, where they see its earlier writes.
+
+use bytes::Bytes;
+
+use crate::collection::type_name;
+use crate::commands::{KeyspaceCommand, OnRows};
+use crate::elements::is;
+use crate::glob::matches;
+use crate::layout::shown;
+use crate::reply::{MAX_BYTES, Replies};
+use crate::rows::{Done, Found, Halt, Read, Rows};
+use crate::scan::{LARGEST_PAGE, Scan};
+
+/// `RANDOMKEY` chooses among about this many keys. They are the first in hash order, because a cursor cannot be made up.
+const SAMPLE: usize = 10_000;
+
+/// The implementation of a command for a batch.
+pub fn handler(command: KeyspaceCommand) -> OnRows {
+    match command {
+        KeyspaceCommand::Scan => scan,
+        KeyspaceCommand::Keys => keys,
+        KeyspaceCommand::Size => size,
+    }
+}
+
+/// A page of keys as clients know them, and the next cursor.
+fn page(rows: &mut dyn Rows, cursor: u64, count: usize) -> Result<(Vec<Bytes>, u64), Halt> {
+    let (page, escapes) = (rows.keys(cursor, count)?, rows.escapes());
+    Ok((
+        page.keys.into_iter().filter_map(|key| shown(key, escapes)).collect(),
+        page.next,
+    ))
+}
+
+/// Visits pages of keys until `visit` returns false.
+fn each_page(rows: &mut dyn Rows, mut visit: impl FnMut(Vec<Bytes>) -> bool) -> Done {
+    let mut cursor = 0;
+    loop {
+        let (keys, next) = page(rows, cursor, LARGEST_PAGE)?;
+        if !visit(keys) || next == 0 {
+            return Ok(());
+        }
+        cursor = next;
+    }
+}
+
+fn keys(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let (mut found, mut count) = (Replies::default(), 0);
+    each_page(rows, |keys| {
+        for key in keys.iter().filter(|key| matches(&words[1], key)) {
+            found.bulk(key);
+            count += 1;
+        }
+        found.len() <= MAX_BYTES
+    })?;
+    found.check_length(0)?;
+    out.array(count);
+    out.append(found.bytes());
+    Ok(())
+}
+
+fn size(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) -> Done {
+    let mut count = 0;
+    each_page(rows, |keys| {
+        count += keys.len();
+        true
+    })?;
+    out.number(count as i64);
+    Ok(())
+}
+
+fn scan(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let asked = Scan::read(&words[1..])?;
+    let (listed, next) = page(rows, asked.cursor, asked.count)?;
+    let mut keys = Vec::new();
+    for key in listed
+        .into_iter()
+        .filter(|key| asked.pattern.as_ref().is_none_or(|it| matches(it, key)))
+    {
+        let has_type = match &asked.kind {
+            None => true,
+            Some(kind) => match rows.find(&key, Read::Told)? {
+                Some(Found::String(_)) => is(kind, "string"),
+                Some(Found::Head(head)) => is(kind, type_name(&head.value)),
+                None => false,
+            },
+        };
+        keys.extend(has_type.then_some(key));
+    }
+    out.array(2);
+    out.bulk(next.to_string().as_bytes());
+    out.array(keys.len());
+    keys.iter().for_each(|key| out.bulk(key));
+    Ok(())
+}
+
+pub(crate) fn random_key(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) -> Done {
+    let (mut chosen, mut seen) = (None, 0);
+    each_page(rows, |mut keys| {
+        seen += keys.len();
+        if !keys.is_empty() {
+            let place = rand::random_range(0..seen);
+            chosen = (place < keys.len()).then(|| keys.swap_remove(place)).or(chosen.take());
+        }
+        seen < SAMPLE
+    })?;
+    out.bulk_or_null(chosen.as_deref());
+    Ok(())
+}

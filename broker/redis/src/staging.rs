@@ -1,0 +1,64 @@
+//! Commands that write more than fits into one batch. The records of their new collections are *staged*: written in earlier batches,
+//! while no head refers to them. The last batch writes the heads, so clients see all of the command or nothing.
+//!
+//! Invariant: a staged collection is *held* against the sweeper by an owner record that points to itself. The hold is written first and
+//! expires, so a crash leaves nothing for good. The last batch commits only if the hold is unchanged, and replaces it.
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+
+use crate::layout::{self, Id, part_of};
+use crate::write_buffer::{Buffered, WriteBuffer};
+
+/// The records to be written before a batch is committed.
+#[derive(Debug, Default)]
+pub struct Staged {
+    /// The key of each collection's owner record, and the value that the last batch gives it.
+    pub owners: Vec<(Bytes, Bytes)>,
+    /// Their elements and pages.
+    pub records: Vec<(Bytes, Bytes)>,
+}
+
+impl Staged {
+    /// Whether the batch has everything itself.
+    pub fn is_empty(&self) -> bool {
+        self.owners.is_empty()
+    }
+
+    /// Takes the records of new collections out of `writes`, and drops those of collections that have been relocated.
+    pub(crate) fn take(writes: &mut Vec<(Bytes, Buffered)>, new: &HashSet<Id>, relocated: &HashSet<Id>) -> Self {
+        let is_owner = |key: &Bytes, id: &Id| key.ends_with(b"o") && layout::owner(id) == key;
+        let owned = writes.iter().filter(|(_, write)| write.value.is_some());
+        let owned: HashSet<Id> = owned
+            .filter_map(|(key, _)| part_of(key).filter(|id| is_owner(key, id)))
+            .collect();
+        let mut staged = Staged::default();
+        writes.retain_mut(|(key, write)| {
+            let Some(id) = part_of(key) else { return true };
+            if !new.contains(&id) || relocated.contains(&id) {
+                return !relocated.contains(&id);
+            }
+            match write.value.take().filter(|_| owned.contains(&id)) {
+                Some(head) if is_owner(key, &id) => staged.owners.push((key.clone(), head)),
+                Some(value) => staged.records.push((key.clone(), value)),
+                None => {}
+            }
+            false
+        });
+        staged
+    }
+}
+
+/// The collections that have buffered records, with the bytes of those, the largest first.
+pub(crate) fn sizes(buffer: &WriteBuffer) -> Vec<(Id, usize)> {
+    let mut sizes = HashMap::<Id, usize>::new();
+    for (key, write) in buffer.iter() {
+        if let Some(id) = part_of(key) {
+            *sizes.entry(id).or_default() += write.size(key);
+        }
+    }
+    let mut sizes: Vec<_> = sizes.into_iter().collect();
+    sizes.sort_unstable_by_key(|(_, size)| std::cmp::Reverse(*size));
+    sizes
+}
