@@ -18,6 +18,8 @@ WORDS: dict[str, Sequence[object]] = {
     "count": [0, 1, 1, 2, 3, 10],
     # Binary fractions: their sums are exact, and have one decimal form.
     "score": [0, 1, 1, 2, 3, -1, 0.5, 2.25, -7.5, 1000, "inf", "-inf"],
+    "decimal": [0.1, -0.7, 19.99, 1000.1, 123456789.123456789, "1e-7", "3e17", "1e22", "-1e22", ".5", "5.", "+1", "0x1A", "0x.8p1", " 1", "1 ",
+                "1e400", "1e-400", "1e5000", "nan", "Infinity", ""],
     "bound": ["-inf", "+inf", "-inf", "+inf", 0, 1, "(1", 2.25, "(3", -1],
     "name": ["-", "+", "-", "+", "[a", "(a", "[c", "(d", "[", "[1"],
     "offset": [0, 1, 7, 8, 13, 100, 2500],

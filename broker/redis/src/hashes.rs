@@ -4,11 +4,10 @@ use bytes::Bytes;
 
 use crate::collection::{Collection, Kind::Hash, name_of};
 use crate::commands::wrong_number;
-use crate::elements::{by_chance, integer, is};
+use crate::elements::integer;
 use crate::number::{Sum, sum, whole};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
-use crate::strings::SYNTAX;
 
 fn set_all(rows: &mut dyn Rows, words: &[Bytes], command: &str) -> Result<i64, Halt> {
     if !words.len().is_multiple_of(2) {
@@ -102,28 +101,4 @@ pub(crate) fn hincrbyfloat(rows: &mut dyn Rows, words: &[Bytes], out: &mut Repli
     hash.set(rows, &words[2], sum.as_bytes())?;
     out.bulk(sum.as_bytes());
     hash.save(rows)
-}
-
-pub(crate) fn hrandfield(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (count, with_values) = match &words[2..] {
-        [] => (None, false),
-        [count] => (Some(integer(count)?), false),
-        [count, with] if is(with, "withvalues") => (Some(integer(count)?), true),
-        _ => return Err(SYNTAX.into()),
-    };
-    let mut hash = Collection::open(rows, &words[1], Hash)?;
-    let entries = by_chance(rows, &hash, count.unwrap_or(1))?;
-    match count {
-        None if entries.is_empty() => out.null(),
-        None => {}
-        Some(_) => out.pairs(entries.len(), with_values),
-    }
-    for entry in entries {
-        out.pair(with_values);
-        out.bulk(name_of(&entry));
-        if with_values {
-            out.bulk(name_of(&hash.value(rows, &entry)?));
-        }
-    }
-    Ok(())
 }

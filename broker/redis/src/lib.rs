@@ -4,6 +4,8 @@
 //! and the [`subscriptions`] knows who waits for messages and elements.
 
 pub mod batch_rows;
+mod bitfield;
+mod bitmaps;
 pub mod blocking;
 pub mod collection;
 pub mod commands;
@@ -11,11 +13,14 @@ mod elements;
 mod expiry;
 pub mod glob;
 mod hashes;
+mod hyperloglog;
 pub mod import_order;
 mod keys;
 pub mod keyspace;
 pub mod layout;
+mod lcs;
 mod lists;
+mod long_double;
 pub mod lua;
 pub mod number;
 pub mod reply;
@@ -24,6 +29,8 @@ pub mod scan;
 mod score;
 pub mod server_commands;
 mod sets;
+mod sort;
+mod sorted_set_algebra;
 mod sorted_set_ranges;
 mod sorted_sets;
 pub mod staging;

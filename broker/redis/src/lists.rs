@@ -5,13 +5,15 @@ use bytes::Bytes;
 use crate::blocking::seconds;
 use crate::collection::{Collection, Kind::List};
 use crate::commands::wrong_number;
-use crate::elements::{how_many, integer, is, natural};
+use crate::elements::{MultiPop, end, how_many, integer, is, natural};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
 use crate::strings::SYNTAX;
 
 /// So many entries are read at once while a value is looked for.
 const STEP: u64 = 256;
+const ZERO_RANK: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
+                         or use negative to start from the end of the list";
 
 fn insert(rows: &mut dyn Rows, list: &mut Collection, rank: u64, value: &Bytes) -> Done {
     let entry = Bytes::copy_from_slice(&list.number().to_be_bytes());
@@ -24,6 +26,30 @@ fn take(rows: &mut dyn Rows, list: &mut Collection, is_left: bool) -> Result<Byt
     let entry = list.entry(rows, rank)?;
     let value = list.value(rows, &entry)?;
     list.remove(rows, rank).map(|_| value)
+}
+
+/// Pops up to `count` elements, replies with them as an array, and saves.
+fn take_many(rows: &mut dyn Rows, mut list: Collection, count: u64, is_left: bool, out: &mut Replies) -> Done {
+    let ranks = end(&list, count, is_left);
+    let mut entries = list.entries(rows, ranks.clone())?;
+    if !is_left {
+        entries.reverse();
+    }
+    out.array(entries.len());
+    for entry in entries {
+        out.bulk(&list.value(rows, &entry)?);
+    }
+    list.cut(rows, ranks)
+}
+
+/// Gives a key a list of these values, in place of whatever it has.
+pub(crate) fn store(rows: &mut dyn Rows, key: &Bytes, values: impl Iterator<Item = Bytes>) -> Done {
+    let mut list = Collection::replace(rows, key, List)?;
+    for value in values {
+        let rank = list.len();
+        insert(rows, &mut list, rank, &value)?;
+    }
+    list.save(rows)
 }
 
 /// `LPUSH`, `RPUSH`; and those with `X`, which make no list.
@@ -49,17 +75,28 @@ pub(crate) fn pop<const LEFT: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &
     }
     let count = how_many(&words[2..])?;
     let mut list = Collection::open(rows, &words[1], List)?;
-    let taken = count.unwrap_or(1).min(list.len());
     match (list.exists(), count) {
         (false, None) => out.null(),
         (false, Some(_)) => out.null_array(),
-        (true, None) => {}
-        (true, Some(_)) => out.array(taken as usize),
-    }
-    for _ in 0..taken {
-        out.bulk(&take(rows, &mut list, LEFT)?);
+        (true, None) => out.bulk(&take(rows, &mut list, LEFT)?),
+        (true, Some(count)) => return take_many(rows, list, count, LEFT, out),
     }
     list.save(rows)
+}
+
+/// `LMPOP`, and one try of `BLMPOP`.
+pub(crate) fn lmpop<const BLOCKS: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let asked = MultiPop::parse(words, BLOCKS, ["left", "right"])?;
+    for key in asked.keys {
+        let list = Collection::open(rows, key, List)?;
+        if list.len() > 0 {
+            out.array(2);
+            out.bulk(key);
+            return take_many(rows, list, asked.count, asked.takes_first, out);
+        }
+    }
+    out.null_array();
+    Ok(())
 }
 
 /// One try of `BLPOP` or `BRPOP`.
@@ -212,17 +249,18 @@ pub(crate) fn linsert(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -
 }
 
 pub(crate) fn lpos(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (mut nth, mut count, mut within) = (1, None, 0);
+    let (mut nth, mut count, mut within) = (1_i64, None, 0);
     for option in words[3..].chunks(2) {
         match option {
-            [name, value] if is(name, "rank") => nth = integer(value)?,
+            [name, value] if is(name, "rank") => {
+                nth = Some(integer(value)?).filter(|nth| *nth != 0).ok_or(ZERO_RANK)?
+            }
             [name, value] if is(name, "count") => count = Some(natural(value, "ERR COUNT can't be negative")?),
             [name, value] if is(name, "maxlen") => within = natural(value, "ERR MAXLEN can't be negative")?,
             _ => return Err(SYNTAX.into()),
         }
     }
-    let passed = nth.unsigned_abs().checked_sub(1);
-    let passed = passed.ok_or("ERR RANK can't be zero: 1 is the first match, -1 the last")?;
+    let passed = nth.unsigned_abs() - 1;
     let list = Collection::open(rows, &words[1], List)?;
     let most = or_all(count.unwrap_or(1)).saturating_add(passed);
     let found = find(rows, &list, &words[2], nth < 0, (most, or_all(within)))?;

@@ -27,7 +27,14 @@ pub struct Scan {
 impl Scan {
     /// Of the cursor and the words behind it.
     pub fn read(words: &[Bytes]) -> Result<Self, Halt> {
-        let cursor = str::from_utf8(&words[0]).ok().and_then(|text| text.parse().ok());
+        // As C's `strtoul` reads it.
+        let cursor = str::from_utf8(&words[0])
+            .ok()
+            .and_then(|text| match text.strip_prefix('-') {
+                Some(digits) => digits.parse().ok().map(u64::wrapping_neg),
+                None if text.is_empty() => Some(0),
+                None => text.parse().ok(),
+            });
         let mut asked = Scan {
             cursor: cursor.ok_or("ERR invalid cursor")?,
             count: PAGE,

@@ -1,6 +1,7 @@
 //! The scores of sorted sets: as text, and as numbers of 64 bits that have their order.
 
 use crate::collection::number_of;
+use crate::long_double::LongDouble;
 
 const SIGN: u64 = 1 << 63;
 
@@ -20,21 +21,47 @@ pub(crate) fn of(entry: &[u8]) -> f64 {
     of_number(number_of(entry))
 }
 
+/// A score. It is an error if it has spaces or is out of range.
 pub(crate) fn read(text: &[u8]) -> Option<f64> {
-    let score: f64 = str::from_utf8(text).ok()?.parse().ok()?;
-    let is_too_large = score.is_infinite() && text.iter().any(u8::is_ascii_digit);
-    (!score.is_nan() && !is_too_large).then_some(score)
+    parse(text)
+        .filter(|(_, is_in_range)| *is_in_range)
+        .map(|(score, _)| score)
 }
 
-/// All digits of a whole number; else the shortest text that is read as the same number.
+/// Where Redis calls `strtod` directly, it accepts leading spaces, and takes empty text for 0.
+pub(crate) fn read_leniently(text: &[u8]) -> Option<(f64, bool)> {
+    match text.split(|byte| *byte == 0).next() {
+        None | Some([]) => Some((0.0, true)),
+        Some(text) => parse(text.trim_ascii_start()),
+    }
+}
+
+/// A decimal or hexadecimal number, and whether it was not rounded to infinity or zero.
+fn parse(text: &[u8]) -> Option<(f64, bool)> {
+    let text = str::from_utf8(text).ok()?;
+    let Ok(score) = text.parse::<f64>() else {
+        let hexadecimal = text
+            .contains(['x', 'X'])
+            .then(|| LongDouble::parse(text.as_bytes()))??;
+        return parse(hexadecimal.text()?.as_bytes());
+    };
+    let digits = text.split(['e', 'E']).next().unwrap_or_default();
+    let is_rounded = (score.is_infinite() || score == 0.0) && digits.contains(|digit| matches!(digit, '1'..='9'));
+    (!score.is_nan()).then_some((score, !is_rounded))
+}
+
+/// A number as C prints it with `%.17g`.
 pub(crate) fn text(score: f64) -> String {
-    if score.fract() == 0.0 && score.abs() < 1e17 {
+    if !score.is_finite() || score.fract() == 0.0 && score.abs() < 1e17 {
         return format!("{score:.0}");
     }
-    if !score.is_finite() || (1e-4..1e17).contains(&score.abs()) {
-        return score.to_string();
+    let trimmed = |digits: &str| digits.trim_end_matches('0').trim_end_matches('.').to_owned();
+    let scientific = format!("{score:.16e}");
+    let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
+    match exponent.parse::<i32>() {
+        Ok(exponent @ -4..16) => trimmed(&format!("{score:.*}", (16 - exponent) as usize)),
+        _ => with_exponent(&format!("{}e{exponent}", trimmed(digits))),
     }
-    with_exponent(&format!("{score:e}"))
 }
 
 /// What Rust has written with an exponent, as C does.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::collection::{Collection, Kind::Set, MAX_READ, TOO_MANY, name_of};
-use crate::elements::{by_chance, how_many, integer};
+use crate::elements::{Budget, NEGATIVE_LIMIT, NO_KEYS, how_many, is, natural, order_integers, positive};
 use crate::reply::{MAX_BYTES, Replies};
 use crate::rows::{Done, Halt, Rows};
 use crate::strings::SYNTAX;
@@ -30,7 +30,8 @@ pub(crate) fn sadd(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> D
 
 pub(crate) fn smembers(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let set = Collection::open(rows, &words[1], Set)?;
-    let entries = set.entries(rows, 0..set.len())?;
+    let mut entries = set.entries(rows, 0..set.len())?;
+    order_integers(&mut entries, |entry| name_of(entry));
     out.set(entries.len());
     entries.iter().for_each(|entry| out.bulk(name_of(entry)));
     Ok(())
@@ -50,6 +51,7 @@ pub(crate) fn spop(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> D
     let mut set = Collection::open(rows, &words[1], Set)?;
     let taken = count.unwrap_or(1).min(set.len());
     match count {
+        Some(_) if taken == set.len() => return smembers(rows, words, out).and_then(|()| set.clear(rows)),
         Some(_) => out.set(taken as usize),
         None if taken == 0 => out.null(),
         None => {}
@@ -58,22 +60,6 @@ pub(crate) fn spop(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> D
         out.bulk(name_of(&set.remove(rows, rand::random_range(0..set.len()))?));
     }
     set.save(rows)
-}
-
-pub(crate) fn srandmember(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    if words.len() > 3 {
-        return Err(SYNTAX.into());
-    }
-    let count = words.get(2).map(|count| integer(count)).transpose()?;
-    let set = Collection::open(rows, &words[1], Set)?;
-    let entries = by_chance(rows, &set, count.unwrap_or(1))?;
-    match count {
-        Some(_) => out.array(entries.len()),
-        None if entries.is_empty() => out.null(),
-        None => {}
-    }
-    entries.iter().for_each(|entry| out.bulk(name_of(entry)));
-    Ok(())
 }
 
 pub(crate) fn smove(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
@@ -91,7 +77,8 @@ pub(crate) fn smove(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> 
     to.save(rows)
 }
 
-fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8) -> Result<BTreeSet<Bytes>, Halt> {
+/// The members of the result; the first `limit` that are found.
+fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8, limit: u64) -> Result<BTreeSet<Bytes>, Halt> {
     let other_keys: BTreeSet<_> = keys.iter().filter(|key| **key != keys[0]).collect();
     let distinct = std::iter::once(&keys[0]).chain(other_keys);
     let sets = distinct.map(|key| Collection::open(rows, key, Set));
@@ -103,38 +90,57 @@ fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8) -> Result<BTreeSet<Byt
         _ => {}
     }
     let mut others = sets.split_off(if how == UNION { sets.len() } else { 1 });
-    let (mut count, mut bytes) = (0, 0);
+    let mut budget = Budget::default();
     for set in sets {
-        'entries: for entry in set.entries(rows, 0..set.len())? {
+        set.each(rows, 0..set.len(), |rows, entry| {
+            let member = name_of(&entry);
+            budget.spend(member)?;
             for other in &mut others {
-                if other.get(rows, name_of(&entry))?.is_some() != (how == COMMON) {
-                    continue 'entries;
+                budget.spend(b"")?;
+                if other.get(rows, member)?.is_some() != (how == COMMON) {
+                    return Ok(true);
                 }
             }
-            (count, bytes) = (count + 1, bytes + entry.len());
-            if count > MAX_READ || bytes > MAX_BYTES {
-                return Err(TOO_MANY.into());
-            }
-            members.insert(Bytes::copy_from_slice(name_of(&entry)));
-        }
+            members.insert(Bytes::copy_from_slice(member));
+            Ok((members.len() as u64) < limit)
+        })?;
     }
     Ok(members)
 }
 
 /// `SUNION`, `SINTER`, `SDIFF`.
 pub(crate) fn combine<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let members = together(rows, &words[1..], HOW)?;
+    let mut members = Vec::from_iter(together(rows, &words[1..], HOW, MAX_READ + 1)?);
+    if members.len() as u64 > MAX_READ || members.iter().map(Bytes::len).sum::<usize>() > MAX_BYTES {
+        return Err(TOO_MANY.into());
+    }
+    order_integers(&mut members, |member| member);
     out.set(members.len());
     members.iter().for_each(|member| out.bulk(member));
     Ok(())
 }
 
+pub(crate) fn sintercard(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let split = words[2..].split_at_checked(positive(&words[1], NO_KEYS)? as usize);
+    let (keys, options) = split.ok_or("ERR Number of keys can't be greater than number of args")?;
+    let mut limit = 0;
+    for option in options.chunks(2) {
+        match option {
+            [name, value] if is(name, "limit") => limit = natural(value, NEGATIVE_LIMIT)?,
+            _ => return Err(SYNTAX.into()),
+        }
+    }
+    out.number(together(rows, keys, COMMON, if limit == 0 { u64::MAX } else { limit })?.len() as i64);
+    Ok(())
+}
+
 /// The same with `STORE`.
 pub(crate) fn store<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let members = together(rows, &words[2..], HOW)?;
+    let members = together(rows, &words[2..], HOW, u64::MAX)?;
     let mut set = Collection::replace(rows, &words[1], Set)?;
     for member in &members {
-        set.set(rows, member, b"")?;
+        let number = set.number();
+        set.add(rows, number, member, b"")?;
     }
     out.number(members.len() as i64);
     set.save(rows)

@@ -5,11 +5,11 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::collection::{Collection, Kind::Sorted, name_of};
-use crate::elements::{integer, is};
+use crate::elements::{Budget, integer, is};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
-use crate::score;
 use crate::strings::SYNTAX;
+use crate::{score, sorted_sets};
 
 /// What a range is told by.
 pub(crate) const RANK: u8 = 0;
@@ -26,7 +26,11 @@ enum Cut<'w> {
 
 impl<'w> Cut<'w> {
     fn read(word: &'w [u8], by: u8, is_upper: bool) -> Result<Self, Halt> {
-        let score = |text| score::read(text).ok_or("ERR min or max is not a float");
+        let score = |text| {
+            score::read_leniently(text)
+                .map(|it| it.0)
+                .ok_or("ERR min or max is not a float")
+        };
         Ok(match (by, word) {
             (SCORE, [b'(', text @ ..]) => Cut::Score(score(text)?, !is_upper),
             (SCORE, text) => Cut::Score(score(text)?, is_upper),
@@ -74,11 +78,52 @@ fn open(rows: &mut dyn Rows, words: &[Bytes], by: u8, is_back: bool) -> Result<(
 
 /// `ZRANGE` and its older forms.
 pub(crate) fn range<const BY: u8, const BACK: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let (mut by, mut is_back, mut with_scores, mut limit) = (BY, BACK, false, (0, -1));
-    let (is_general, mut options) = (is(&words[0], "zrange"), words[4..].iter());
+    let found = select(rows, words, (BY, BACK), is(&words[0], "zrange"), false)?;
+    let mut entries = found.set.entries(rows, found.ranks)?;
+    if found.is_back {
+        entries.reverse();
+    }
+    out.pairs(entries.len(), found.with_scores);
+    for entry in entries {
+        out.pair(found.with_scores);
+        out.bulk(name_of(&entry));
+        if found.with_scores {
+            out.score(score::of(&entry));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn zrangestore(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let found = select(rows, &words[1..], (RANK, false), true, true)?;
+    let (mut members, mut budget) = (Vec::new(), Budget::default());
+    found.set.each(rows, found.ranks, |_, entry| {
+        members.push((score::of(&entry), entry.slice_ref(name_of(&entry))));
+        budget.spend(&entry).map(|()| true)
+    })?;
+    sorted_sets::store(rows, &words[1], &members, out)
+}
+
+/// The members that a command has selected.
+struct Selection {
+    set: Collection,
+    ranks: Range<u64>,
+    is_back: bool,
+    with_scores: bool,
+}
+
+/// Reads the key in the second word, the range and the options. `is_general`: the options choose order and type of the range.
+fn select(
+    rows: &mut dyn Rows,
+    words: &[Bytes],
+    (mut by, mut is_back): (u8, bool),
+    is_general: bool,
+    stores: bool,
+) -> Result<Selection, Halt> {
+    let (mut with_scores, mut limit, mut options) = (false, (0, -1), words[4..].iter());
     while let Some(option) = options.next() {
         match option.to_ascii_uppercase().as_slice() {
-            b"WITHSCORES" => with_scores = true,
+            b"WITHSCORES" if !stores => with_scores = true,
             b"LIMIT" => {
                 let (offset, count) = options.next().zip(options.next()).ok_or(SYNTAX)?;
                 limit = (integer(offset)?, integer(count)?);
@@ -105,19 +150,12 @@ pub(crate) fn range<const BY: u8, const BACK: bool>(rows: &mut dyn Rows, words: 
     } else {
         ranks.start + passed
     };
-    let mut entries = set.entries(rows, start..start + count)?;
-    if is_back {
-        entries.reverse();
-    }
-    out.pairs(entries.len(), with_scores);
-    for entry in entries {
-        out.pair(with_scores);
-        out.bulk(name_of(&entry));
-        if with_scores {
-            out.score(score::of(&entry));
-        }
-    }
-    Ok(())
+    Ok(Selection {
+        set,
+        ranks: start..start + count,
+        is_back,
+        with_scores,
+    })
 }
 
 pub(crate) fn count<const BY: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {

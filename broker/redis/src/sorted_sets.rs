@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use crate::blocking::seconds;
 use crate::collection::{Collection, Kind::Sorted, name_of};
-use crate::elements::how_many;
+use crate::elements::{MultiPop, end, how_many};
 use crate::reply::Replies;
-use crate::rows::{Done, Halt, Rows};
+use crate::rows::{Done, Rows};
 use crate::score;
 use crate::strings::SYNTAX;
 
@@ -123,25 +123,65 @@ pub(crate) fn zrank<const BACK: bool>(rows: &mut dyn Rows, words: &[Bytes], out:
     Ok(())
 }
 
-fn take(rows: &mut dyn Rows, set: &mut Collection, is_lowest: bool, out: &mut Replies) -> Result<(), Halt> {
-    let entry = set.remove(rows, if is_lowest { 0 } else { set.len() - 1 })?;
-    out.bulk(name_of(&entry));
-    out.score(score::of(&entry));
+pub(crate) fn pop<const LOWEST: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let count = how_many(&words[2..])?;
+    let set = Collection::open(rows, &words[1], Sorted)?;
+    let taken = count.unwrap_or(1).min(set.len());
+    match count {
+        Some(_) => out.pairs(taken as usize, true),
+        None => out.array(2 * taken as usize),
+    }
+    let is_nested = count.is_some() && out.is_3;
+    take_many(rows, set, taken, LOWEST, is_nested, out)
+}
+
+/// Pops up to `count` members, replies with each and its score, and saves.
+fn take_many(
+    rows: &mut dyn Rows,
+    set: Collection,
+    count: u64,
+    is_lowest: bool,
+    is_nested: bool,
+    out: &mut Replies,
+) -> Done {
+    let ranks = end(&set, count, is_lowest);
+    let mut entries = set.entries(rows, ranks.clone())?;
+    if !is_lowest {
+        entries.reverse();
+    }
+    for entry in entries {
+        if is_nested {
+            out.array(2);
+        }
+        out.bulk(name_of(&entry));
+        out.score(score::of(&entry));
+    }
+    set.cut(rows, ranks)
+}
+
+/// `ZMPOP`, and one try of `BZMPOP`.
+pub(crate) fn zmpop<const BLOCKS: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let asked = MultiPop::parse(words, BLOCKS, ["min", "max"])?;
+    for key in asked.keys {
+        let set = Collection::open(rows, key, Sorted)?;
+        if set.len() > 0 {
+            out.array(2);
+            out.bulk(key);
+            out.array(asked.count.min(set.len()) as usize);
+            return take_many(rows, set, asked.count, asked.takes_first, true, out);
+        }
+    }
+    out.null_array();
     Ok(())
 }
 
-pub(crate) fn pop<const LOWEST: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let count = how_many(&words[2..])?;
-    let mut set = Collection::open(rows, &words[1], Sorted)?;
-    let taken = count.unwrap_or(1).min(set.len()) as usize;
-    match count {
-        Some(_) => out.pairs(taken, true),
-        None => out.array(2 * taken),
+/// Gives a key a sorted set of these distinct members, in place of whatever it has, and replies with their number.
+pub(crate) fn store(rows: &mut dyn Rows, key: &Bytes, members: &[(f64, Bytes)], out: &mut Replies) -> Done {
+    let mut set = Collection::replace(rows, key, Sorted)?;
+    for (score, member) in members {
+        set.add(rows, score::number(*score), member, b"")?;
     }
-    for _ in 0..taken {
-        out.pair(count.is_some());
-        take(rows, &mut set, LOWEST, out)?;
-    }
+    out.number(members.len() as i64);
     set.save(rows)
 }
 
@@ -149,12 +189,11 @@ pub(crate) fn pop<const LOWEST: bool>(rows: &mut dyn Rows, words: &[Bytes], out:
 pub(crate) fn pop_any<const LOWEST: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     seconds(&words[words.len() - 1])?;
     for key in &words[1..words.len() - 1] {
-        let mut set = Collection::open(rows, key, Sorted)?;
+        let set = Collection::open(rows, key, Sorted)?;
         if set.len() > 0 {
             out.array(3);
             out.bulk(key);
-            take(rows, &mut set, LOWEST, out)?;
-            return set.save(rows);
+            return take_many(rows, set, 1, LOWEST, false, out);
         }
     }
     out.null_array();

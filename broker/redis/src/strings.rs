@@ -8,7 +8,7 @@ use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Done, Found, Halt, Read, Rows};
 
 pub(super) const SYNTAX: &str = "ERR syntax error";
-const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+pub(super) const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 
 pub(super) fn get(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let row = rows.get(&words[1])?;
@@ -70,7 +70,9 @@ impl<'w> Options<'w> {
         let mut options = Options::default();
         let mut words = words.iter();
         while let Some(word) = words.next() {
-            let has_end = options.end.is_some() || options.keeps_end || options.never_ends;
+            // The same option may be repeated.
+            let conflicts =
+                |unit| options.end.is_some_and(|(it, _)| it != unit) || options.keeps_end || options.never_ends;
             match word.to_ascii_uppercase().as_slice() {
                 b"NX" if is_set && !options.only_old => options.only_new = true,
                 b"XX" if is_set && !options.only_new => options.only_old = true,
@@ -78,7 +80,7 @@ impl<'w> Options<'w> {
                 b"KEEPTTL" if is_set && options.end.is_none() => options.keeps_end = true,
                 b"PERSIST" if !is_set && options.end.is_none() => options.never_ends = true,
                 other => match (Unit::of_option(other), words.next()) {
-                    (Some(unit), Some(number)) if !has_end => options.end = Some((unit, number)),
+                    (Some(unit), Some(number)) if !conflicts(unit) => options.end = Some((unit, number)),
                     _ => return Err(SYNTAX.into()),
                 },
             }

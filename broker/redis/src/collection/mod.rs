@@ -101,13 +101,18 @@ pub(crate) struct Collection {
 
 impl Collection {
     pub(crate) fn open(rows: &mut dyn Rows, key: &Bytes, kind: Kind) -> Result<Self, Halt> {
+        Self::open_any(rows, key, &[kind])
+    }
+
+    /// One of any of these types. If the key does not exist, it is of the first.
+    pub(crate) fn open_any(rows: &mut dyn Rows, key: &Bytes, kinds: &[Kind]) -> Result<Self, Halt> {
         if !rows.takes_collections() {
             return Err(NOT_HERE.into());
         }
         match rows.find(key, Read::Rests)? {
-            None => Ok(Self::new(key, kind)),
+            None => Ok(Self::new(key, kinds[0])),
             Some(Found::Head(head)) => match Self::of(&head).ok_or(DAMAGED)? {
-                found if found.kind == kind => Ok(found),
+                found if kinds.contains(&found.kind) => Ok(found),
                 _ => Err(WRONG_TYPE.into()),
             },
             Some(Found::String(_)) => Err(WRONG_TYPE.into()),
@@ -218,6 +223,19 @@ impl Collection {
         rows.put(&head.key, None, None)?;
         rows.put(&layout::owner(&id), Some(key.clone()), None)?;
         rows.put(&key, Some(head.value), head.ends_ms)
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// About how much memory it takes while it is open.
+    pub(crate) fn root_bytes(&self) -> usize {
+        self.root
+            .items
+            .iter()
+            .map(|item| size_of_val(item) + item.first.len())
+            .sum()
     }
 
     pub(crate) fn exists(&self) -> bool {

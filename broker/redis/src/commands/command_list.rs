@@ -4,9 +4,12 @@ use super::SessionCommand::{Subscribe, Unsubscribe};
 use super::{Command, Handler, KeyspaceCommand, OnRows, SessionCommand};
 use crate::collection::Kind;
 use crate::sets::{COMMON, DIFFERENCE, UNION};
-use crate::sorted_set_ranges::{BYTES, RANK, SCORE, count, range, remove};
+use crate::sorted_set_ranges::{BYTES, RANK, SCORE, count, range, remove, zrangestore};
 use crate::subscriptions::Source;
-use crate::{elements, hashes, keys, keyspace, lists, lua, server_commands, sets, sorted_sets, streams, strings};
+use crate::{
+    bitfield, bitmaps, elements, hashes, hyperloglog, keys, keyspace, lcs, lists, lua, server_commands, sets, sort,
+    sorted_set_algebra as algebra, sorted_sets, streams, strings,
+};
 
 /// What several types have, for one of them.
 macro_rules! of {
@@ -26,6 +29,10 @@ const FLOW: &[&str] = &["noscript", "loading", "stale", "fast"];
 const PUBLISH: &[&str] = &["pubsub", "fast"];
 const BLOCKS: &[&str] = &["blocking", "write"];
 const READ_BLOCKS: &[&str] = &["blocking", "readonly", "movablekeys"];
+const READ_MOVABLE: &[&str] = &["readonly", "movablekeys"];
+const WRITE_MOVABLE: &[&str] = &["write", "denyoom", "movablekeys"];
+const POP_MOVABLE: &[&str] = &["write", "movablekeys"];
+const BLOCKS_MOVABLE: &[&str] = &["blocking", "write", "movablekeys"];
 const SCRIPT: &[&str] = &["write", "noscript", "movablekeys"];
 const READ_SCRIPT: &[&str] = &["readonly", "noscript", "movablekeys"];
 
@@ -101,6 +108,19 @@ pub static COMMANDS: &[Command] = &[
     rows("copy", -3, WRITE, TWO_KEYS, keys::copy),
     rows("randomkey", 1, READ_SLOW, NO_KEY, keyspace::random_key),
     rows("publish", 3, PUBLISH, NO_KEY, keys::publish),
+    rows("sort", -2, WRITE_MOVABLE, ONE_KEY, sort::sort::<true>),
+    rows("sort_ro", -2, READ_MOVABLE, ONE_KEY, sort::sort::<false>),
+    rows("lcs", -3, READ_SLOW, TWO_KEYS, lcs::lcs),
+    rows("getbit", 3, READ, ONE_KEY, bitmaps::getbit),
+    rows("setbit", 4, WRITE, ONE_KEY, bitmaps::setbit),
+    rows("bitcount", -2, READ_SLOW, ONE_KEY, bitmaps::bitcount),
+    rows("bitpos", -3, READ_SLOW, ONE_KEY, bitmaps::bitpos),
+    rows("bitop", -4, WRITE, (2, -1, 1), bitmaps::bitop),
+    rows("bitfield", -2, WRITE, ONE_KEY, bitfield::bitfield::<true>),
+    rows("bitfield_ro", -2, READ, ONE_KEY, bitfield::bitfield::<false>),
+    rows("pfadd", -2, WRITE_FAST, ONE_KEY, hyperloglog::pfadd),
+    rows("pfcount", -2, READ_SLOW, ALL_KEYS, hyperloglog::pfcount),
+    rows("pfmerge", -2, WRITE, ALL_KEYS, hyperloglog::pfmerge),
     rows("hset", -4, WRITE_FAST, ONE_KEY, hashes::hset),
     rows("hmset", -4, WRITE_FAST, ONE_KEY, hashes::hmset),
     rows("hsetnx", 4, WRITE_FAST, ONE_KEY, hashes::hsetnx),
@@ -112,7 +132,7 @@ pub static COMMANDS: &[Command] = &[
     rows("hvals", 2, READ_SLOW, ONE_KEY, hashes::all::<false, true>),
     rows("hincrby", 4, WRITE_FAST, ONE_KEY, hashes::hincrby),
     rows("hincrbyfloat", 4, WRITE_FAST, ONE_KEY, hashes::hincrbyfloat),
-    rows("hrandfield", -2, READ_SLOW, ONE_KEY, hashes::hrandfield),
+    rows("hrandfield", -2, READ_SLOW, ONE_KEY, of!(random, Hash)),
     rows("hlen", 2, READ, ONE_KEY, of!(len, Hash)),
     rows("hexists", 3, READ, ONE_KEY, of!(has, Hash)),
     rows("hdel", -3, END, ONE_KEY, of!(remove, Hash)),
@@ -125,6 +145,8 @@ pub static COMMANDS: &[Command] = &[
     rows("rpop", -2, END, ONE_KEY, lists::pop::<false>),
     rows("blpop", -3, BLOCKS, BUT_LAST, lists::pop_any::<true>),
     rows("brpop", -3, BLOCKS, BUT_LAST, lists::pop_any::<false>),
+    rows("lmpop", -4, POP_MOVABLE, NO_KEY, lists::lmpop::<false>),
+    rows("blmpop", -5, BLOCKS_MOVABLE, NO_KEY, lists::lmpop::<true>),
     rows("lmove", 5, WRITE, TWO_KEYS, lists::shift),
     rows("rpoplpush", 3, WRITE, TWO_KEYS, lists::shift),
     rows("blmove", 6, BLOCKS, TWO_KEYS, lists::shift),
@@ -145,7 +167,7 @@ pub static COMMANDS: &[Command] = &[
     rows("smismember", -3, READ, ONE_KEY, sets::smismember),
     rows("smembers", 2, READ_SLOW, ONE_KEY, sets::smembers),
     rows("spop", -2, END, ONE_KEY, sets::spop),
-    rows("srandmember", -2, READ_SLOW, ONE_KEY, sets::srandmember),
+    rows("srandmember", -2, READ_SLOW, ONE_KEY, of!(random, Set)),
     rows("smove", 4, END, TWO_KEYS, sets::smove),
     rows("sunion", -2, READ_SLOW, ALL_KEYS, sets::combine::<UNION>),
     rows("sinter", -2, READ_SLOW, ALL_KEYS, sets::combine::<COMMON>),
@@ -153,6 +175,7 @@ pub static COMMANDS: &[Command] = &[
     rows("sunionstore", -3, WRITE, ALL_KEYS, sets::store::<UNION>),
     rows("sinterstore", -3, WRITE, ALL_KEYS, sets::store::<COMMON>),
     rows("sdiffstore", -3, WRITE, ALL_KEYS, sets::store::<DIFFERENCE>),
+    rows("sintercard", -3, READ_MOVABLE, NO_KEY, sets::sintercard),
     rows("zadd", -4, WRITE_FAST, ONE_KEY, sorted_sets::zadd),
     rows("zincrby", 4, WRITE_FAST, ONE_KEY, sorted_sets::zincrby),
     rows("zrem", -3, END, ONE_KEY, of!(remove, Sorted)),
@@ -166,6 +189,17 @@ pub static COMMANDS: &[Command] = &[
     rows("zpopmax", -2, END, ONE_KEY, sorted_sets::pop::<false>),
     rows("bzpopmin", -3, BLOCKS, BUT_LAST, sorted_sets::pop_any::<true>),
     rows("bzpopmax", -3, BLOCKS, BUT_LAST, sorted_sets::pop_any::<false>),
+    rows("zmpop", -4, POP_MOVABLE, NO_KEY, sorted_sets::zmpop::<false>),
+    rows("bzmpop", -5, BLOCKS_MOVABLE, NO_KEY, sorted_sets::zmpop::<true>),
+    rows("zrandmember", -2, READ_SLOW, ONE_KEY, of!(random, Sorted)),
+    rows("zunion", -3, READ_MOVABLE, NO_KEY, algebra::combine::<UNION>),
+    rows("zinter", -3, READ_MOVABLE, NO_KEY, algebra::combine::<COMMON>),
+    rows("zdiff", -3, READ_MOVABLE, NO_KEY, algebra::combine::<DIFFERENCE>),
+    rows("zunionstore", -4, WRITE_MOVABLE, ONE_KEY, algebra::store::<UNION>),
+    rows("zinterstore", -4, WRITE_MOVABLE, ONE_KEY, algebra::store::<COMMON>),
+    rows("zdiffstore", -4, WRITE_MOVABLE, ONE_KEY, algebra::store::<DIFFERENCE>),
+    rows("zintercard", -3, READ_MOVABLE, NO_KEY, algebra::zintercard),
+    rows("zrangestore", -5, WRITE, TWO_KEYS, zrangestore),
     rows("zrange", -4, READ_SLOW, ONE_KEY, range::<RANK, false>),
     rows("zrevrange", -4, READ_SLOW, ONE_KEY, range::<RANK, true>),
     rows("zrangebyscore", -4, READ_SLOW, ONE_KEY, range::<SCORE, false>),

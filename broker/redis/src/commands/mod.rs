@@ -1,8 +1,10 @@
 //! The commands that there are, each with the words that it takes, as clients ask for them by `COMMAND`.
 
 mod command_list;
+mod unsupported;
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -10,8 +12,9 @@ use bytes::Bytes;
 use super::reply::Replies;
 use super::rows::{Halt, Rows};
 use super::subscriptions::Source;
-use super::{blocking, number};
+use super::{blocking, number, sort};
 pub use command_list::COMMANDS;
+pub(crate) use unsupported::unsupported;
 
 // Released names.
 pub use {Handler as Does, KeyspaceCommand as Whole, ServerHandler as Talk, SessionCommand as Flow};
@@ -82,7 +85,8 @@ const LONGEST_NAME: usize = 32;
 impl Command {
     /// The command that a client means, if it has as many words as that takes.
     pub fn of(words: &[Bytes]) -> Result<&'static Command, Halt> {
-        let command = Command::named(&words[0]).ok_or_else(|| unknown(words))?;
+        let command =
+            Command::named(&words[0]).ok_or_else(|| unsupported(&words[0]).unwrap_or_else(|| unknown(words)))?;
         let least = command.words.unsigned_abs() as usize;
         match words.len() == least || command.words < 0 && words.len() > least {
             true => Ok(command),
@@ -150,6 +154,25 @@ impl Command {
         places
             .filter(move |_| step > 0)
             .filter_map(|place| words.get(place as usize))
+            .chain(&words[self.movable_keys(words)])
+    }
+
+    /// The places of further keys, which follow their number or an option. Empty if the arguments are invalid.
+    fn movable_keys(&self, words: &[Bytes]) -> Range<usize> {
+        let first = match self.name {
+            _ if self.flags.last() != Some(&"movablekeys") => return 0..0,
+            "lmpop" | "zmpop" | "sintercard" | "zunion" | "zinter" | "zdiff" | "zintercard" => 2,
+            "blmpop" | "bzmpop" | "zunionstore" | "zinterstore" | "zdiffstore" => 3,
+            "sort" => {
+                let destination = sort::Options::parse(words, true).ok().and_then(|it| it.destination);
+                return destination.map_or(0..0, |place| place..place + 1);
+            }
+            _ => return 0..0,
+        };
+        match words.get(first - 1).and_then(|count| number::whole(count)) {
+            Some(count @ 0..) if count as usize <= words.len() - first => first..first + count as usize,
+            _ => 0..0,
+        }
     }
 }
 
@@ -193,6 +216,11 @@ mod tests {
         assert_eq!(keys("MSET a 1 b 2"), words("a b"));
         assert_eq!(keys("del a b c"), words("a b c"));
         assert_eq!(keys("SET a 1 EX 5"), words("a"));
+        assert_eq!(keys("ZUNIONSTORE a 2 b c WEIGHTS 1 2"), words("a b c"));
+        assert_eq!(keys("BLMPOP 0 2 a b LEFT"), words("a b"));
+        assert_eq!(keys("SORT a BY store STORE b"), words("a b"));
+        assert_eq!(keys("BITOP AND a b"), words("a b"));
+        assert!(keys("ZUNION 9223372036854775807 a").is_empty());
         assert!(keys("ping a").is_empty());
     }
 
@@ -207,6 +235,10 @@ mod tests {
         assert_eq!(
             refused("nope a b"),
             "ERR unknown command 'nope', with args beginning with: 'a' 'b' "
+        );
+        assert_eq!(
+            refused("GeoAdd k"),
+            "ERR 'geoadd' is not supported: geospatial commands are out of scope"
         );
         let mut names: Vec<_> = COMMANDS.iter().map(|command| command.name).collect();
         names.sort_unstable();

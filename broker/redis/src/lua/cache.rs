@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 
 use super::Deadline;
 use crate::commands::wrong_number;
+use crate::elements::is;
 use crate::reply::Replies;
 use crate::rows::Done;
 use crate::server_commands::{ServerContext, unknown_sub};
@@ -65,7 +66,7 @@ pub(crate) fn script(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut
     let scripts = context.scripts;
     match (words[1].to_ascii_uppercase().as_slice(), &words[2..]) {
         (b"LOAD", [source]) => {
-            super::compile(source, Deadline::starting(Instant::now()))?;
+            super::compile(super::Source::parse(source)?.body, Deadline::starting(Instant::now()))?;
             out.bulk(scripts.keep(source).as_bytes());
         }
         (b"EXISTS", names @ [_, ..]) => {
@@ -74,9 +75,17 @@ pub(crate) fn script(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut
                 .iter()
                 .for_each(|name| out.number(i64::from(scripts.get(name).is_some())));
         }
-        (b"FLUSH", [] | [_]) => {
+        (b"FLUSH", options) => {
+            if options.len() > 1 || options.iter().any(|mode| !is(mode, "sync") && !is(mode, "async")) {
+                return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
+            }
             *scripts.0.write() = ScriptCache::default();
             out.ok();
+        }
+        (b"KILL" | b"DEBUG", _) => {
+            return Err(
+                "ERR SCRIPT KILL and SCRIPT DEBUG are not supported: a script is aborted after 5 seconds".into(),
+            );
         }
         (b"LOAD", _) => return Err(wrong_number("script|load")),
         (b"EXISTS", _) => return Err(wrong_number("script|exists")),

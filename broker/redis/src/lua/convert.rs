@@ -1,12 +1,13 @@
 //! Conversion between Redis replies and Lua values.
 
-use mlua::{Lua, Value};
+use mlua::{Lua, Table, Value};
 
 use super::{DEEPEST, Deadline, message, refusal, string_len};
 use crate::number::whole;
 use crate::reply::{MAX_BYTES, Replies};
+use crate::score;
 
-/// Takes the first answer off some that a command has written in version 2 of the protocol.
+/// Takes the first answer off some that a command has written.
 pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Result<Value> {
     let all = *bytes;
     let Some(end @ 1..) = all.iter().position(|byte| *byte == b'\r') else {
@@ -19,7 +20,25 @@ pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Re
         (b':', _) => Value::Number(number as f64),
         (b'+', _) => Value::Table(lua.create_table_from([("ok", lua.create_string(line)?)])?),
         (b'-', _) => Value::Table(lua.create_table_from([("err", lua.create_string(line)?)])?),
+        (b'_', _) => Value::Nil,
+        (b',', _) => Value::Table(lua.create_table_from([("double", score::read(line))])?),
         (_, Err(_)) => Value::Boolean(false),
+        (kind @ (b'%' | b'~'), Ok(len)) => {
+            let table = lua.create_table()?;
+            for _ in 0..len {
+                deadline.check()?;
+                let key = read(lua, bytes, deadline)?;
+                table.raw_set(
+                    key,
+                    if kind == b'%' {
+                        read(lua, bytes, deadline)?
+                    } else {
+                        Value::Boolean(true)
+                    },
+                )?;
+            }
+            Value::Table(lua.create_table_from([(if kind == b'%' { "map" } else { "set" }, table)])?)
+        }
         (b'$', Ok(len)) => {
             *bytes = &rest[len + 2..];
             Value::String(lua.create_string(&rest[..len])?)
@@ -35,33 +54,82 @@ pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Re
     })
 }
 
-/// Writes what a script has returned.
-pub(super) fn write(value: &Value, out: &mut Replies, deadline: Deadline) -> mlua::Result<()> {
-    write_within(value, out, out.len() + MAX_BYTES, DEEPEST, deadline)
+/// Writes what a script has returned. `has_booleans`: it has chosen version 3 of the protocol.
+pub(super) fn write(value: &Value, out: &mut Replies, has_booleans: bool, deadline: Deadline) -> mlua::Result<()> {
+    let end = out.len() + MAX_BYTES;
+    Writer {
+        out,
+        end,
+        has_booleans,
+        deadline,
+    }
+    .value(value, DEEPEST)
 }
 
-fn write_within(value: &Value, out: &mut Replies, end: usize, depth: usize, deadline: Deadline) -> mlua::Result<()> {
-    deadline.check()?;
-    if depth == 0 || out.len() + string_len(value) > end {
-        return refusal("the script's reply exceeds 32 MiB or 64 levels of nesting");
-    }
-    match value {
-        Value::Boolean(true) => out.number(1),
-        Value::Integer(number) => out.number(*number),
-        Value::Number(number) => out.number(*number as i64),
-        Value::String(text) => out.bulk(&text.as_bytes()),
-        Value::Table(table) => match (table.raw_get("err")?, table.raw_get("ok")?) {
-            (Value::String(error), _) => out.error(&message(&error)),
-            (_, Value::String(word)) => out.simple(&message(&word).replace(['\r', '\n'], " ")),
-            _ => {
-                let len = table.sequence_values::<Value>().count();
-                out.array(len);
-                for place in 1..=len {
-                    write_within(&table.raw_get(place)?, out, end, depth - 1, deadline)?;
-                }
+struct Writer<'w> {
+    out: &'w mut Replies,
+    /// The length of `out` at which the reply is too long.
+    end: usize,
+    has_booleans: bool,
+    deadline: Deadline,
+}
+
+impl Writer<'_> {
+    fn value(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
+        self.deadline.check()?;
+        let out = &mut *self.out;
+        if depth == 0 || out.len() + string_len(value) > self.end {
+            return refusal("the script's reply exceeds 32 MiB or 64 levels of nesting");
+        }
+        match value {
+            Value::Boolean(value) if self.has_booleans && out.is_3 => {
+                out.append(if *value { b"#t\r\n" } else { b"#f\r\n" })
             }
-        },
-        _ => out.null(),
+            Value::Boolean(value) if self.has_booleans || *value => out.number(i64::from(*value)),
+            Value::Integer(number) => out.number(truncated(*number as f64)),
+            Value::Number(number) => out.number(truncated(*number)),
+            Value::String(text) => out.bulk(&text.as_bytes()),
+            Value::Table(table) => return self.table(table, depth - 1),
+            _ => out.null(),
+        }
+        Ok(())
     }
-    Ok(())
+
+    fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
+        let line = |text| message(&text).replace(['\r', '\n'], " ");
+        if let Value::String(error) = table.raw_get("err")? {
+            self.out.error(&message(&error));
+        } else if let Value::String(status) = table.raw_get("ok")? {
+            self.out.simple(&line(status));
+        } else if let Value::Integer(_) | Value::Number(_) = table.raw_get("double")? {
+            self.out.score(table.raw_get("double")?);
+        } else if let Value::String(digits) = table.raw_get("big_number")? {
+            match self.out.is_3 {
+                true => self.out.append(format!("({}\r\n", line(digits)).as_bytes()),
+                false => self.out.bulk(line(digits).as_bytes()),
+            }
+        } else if let Value::Table(_) = table.raw_get("verbatim_string")? {
+            return refusal("verbatim strings are not supported in the reply of a script");
+        } else if let Value::Table(map) = table.raw_get("map")? {
+            self.out.map(map.pairs::<Value, Value>().count());
+            map.for_each(|key, value| self.value(&key, depth).and_then(|()| self.value(&value, depth)))?;
+        } else if let Value::Table(set) = table.raw_get("set")? {
+            self.out.set(set.pairs::<Value, Value>().count());
+            set.for_each(|key, _: Value| self.value(&key, depth))?;
+        } else {
+            let len = table.sequence_values::<Value>().count();
+            self.out.array(len);
+            (1..=len).try_for_each(|place| self.value(&table.raw_get(place)?, depth))?;
+        }
+        Ok(())
+    }
+}
+
+/// As Redis converts on x86-64, where a number that is out of range becomes the lowest integer.
+fn truncated(number: f64) -> i64 {
+    if number < i64::MAX as f64 {
+        number as i64
+    } else {
+        i64::MIN
+    }
 }

@@ -2,26 +2,30 @@
 //!
 //! A script is run again if rows that it has read have changed meanwhile, so it has no effects but through its [`Rows`].
 
+mod binary;
+mod bit;
 mod cache;
 mod convert;
 mod json;
 mod msgpack;
 mod pattern;
+mod shebang;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value, VmState};
 use tables::BatchPause;
 
-use crate::commands::{Command, Handler};
+use crate::commands::{Command, Handler, unsupported, wrong_number};
 use crate::elements::{integer, is};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
 use crate::{keyspace, score, server_commands};
 pub use cache::Scripts;
 pub(crate) use cache::script;
+use shebang::Source;
 
 /// So long the scripts of one turn may take.
 const TIME_ALLOWED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
@@ -38,6 +42,7 @@ const COMPILED_AT_ONCE: usize = 1 << 10;
 /// An error or a status that a script returns is cut after so many bytes.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
+const CHUNK_NAME: &str = "@user_script";
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const UNDECLARED: &str = "ERR in a partitioned table, a script can access only the keys passed in KEYS";
 
@@ -76,16 +81,21 @@ pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
         false => words[1].clone(),
     };
     let end = Deadline::starting(rows.began());
-    let (lua, function) = compile(&source, end)?;
+    let script = Source::parse(&source)?;
+    let (lua, function) = compile(script.body, end)?;
     if !BY_DIGEST {
         rows.scripts().keep(&source);
+    }
+    if script.writes == Some(true) && !WRITES {
+        return Err("ERR Can not execute a script with write flag using *_ro command.".into());
     }
     let held_still = rows.hold_still(true);
     rows.set_deadline(Some(end));
     let host = Host {
         rows: RefCell::new(rows),
         keys,
-        may_write: WRITES,
+        may_write: script.writes.unwrap_or(WRITES),
+        failed_line: Cell::new(None),
         end,
         pause: RefCell::new(None),
     };
@@ -97,9 +107,41 @@ pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
         (Some(pause), _) => Err(Halt::Pause(pause)),
         (_, Ok(Ok(()))) => Ok(()),
         _ if end.has_passed() => Err(TOO_SLOW.into()),
-        (_, Ok(Err(halt))) => Err(halt),
+        (_, Ok(Err(halt))) => Err(located(halt, &source, host.failed_line.get())),
         (_, Err(error)) => Err(failed(&error)),
     }
+}
+
+/// Adds the script's digest and the line to an error.
+fn located(halt: Halt, source: &[u8], line: Option<usize>) -> Halt {
+    // A tail call leaves no frame of the script.
+    let only_tail_call = || {
+        let text = String::from_utf8_lossy(source);
+        let mut calls = (1..)
+            .zip(text.lines())
+            .filter(|(_, line)| line.contains("return redis.call"));
+        calls
+            .next()
+            .filter(|_| calls.next().is_none())
+            .map(|(number, _)| number)
+    };
+    match (halt, line.or_else(only_tail_call)) {
+        (Halt::Error(text), Some(line)) => {
+            Halt::Error(format!("{text} script: {}, on {CHUNK_NAME}:{line}.", cache::name(source)).into())
+        }
+        (halt, _) => halt,
+    }
+}
+
+/// The line that the script is executing.
+fn current_line(lua: &Lua) -> Option<usize> {
+    const MAX_LEVELS: usize = 8;
+    let line = |frame: &mlua::debug::Debug<'_>| {
+        frame
+            .current_line()
+            .filter(|_| frame.source().source.as_deref() == Some(CHUNK_NAME))
+    };
+    (1..MAX_LEVELS).find_map(|level| lua.inspect_stack(level, line)?)
 }
 
 fn compile(source: &[u8], end: Deadline) -> Result<(Lua, Function), Halt> {
@@ -125,7 +167,7 @@ fn compile(source: &[u8], end: Deadline) -> Result<(Lua, Function), Halt> {
                 end.check()?;
                 pieces.next().map(|piece| lua.create_string(piece)).transpose()
             })?;
-            load.call::<(Option<Function>, Value)>((next, "@user_script"))
+            load.call::<(Option<Function>, Value)>((next, CHUNK_NAME))
         })?;
         Ok((lua, loaded))
     };
@@ -175,6 +217,8 @@ struct Host<'h> {
     rows: RefCell<&'h mut dyn Rows>,
     keys: &'h [Bytes],
     may_write: bool,
+    /// Where the script has raised the error that ended it.
+    failed_line: Cell<Option<usize>>,
     end: Deadline,
     /// Why it is to be run again.
     pause: RefCell<Option<BatchPause>>,
@@ -211,6 +255,8 @@ impl Host<'_> {
             "unpack",
             lua.create_function(move |lua, it| msgpack::unpack(lua, it, end))?,
         )?;
+        host.raw_set("bit", lua.create_function(|lua, ()| bit::library(lua))?)?;
+        host.raw_set("struct", lua.create_function(move |lua, ()| binary::library(lua, end))?)?;
         host.raw_set("most_memory", MAX_MEMORY)?;
         host.raw_set("seed", rand::random_range(1..i32::MAX))?;
         host.raw_set("null", Value::NULL)?;
@@ -218,16 +264,21 @@ impl Host<'_> {
             host.raw_set("check", scope.create_function(|_, ()| self.check())?)?;
             host.raw_set(
                 "call",
-                scope.create_function(|lua, (words, count)| self.call(lua, &words, count))?,
+                scope.create_function(|lua, (words, count, version)| self.call(lua, &words, count, version))?,
             )?;
+            let locate = |lua: &Lua, error: Value| {
+                self.failed_line.set(current_line(lua));
+                Ok(error)
+            };
+            host.raw_set("locate", scope.create_function(locate)?)?;
             let protect: Function = lua.load(include_str!("prelude.lua")).set_name("@weir").call(host)?;
             lua.gc_restart();
             lua.set_hook(HookTriggers::new().every_nth_instruction(STEPS), move |_, _| {
                 end.check().map(|()| VmState::Continue)
             })?;
-            let (has_ended, value): (bool, Value) = protect.call(script)?;
+            let (has_ended, value, uses_3): (bool, Value, bool) = protect.call(script)?;
             if has_ended {
-                return convert::write(&value, out, end).map(Ok);
+                return convert::write(&value, out, uses_3, end).map(Ok);
             }
             Ok(Err(thrown("ERR ", &value)))
         })
@@ -242,15 +293,19 @@ impl Host<'_> {
     }
 
     /// `redis.pcall`.
-    fn call(&self, lua: &Lua, given: &Table, count: usize) -> mlua::Result<Value> {
+    fn call(&self, lua: &Lua, given: &Table, count: usize, version: u8) -> mlua::Result<Value> {
         self.check()?;
         let (mut words, mut bytes, mut out) = (Vec::new(), 0, Replies::default());
+        out.is_3 = version == 3;
         for place in 1..=count {
             let word: Bytes = match given.raw_get(place)? {
                 Value::String(text) => Bytes::copy_from_slice(&text.as_bytes()),
-                Value::Integer(number) => number.to_string().into(),
+                Value::Integer(number) => score::text(number as f64).into(),
                 Value::Number(number) => score::text(number).into(),
-                _ => return refusal("Lua redis lib command arguments must be strings or integers"),
+                _ => {
+                    let error = "ERR Lua redis lib command arguments must be strings or integers";
+                    return lua.create_table_from([("err", error)]).map(Value::Table);
+                }
             };
             bytes += word.len();
             if bytes > MAX_MEMORY {
@@ -271,7 +326,12 @@ impl Host<'_> {
         if words.is_empty() {
             return Err("ERR Please specify at least one argument for this redis lib call".into());
         }
-        let (command, mut rows) = (Command::of(words)?, self.rows.borrow_mut());
+        let command = Command::of(words).map_err(|halt| match (Command::named(&words[0]), unsupported(&words[0])) {
+            (Some(_), _) => "ERR Wrong number of args calling Redis command from script".into(),
+            (None, Some(_)) => halt,
+            (None, None) => "ERR Unknown Redis command called from script".into(),
+        })?;
+        let mut rows = self.rows.borrow_mut();
         match command.does {
             Handler::Rows(_) if !self.may_write && !command.flags.contains(&"readonly") => {
                 Err("ERR Write commands are not allowed from read-only scripts.".into())
@@ -283,6 +343,14 @@ impl Host<'_> {
             Handler::Whole(kind) => rows.attempt(keyspace::handler(kind), words, out),
             _ if is(&words[0], "time") => {
                 server_commands::tell_time(out);
+                Ok(())
+            }
+            _ if matches!(command.name, "ping" | "echo") => {
+                match words {
+                    [_] => out.simple("PONG"),
+                    [_, text] => out.bulk(text),
+                    _ => return Err(wrong_number("ping")),
+                }
                 Ok(())
             }
             _ => Err("ERR This Redis command is not allowed from script".into()),

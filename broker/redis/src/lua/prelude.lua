@@ -2,6 +2,7 @@
 local host = ...
 local call, check, probe = host.call, host.check, host.probe
 local error, type, select, tonumber, tostring, raw_pcall, raw_unpack = error, type, select, tonumber, tostring, pcall, unpack
+local raw_xpcall = xpcall
 local find, rep, insert, floor = string.find, string.rep, table.insert, math.floor
 
 dofile, loadfile, load, loadstring, print, newproxy, coroutine, getfenv, setfenv, collectgarbage = nil
@@ -94,27 +95,51 @@ function string.gsub(text, pattern, with, most)
   return left(raw_pcall(gsub, text, pattern, with, most))
 end
 -- Those of C have one state for the whole process. As in Redis 7, a script gets new numbers on each run unless it sets a seed.
-local seed = host.seed
-function math.randomseed(number) seed = floor(number) % 2147483646 + 1 end
+-- The generator is rand48, as in Redis. Its state is kept in halves of 24 bits, so that all products are exact.
+local high_bits, low_bits
+function math.randomseed(number)
+  number = (number + 0 < 0 and -floor(-number) or floor(number)) % 2 ^ 32
+  high_bits, low_bits = floor(number / 256), number % 256 * 65536 + 0x330E
+end
+math.randomseed(host.seed)
 function math.random(low, high)
-  seed = seed * 48271 % 2147483647
+  local product = low_bits * 0xECE66D + 11
+  high_bits, low_bits = (high_bits * 0xECE66D + low_bits * 0x5DE + floor(product / 2 ^ 24)) % 2 ^ 24, product % 2 ^ 24
+  local fraction = (high_bits * 128 + floor(low_bits / 2 ^ 17)) % 2147483647 / 2147483647
+  if not low then return fraction end
   if not high then low, high = 1, low end
-  return high and low + floor(seed / 2147483647 * (high - low + 1)) or seed / 2147483647
+  low, high = floor(low), floor(high)
+  if low > high then error("bad argument to 'random' (interval is empty)", 2) end
+  return low + floor(fraction * (high - low + 1))
 end
 
+local version, wrong_arguments = 2, { err = "ERR wrong number or type of arguments" }
 redis = {
-  pcall = function(...) return call({ ... }, select("#", ...)) end,
+  pcall = function(...) return call({ ... }, select("#", ...), version) end,
   call = function(...)
-    local answer = call({ ... }, select("#", ...))
+    local answer = call({ ... }, select("#", ...), version)
     if type(answer) == "table" and answer.err then error(answer) end
     return answer
   end,
-  error_reply = function(text) return { err = find(text, " ", 1, true) and text or "ERR " .. text } end,
-  status_reply = function(text) return { ok = text } end,
+  error_reply = function(text)
+    if type(text) ~= "string" then return wrong_arguments end
+    if text:byte() == 45 then text = text:sub(2) end
+    return { err = find(text, " ", 1, true) and text or "ERR " .. text }
+  end,
+  status_reply = function(text) return type(text) == "string" and { ok = text } or wrong_arguments end,
+  setresp = function(number)
+    version = tonumber(number)
+    if version ~= 2 and version ~= 3 then version = 2 error({ err = "ERR RESP version must be 2 or 3." }) end
+  end,
   sha1hex = host.sha1hex,
   replicate_commands = function() return true end,
+  set_repl = function(mode)
+    if mode ~= 3 then error({ err = "ERR all writes are replicated: only redis.REPL_ALL is supported" }) end
+  end,
   log = function() end,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
+  REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
+  REDIS_VERSION = "7.0.0", REDIS_VERSION_NUM = 0x070000,
 }
 cjson = { encode = host.to_json, decode = host.from_json, null = host.null }
 cmsgpack = {
@@ -125,8 +150,39 @@ cmsgpack = {
   end,
 }
 
+-- Few scripts use these libraries, so they are created on first use.
+local rawset = rawset
+local libraries = {
+  bit = function()
+    local library = host.bit()
+    for name, neutral in pairs({ band = -1, bor = 0, bxor = 0 }) do
+      local apply = library[name]
+      library[name] = function(first, ...)
+        local result, rest = apply(neutral, first), { ... }
+        for place = 1, select("#", ...) do result = apply(result, rest[place]) end
+        return result
+      end
+    end
+    return library
+  end,
+  struct = function()
+    local raw = host.struct()
+    return {
+      pack = function(format, ...) return raw.pack(format, { ... }) end,
+      unpack = function(format, data, start) return raw_unpack(raw.unpack(format, data, start)) end,
+      size = raw.size,
+    }
+  end,
+}
+
 setmetatable(_G, {
-  __index = function(_, name) error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2) end,
+  __index = function(globals, name)
+    if libraries[name] then return rawset(globals, name, libraries[name]())[name] end
+    error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+  end,
   __newindex = function() error("Attempt to modify a readonly table", 2) end,
 })
-return raw_pcall
+return function(script)
+  local ok, value = raw_xpcall(script, host.locate)
+  return ok, value, version == 3
+end

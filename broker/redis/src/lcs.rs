@@ -1,0 +1,111 @@
+//! `LCS`: the longest common subsequence of two strings. Among several of that length, it finds the one that Redis finds.
+
+use bytes::Bytes;
+
+use crate::elements::{integer, is};
+use crate::reply::Replies;
+use crate::rows::{Done, Found, Halt, Read, Rows};
+use crate::strings::SYNTAX;
+
+/// Redis' default limit for the product of the lengths. The shorter length therefore fits into 16 bits.
+const MAX_CELLS: usize = 128 << 20;
+
+/// Consecutive bytes of the subsequence: where they start in each string, and how many they are.
+struct Run {
+    first: usize,
+    second: usize,
+    len: usize,
+}
+
+pub(crate) fn lcs(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let (first, second) = (string(rows, &words[1])?, string(rows, &words[2])?);
+    let (mut gives_len, mut gives_runs, mut gives_run_len, mut shortest) = (false, false, false, 0);
+    let mut options = words[3..].iter();
+    while let Some(option) = options.next() {
+        match option {
+            _ if is(option, "len") => gives_len = true,
+            _ if is(option, "idx") => gives_runs = true,
+            _ if is(option, "withmatchlen") => gives_run_len = true,
+            _ if is(option, "minmatchlen") => shortest = integer(options.next().ok_or(SYNTAX)?)?,
+            _ => return Err(SYNTAX.into()),
+        }
+    }
+    if gives_len && gives_runs {
+        return Err("ERR If you want both the length and indexes, please just use IDX.".into());
+    }
+    if (first.len() + 1).saturating_mul(second.len() + 1) > MAX_CELLS {
+        return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
+    }
+    let mut runs = runs(&first, &second);
+    let len = runs.iter().map(|run| run.len as i64).sum();
+    if gives_len {
+        out.number(len);
+    } else if gives_runs {
+        runs.retain(|run| run.len as i64 >= shortest);
+        out.map(2);
+        out.bulk(b"matches");
+        out.array(runs.len());
+        runs.iter().for_each(|run| run.write(gives_run_len, out));
+        out.bulk(b"len");
+        out.number(len);
+    } else {
+        let parts = runs.iter().rev().map(|run| &first[run.first..][..run.len]);
+        out.bulk(&parts.collect::<Vec<_>>().concat());
+    }
+    Ok(())
+}
+
+impl Run {
+    fn write(&self, with_len: bool, out: &mut Replies) {
+        out.array(2 + usize::from(with_len));
+        for start in [self.first, self.second] {
+            out.array(2);
+            out.number(start as i64);
+            out.number((start + self.len - 1) as i64);
+        }
+        if with_len {
+            out.number(self.len as i64);
+        }
+    }
+}
+
+fn string(rows: &mut dyn Rows, key: &Bytes) -> Result<Bytes, Halt> {
+    match rows.find(key, Read::Rests)? {
+        Some(Found::String(row)) => Ok(row.value),
+        Some(Found::Head(_)) => Err("ERR The specified keys must contain string values".into()),
+        None => Ok(Bytes::new()),
+    }
+}
+
+/// The runs of the subsequence, from the last to the first.
+fn runs(first: &[u8], second: &[u8]) -> Vec<Run> {
+    let width = second.len() + 1;
+    // The length of the subsequence for each pair of prefixes.
+    let mut lengths = vec![0_u16; (first.len() + 1) * width];
+    for (row, one) in first.iter().enumerate() {
+        for (column, other) in second.iter().enumerate() {
+            let diagonal = row * width + column;
+            lengths[diagonal + width + 1] = match one == other {
+                true => lengths[diagonal] + 1,
+                false => lengths[diagonal + 1].max(lengths[diagonal + width]),
+            };
+        }
+    }
+    let (mut row, mut column, mut runs) = (first.len(), second.len(), Vec::<Run>::new());
+    while row > 0 && column > 0 {
+        if first[row - 1] == second[column - 1] {
+            let continued = runs.pop_if(|run| (run.first, run.second) == (row, column));
+            (row, column) = (row - 1, column - 1);
+            runs.push(Run {
+                first: row,
+                second: column,
+                len: continued.map_or(0, |run| run.len) + 1,
+            });
+        } else if lengths[(row - 1) * width + column] > lengths[row * width + column - 1] {
+            row -= 1;
+        } else {
+            column -= 1;
+        }
+    }
+    runs
+}

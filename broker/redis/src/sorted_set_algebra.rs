@@ -1,0 +1,172 @@
+//! Unions, intersections and differences of sorted sets. A plain set counts as one whose scores are all 1.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+
+use crate::collection::{Collection, Kind, MAX_READ, TOO_MANY, name_of};
+use crate::elements::{Budget, NEGATIVE_LIMIT, integer, is, natural};
+use crate::reply::{MAX_BYTES, Replies};
+use crate::rows::{Done, Halt, Rows};
+use crate::sets::{COMMON, DIFFERENCE, UNION};
+use crate::strings::SYNTAX;
+use crate::{score, sorted_sets};
+
+/// What a command does with the result.
+#[derive(Clone, Copy, PartialEq)]
+enum Output {
+    Reply,
+    Store,
+    Count,
+}
+
+struct Source {
+    set: Collection,
+    weight: f64,
+}
+
+struct Query {
+    how: u8,
+    sources: Vec<Source>,
+    aggregate: fn(f64, f64) -> f64,
+    with_scores: bool,
+    /// 0 is no limit.
+    limit: u64,
+}
+
+/// `ZUNION`, `ZINTER`, `ZDIFF`.
+pub(crate) fn combine<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let query = Query::parse(rows, &words[0], &words[1..], HOW, Output::Reply)?;
+    let (with_scores, members) = (query.with_scores, query.run(rows)?);
+    if members.len() as u64 > MAX_READ || members.iter().map(|(_, name)| name.len()).sum::<usize>() > MAX_BYTES {
+        return Err(TOO_MANY.into());
+    }
+    out.pairs(members.len(), with_scores);
+    for (score, member) in members {
+        out.pair(with_scores);
+        out.bulk(&member);
+        if with_scores {
+            out.score(score);
+        }
+    }
+    Ok(())
+}
+
+/// The same with `STORE`.
+pub(crate) fn store<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let members = Query::parse(rows, &words[0], &words[2..], HOW, Output::Store)?.run(rows)?;
+    sorted_sets::store(rows, &words[1], &members, out)
+}
+
+pub(crate) fn zintercard(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let members = Query::parse(rows, &words[0], &words[1..], COMMON, Output::Count)?.run(rows)?;
+    out.number(members.len() as i64);
+    Ok(())
+}
+
+impl Query {
+    /// `words` begin with the number of keys.
+    fn parse(rows: &mut dyn Rows, name: &[u8], words: &[Bytes], how: u8, output: Output) -> Result<Self, Halt> {
+        let count @ 1.. = integer(&words[0])? else {
+            let name = String::from_utf8_lossy(name).to_lowercase();
+            return Err(Halt::Error(
+                format!("ERR at least 1 input key is needed for '{name}' command").into(),
+            ));
+        };
+        let (keys, mut options) = words[1..].split_at_checked(count as usize).ok_or(SYNTAX)?;
+        let mut query = Query {
+            how,
+            sources: Vec::new(),
+            aggregate: sum,
+            with_scores: false,
+            limit: 0,
+        };
+        let mut budget = Budget::default();
+        for key in keys {
+            let set = Collection::open_any(rows, key, &[Kind::Sorted, Kind::Set])?;
+            budget.spend_bytes(set.root_bytes())?;
+            query.sources.push(Source { set, weight: 1.0 });
+        }
+        let has_weights = how != DIFFERENCE && output != Output::Count;
+        loop {
+            options = match options {
+                [] => return Ok(query),
+                [name, rest @ ..] if has_weights && is(name, "weights") && rest.len() >= keys.len() => {
+                    for (source, weight) in query.sources.iter_mut().zip(rest) {
+                        source.weight = score::read(weight).ok_or("ERR weight value is not a float")?;
+                    }
+                    &rest[keys.len()..]
+                }
+                [name, function, rest @ ..] if has_weights && is(name, "aggregate") => {
+                    query.aggregate = match function.to_ascii_uppercase().as_slice() {
+                        b"SUM" => sum,
+                        b"MIN" => |one, other| if other < one { other } else { one },
+                        b"MAX" => |one, other| if other > one { other } else { one },
+                        _ => return Err(SYNTAX.into()),
+                    };
+                    rest
+                }
+                [name, rest @ ..] if output == Output::Reply && is(name, "withscores") => {
+                    query.with_scores = true;
+                    rest
+                }
+                [name, limit, rest @ ..] if output == Output::Count && is(name, "limit") => {
+                    query.limit = natural(limit, NEGATIVE_LIMIT)?;
+                    rest
+                }
+                _ => return Err(SYNTAX.into()),
+            };
+        }
+    }
+
+    /// The members of the result, in order.
+    fn run(mut self, rows: &mut dyn Rows) -> Result<Vec<(f64, Bytes)>, Halt> {
+        if self.how != DIFFERENCE {
+            // Redis adds the scores in this order, and rounding depends on it.
+            self.sources.sort_by_key(|source| source.set.len());
+        }
+        let mut others = self
+            .sources
+            .split_off(if self.how == UNION { self.sources.len() } else { 1 });
+        let (mut scores, mut budget) = (HashMap::<Bytes, f64>::new(), Budget::default());
+        for source in &self.sources {
+            source.set.each(rows, 0..source.set.len(), |rows, entry| {
+                let member = name_of(&entry);
+                let mut score = or_zero(source.weighted(score::of(&entry)));
+                budget.spend(member)?;
+                for other in &mut others {
+                    budget.spend(b"")?;
+                    match (other.set.get(rows, member)?, self.how) {
+                        (Some((number, _)), COMMON) => {
+                            score = (self.aggregate)(score, other.weighted(score::of_number(number)))
+                        }
+                        (None, DIFFERENCE) => {}
+                        _ => return Ok(true),
+                    }
+                }
+                let known = scores.entry(Bytes::copy_from_slice(member));
+                known
+                    .and_modify(|known| *known = (self.aggregate)(*known, score))
+                    .or_insert(score);
+                Ok(scores.len() as u64 != self.limit)
+            })?;
+        }
+        let mut members: Vec<_> = scores.into_iter().map(|(member, score)| (score, member)).collect();
+        members.sort_unstable_by(|one, other| (score::number(one.0), &one.1).cmp(&(score::number(other.0), &other.1)));
+        Ok(members)
+    }
+}
+
+impl Source {
+    fn weighted(&self, score: f64) -> f64 {
+        self.weight * if self.set.kind() == Kind::Set { 1.0 } else { score }
+    }
+}
+
+fn sum(one: f64, other: f64) -> f64 {
+    or_zero(one + other)
+}
+
+fn or_zero(score: f64) -> f64 {
+    if score.is_nan() { 0.0 } else { score }
+}
