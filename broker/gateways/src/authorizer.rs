@@ -25,6 +25,8 @@ pub(super) enum Permission {
     Make,
     /// To change its settings or indexes.
     Configure,
+    /// To delete all its rows at once.
+    Delete,
 }
 
 /// What a write needs that does not depend on the row.
@@ -93,6 +95,7 @@ impl TableAuthorizer {
             Permission::Create | Permission::Make if makes_any() => return Ok(()),
             Permission::Create | Permission::Make => (Operation::Create, "create"),
             Permission::Configure => (Operation::AlterConfigs, "alter the settings or indexes of"),
+            Permission::Delete => (Operation::Delete, "delete"),
         };
         match self.decide(caller, operation, (ResourceType::Topic, topic), audits) {
             true => Ok(()),

@@ -41,7 +41,7 @@ pub type ListKeys<'t> = &'t dyn Fn(u64, usize) -> Result<Keys, Halt>;
 /// What others are to hear of if a turn is done.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// The keys of heads that were written.
+    /// The keys of heads that were written or deleted.
     pub heads: Vec<Bytes>,
     /// What was published.
     pub messages: Vec<Message>,
@@ -272,7 +272,7 @@ impl Rows for BatchRows<'_> {
         if *key == layout::MARK {
             self.mark = None;
         }
-        if value.is_some() && layout::is_head(key) {
+        if layout::is_head(key) {
             self.effects.heads.push(key.clone());
         }
         if !self.is_buffered(key) {

@@ -9,6 +9,7 @@ pub mod collection;
 pub mod commands;
 mod elements;
 mod expiry;
+pub mod flush;
 pub mod glob;
 mod hashes;
 pub mod import_order;
@@ -32,6 +33,7 @@ mod strings;
 pub mod subscriptions;
 #[cfg(test)]
 mod tests;
+pub mod waiters;
 mod write_buffer;
 
 // Released names.

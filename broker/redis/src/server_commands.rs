@@ -195,6 +195,12 @@ pub(super) fn unknown_sub(command: &str, words: &[Bytes]) -> Halt {
     Halt::Error(format!("ERR unknown subcommand '{name}'. Try {command} HELP.").into())
 }
 
+/// For a subcommand that Redis has.
+fn unsupported_sub(command: &str, words: &[Bytes]) -> Halt {
+    let name = String::from_utf8_lossy(&words[1]).to_uppercase();
+    Halt::Error(format!("ERR {command} {name} is not supported").into())
+}
+
 pub(super) fn client(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     let client = &mut *context.client;
     match words[1].to_ascii_uppercase().as_slice() {
@@ -222,6 +228,8 @@ pub(super) fn client(context: &mut ServerContext<'_>, words: &[Bytes], out: &mut
         }
         // Of others nothing is told.
         b"INFO" | b"LIST" => out.verbatim(&client.describe(out.is_3)),
+        b"CACHING" | b"GETREDIR" | b"HELP" | b"KILL" | b"PAUSE" | b"REPLY" | b"TRACKING" | b"TRACKINGINFO"
+        | b"UNBLOCK" | b"UNPAUSE" => return Err(unsupported_sub("CLIENT", words)),
         _ => return Err(unknown_sub("CLIENT", words)),
     }
     Ok(())
@@ -254,6 +262,7 @@ pub(super) fn config(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Repli
         }
         b"GET" => Err(wrong_number("config|get")),
         b"SET" => Err("ERR CONFIG SET is not supported; use weir config set".into()),
+        b"HELP" | b"RESETSTAT" | b"REWRITE" => Err(unsupported_sub("CONFIG", words)),
         _ => Err(unknown_sub("CONFIG", words)),
     }
 }
@@ -352,6 +361,7 @@ pub(super) fn command(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Repl
             out.array(keys.len());
             keys.into_iter().for_each(|key| out.bulk(key));
         }
+        b"GETKEYSANDFLAGS" | b"HELP" => return Err(unsupported_sub("COMMAND", words)),
         _ => return Err(unknown_sub("COMMAND", words)),
     }
     Ok(())

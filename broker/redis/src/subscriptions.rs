@@ -1,4 +1,4 @@
-//! The connections of a node that wait for pub/sub messages or, in a blocking command, for elements. Channels are per table.
+//! The connections of a node that wait for pub/sub messages. Channels are per table.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -77,7 +77,7 @@ struct Unread {
 /// Who listens to what in one table. An inbox is known by its address.
 type Table = BTreeMap<(Source, Bytes), HashMap<usize, Arc<Inbox>>>;
 
-/// All subscribers and blocked clients of one node.
+/// All subscribers of one node.
 #[derive(Default)]
 pub struct Subscriptions(RwLock<HashMap<String, Table>>);
 

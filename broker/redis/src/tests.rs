@@ -23,7 +23,7 @@ fn words(text: &str) -> Vec<Bytes> {
 }
 
 /// The answer to a command, in one line.
-fn ask(rows: &mut InMemory, text: &str) -> String {
+pub(crate) fn ask(rows: &mut InMemory, text: &str) -> String {
     let (words, mut out) = (words(text), Replies::default());
     let command = Command::of(&words).unwrap_or_else(|halt| panic!("{text}: {halt:?}"));
     let Handler::Rows(does) = command.does else {
@@ -36,7 +36,7 @@ fn ask(rows: &mut InMemory, text: &str) -> String {
     }
 }
 
-fn check(rows: &mut InMemory, answers: &[(&str, &str)]) {
+pub(crate) fn check(rows: &mut InMemory, answers: &[(&str, &str)]) {
     for (command, answer) in answers {
         assert_eq!(ask(rows, command), *answer, "{command}");
     }

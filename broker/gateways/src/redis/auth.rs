@@ -83,7 +83,10 @@ impl AccessControl {
             }
             Err(halt) => {
                 runner.session.watched.is_incomplete |= commands.get(first)[0].eq_ignore_ascii_case(b"watch");
-                runner.refuse_command(halt, out);
+                // A blocked command that was served while it was still allowed must not lose its element.
+                if !runner.stop_waiting(out).await {
+                    runner.refuse_command(halt, out);
+                }
                 first + 1
             }
         }
@@ -175,6 +178,9 @@ fn needs(command: &Command, words: &[Bytes]) -> &'static [Permission] {
     match (command.does, command.name) {
         (Handler::Rows(_), "set") if !words[3..].iter().any(asks) => TO_PUT,
         (Handler::Rows(_), "setex" | "psetex" | "mset" | "del" | "unlink") => TO_PUT,
+        (_, "flushdb") => &[Permission::Delete],
+        // It checks each of its tables.
+        (_, "flushall") => &[],
         (_, "publish") => &[Permission::Write],
         // All tables share the scripts that are known.
         (_, "script") if words[1].eq_ignore_ascii_case(b"flush") => &[Permission::Read, Permission::Write],

@@ -8,6 +8,7 @@ use model::{Error, Result};
 use node::metadata::features::has_level_2;
 use redis_commands::batch_rows::{BatchRows, Effects};
 use redis_commands::layout::{self, stored};
+use redis_commands::waiters::{Claim, Serving, Waiter};
 use tables::{BatchPause, CommandBatch, Topic, yield_now};
 use weir_network::audit::Ending;
 
@@ -15,7 +16,7 @@ use super::commands::{Command, Handler};
 use super::parse::Commands;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
-use super::runner::{BatchInput, CONTENDED, MUCH, PendingReplies, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
+use super::runner::{BatchInput, CONTENDED, MUCH, PendingReplies, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time, resolve};
 use super::script_pool::has_lua;
 use super::server_commands::{Client, ServerContext};
 use super::session::MultiQueue;
@@ -35,6 +36,17 @@ type BatchOutcome = (usize, Option<BatchPause>, Effects);
 impl Runner {
     /// Does what can be done together, of so many commands; how many that were. None: another node is to be asked.
     pub(super) async fn run_batch(&mut self, asked: &BatchInput<'_>, at_most: usize, out: &mut Replies) -> usize {
+        self.run_batch_for(None, asked, at_most, out).await
+    }
+
+    /// The same, after serving the keys that `waiter` is blocked on.
+    pub(super) async fn run_batch_for(
+        &mut self,
+        waiter: Option<&Waiter>,
+        asked: &BatchInput<'_>,
+        at_most: usize,
+        out: &mut Replies,
+    ) -> usize {
         let (begin, mut begun) = (out.len(), None);
         let (mut may_wait, mut is_wide) = (false, false);
         let mut most = if self.unbatched > 0 { 1 } else { at_most };
@@ -57,7 +69,8 @@ impl Runner {
                 Err(Error::Timeout) => break (1, Some(LOADING.to_owned())),
                 Err(error) => break (1, Some(told(&error))),
             };
-            let (mut turn, (done, pause, mut effects)) = self.fill(turn, asked, most, out).await;
+            let serving = waiter.map_or_else(|| Serving::new(&self.inner.waiters), Serving::for_waiter);
+            let (mut turn, mut serving, (done, pause, mut effects)) = self.fill(turn, serving, asked, most, out).await;
             self.saw_all |= sees_all && done > 0;
             if let Some(led) = led.filter(|_| done > 0 && turn.has_told()) {
                 self.led.get_or_insert_default().add(led);
@@ -91,7 +104,9 @@ impl Runner {
                 };
                 break (1, Some(refusal));
             }
+            let claims = serving.take_claims();
             if turn.is_empty() {
+                resolve(claims, Ok(()));
                 self.announce(effects, begin);
                 break (done, None);
             }
@@ -105,13 +120,22 @@ impl Runner {
                     Box::pin(staged::commit(&self.session.topic, turn, records)).await
                 }
             };
+            let claims = match &decided {
+                Ok(Some(_)) => claims,
+                _ => {
+                    claims.into_iter().for_each(Claim::release);
+                    Vec::new()
+                }
+            };
             match decided {
                 Ok(Some(settling)) => {
+                    serving.wake_missed(self.session.topic.name(), &effects.heads);
                     self.announce(effects, begin);
                     self.settling.push(PendingReplies {
                         answers: begin..out.len(),
                         count: done,
                         settling,
+                        claims,
                     });
                     break (done, None);
                 }
@@ -140,25 +164,26 @@ impl Runner {
     pub(super) async fn fill(
         &mut self,
         mut turn: CommandBatch,
+        mut serving: Serving,
         asked: &BatchInput<'_>,
         most: usize,
         out: &mut Replies,
-    ) -> (CommandBatch, BatchOutcome) {
+    ) -> (CommandBatch, Serving, BatchOutcome) {
         if let BatchInput::Exec(_, watched) = asked {
             let has_heads = turn.is_of_bytes() && turn.is_in_one_piece();
             match Box::pin(self.is_any_created(watched, has_heads)).await {
                 Ok(false) => {}
                 Ok(true) => {
                     out.null_array();
-                    return (turn, (1, None, Effects::default()));
+                    return (turn, serving, (1, None, Effects::default()));
                 }
-                Err(error) => return (turn, (0, Some(error.into()), Effects::default())),
+                Err(error) => return (turn, serving, (0, Some(error.into()), Effects::default())),
             }
         }
         if !asked.any(has_lua) {
             let (table, client) = (self.session.topic.name(), &mut self.session.client);
-            let filled = fill(&self.inner, (table, client), &mut turn, asked, most, out);
-            return (turn, filled);
+            let filled = fill(&self.inner, (table, client), (&mut turn, &mut serving), asked, most, out);
+            return (turn, serving, filled);
         }
         let table = self.session.topic.name().to_owned();
         let (command, transaction) = match asked {
@@ -174,8 +199,8 @@ impl Runner {
                 Some((queue, watched)) => BatchInput::Exec(queue, watched),
                 None => BatchInput::Commands(&command, 0),
             };
-            let filled = fill(inner, (table.as_str(), client), &mut turn, &asked, 1, out);
-            (turn, filled)
+            let filled = fill(inner, (table.as_str(), client), (&mut turn, &mut serving), &asked, 1, out);
+            (turn, serving, filled)
         }))
         .await
     }
@@ -183,7 +208,6 @@ impl Runner {
     /// A turn is decided on, whose answers begin there: others hear of it.
     pub(super) fn announce(&mut self, effects: Effects, begin: usize) {
         let table = self.session.topic.name();
-        self.inner.subscriptions.stir(table, effects.heads);
         self.published.add(begin, effects.messages);
         if self.swept != table && self.inner.authorizer.exists(table) {
             table.clone_into(&mut self.swept);
@@ -192,7 +216,7 @@ impl Runner {
     }
 
     /// Makes the topic, where a write may.
-    async fn make(&self) -> Result<(), String> {
+    pub(super) async fn make(&self) -> Result<(), String> {
         let topic = &self.session.topic;
         if !self.inner.creates {
             return Err(format!(
@@ -228,7 +252,7 @@ impl Runner {
 fn fill(
     inner: &Inner,
     (table, client): (&str, &mut Client),
-    turn: &mut CommandBatch,
+    (turn, serving): (&mut CommandBatch, &mut Serving),
     asked: &BatchInput<'_>,
     most: usize,
     out: &mut Replies,
@@ -242,10 +266,14 @@ fn fill(
     let (commands, first) = match asked {
         BatchInput::Commands(commands, first) => (commands, *first),
         BatchInput::Exec(queue, watched) => {
-            let pause = exec(&mut rows, queue, watched, &mut context, out).err();
+            let pause = exec(&mut rows, queue, watched, &mut context, out);
+            let pause = pause.and_then(|()| serving.serve(&mut rows, table)).err();
             return (usize::from(pause.is_none()), pause, rows.effects);
         }
     };
+    if let Err(pause) = serving.serve(&mut rows, table) {
+        return (0, Some(pause), rows.effects);
+    }
     let (begin, mut done) = (out.len(), 0);
     while first + done < commands.len() && done < most && out.len() - begin < MUCH && rows.turn.bytes() < MUCH {
         let words = commands.get(first + done);
@@ -266,7 +294,7 @@ fn fill(
             return (done, Some(pause), rows.effects);
         }
         done += 1;
-        if !rows.effects.staged.is_empty() {
+        if serving.serve(&mut rows, table) != Ok(true) || !rows.effects.staged.is_empty() {
             break;
         }
     }

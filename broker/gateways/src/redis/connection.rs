@@ -137,7 +137,15 @@ impl Connection {
                 };
                 self.send().await?;
                 if self.runner.waiting.is_some() {
-                    self.wait(control).await?;
+                    let waited = self.wait(control).await;
+                    if matches!(waited, Err(CloseReason::Stopped | CloseReason::Idle)) {
+                        // The client gets an element that was removed for it, and another node learns that there was none.
+                        if !self.runner.stop_waiting(&mut self.out).await && self.runner.session.is_forwarded {
+                            self.runner.refuse(&mut self.out);
+                        }
+                        self.send().await?;
+                    }
+                    waited?;
                     has_waited = true;
                 }
             }
@@ -199,7 +207,7 @@ impl Connection {
         if held.is_some() && active_at.elapsed() > stream.limits.frame_timeout {
             return Err(CloseReason::Idle);
         }
-        let Some(waiting) = &runner.waiting else { return Ok(()) };
+        let Some(waiting) = &mut runner.waiting else { return Ok(()) };
         let mut over = pin!(waiting.next_try());
         poll_fn(|cx| {
             while buffer.len() < FREE_BYTES {

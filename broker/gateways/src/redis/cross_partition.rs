@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use model::{Error, Result};
+use redis_commands::waiters::Serving;
 use tables::{BatchPause, Snapshot};
 
 use super::reply::Replies;
@@ -49,7 +50,9 @@ impl Runner {
                 false => Snapshot::default(),
             };
             let turn = in_time(topic.turn_apart(moment)).await?;
-            let (turn, (_, pause, effects)) = self.fill(turn, asked, 1, out).await;
+            // Nobody is blocked on a table with several partitions.
+            let serving = Serving::new(&self.inner.waiters);
+            let (turn, _, (_, pause, effects)) = self.fill(turn, serving, asked, 1, out).await;
             match pause {
                 None => match in_time(turn.decide()).await {
                     Ok(Some(_)) => {

@@ -1,6 +1,6 @@
 //! Forwards commands to other nodes of the cluster, over the Redis protocol.
 //!
-//! Five commands are internal. `WEIR.PART` runs a command on some partitions.
+//! Six commands are internal. `WEIR.PART` runs a command on some partitions, and `WEIR.BLOCK` queues a blocked client.
 //! `WEIR.PUBLISH` delivers a message. `WEIR.FOR` sets the database and protocol version of the forwarded
 //! commands that follow. `WEIR.OFFSET` returns the state of a key that a client is about to watch, and `WEIR.AT` passes on the watched
 //! state. A node that cannot serve a command replies with [`ELSEWHERE`] without executing it and closes the connection, so no later
@@ -16,9 +16,11 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::join_all;
 use node::Node;
 use security::client::Stream;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 use weir_network::peers::Cluster;
+
+use super::rows::Halt;
 
 /// Says whose commands follow.
 pub(super) const FOR: &[u8] = b"WEIR.FOR";
@@ -28,6 +30,8 @@ pub(super) const OFFSET: &[u8] = b"WEIR.OFFSET";
 pub(super) const AT: &[u8] = b"WEIR.AT";
 /// Runs `SCAN`, `KEYS` or `DBSIZE` on a set of partitions. Needs level 2 of `weir.version`.
 pub(super) const PART: &[u8] = b"WEIR.PART";
+/// Runs a blocking command with a timeout in milliseconds, and waits if necessary. Needs level 2 of `weir.version`.
+pub(super) const BLOCK: &[u8] = b"WEIR.BLOCK";
 /// Has a message sent to those that listen on that node.
 pub(super) const PUBLISH: &[u8] = b"WEIR.PUBLISH";
 /// Begins the answer of a node that another one is to be asked in place of.
@@ -44,7 +48,7 @@ pub(super) struct Forwarder {
     open: BTreeMap<i32, Connection>,
 }
 
-struct Connection {
+pub(super) struct Connection {
     stream: Stream,
     read: BytesMut,
     /// The database and the version that were said last.
@@ -81,6 +85,15 @@ impl Forwarder {
         let (open, asked) = self.ask_over(node, open, whose, commands, within).await;
         self.open.extend(open.map(|connection| (node, connection)));
         asked
+    }
+
+    /// Takes the connection to a node, on which a further reply is expected.
+    pub(super) fn take(&mut self, node: i32) -> Option<Connection> {
+        self.open.remove(&node)
+    }
+
+    pub(super) fn put_back(&mut self, node: i32, connection: Connection) {
+        self.open.insert(node, connection);
     }
 
     /// Sends commands to all other nodes at the same time, so that a slow one delays no other.
@@ -135,6 +148,10 @@ impl Forwarder {
 }
 
 impl Connection {
+    pub(super) async fn next_reply(&mut self) -> io::Result<Bytes> {
+        next(&mut self.stream, &mut self.read).await
+    }
+
     /// Whether nothing has arrived that nobody has asked for, such as its end.
     fn is_alive(&self) -> bool {
         matches!(self.stream.socket().try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
@@ -169,10 +186,7 @@ impl Connection {
             }
             for _ in commands {
                 let answer = next(&mut reader, &mut self.read).await.ok()?;
-                if answer
-                    .strip_prefix(b"-")
-                    .is_some_and(|it| it.starts_with(ELSEWHERE.as_bytes()))
-                {
+                if is_elsewhere(&answer) {
                     asked.is_in_doubt = false;
                     return None;
                 }
@@ -187,7 +201,7 @@ impl Connection {
 }
 
 /// The next answer, of which `read` may have a part.
-async fn next(reader: &mut ReadHalf<&mut Stream>, read: &mut BytesMut) -> io::Result<Bytes> {
+async fn next(reader: &mut (impl AsyncRead + Unpin), read: &mut BytesMut) -> io::Result<Bytes> {
     loop {
         if let Some(end) = end_of_first(read) {
             return Ok(read.split_to(end).freeze());
@@ -197,6 +211,16 @@ async fn next(reader: &mut ReadHalf<&mut Stream>, read: &mut BytesMut) -> io::Re
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
+}
+
+pub(super) fn is_elsewhere(answer: &[u8]) -> bool {
+    (answer.strip_prefix(b"-")).is_some_and(|error| error.starts_with(ELSEWHERE.as_bytes()))
+}
+
+/// The error that an answer is, if it is one.
+pub(super) fn error_in(answer: &[u8]) -> Option<Halt> {
+    let error = answer.strip_prefix(b"-")?.trim_ascii_end();
+    Some(Halt::Error(String::from_utf8_lossy(error).into_owned().into()))
 }
 
 /// The elements of an answer that is an array of so many.

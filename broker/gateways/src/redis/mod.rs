@@ -7,8 +7,10 @@
 mod auth;
 mod batch;
 mod blocked;
+mod blocked_remote;
 mod connection;
 mod cross_partition;
+mod flush;
 mod forward;
 mod gather;
 mod inline;
@@ -34,6 +36,7 @@ use std::time::Instant;
 use node::Node;
 use redis_commands::lua::Scripts;
 use redis_commands::subscriptions::Subscriptions;
+use redis_commands::waiters::Waiters;
 use redis_commands::{commands, number, reply, rows, server_commands};
 use server_commands::{Client, ServerContext};
 use tables::{Tables, Topic, Values};
@@ -60,6 +63,7 @@ struct Inner {
     cluster: Option<Arc<Cluster>>,
     node: Arc<Node>,
     subscriptions: Arc<Subscriptions>,
+    waiters: Arc<Waiters>,
     scripts: Scripts,
     /// For scripts that run.
     script_pool: script_pool::ScriptPool,
@@ -85,6 +89,7 @@ impl Redis {
             cluster,
             node,
             subscriptions: Arc::default(),
+            waiters: Arc::default(),
             scripts: Scripts::default(),
             script_pool: script_pool::ScriptPool::default(),
             sweeper: sweep::Sweeper::default(),

@@ -96,6 +96,16 @@ impl Commands {
         }
     }
 
+    /// Several of the same length.
+    pub(super) fn of<const WORDS: usize>(commands: impl Iterator<Item = [Bytes; WORDS]>) -> Self {
+        let words: Vec<_> = commands.flatten().collect();
+        Commands {
+            ends: (WORDS..=words.len()).step_by(WORDS).collect(),
+            words,
+            shown: None,
+        }
+    }
+
     /// How many there are.
     pub fn len(&self) -> usize {
         self.shown.unwrap_or(self.ends.len())

@@ -25,7 +25,7 @@ use crate::service::Retry;
 /// So many commands are passed on at once.
 const AT_ONCE: usize = 1_000;
 
-const IN_DOUBT: &str =
+pub(super) const IN_DOUBT: &str =
     "ERR no response from the partition leader; the data may have been written, so check before retrying";
 
 const NOBODY_LEADS: &str = "ERR the key's partition has no leader; a majority of its replicas must be running";
@@ -343,7 +343,7 @@ impl Runner {
         for place in first..commands.len().min(first + AT_ONCE) {
             let words = commands.get(place);
             let Ok(command) = Command::of(words) else { break };
-            if !command.is_on_rows() || run.count > 0 && command.blocks() {
+            if !command.is_on_rows() || run.count > 0 && (command.blocks() || command.is_flush()) {
                 break;
             }
             let keys = self.keys(command, words);

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::blocking::patience;
 use redis_commands::subscriptions::Message;
+use redis_commands::waiters::Claim;
 use tables::{LedPartitions, Settling};
 use weir_network::authentication::Caller;
 use weir_network::quotas::ByteThrottle;
@@ -35,6 +36,8 @@ use crate::service::Retry;
 pub(super) const TIME_ALLOWED: Duration = crate::service::REQUEST_TIMEOUT;
 /// With so many bytes of answers, or of rows that are written, others are left for later.
 pub(super) const MUCH: usize = 1 << 20;
+/// Above the longest timeout of a blocking command.
+const MAX_BLOCK_MS: i64 = 1 << 42;
 
 /// Answers the commands of one connection.
 pub(super) struct Runner {
@@ -69,6 +72,19 @@ pub(super) struct PendingReplies {
     pub(super) answers: Range<usize>,
     pub(super) count: usize,
     pub(super) settling: Settling,
+    /// The blocked clients that it has served.
+    pub(super) claims: Vec<Claim>,
+}
+
+/// Tells blocked clients the outcome of the batch that has served them.
+pub(super) fn resolve(claims: Vec<Claim>, outcome: Result<(), &Error>) {
+    for claim in claims {
+        match outcome {
+            Ok(()) => claim.deliver(),
+            Err(Error::Elsewhere(_)) => claim.release(),
+            Err(error) => claim.fail(&in_doubt(error)),
+        }
+    }
 }
 
 /// The commands that a batch executes.
@@ -152,6 +168,16 @@ impl Runner {
                 Box::pin(self.serve_part(set, words, out)).await;
                 return 1;
             }
+            if let [name, ms, words @ ..] = words
+                && name == forward::BLOCK
+                && self.session.is_forwarded
+                && !words.is_empty()
+                && let (Some(ms @ 0..=MAX_BLOCK_MS), Ok(command)) = (number::whole(ms), Command::of(words))
+                && patience(command, words).is_some()
+            {
+                let patience = Duration::from_millis(ms as u64);
+                return usize::from(Box::pin(self.try_waiting(command, words, patience, out)).await);
+            }
             if self.is_of_nodes(words, out) {
                 return 1;
             }
@@ -181,6 +207,7 @@ impl Runner {
             return usize::from(Box::pin(self.try_waiting(command, words, patience, out)).await);
         }
         let done = match (command.does, &mut self.session.queue) {
+            _ if command.is_flush() => Box::pin(self.flush(command, words, out)).await,
             (Handler::Talk(does), None) if has_lua(command) => Box::pin(self.run_in_pool(does, words, out)).await,
             // It is about this connection, or about no rows at all: no other node is asked, and no table is needed.
             (Handler::Talk(does), None) if self.forwarder.is_some() || reads_view => {
@@ -220,6 +247,14 @@ impl Runner {
         }
         answer(done, out);
         1
+    }
+
+    /// Answers some commands on rows from `first` on, on this node or another; how many.
+    pub(super) async fn run_on_rows(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
+        match self.forwarder.is_some() {
+            true => self.run_in_cluster(commands, first, out).await,
+            false => (self.run_batch(&BatchInput::Commands(commands, first), usize::MAX, out)).await,
+        }
     }
 
     /// Answers a command that is about no rows.
@@ -279,7 +314,9 @@ impl Runner {
     pub(super) async fn settle(&mut self, out: &mut Replies) {
         // The last one's wait is that of all.
         while let Some(part) = self.settling.pop() {
-            if let Err(error) = self.timer.limit(pin!(part.settling.done())).await {
+            let settled = self.timer.limit(pin!(part.settling.done())).await;
+            resolve(part.claims, settled.as_ref().copied());
+            if let Err(error) = settled {
                 self.fail_replies(part.answers, part.count, &error, out);
             }
         }
@@ -300,11 +337,22 @@ impl Runner {
         }
     }
 
+    /// Settles commands that the gateway has issued itself, after the client's were settled. If their replies may be wrong, it returns
+    /// false and the session goes on.
+    pub(super) async fn settle_internal(&mut self, replies: &mut Replies) -> bool {
+        self.settle(replies).await;
+        let is_lost = self.lost.take().is_some();
+        self.session.quits &= !is_lost;
+        !is_lost
+    }
+
     /// Waits for the last batch alone, whose replies start at `begin` and whose reads are in `led`. If a change of leader has left it
     /// without effect, its replies are removed, and it can be executed again: Redis clients do not retry errors.
     pub(super) async fn undo_if_overruled(&mut self, begin: usize, out: &mut Replies) -> bool {
         if let Some(part) = self.settling.pop_if(|part| part.answers.start == begin) {
-            match self.timer.limit(pin!(part.settling.done())).await {
+            let settled = self.timer.limit(pin!(part.settling.done())).await;
+            resolve(part.claims, settled.as_ref().copied());
+            match settled {
                 Ok(()) => return false,
                 Err(Error::Elsewhere(_)) => self.led = None,
                 Err(error) => {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use model::{Error, Result};
+use weir_network::audit::Ending;
 
 use super::commands::SessionCommand;
 use super::reply::Replies;
@@ -34,6 +35,9 @@ impl Runner {
                 }
                 if watched.keys.iter().any(|(of, ..)| of.name() != session.topic.name()) {
                     return Err("EXECABORT Transaction discarded because it watches keys in another database".into());
+                }
+                if queue.commands.iter().any(|(command, _)| command.is_flush()) {
+                    self.audit_flush(Ending::Unknown);
                 }
                 match self.forwarder.is_some() {
                     true => self.exec_in_cluster(&queue, &watched, out).await,

@@ -58,6 +58,9 @@ impl Collection {
             };
             copy.insert(rows, copy.len(), entry, value).map(|()| true)
         })?;
+        if self.kind == Kind::Stream {
+            self.copy_side_records(rows, &mut copy)?;
+        }
         copy.save(rows)
     }
 }

@@ -8,6 +8,7 @@ mod copy;
 mod garbage;
 mod named_elements;
 mod page;
+mod side_map;
 
 use std::ops::Range;
 
@@ -21,6 +22,7 @@ use btree::{MAX_READ_BYTES, Pages};
 pub use garbage::{collect_garbage, is_garbage_record};
 pub(crate) use named_elements::{name_of, number_of};
 use page::Page;
+pub(crate) use side_map::SideMap;
 
 pub(crate) const DAMAGED: &str =
     "ERR this key is corrupt: its records were modified outside the Redis protocol; DEL it";
@@ -48,7 +50,7 @@ const KINDS: [(Kind, &str); 5] = [
     (Kind::Stream, "stream"),
 ];
 
-fn kind_of(head: &[u8]) -> Option<(Kind, &'static str)> {
+pub(crate) fn kind_of(head: &[u8]) -> Option<(Kind, &'static str)> {
     KINDS
         .into_iter()
         .find(|(kind, _)| head.starts_with(&[VERSION, *kind as u8]))

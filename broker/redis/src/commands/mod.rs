@@ -85,7 +85,7 @@ impl Command {
         let command = Command::named(&words[0]).ok_or_else(|| unknown(words))?;
         let least = command.words.unsigned_abs() as usize;
         match words.len() == least || command.words < 0 && words.len() > least {
-            true => Ok(command),
+            true => crate::streams::check_subcommand(command.name, words).map(|()| command),
             false => Err(wrong_number(command.name)),
         }
     }
@@ -94,6 +94,7 @@ impl Command {
         static ALL: LazyLock<HashMap<&[u8], &Command>> = LazyLock::new(|| {
             COMMANDS
                 .iter()
+                .chain(command_list::INTERNAL)
                 .map(|command| (command.name.as_bytes(), command))
                 .collect()
         });
@@ -117,7 +118,12 @@ impl Command {
 
     /// Whether it reads the keys of the whole table.
     pub fn lists_keys(&self) -> bool {
-        matches!(self.does, Handler::Whole(_)) || self.name == "randomkey"
+        matches!(self.does, Handler::Whole(_)) || self.name == "randomkey" || self.is_flush()
+    }
+
+    /// Whether it is `FLUSHDB` or `FLUSHALL`.
+    pub fn is_flush(&self) -> bool {
+        matches!(self.name, "flushdb" | "flushall")
     }
 
     /// Whether it reads or writes rows by their keys.
@@ -128,7 +134,7 @@ impl Command {
     /// The keys among its words.
     pub fn keys<'w>(&self, words: &'w [Bytes]) -> impl Iterator<Item = &'w Bytes> {
         let (first, last, step) = match self.name {
-            "xread" => {
+            "xread" | "xreadgroup" => {
                 let places = blocking::streams(self, words);
                 (
                     places.start as i32,

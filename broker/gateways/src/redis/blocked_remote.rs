@@ -1,0 +1,133 @@
+//! Blocked clients whose table another node leads. Each waits there over its own connection, so its disconnection ends the wait.
+//!
+//! The leader answers `WEIR.BLOCK` with the command's reply, or first with [`WAITING`]. If it fails before the reply, it may have removed
+//! an element for the client. The client then waits on only if its keys have not been written since it joined the queue.
+
+use bytes::Bytes;
+use redis_commands::blocking::awaited_keys;
+use tokio::time::Instant;
+
+use super::blocked::{BlockedCommand, Place};
+use super::commands::Command;
+use super::forward::{BLOCK, Connection, is_elsewhere};
+use super::reply::Replies;
+use super::route::IN_DOUBT;
+use super::runner::Runner;
+use super::session::MultiQueue;
+use super::watched::WatchedKeys;
+use crate::service::Retry;
+
+/// The client is in the leader's queue.
+pub(super) const WAITING: &[u8] = b"+WAITING\r\n";
+
+pub(super) struct RemoteWait {
+    node: i32,
+    connection: Connection,
+    /// The awaited keys before the client joined the queue.
+    keys: WatchedKeys,
+    received: Option<std::io::Result<Bytes>>,
+}
+
+impl RemoteWait {
+    /// Waits for the leader's reply. Cancelling it loses nothing.
+    pub(super) async fn receive(&mut self) {
+        if self.received.is_none() {
+            self.received = Some(self.connection.next_reply().await);
+        }
+    }
+
+    pub(super) fn into_reply(self) -> Option<Bytes> {
+        self.received?.ok().filter(|reply| !is_elsewhere(reply))
+    }
+}
+
+impl Runner {
+    /// Joins the queue on `node`. Like the next function, it returns whether the command is answered.
+    pub(super) async fn queue_at_node(
+        &mut self,
+        command: &Command,
+        blocked: &mut BlockedCommand,
+        node: i32,
+        out: &mut Replies,
+    ) -> bool {
+        let keys = self.note_keys(command, &blocked.words).await;
+        let ms = blocked.end.saturating_duration_since(Instant::now()).as_millis() + 1;
+        let words = [&[Bytes::from_static(BLOCK), ms.to_string().into()], &blocked.words[..]].concat();
+        let mut asked = self.ask(node, &[&words], &Retry::start(), out).await;
+        match asked.answers.pop() {
+            Some(reply) if reply == WAITING => {
+                let connection = self.forwarder.as_mut().and_then(|forwarder| forwarder.take(node));
+                blocked.place = Place::Node(Box::new(RemoteWait {
+                    node,
+                    connection: connection.expect("a connection that has answered stays open"),
+                    keys,
+                    received: None,
+                }));
+                false
+            }
+            Some(reply) => {
+                out.append(&reply);
+                true
+            }
+            None => asked.is_in_doubt && self.fail_if_written(command, &keys, out).await,
+        }
+    }
+
+    pub(super) async fn wait_at_node(
+        &mut self,
+        command: &Command,
+        blocked: &mut BlockedCommand,
+        remote: Box<RemoteWait>,
+        out: &mut Replies,
+    ) -> bool {
+        if remote.received.is_none() && self.inner.node.is_known_to_run(remote.node) {
+            blocked.place = Place::Node(remote);
+            return false;
+        }
+        let RemoteWait {
+            node,
+            connection,
+            keys,
+            received,
+        } = *remote;
+        match (received, &mut self.forwarder) {
+            (Some(Ok(reply)), _) if is_elsewhere(&reply) => false,
+            (Some(Ok(reply)), Some(forwarder)) => {
+                forwarder.put_back(node, connection);
+                out.append(&reply);
+                true
+            }
+            _ => {
+                drop(connection);
+                self.fail_if_written(command, &keys, out).await
+            }
+        }
+    }
+
+    /// Watches the awaited keys, apart from those that the client watches.
+    async fn note_keys(&mut self, command: &Command, words: &[Bytes]) -> WatchedKeys {
+        if command.flags.contains(&"readonly") {
+            return WatchedKeys::default();
+        }
+        let keys: Vec<_> = awaited_keys(command, words).cloned().collect();
+        let of_client = std::mem::take(&mut self.session.watched);
+        let watched = self.watch_in_cluster(&keys, &mut Replies::default()).await;
+        self.session.watched.is_incomplete |= watched.is_err();
+        std::mem::replace(&mut self.session.watched, of_client)
+    }
+
+    async fn fail_if_written(&mut self, command: &Command, keys: &WatchedKeys, out: &mut Replies) -> bool {
+        if command.flags.contains(&"readonly") {
+            return false;
+        }
+        let mut reply = Replies::default();
+        if !keys.is_incomplete {
+            self.exec_in_cluster(&MultiQueue::default(), keys, &mut reply).await;
+        }
+        let is_unchanged = self.settle_internal(&mut reply).await && reply.bytes() == b"*0\r\n";
+        if !is_unchanged {
+            out.error(IN_DOUBT);
+        }
+        !is_unchanged
+    }
+}

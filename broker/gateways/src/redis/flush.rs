@@ -1,0 +1,152 @@
+//! `FLUSHDB` and `FLUSHALL`. They scan a table and delete its keys page by page, through the same routing as a client's commands.
+//!
+//! Invariant: they touch only the tables of numbered databases. Every key that existed at the start and was not written since is gone at
+//! the end, but other clients can see the steps.
+
+use bytes::Bytes;
+use node::metadata::decide::is_table;
+use redis_commands::flush::{DELETE, check_options};
+use redis_commands::scan::LARGEST_PAGE;
+use weir_network::audit::Ending;
+
+use super::commands::{Command, KeyspaceCommand};
+use super::forward::{elements, error_in};
+use super::parse::Commands;
+use super::reply::Replies;
+use super::rows::{Done, Halt};
+use super::runner::Runner;
+use super::{TOPIC, keyspace, number};
+use crate::authorizer::Permission;
+
+const AUDIT_EVENT: &str = "FlushTable";
+const UNEXPECTED: &str = "ERR unexpected reply from another node";
+
+impl Runner {
+    /// Runs one of the two, or queues `FLUSHDB` in a transaction.
+    pub(super) async fn flush(&mut self, command: &'static Command, words: &[Bytes], out: &mut Replies) -> Done {
+        let (is_all, selected) = (command.name == "flushall", self.session.topic.name());
+        if !is_all && database_of(selected).is_none() {
+            let error = format!("ERR FLUSHDB empties only numbered databases, not the table '{selected}'");
+            return Err(Halt::Error(error.into()));
+        }
+        if let Some(queue) = &mut self.session.queue {
+            if is_all {
+                return Err("ERR FLUSHALL is not allowed in a transaction; use FLUSHDB, or run it before MULTI".into());
+            }
+            queue.push(command, words)?;
+            out.simple("QUEUED");
+            return Ok(());
+        }
+        if self.session.is_forwarded {
+            return Err("ERR a flush is run by the client's own node".into());
+        }
+        check_options(words)?;
+        let image = self.inner.node.image();
+        let mut tables: Vec<String> = image.topics().map(|topic| topic.name.to_string()).collect();
+        tables.retain(|name| database_of(name).is_some() && is_table(&image, name));
+        if !is_all {
+            tables = vec![selected.to_owned()];
+        }
+        let authorizer = &self.inner.authorizer;
+        if let Some(visitor) = self.visitor.as_ref().filter(|visitor| authorizer.restricts(visitor)) {
+            let allowed = |table: &String| authorizer.of_table(visitor, Permission::Delete, table, true);
+            let allowed = tables.iter().try_for_each(allowed);
+            allowed.map_err(|denied| Halt::Error(format!("NOPERM {denied}").into()))?;
+        }
+        self.settle(out).await;
+        if self.session.quits {
+            return Ok(());
+        }
+        for table in tables {
+            self.flush_table(table).await?;
+        }
+        out.ok();
+        Ok(())
+    }
+
+    /// Notes a flush of the selected table in the audit log.
+    pub(super) fn audit_flush(&self, ending: Ending<'_>) {
+        if let Some(visitor) = &self.visitor {
+            let table = self.session.topic.name();
+            (self.inner.authorizer).audit_event(visitor, AUDIT_EVENT, table, None, ending);
+        }
+    }
+
+    async fn flush_table(&mut self, table: String) -> Done {
+        let topic = std::mem::replace(&mut self.session.topic, self.inner.topic(&table));
+        let database = std::mem::replace(&mut self.session.client.database, table);
+        let done = self.delete_all().await;
+        self.audit_flush(if done.is_ok() { Ending::Done } else { Ending::Unknown });
+        (self.session.topic, self.session.client.database) = (topic, database);
+        done.map_err(|halt| match halt {
+            Halt::Error(error) => Halt::Error(format!("{error}; some keys may remain, so repeat the command").into()),
+            pause => pause,
+        })
+    }
+
+    async fn delete_all(&mut self) -> Done {
+        // Nodes of earlier releases have only `DEL`, which conflicts with concurrent writes.
+        let is_known = self.forwarder.is_none() || self.inner.tables.can_gather();
+        let (delete, mut cursor) = (Bytes::from(if is_known { DELETE } else { "DEL" }), Bytes::from("0"));
+        loop {
+            let (next, keys) = self.scan_page(cursor).await?;
+            let commands = Commands::of(keys.into_iter().map(|key| [delete.clone(), key]));
+            let (mut done, mut replies) = (0, Replies::default());
+            while done < commands.len() && !self.session.quits {
+                done += self.run_on_rows(&commands, done, &mut replies).await;
+            }
+            self.settle_internal(&mut replies).await;
+            // Each reply is one line.
+            let mut lines = replies.bytes().split(|byte| *byte == b'\n');
+            lines.find_map(error_in).map_or(Ok(()), Err)?;
+            if next == "0" {
+                return Ok(());
+            }
+            cursor = next;
+        }
+    }
+
+    /// The next cursor, and the keys.
+    async fn scan_page(&mut self, cursor: Bytes) -> Result<(Bytes, Vec<Bytes>), Halt> {
+        let words = ["SCAN".into(), cursor, "COUNT".into(), LARGEST_PAGE.to_string().into()];
+        let mut reply = Replies::default();
+        match self.forwarder.is_some() {
+            true => self.keyspace_in_cluster(KeyspaceCommand::Scan, &words, &mut reply).await,
+            false => keyspace::run(KeyspaceCommand::Scan, &words, &self.session.topic, &mut reply).await?,
+        }
+        let page = parse_page(reply.bytes());
+        page.ok_or_else(|| error_in(reply.bytes()).unwrap_or(UNEXPECTED.into()))
+    }
+}
+
+/// The number of the database whose table has this name.
+fn database_of(table: &str) -> Option<i32> {
+    match table.strip_prefix(TOPIC)? {
+        "" => Some(0),
+        rest => i32::try_from(number::whole(rest.strip_prefix('-')?.as_bytes())?)
+            .ok()
+            .filter(|number| *number > 0),
+    }
+}
+
+fn parse_page(reply: &[u8]) -> Option<(Bytes, Vec<Bytes>)> {
+    let first_line = |reply: &[u8]| reply.iter().position(|byte| *byte == b'\n');
+    let bulk = |reply: &[u8]| Some(Bytes::copy_from_slice(reply.get(first_line(reply)? + 1..reply.len() - 2)?));
+    let [cursor, keys] = elements(reply, 2)?[..] else { return None };
+    let count = number::whole(keys.get(1..first_line(keys)?)?.trim_ascii_end())?;
+    let keys = elements(keys, usize::try_from(count).ok()?)?.into_iter().map(bulk);
+    Some((bulk(cursor)?, keys.collect::<Option<_>>()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_tables_that_select_gives_for_a_number_are_databases() {
+        assert_eq!(["redis", "redis-12"].map(database_of), [Some(0), Some(12)]);
+        for other in ["redis-0", "redis-01", "redis--1", "redis-", "redis1", "redis-x", "redis-2147483648", "users"] {
+            assert_eq!(database_of(other), None, "{other}");
+        }
+    }
+}

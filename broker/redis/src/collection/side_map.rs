@@ -1,0 +1,174 @@
+//! Records that a collection has beside its elements: a sorted map, and a note of a few bytes. Streams keep their consumer groups and
+//! counters there.
+//!
+//! They have the collection's id, so they follow it through a rename and are swept after it. Releases that do not know them ignore them.
+//! Invariant: every change of the map writes its root record, so a turn rests on that record and the head. The head is not written.
+
+use std::ops::Range;
+
+use bytes::{Buf, BufMut, Bytes};
+
+use super::btree::Pages;
+use super::page::Page;
+use super::{Collection, DAMAGED, MAX_READ, TOO_MANY};
+use crate::layout::{self, Id};
+use crate::rows::{Done, Halt, Read, Rows};
+
+/// They are named like elements. No entry of a stream has an id of these lengths.
+const ROOT: &[u8] = b"groups";
+const NOTE: &[u8] = b"counters";
+/// The map's pages are numbered from here, far above the collection's own.
+const FIRST_PAGE: u64 = 1 << 62;
+/// Entries that are copied at once.
+const CHUNK: u64 = 1_000;
+
+/// A counted B-tree whose pages hold the values too. An entry is a key of at least 8 bytes, the value, and the value's length in 2 bytes.
+pub(crate) struct SideMap {
+    root: Page,
+    pages: Pages,
+    has_changed: bool,
+}
+
+impl SideMap {
+    fn new(id: Id) -> Self {
+        SideMap {
+            root: Page::default(),
+            pages: Pages::new(id, FIRST_PAGE),
+            has_changed: false,
+        }
+    }
+
+    /// The number of keys below this one.
+    pub(crate) fn rank(&self, rows: &mut dyn Rows, key: &[u8]) -> Result<u64, Halt> {
+        self.pages
+            .rank(rows, &self.root, &|entry| entry[..key_len(entry)] < *key)
+    }
+
+    /// The ranks of the keys that start with `prefix`.
+    pub(crate) fn ranks(&self, rows: &mut dyn Rows, prefix: &[u8]) -> Result<Range<u64>, Halt> {
+        let is_within = |entry: &[u8]| entry[..key_len(entry).min(prefix.len())] <= *prefix;
+        let (start, end) = (self.rank(rows, prefix)?, self.pages.rank(rows, &self.root, &is_within)?);
+        Ok(start..end.max(start))
+    }
+
+    /// The keys and values of some ranks.
+    pub(crate) fn entries(&self, rows: &mut dyn Rows, ranks: Range<u64>) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+        if ranks.end.saturating_sub(ranks.start) > MAX_READ {
+            return Err(TOO_MANY.into());
+        }
+        let mut found = (Vec::new(), 0);
+        self.pages.range(rows, &self.root, ranks, &mut found)?;
+        let split = |mut entry: Bytes| {
+            let key = entry.split_to(key_len(&entry));
+            (key, entry.slice(..entry.len().saturating_sub(2)))
+        };
+        Ok(found.0.into_iter().map(split).collect())
+    }
+
+    /// The rank that a key has or would have, and its value.
+    fn find(&self, rows: &mut dyn Rows, key: &[u8]) -> Result<(u64, Option<Bytes>), Halt> {
+        let rank = self.rank(rows, key)?;
+        let found = self.entries(rows, rank..rank + 1)?.pop();
+        Ok((rank, found.filter(|(it, _)| it == key).map(|(_, value)| value)))
+    }
+
+    pub(crate) fn get(&self, rows: &mut dyn Rows, key: &[u8]) -> Result<Option<Bytes>, Halt> {
+        Ok(self.find(rows, key)?.1)
+    }
+
+    /// Sets or removes a key, and returns its previous value.
+    pub(crate) fn put(&mut self, rows: &mut dyn Rows, key: &[u8], value: Option<&[u8]>) -> Result<Option<Bytes>, Halt> {
+        let (rank, previous) = self.find(rows, key)?;
+        if previous.as_deref() == value {
+            return Ok(previous);
+        }
+        self.remove(rows, rank..rank + u64::from(previous.is_some()))?;
+        if let Some(value) = value {
+            self.insert(rows, rank, key, value)?;
+        }
+        Ok(previous)
+    }
+
+    fn insert(&mut self, rows: &mut dyn Rows, rank: u64, key: &[u8], value: &[u8]) -> Done {
+        let len = u16::try_from(value.len()).expect("values are bounded by the length of names");
+        self.has_changed = true;
+        let entry = [key, value, &len.to_be_bytes()].concat();
+        self.pages.insert(rows, &mut self.root, rank, entry.into())
+    }
+
+    pub(crate) fn remove(&mut self, rows: &mut dyn Rows, ranks: Range<u64>) -> Done {
+        self.has_changed |= !ranks.is_empty();
+        ranks
+            .rev()
+            .try_for_each(|rank| self.pages.remove(rows, &mut self.root, rank).map(drop))
+    }
+
+    /// A number that this map has not given before.
+    pub(crate) fn number(&mut self) -> u64 {
+        self.pages.number()
+    }
+
+    pub(crate) fn has_changed(&self) -> bool {
+        self.has_changed
+    }
+
+    pub(crate) fn save(mut self, rows: &mut dyn Rows) -> Done {
+        if !self.has_changed {
+            return Ok(());
+        }
+        self.pages.save(rows)?;
+        let mut record = Vec::new();
+        record.put_u64(self.pages.next);
+        self.root.write(&mut record);
+        rows.put(&layout::element(&self.pages.id, ROOT), Some(record.into()), None)
+    }
+}
+
+fn key_len(entry: &[u8]) -> usize {
+    let value_len = entry.last_chunk().map_or(0, |len| u16::from_be_bytes(*len));
+    entry.len().saturating_sub(2 + usize::from(value_len))
+}
+
+impl Collection {
+    pub(crate) fn side_map(&self, rows: &mut dyn Rows) -> Result<SideMap, Halt> {
+        let mut map = SideMap::new(self.pages.id);
+        if self.exists()
+            && let Some(mut row) = rows.read(&layout::element(&self.pages.id, ROOT), Read::Rests)?
+        {
+            let next = row.value.try_get_u64().ok();
+            map.pages.next = next.filter(|next| (FIRST_PAGE..1 << 63).contains(next)).ok_or(DAMAGED)?;
+            map.root = Page::read(row.value).ok_or(DAMAGED)?;
+        }
+        Ok(map)
+    }
+
+    pub(crate) fn note(&self, rows: &mut dyn Rows) -> Result<Option<Bytes>, Halt> {
+        let row = rows.read(&layout::element(&self.pages.id, NOTE), Read::Along)?;
+        Ok(row.map(|row| row.value))
+    }
+
+    /// The note changes only together with the head.
+    pub(crate) fn set_note(&mut self, rows: &mut dyn Rows, note: Bytes) -> Done {
+        self.touch();
+        rows.put(&layout::element(&self.pages.id, NOTE), Some(note), None)
+    }
+
+    /// Makes [`Collection::save`] write the head.
+    pub(crate) fn touch(&mut self) {
+        self.has_changed = true;
+    }
+
+    pub(super) fn copy_side_records(&self, rows: &mut dyn Rows, copy: &mut Collection) -> Done {
+        if let Some(note) = self.note(rows)? {
+            copy.set_note(rows, note)?;
+        }
+        let (from, mut to) = (self.side_map(rows)?, SideMap::new(copy.pages.id));
+        to.pages.next = from.pages.next;
+        for start in (0..from.root.count()).step_by(CHUNK as usize) {
+            for (key, value) in from.entries(rows, start..start + CHUNK)? {
+                to.insert(rows, to.root.count(), &key, &value)?;
+            }
+        }
+        to.save(rows)
+    }
+}

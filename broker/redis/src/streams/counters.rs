@@ -1,0 +1,98 @@
+//! How many entries a stream has ever had, and how many of them a consumer group has read. Deletions can make the latter unknown.
+
+use bytes::{Buf, Bytes};
+
+use super::first_id;
+use super::groups::Group;
+use super::id::Id;
+use crate::collection::{Collection, DAMAGED};
+use crate::rows::{Done, Halt, Rows};
+
+/// The note of a stream. One without a note counts as never trimmed, so `XADD` does not have to write it.
+#[derive(Default)]
+pub(super) struct Removed {
+    pub(super) count: u64,
+    /// The highest id that `XDEL` has deleted, or 0.
+    pub(super) max_deleted: Id,
+}
+
+impl Removed {
+    pub(super) fn read(rows: &mut dyn Rows, stream: &Collection) -> Result<Self, Halt> {
+        let Some(mut note) = stream.note(rows)? else {
+            return Ok(Removed::default());
+        };
+        let count = note.try_get_u64().map_err(|_| DAMAGED)?;
+        let max_deleted = note.try_get_u128().map_err(|_| DAMAGED)?;
+        Ok(Removed { count, max_deleted })
+    }
+
+    pub(super) fn write(&self, rows: &mut dyn Rows, stream: &mut Collection) -> Done {
+        let note = [&self.count.to_be_bytes()[..], &self.max_deleted.to_be_bytes()].concat();
+        stream.set_note(rows, Bytes::from(note))
+    }
+
+    /// Counts further entries.
+    pub(super) fn add(rows: &mut dyn Rows, stream: &mut Collection, count: u64, max_deleted: Id) -> Done {
+        if count == 0 {
+            return Ok(());
+        }
+        let mut removed = Removed::read(rows, stream)?;
+        removed.count = removed.count.saturating_add(count);
+        removed.max_deleted = removed.max_deleted.max(max_deleted);
+        removed.write(rows, stream)
+    }
+}
+
+/// What `XINFO STREAM` reports.
+pub(super) struct Counters {
+    pub(super) len: i64,
+    pub(super) added: i64,
+    /// 0 if the stream is empty.
+    pub(super) first: Id,
+    pub(super) last: Id,
+    pub(super) max_deleted: Id,
+}
+
+impl Counters {
+    pub(super) fn read(rows: &mut dyn Rows, stream: &Collection) -> Result<Self, Halt> {
+        let removed = Removed::read(rows, stream)?;
+        Ok(Counters {
+            len: stream.len() as i64,
+            added: i64::try_from(removed.count.saturating_add(stream.len())).unwrap_or(i64::MAX),
+            first: first_id(rows, stream)?.unwrap_or(0),
+            last: stream.last,
+            max_deleted: removed.max_deleted,
+        })
+    }
+
+    /// Moves a group past an entry that is delivered to it.
+    pub(super) fn advance(&self, group: &mut Group, id: Id) {
+        group.entries_read = match group.entries_read {
+            Some(read) if !self.has_gaps_from(id) => Some(read.saturating_add(1)),
+            _ => self.added_up_to(id),
+        };
+        group.last_delivered = id;
+    }
+
+    /// The entries that a group has yet to read.
+    pub(super) fn lag(&self, group: &Group) -> Option<i64> {
+        match group.entries_read {
+            _ if self.added == 0 => Some(0),
+            Some(read) if !self.has_gaps_from(group.last_delivered) => Some(self.added - read),
+            _ => self.added_up_to(group.last_delivered).map(|read| self.added - read),
+        }
+    }
+
+    fn has_gaps_from(&self, id: Id) -> bool {
+        self.len > 0 && self.max_deleted != 0 && self.max_deleted >= self.first.max(id)
+    }
+
+    /// The entries that were ever added with ids up to this one. That is known only at the ends of the stream.
+    fn added_up_to(&self, id: Id) -> Option<i64> {
+        if self.added == 0 || id == self.last || self.len == 0 && id < self.last {
+            return Some(self.added);
+        }
+        let is_known = id < self.last && id <= self.first && !self.has_gaps_from(0);
+        is_known.then(|| self.added - self.len + i64::from(id == self.first))
+    }
+}

@@ -1,0 +1,192 @@
+//! Runs the commands of blocked clients within a batch.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use bytes::Bytes;
+use tables::BatchPause;
+
+use super::{Blocked, Claim, Outcome, State, Waiter, Waiters};
+use crate::batch_rows::BatchRows;
+use crate::blocking::{is_nothing, narrowed};
+use crate::collection::{Kind, kind_of};
+use crate::commands::Handler;
+use crate::reply::{MAX_BYTES, Replies};
+use crate::rows::{Halt, Read, Rows};
+
+const STREAM_GONE: &str = "UNBLOCKED the stream key no longer exists";
+const GROUP_GONE: &str = "NOGROUP the consumer group this client was blocked on no longer exists";
+const TOO_LARGE: &str = "ERR command too large for one batch; request fewer elements";
+
+/// What one attempt of a batch does for blocked clients.
+pub struct Serving {
+    waiters: Arc<Waiters>,
+    /// The time of [`Waiters`] before the batch has looked at any queue.
+    started: u64,
+    /// The heads and the arrival of the waiter that runs the batch.
+    own: Option<(Vec<Bytes>, u64)>,
+    /// How many of the heads that the batch has written are dealt with.
+    seen: usize,
+    /// The batch could not serve all; the others have to look at their keys themselves.
+    is_incomplete: bool,
+    claims: Vec<Claim>,
+    reply_bytes: usize,
+}
+
+impl Serving {
+    /// For a batch that is about to start.
+    pub fn new(waiters: &Arc<Waiters>) -> Self {
+        Serving {
+            waiters: waiters.clone(),
+            started: waiters.clock.load(SeqCst),
+            own: None,
+            seen: 0,
+            is_incomplete: false,
+            claims: Vec::new(),
+            reply_bytes: 0,
+        }
+    }
+
+    /// For a batch in which a waiter looks at its keys. Those who wait longer for an element are served first.
+    pub fn for_waiter(waiter: &Waiter) -> Self {
+        Serving {
+            own: Some((waiter.heads.clone(), waiter.arrival)),
+            ..Serving::new(&waiter.waiters)
+        }
+    }
+
+    /// Serves those who wait for what the batch has written since the last call, and returns whether the batch may take more commands.
+    /// Fails if a waiter's own batch can do nothing.
+    pub fn serve(&mut self, rows: &mut BatchRows<'_>, table: &str) -> Result<bool, BatchPause> {
+        let own = self.own.take();
+        let (heads, arrival) = own.as_ref().map_or((&[][..], None), |(heads, it)| (heads, Some(*it)));
+        let mut served = heads
+            .iter()
+            .try_for_each(|head| self.serve_key(rows, table, head, arrival));
+        // `BLMOVE` fills further keys.
+        while served.is_ok()
+            && let Some(head) = rows.effects.heads.get(self.seen).cloned()
+        {
+            self.seen += 1;
+            served = self.serve_key(rows, table, &head, None);
+        }
+        match served {
+            Err(pause) if own.is_some() && self.claims.is_empty() => return Err(pause),
+            Err(_) => self.is_incomplete = true,
+            Ok(()) => {}
+        }
+        Ok(!self.is_incomplete)
+    }
+
+    fn serve_key(&mut self, rows: &mut BatchRows<'_>, table: &str, head: &Bytes, own: Option<u64>) -> Result<(), BatchPause> {
+        if !self.waiters.has_any(table, head) {
+            return Ok(());
+        }
+        let kind = kind_at(rows, head)?;
+        // Any write can concern every reader of a stream. A waiter's own batch leaves the other readers out.
+        let mut after = own.map_or(0, |own| own - 1);
+        while let Some((arrival, blocked, index)) = self.waiters.next(table, head, Kind::Stream, after)
+            && own.is_none_or(|own| own == arrival)
+        {
+            after = arrival;
+            if kind == Some(Kind::Stream) || blocked.command.name == "xreadgroup" {
+                self.serve_one(rows, blocked, index, kind == Some(Kind::Stream))?;
+            }
+        }
+        let (Some(kind @ (Kind::List | Kind::Sorted)), mut after) = (kind, 0) else {
+            return Ok(());
+        };
+        while let Some((arrival, blocked, index)) = self.waiters.next(table, head, kind, after) {
+            after = arrival;
+            if self.serve_one(rows, blocked, index, true)? && kind_at(rows, head)?.is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the waiter has got a reply.
+    fn serve_one(
+        &mut self,
+        rows: &mut BatchRows<'_>,
+        blocked: Arc<Blocked>,
+        index: usize,
+        has_type: bool,
+    ) -> Result<bool, BatchPause> {
+        if !rows.effects.staged.is_empty() || self.reply_bytes > MAX_BYTES {
+            return Err(BatchPause::Full);
+        }
+        // The lock keeps the waiter from leaving, and other batches from serving it, between its command and the claim.
+        let mut state = blocked.state.lock();
+        if !matches!(*state, State::Waiting(_)) {
+            return Ok(false);
+        }
+        let Some(reply) = attempt(rows, &blocked, index, has_type)? else {
+            return Ok(false);
+        };
+        *state = State::Claimed;
+        drop(state);
+        self.reply_bytes += reply.len();
+        self.claims.push(Claim {
+            waiters: self.waiters.clone(),
+            blocked,
+            reply,
+            outcome: Outcome::NotApplied,
+        });
+        Ok(true)
+    }
+
+    /// The batch is about to be appended: from now on, a claim that is dropped reports an unknown outcome.
+    pub fn take_claims(&mut self) -> Vec<Claim> {
+        (self.claims.iter_mut()).for_each(|claim| claim.outcome = Outcome::Unknown);
+        std::mem::take(&mut self.claims)
+    }
+
+    /// The batch has written these heads. Wakes those who wait for them and may have been missed.
+    pub fn wake_missed(&self, table: &str, heads: &[Bytes]) {
+        if heads.is_empty() || !self.is_incomplete && self.waiters.clock.load(SeqCst) == self.started {
+            return;
+        }
+        let queues = self.waiters.queues.read();
+        let Some(queues) = queues.get(table) else { return };
+        for queue in heads.chunk_by(Bytes::eq).filter_map(|same| queues.get(&same[0])) {
+            for (blocked, _) in queue.values() {
+                if matches!(*blocked.state.lock(), State::Waiting(since) if self.is_incomplete || since > self.started) {
+                    blocked.bell.notify_one();
+                }
+            }
+        }
+    }
+}
+
+fn kind_at(rows: &mut BatchRows<'_>, head: &Bytes) -> Result<Option<Kind>, BatchPause> {
+    if head.len() > tables::MAX_KEY_BYTES {
+        return Ok(None);
+    }
+    match rows.read(head, Read::Rests) {
+        Ok(row) => Ok(row.and_then(|row| kind_of(&row.value)).map(|(kind, _)| kind)),
+        Err(Halt::Pause(pause)) => Err(pause),
+        Err(Halt::Error(error)) => Err(model::Error::Unavailable(error.into_owned()).into()),
+    }
+}
+
+/// Runs a waiter's command on one of its keys. `None`: it has to wait on.
+fn attempt(rows: &mut BatchRows<'_>, blocked: &Blocked, index: usize, has_type: bool) -> Result<Option<Replies>, BatchPause> {
+    let Handler::Rows(handler) = blocked.command.does else {
+        unreachable!("blocking commands work on rows")
+    };
+    let mut reply = Replies::default();
+    reply.is_3 = blocked.is_3;
+    let done = match has_type {
+        true => rows.attempt(handler, &narrowed(blocked.command, &blocked.words, index), &mut reply),
+        false => Err(STREAM_GONE.into()),
+    };
+    match done {
+        Ok(()) => {}
+        Err(Halt::Error(error)) if error.starts_with("NOGROUP") => reply.error(GROUP_GONE),
+        Err(Halt::Error(error)) => reply.error(&error),
+        Err(Halt::Pause(BatchPause::Full)) if rows.turn.bytes() == 0 => reply.error(TOO_LARGE),
+        Err(Halt::Pause(pause)) => return Err(pause),
+    }
+    Ok((!is_nothing(reply.bytes())).then_some(reply))
+}
