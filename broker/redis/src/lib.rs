@@ -11,6 +11,7 @@ pub mod collection;
 pub mod commands;
 mod elements;
 mod expiry;
+pub mod flush;
 pub mod glob;
 mod hashes;
 mod hyperloglog;
@@ -39,6 +40,7 @@ mod strings;
 pub mod subscriptions;
 #[cfg(test)]
 mod tests;
+pub mod waiters;
 mod write_buffer;
 
 // Released names.
