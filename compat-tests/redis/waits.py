@@ -46,8 +46,10 @@ def limits(address: str) -> str:
         equal(1, _ask(weir, "SADD set a"), "members")
         equal(1, weir.ask([b"MSETNX", *(word for key in keys for word in (key, b"v"))]), "the answer")
         equal(len(keys), weir.ask([b"DEL", *keys]), "keys")
-        true(weir.ask([b"SADD", b"set", *keys]).startswith("ERR command or transaction too large"), "each element counts")
-        equal([b"a"], _ask(weir, "SMEMBERS set"), "members")
+        equal(len(keys), weir.ask([b"SADD", b"set", *keys]), "new members")
+        too_much = [word for key in keys[:20] for word in (key, b"v" * 900_000)]
+        true(weir.ask([b"MSET", *too_much]).startswith("ERR command or transaction too large"), "18 MB of strings are refused")
+        equal(0, weir.ask([b"EXISTS", *keys[:20]]), "keys")
     return f"{len(keys)} keys"
 
 

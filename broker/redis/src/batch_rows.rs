@@ -29,7 +29,7 @@ const MAX_READ_KEY_BYTES: usize = 48 << 20;
 const TOO_MANY_KEYS: &str = "ERR a script or transaction can read at most 48 MiB of keys";
 
 /// A batch that would be larger is staged. The rest is room for heads and owner records.
-const MAX_UNSTAGED: usize = tables::MAX_BYTES_TOGETHER / 4 * 3;
+const MAX_UNSTAGED: usize = tables::MAX_BYTES_TOGETHER - (512 << 10);
 /// Bytes that a command, script or transaction writes. They are in memory until the commit.
 const MAX_BUFFERED: usize = 1 << 30;
 const TOO_LARGE: &str =

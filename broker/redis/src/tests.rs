@@ -43,6 +43,28 @@ pub(crate) fn check(rows: &mut InMemory, answers: &[(&str, &str)]) {
 }
 
 #[test]
+fn replies_are_those_recorded_from_redis() {
+    let mut rows = InMemory::default();
+    for line in include_str!("tests/replies.txt")
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
+        let (command, reply) = line.split_once(" => ").unwrap();
+        check(&mut rows, &[(&command.replace("\\n", "\n"), reply)]);
+    }
+}
+
+#[test]
+fn a_dense_hyperloglog_has_the_count_of_redis() {
+    let elements = Vec::from_iter((0..20_000).map(|number| number.to_string())).join(" ");
+    let add = format!("PFADD k {elements}");
+    check(
+        &mut InMemory::default(),
+        &[(&add, ":1"), ("PFCOUNT k", ":19891"), ("STRLEN k", ":12304")],
+    );
+}
+
+#[test]
 fn a_value_is_set_as_the_options_say() {
     let mut rows = InMemory::default();
     check(

@@ -25,6 +25,7 @@ mod queries;
 mod rebalance;
 mod records;
 mod redis;
+mod redis_large;
 mod released;
 mod released_clusters;
 mod remote;
