@@ -21,6 +21,7 @@ COMMANDS = {
     "redis_rs": [str(TARGET / "rust" / "debug" / "weir-compat-redis"), "{host}", "{port}"],
     "redis_cli": ["sh", str(CLIENTS / "program.sh"), "{host}", "{port}"],
     "celery": [str(PYTHON), "-B", str(CLIENTS / "celery_program.py"), "{host}", "{port}"],
+    "django": [str(PYTHON), "-B", str(CLIENTS / "django_program.py"), "{host}", "{port}"],
     "sidekiq": ["ruby", str(CLIENTS / "sidekiq_program.rb"), "{host}", "{port}"],
     "bullmq": ["node", str(TARGET / "js" / "bullmq_program.js"), "{host}", "{port}"],
 }
@@ -71,8 +72,9 @@ def _run_scattered(pass_: Run, mode: str) -> None:
 
 
 NOT_SCATTERED = {
-    "collections need a single partition": "types, with_lua, celery, sidekiq, bullmq, limits, waiting, imported, killed, cluster",
-    "it configures its own broker": "readers",
+    "collections need a single partition": "types, with_lua, celery, sidekiq, bullmq, limits, waiting, imported, killed, cluster, "
+                                           "sequences, blocked",
+    "it configures its own broker": "readers, sequences_cluster, groups_and_flushes, groups_and_flushes_cluster",
 }
 
 SUITES = [

@@ -34,8 +34,6 @@ WORDS: dict[str, Sequence[object]] = {
 }
 # Wrong arguments. None is a time that could pass during the test.
 JUNK = [b"x", b"", b"-1", b"0", b"1.5x", b"NX", b"99999999999999999999"]
-# They read the whole table, which Weir refuses in a transaction.
-NOT_IN_MULTI = (b"KEYS", b"SCAN", b"DBSIZE", b"RANDOMKEY", b"FLUSHDB")
 
 
 def _read_forms() -> dict[str, list[tuple[float, str]]]:
@@ -50,6 +48,13 @@ def _read_forms() -> dict[str, list[tuple[float, str]]]:
 
 
 FAMILIES = _read_forms()
+
+
+def expand(form: str, choose: random.Random) -> str:
+    """Replaces each `{a|b}` with one of its alternatives."""
+    while "{" in form:
+        form = re.sub(r"\{([^{}]*)\}", lambda found: choose.choice(found[1].split("|")), form)
+    return form
 
 
 class Episode:
@@ -71,15 +76,14 @@ class Episode:
 
     def _transaction(self) -> list[Command]:
         forms = [self._form() for _ in range(self._choose.randrange(6))]
-        queued = [command for form in forms for command in form if command[0] not in NOT_IN_MULTI]
+        queued = [command for form in forms for command in form]
         return [[b"MULTI"], *queued, [b"DISCARD" if self._choose.random() < 0.1 else b"EXEC"]]
 
     def _form(self) -> list[Command]:
         choose = self._choose
         weights, forms = zip(*FAMILIES[self._focus if choose.random() < 0.75 else choose.choice(self._families)])
         [form] = choose.choices(forms, weights)
-        while "{" in form:
-            form = re.sub(r"\{([^{}]*)\}", lambda found: choose.choice(found[1].split("|")), form)
+        form = expand(form, choose)
         commands: list[Command] = []
         for text in form.split(";"):
             commands.append([commands[0][1] if word == "same" else self._word(word, text) for word in text.split()])

@@ -11,15 +11,18 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parent), str(HERE.parent / "python")]
 
+import blocked  # noqa: E402
+import flushes  # noqa: E402
 import kills  # noqa: E402
 import randoms  # noqa: E402
 import scripts  # noqa: E402
 import sequences  # noqa: E402
 import sharing  # noqa: E402
 import waits  # noqa: E402
+import workers  # noqa: E402
 from common.checks import Checks, equal, true  # noqa: E402
 from harness import process, redis_clients, scattered  # noqa: E402
-from harness.brokers import Weir  # noqa: E402
+from harness.brokers import Broker, Weir  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 
 # Ways in which a script is sent: version of the protocol, and whether a connection sends all it has at once.
@@ -54,7 +57,13 @@ def _checks(redis: str, weir: str) -> Checks:
     for seed in SEEDS:
         checks.add(f"redis.random_{seed}", lambda seed=seed: randoms.run(seed, COMMANDS, redis, weir, str(100 + seed)))
     checks.add("redis.sequences", lambda: sequences.check(redis, [weir], "200", range(20 * len(SEEDS))))
-    checks.add("redis.sequences_cluster", lambda: _on_three_nodes(partial(sequences.check, redis, database="201", seeds=range(5 * len(SEEDS)))))
+    checks.add("redis.blocked", lambda: blocked.compare(redis, [weir], "202", range(10 * len(SEEDS))))
+    checks.add("redis.sequences_cluster", lambda: _on_three_nodes(
+        lambda brokers: sequences.check(redis, _addresses(brokers), "201", range(5 * len(SEEDS))),
+        lambda brokers: blocked.compare(redis, _addresses(brokers), "203", range(3 * len(SEEDS)))))
+    checks.add("redis.groups_and_flushes", lambda: _on_one_node(lambda brokers: flushes.run(_addresses(brokers)), workers.run))
+    checks.add("redis.groups_and_flushes_cluster", lambda: _on_three_nodes(
+        lambda brokers: flushes.run(_addresses(brokers)), workers.run, workers.blocked_during_failover))
     for name, command in redis_clients.COMMANDS.items():
         checks.add(f"redis.{name}", lambda command=command: _program(command, redis, weir))
     checks.add("redis.benchmark", lambda: _benchmark(weir))
@@ -89,16 +98,27 @@ def _scattered_checks(redis: str, mode: str) -> Checks:
         add(f"random_{seed}", [100 + seed], partial(randoms.run, seed, COMMANDS, redis, database=str(100 + seed)))
     for name, database in {"redis_py": 21, "ioredis": 22, "jedis": 23, "redis_rs": 24, "redis_cli": 25}.items():
         add(name, [database], partial(_program, redis_clients.COMMANDS[name], redis))
+    add("django", [27, 28], partial(_program, redis_clients.COMMANDS["django"], redis))
     add("benchmark", [0], partial(_benchmark, tests=("ping_mbulk", "set", "get", "incr", "mset")))
     add("typed", [0], waits.typed)
     add("channels", [int(waits.DATABASE)], lambda weir: waits.channels([weir] * 3))
     return checks
 
 
-def _on_three_nodes(check: Callable[[list[str]], str]) -> str:
+def _on_one_node(*checks: Callable[[list[Broker]], str]) -> str:
+    Weir.binary = Path(os.environ.get("WEIR_BINARY", Weir.binary))
+    with tempfile.TemporaryDirectory() as folder, Weir(Path(folder), {}) as broker:
+        return "; ".join(check([broker]) for check in checks)
+
+
+def _on_three_nodes(*checks: Callable[[list[Broker]], str]) -> str:
     Weir.binary = Path(os.environ.get("WEIR_BINARY", Weir.binary))
     with tempfile.TemporaryDirectory() as folder, Cluster("weir", Path(folder)) as cluster:
-        return check([broker.bootstrap for broker in cluster.brokers.values()])
+        return "; ".join(check(list(cluster.brokers.values())) for check in checks)
+
+
+def _addresses(brokers: list[Broker]) -> list[str]:
+    return [broker.bootstrap for broker in brokers]
 
 
 def _databases(script: int) -> list[int]:

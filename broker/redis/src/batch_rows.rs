@@ -344,6 +344,10 @@ impl Rows for BatchRows<'_> {
         self.scripts
     }
 
+    fn is_in_script(&self) -> bool {
+        self.deadline.is_some()
+    }
+
     fn has_level_2(&self) -> bool {
         self.has_level_2
     }

@@ -37,7 +37,10 @@ fn duration(seconds: f64) -> Duration {
 pub fn patience(command: &Command, words: &[Bytes]) -> Option<Duration> {
     match command.name {
         _ if !command.blocks() => None,
-        "xread" | "xreadgroup" => ReadArgs::parse(words).ok()?.block_ms.map(|ms| duration(ms as f64 / 1e3)),
+        "xread" | "xreadgroup" => ReadArgs::parse(words)
+            .ok()?
+            .block_ms
+            .map(|ms| duration(ms as f64 / 1e3)),
         "blmpop" | "bzmpop" => seconds(&words[1]).ok(),
         _ => seconds(words.last()?).ok(),
     }

@@ -93,6 +93,10 @@ pub trait Rows {
     fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<usize, Halt>;
     /// The scripts that are known.
     fn scripts(&self) -> &Scripts;
+    /// Whether the command was called by a script.
+    fn is_in_script(&self) -> bool {
+        false
+    }
     /// Whether all nodes can read what level 2 of `weir.version` adds.
     fn has_level_2(&self) -> bool {
         false

@@ -438,3 +438,36 @@ fn reads_of_several_records_in_one_partition_are_atomic() {
     });
     weir.stop();
 }
+
+#[test]
+fn blocked_clients_are_served_in_order_before_the_next_command() {
+    let mut weir = start(&[]);
+    let block = |command| {
+        let mut client = Client::connect(&weir);
+        client.send(&["PING", command]);
+        assert_eq!(client.answer(), "+PONG");
+        client
+    };
+    let mut writer = Client::connect(&weir);
+    writer.check(&[("XGROUP CREATE s g $ MKSTREAM", "+OK")]);
+    let commands = [
+        "BLPOP none l 0",
+        "BLMOVE l moved LEFT LEFT 0",
+        "BRPOP l 0",
+        "BLPOP moved 0",
+        "XREADGROUP GROUP g ana BLOCK 0 STREAMS s >",
+        "XREADGROUP GROUP g bo BLOCK 0 STREAMS s >",
+    ];
+    let mut blocked = commands.map(block);
+    let writes = ["MULTI", "RPUSH l lost", "DEL l", "EXEC", "RPUSH l a b c d", "DEL l", "XADD s 1 f v", "FLUSHDB"];
+    writer.send(&writes);
+    assert_eq!(
+        writes.map(|_| writer.answer()),
+        ["+OK", "+QUEUED", "+QUEUED", ":1 :1", ":4", ":1", "1-0", "+OK"]
+    );
+    assert_eq!(
+        blocked.each_mut().map(Client::answer),
+        ["l a", "b", "l d", "moved b", "s 1-0 f v", "-UNBLOCKED the stream key no longer exists"]
+    );
+    weir.stop();
+}

@@ -16,7 +16,9 @@ use super::commands::{Command, Handler};
 use super::parse::Commands;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
-use super::runner::{BatchInput, CONTENDED, MUCH, PendingReplies, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time, resolve};
+use super::runner::{
+    BatchInput, CONTENDED, MUCH, PendingReplies, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time, resolve,
+};
 use super::script_pool::has_lua;
 use super::server_commands::{Client, ServerContext};
 use super::session::MultiQueue;
@@ -182,7 +184,14 @@ impl Runner {
         }
         if !asked.any(has_lua) {
             let (table, client) = (self.session.topic.name(), &mut self.session.client);
-            let filled = fill(&self.inner, (table, client), (&mut turn, &mut serving), asked, most, out);
+            let filled = fill(
+                &self.inner,
+                (table, client),
+                (&mut turn, &mut serving),
+                asked,
+                most,
+                out,
+            );
             return (turn, serving, filled);
         }
         let table = self.session.topic.name().to_owned();
@@ -199,7 +208,14 @@ impl Runner {
                 Some((queue, watched)) => BatchInput::Exec(queue, watched),
                 None => BatchInput::Commands(&command, 0),
             };
-            let filled = fill(inner, (table.as_str(), client), (&mut turn, &mut serving), &asked, 1, out);
+            let filled = fill(
+                inner,
+                (table.as_str(), client),
+                (&mut turn, &mut serving),
+                &asked,
+                1,
+                out,
+            );
             (turn, serving, filled)
         }))
         .await

@@ -98,7 +98,12 @@ impl Runner {
         }
     }
 
-    async fn attempt_or_queue(&mut self, command: &'static Command, blocked: &mut BlockedCommand, out: &mut Replies) -> bool {
+    async fn attempt_or_queue(
+        &mut self,
+        command: &'static Command,
+        blocked: &mut BlockedCommand,
+        out: &mut Replies,
+    ) -> bool {
         let begin = out.len();
         self.do_alone(blocked.words.clone(), out).await;
         if self.session.quits || !is_nothing(&out.bytes()[begin..]) {
@@ -142,11 +147,20 @@ impl Runner {
         is_placed.then(|| self.inner.tables.led_at_first(table))
     }
 
-    async fn wait_here(&mut self, command: &Command, blocked: &mut BlockedCommand, waiter: Waiter, out: &mut Replies) -> bool {
+    async fn wait_here(
+        &mut self,
+        command: &Command,
+        blocked: &mut BlockedCommand,
+        waiter: Waiter,
+        out: &mut Replies,
+    ) -> bool {
         let mut stays = Instant::now() < blocked.end && self.leader() == Some(Route::Here);
         if stays && !waiter.is_served() {
             // The batch needs a command. Its reply matters only if it is an error, which the next attempt reports.
-            let key = awaited_keys(command, &blocked.words).next().cloned().unwrap_or_default();
+            let key = awaited_keys(command, &blocked.words)
+                .next()
+                .cloned()
+                .unwrap_or_default();
             let (probe, mut reply) = (Commands::one(vec!["TYPE".into(), key]), Replies::default());
             self.run_batch_for(Some(&waiter), &BatchInput::Commands(&probe, 0), 1, &mut reply)
                 .await;

@@ -207,7 +207,9 @@ impl Connection {
         if held.is_some() && active_at.elapsed() > stream.limits.frame_timeout {
             return Err(CloseReason::Idle);
         }
-        let Some(waiting) = &mut runner.waiting else { return Ok(()) };
+        let Some(waiting) = &mut runner.waiting else {
+            return Ok(());
+        };
         let mut over = pin!(waiting.next_try());
         poll_fn(|cx| {
             while buffer.len() < FREE_BYTES {

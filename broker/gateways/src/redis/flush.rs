@@ -37,9 +37,6 @@ impl Runner {
             out.simple("QUEUED");
             return Ok(());
         }
-        if self.session.is_forwarded {
-            return Err("ERR a flush is run by the client's own node".into());
-        }
         check_options(words)?;
         let image = self.inner.node.image();
         let mut tables: Vec<String> = image.topics().map(|topic| topic.name.to_string()).collect();
@@ -111,7 +108,10 @@ impl Runner {
         let words = ["SCAN".into(), cursor, "COUNT".into(), LARGEST_PAGE.to_string().into()];
         let mut reply = Replies::default();
         match self.forwarder.is_some() {
-            true => self.keyspace_in_cluster(KeyspaceCommand::Scan, &words, &mut reply).await,
+            true => {
+                self.keyspace_in_cluster(KeyspaceCommand::Scan, &words, &mut reply)
+                    .await
+            }
             false => keyspace::run(KeyspaceCommand::Scan, &words, &self.session.topic, &mut reply).await?,
         }
         let page = parse_page(reply.bytes());
@@ -131,8 +131,14 @@ fn database_of(table: &str) -> Option<i32> {
 
 fn parse_page(reply: &[u8]) -> Option<(Bytes, Vec<Bytes>)> {
     let first_line = |reply: &[u8]| reply.iter().position(|byte| *byte == b'\n');
-    let bulk = |reply: &[u8]| Some(Bytes::copy_from_slice(reply.get(first_line(reply)? + 1..reply.len() - 2)?));
-    let [cursor, keys] = elements(reply, 2)?[..] else { return None };
+    let bulk = |reply: &[u8]| {
+        Some(Bytes::copy_from_slice(
+            reply.get(first_line(reply)? + 1..reply.len() - 2)?,
+        ))
+    };
+    let [cursor, keys] = elements(reply, 2)?[..] else {
+        return None;
+    };
     let count = number::whole(keys.get(1..first_line(keys)?)?.trim_ascii_end())?;
     let keys = elements(keys, usize::try_from(count).ok()?)?.into_iter().map(bulk);
     Some((bulk(cursor)?, keys.collect::<Option<_>>()?))
@@ -145,7 +151,16 @@ mod tests {
     #[test]
     fn only_the_tables_that_select_gives_for_a_number_are_databases() {
         assert_eq!(["redis", "redis-12"].map(database_of), [Some(0), Some(12)]);
-        for other in ["redis-0", "redis-01", "redis--1", "redis-", "redis1", "redis-x", "redis-2147483648", "users"] {
+        for other in [
+            "redis-0",
+            "redis-01",
+            "redis--1",
+            "redis-",
+            "redis1",
+            "redis-x",
+            "redis-2147483648",
+            "users",
+        ] {
             assert_eq!(database_of(other), None, "{other}");
         }
     }

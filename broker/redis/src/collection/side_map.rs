@@ -136,7 +136,9 @@ impl Collection {
             && let Some(mut row) = rows.read(&layout::element(&self.pages.id, ROOT), Read::Rests)?
         {
             let next = row.value.try_get_u64().ok();
-            map.pages.next = next.filter(|next| (FIRST_PAGE..1 << 63).contains(next)).ok_or(DAMAGED)?;
+            map.pages.next = next
+                .filter(|next| (FIRST_PAGE..1 << 63).contains(next))
+                .ok_or(DAMAGED)?;
             map.root = Page::read(row.value).ok_or(DAMAGED)?;
         }
         Ok(map)

@@ -67,7 +67,9 @@ impl Options {
         let error = match (&self.threshold, self.limit) {
             (None, Some(1..)) => "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
             (None, _) if !is_xadd => "ERR syntax error, XTRIM must be called with a trimming strategy",
-            (_, Some(_)) if !self.is_approximate => "ERR syntax error, LIMIT cannot be used without the special ~ option",
+            (_, Some(_)) if !self.is_approximate => {
+                "ERR syntax error, LIMIT cannot be used without the special ~ option"
+            }
             _ => return Ok(()),
         };
         Err(error.into())
@@ -211,7 +213,8 @@ pub(crate) fn xsetid(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) ->
     }
     if let Some(added) = added {
         let count = added.checked_sub(stream.len());
-        removed.count = count.ok_or("ERR The entries_added specified in XSETID is smaller than the target stream length")?;
+        removed.count =
+            count.ok_or("ERR The entries_added specified in XSETID is smaller than the target stream length")?;
     }
     if max_deleted != 0 {
         removed.max_deleted = max_deleted;

@@ -156,7 +156,9 @@ impl Groups {
         value.put_u64(group.number);
         value.put_u128(group.last_delivered);
         value.put_i64(group.entries_read.unwrap_or(-1));
-        self.0.put(rows, &[GROUPS, &group.name].concat(), Some(&value)).map(drop)
+        self.0
+            .put(rows, &[GROUPS, &group.name].concat(), Some(&value))
+            .map(drop)
     }
 
     pub(super) fn destroy(&mut self, rows: &mut dyn Rows, group: &Group) -> Done {
@@ -168,7 +170,10 @@ impl Groups {
     /// The names of a group's consumers in order, each with the time when it was last seen.
     pub(super) fn consumers(&self, rows: &mut dyn Rows, group: &Group) -> Result<Vec<(Bytes, i64)>, Halt> {
         let decode = |(name, mut seen): (Bytes, Bytes)| Ok((name, seen.try_get_i64().map_err(|_| DAMAGED)?));
-        self.under(rows, &group.key(b'c', b""))?.into_iter().map(decode).collect()
+        self.under(rows, &group.key(b'c', b""))?
+            .into_iter()
+            .map(decode)
+            .collect()
     }
 
     pub(super) fn has_consumer(&self, rows: &mut dyn Rows, group: &Group, name: &[u8]) -> Result<bool, Halt> {
@@ -197,7 +202,12 @@ impl Groups {
         Ok(count)
     }
 
-    pub(super) fn pending_count(&self, rows: &mut dyn Rows, group: &Group, consumer: Option<&[u8]>) -> Result<u64, Halt> {
+    pub(super) fn pending_count(
+        &self,
+        rows: &mut dyn Rows,
+        group: &Group,
+        consumer: Option<&[u8]>,
+    ) -> Result<u64, Halt> {
         let ranks = self.0.ranks(rows, &group.list(consumer))?;
         Ok(ranks.end - ranks.start)
     }
@@ -216,7 +226,12 @@ impl Groups {
     }
 
     /// The entries at some [`Groups::pending_ranks`].
-    pub(super) fn pending_at(&self, rows: &mut dyn Rows, group: &Group, ranks: Range<u64>) -> Result<Vec<Pending>, Halt> {
+    pub(super) fn pending_at(
+        &self,
+        rows: &mut dyn Rows,
+        group: &Group,
+        ranks: Range<u64>,
+    ) -> Result<Vec<Pending>, Halt> {
         let mut found = Vec::new();
         for (key, value) in self.0.entries(rows, ranks)? {
             found.push(match value.is_empty() {

@@ -32,14 +32,18 @@ pub(super) fn parse_bound(word: &[u8], sequence: u64) -> Result<Id, Halt> {
 /// The first id of an interval. `(` excludes it.
 pub(super) fn parse_start(word: &[u8]) -> Result<Id, Halt> {
     match word.strip_prefix(b"(") {
-        Some(word) => Ok(parse(word, 0)?.checked_add(1).ok_or("ERR invalid start ID for the interval")?),
+        Some(word) => Ok(parse(word, 0)?
+            .checked_add(1)
+            .ok_or("ERR invalid start ID for the interval")?),
         None => parse_bound(word, 0),
     }
 }
 
 pub(super) fn parse_end(word: &[u8]) -> Result<Id, Halt> {
     match word.strip_prefix(b"(") {
-        Some(word) => Ok(parse(word, u64::MAX)?.checked_sub(1).ok_or("ERR invalid end ID for the interval")?),
+        Some(word) => Ok(parse(word, u64::MAX)?
+            .checked_sub(1)
+            .ok_or("ERR invalid end ID for the interval")?),
         None => parse_bound(word, u64::MAX),
     }
 }

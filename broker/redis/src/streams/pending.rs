@@ -21,7 +21,9 @@ fn open(rows: &mut dyn Rows, words: &[Bytes]) -> Result<(Collection, Groups, Gro
     let groups = Groups::open(rows, &stream)?;
     let Some(group) = groups.get(rows, &words[2])? else {
         let (key, group) = (shown(&words[1]), shown(&words[2]));
-        return Err(Halt::Error(format!("NOGROUP No such key '{key}' or consumer group '{group}'").into()));
+        return Err(Halt::Error(
+            format!("NOGROUP No such key '{key}' or consumer group '{group}'").into(),
+        ));
     };
     Ok((stream, groups, group))
 }
@@ -54,7 +56,14 @@ pub(crate) fn xpending(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) 
     let mut ranks = groups.pending_ranks(rows, &group, rest.first().map(|name| &name[..]), interval)?;
     let (now, mut found, mut listed) = (rows.now_ms(), 0, Replies::default());
     while !ranks.is_empty() && found < count {
-        let chunk = at_most(ranks.clone(), if min_idle > 0 { CHUNK } else { CHUNK.min((count - found) as u64) });
+        let chunk = at_most(
+            ranks.clone(),
+            if min_idle > 0 {
+                CHUNK
+            } else {
+                CHUNK.min((count - found) as u64)
+            },
+        );
         ranks.start = chunk.end;
         let examined = groups.pending_at(rows, &group, chunk)?.into_iter();
         for pending in examined.filter(|it| it.idle_ms(now) >= min_idle).take(count - found) {
@@ -84,7 +93,14 @@ fn summary(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
         return Ok(());
     }
     for rank in [ranks.start, ranks.end - 1] {
-        id::reply(groups.pending_at(rows, &group, rank..rank + 1)?.pop().ok_or(DAMAGED)?.id, out);
+        id::reply(
+            groups
+                .pending_at(rows, &group, rank..rank + 1)?
+                .pop()
+                .ok_or(DAMAGED)?
+                .id,
+            out,
+        );
     }
     let mut counts = Vec::new();
     for (name, _) in groups.consumers(rows, &group)? {
@@ -170,7 +186,11 @@ pub(crate) fn xclaim(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) ->
                 claim.deliveries = Some(number(count, "RETRYCOUNT")?).filter(|count| *count >= 0)
             }
             Some(word) if is(name, "lastid") => last = id::parse(word, 0)?,
-            _ => return Err(Halt::Error(format!("ERR Unrecognized XCLAIM option '{}'", shown(name)).into())),
+            _ => {
+                return Err(Halt::Error(
+                    format!("ERR Unrecognized XCLAIM option '{}'", shown(name)).into(),
+                ));
+            }
         }
     }
     if !(0..=now).contains(&claim.delivered_ms) {
@@ -181,7 +201,9 @@ pub(crate) fn xclaim(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) ->
     for id in ids {
         match groups.pending(rows, &group, id)? {
             _ if !has_entry(rows, &stream, id)? => _ = groups.acknowledge(rows, &group, id)?,
-            Some(it) if it.idle_ms(now) >= claim.min_idle_ms => claim.take(rows, &mut groups, &group, id, it.deliveries)?,
+            Some(it) if it.idle_ms(now) >= claim.min_idle_ms => {
+                claim.take(rows, &mut groups, &group, id, it.deliveries)?
+            }
             None if forces => claim.take(rows, &mut groups, &group, id, 1)?,
             _ => {}
         }

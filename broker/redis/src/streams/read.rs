@@ -89,7 +89,8 @@ impl<'w> ReadArgs<'w> {
             && Groups::open(rows, &stream)?.get(rows, group)?.is_none()
         {
             let (key, group) = (shown(key), shown(group));
-            let error = format!("NOGROUP No such key '{key}' or consumer group '{group}' in XREADGROUP with GROUP option");
+            let error =
+                format!("NOGROUP No such key '{key}' or consumer group '{group}' in XREADGROUP with GROUP option");
             return Err(Halt::Error(error.into()));
         }
         match (word, self.member) {
@@ -121,9 +122,19 @@ impl<'w> ReadArgs<'w> {
         groups.save(rows)
     }
 
-    fn read_after(&self, rows: &mut dyn Rows, stream: &mut Collection, after: Id, out: &mut Replies) -> Result<Vec<Id>, Halt> {
+    fn read_after(
+        &self,
+        rows: &mut dyn Rows,
+        stream: &mut Collection,
+        after: Id,
+        out: &mut Replies,
+    ) -> Result<Vec<Id>, Halt> {
         let start = stream.rank(rows, |entry| id::of(entry) <= after)?;
-        let found = ids(rows, stream, at_most(start..stream.len(), self.count.unwrap_or(u64::MAX)))?;
+        let found = ids(
+            rows,
+            stream,
+            at_most(start..stream.len(), self.count.unwrap_or(u64::MAX)),
+        )?;
         if !found.is_empty() {
             reply_entries(rows, stream, &found, out)?;
         }

@@ -27,7 +27,10 @@ fn idle_entries_are_claimed_and_deleted_ones_dropped() {
             ("XPENDING s g IDLE 21 (1-0 + 9", "*1 *4 $3 2-0 $3 ana :120 :1"),
             ("XDEL s 1", ":1"),
             ("XCLAIM s g cy 121 2 3", "*0"),
-            ("XAUTOCLAIM s g cy 120 -", "*3 $3 0-0 *1 *2 $3 2-0 *2 $1 f $1 v *1 $3 1-0"),
+            (
+                "XAUTOCLAIM s g cy 120 -",
+                "*3 $3 0-0 *1 *2 $3 2-0 *2 $1 f $1 v *1 $3 1-0",
+            ),
             ("XPENDING s g - + 9", "*2 *4 $3 2-0 $2 cy :0 :2 *4 $3 3-0 $2 bo :20 :1"),
             ("XPENDING s g - + 9 ana", "*0"),
         ],
@@ -40,7 +43,10 @@ fn a_large_pending_list_is_changed_in_few_records_and_leaves_none() {
     let mut rows = stream_with_group(3_000);
     let empty = rows.rows.len();
     for consumer in ["ana", "bo", "ana"] {
-        ask(&mut rows, &format!("XREADGROUP GROUP g {consumer} COUNT 1000 STREAMS s >"));
+        ask(
+            &mut rows,
+            &format!("XREADGROUP GROUP g {consumer} COUNT 1000 STREAMS s >"),
+        );
     }
     let before = rows.rows.clone();
     check(&mut rows, &[("XACK s g 1500 1500", ":1")]);

@@ -35,7 +35,11 @@ pub(crate) fn xgroup(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) ->
     let existing = |group: Option<Group>| group.ok_or_else(|| no_group(key, name));
     match subcommand.to_ascii_lowercase().as_slice() {
         b"create" if words.len() <= 8 => {
-            let last = if words[4] == "$" { stream.last } else { id::parse(&words[4], 0)? };
+            let last = if words[4] == "$" {
+                stream.last
+            } else {
+                id::parse(&words[4], 0)?
+            };
             if group.is_some() {
                 return Err("BUSYGROUP Consumer Group name already exists".into());
             }
@@ -49,7 +53,11 @@ pub(crate) fn xgroup(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) ->
         }
         b"setid" if words.len() <= 7 => {
             let mut group = existing(group)?;
-            let last = if words[4] == "$" { stream.last } else { id::parse_bound(&words[4], 0)? };
+            let last = if words[4] == "$" {
+                stream.last
+            } else {
+                id::parse_bound(&words[4], 0)?
+            };
             (group.last_delivered, group.entries_read) = (last, entries_read);
             groups.update(rows, &group)?;
             out.ok();
@@ -101,5 +109,12 @@ fn options(words: &[Bytes]) -> Result<(bool, Option<i64>), Halt> {
 }
 
 pub(super) fn no_group(key: &[u8], name: &[u8]) -> Halt {
-    Halt::Error(format!("NOGROUP No such consumer group '{}' for key name '{}'", shown(name), shown(key)).into())
+    Halt::Error(
+        format!(
+            "NOGROUP No such consumer group '{}' for key name '{}'",
+            shown(name),
+            shown(key)
+        )
+        .into(),
+    )
 }

@@ -51,7 +51,10 @@ pub(crate) fn xinfo(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> 
     let all = groups.all(rows)?;
     let Some(limit) = limit else {
         number("groups", Some(all.len() as i64), out);
-        for (name, id) in [("first-entry", first_id(rows, &stream)?), ("last-entry", top_id(rows, &stream)?)] {
+        for (name, id) in [
+            ("first-entry", first_id(rows, &stream)?),
+            ("last-entry", top_id(rows, &stream)?),
+        ] {
             out.bulk(name.as_bytes());
             match id {
                 Some(id) => reply_entry(rows, &mut stream, id, out)?,
@@ -102,7 +105,11 @@ fn list_consumers(rows: &mut dyn Rows, groups: &Groups, group: &Group, out: &mut
     out.array(consumers.len());
     for (name, seen_ms) in consumers {
         named(3, &name, out);
-        number("pending", Some(groups.pending_count(rows, group, Some(&name))? as i64), out);
+        number(
+            "pending",
+            Some(groups.pending_count(rows, group, Some(&name))? as i64),
+            out,
+        );
         number("idle", Some(rows.now_ms().saturating_sub(seen_ms).max(0)), out);
     }
     Ok(())

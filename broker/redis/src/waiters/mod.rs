@@ -65,11 +65,15 @@ impl Waiters {
             state: Mutex::new(State::Waiting(arrival)),
             bell: Notify::new(),
         });
-        let heads: Vec<_> = awaited_keys(command, words).map(|key| head(&stored(key, true))).collect();
+        let heads: Vec<_> = awaited_keys(command, words)
+            .map(|key| head(&stored(key, true)))
+            .collect();
         let of_table = queues.entry(table.to_owned()).or_default();
         for (index, head) in heads.iter().enumerate() {
             let queue = of_table.entry(head.clone()).or_default();
-            queue.entry((awaited_kind(command) as u8, arrival)).or_insert((blocked.clone(), index));
+            queue
+                .entry((awaited_kind(command) as u8, arrival))
+                .or_insert((blocked.clone(), index));
         }
         Waiter {
             waiters: self.clone(),
@@ -91,8 +95,13 @@ impl Waiters {
     /// The first waiter for a key of some type that arrived after `after`.
     fn next(&self, table: &str, head: &Bytes, kind: Kind, after: u64) -> Option<(u64, Arc<Blocked>, usize)> {
         let queues = self.queues.read();
-        let mut later = queues.get(table)?.get(head)?.range((kind as u8, after + 1)..=(kind as u8, u64::MAX));
-        later.next().map(|((_, arrival), (blocked, index))| (*arrival, blocked.clone(), *index))
+        let mut later = queues
+            .get(table)?
+            .get(head)?
+            .range((kind as u8, after + 1)..=(kind as u8, u64::MAX));
+        later
+            .next()
+            .map(|((_, arrival), (blocked, index))| (*arrival, blocked.clone(), *index))
     }
 }
 

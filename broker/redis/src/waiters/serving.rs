@@ -78,7 +78,13 @@ impl Serving {
         Ok(!self.is_incomplete)
     }
 
-    fn serve_key(&mut self, rows: &mut BatchRows<'_>, table: &str, head: &Bytes, own: Option<u64>) -> Result<(), BatchPause> {
+    fn serve_key(
+        &mut self,
+        rows: &mut BatchRows<'_>,
+        table: &str,
+        head: &Bytes,
+        own: Option<u64>,
+    ) -> Result<(), BatchPause> {
         if !self.waiters.has_any(table, head) {
             return Ok(());
         }
@@ -151,7 +157,8 @@ impl Serving {
         let Some(queues) = queues.get(table) else { return };
         for queue in heads.chunk_by(Bytes::eq).filter_map(|same| queues.get(&same[0])) {
             for (blocked, _) in queue.values() {
-                if matches!(*blocked.state.lock(), State::Waiting(since) if self.is_incomplete || since > self.started) {
+                if matches!(*blocked.state.lock(), State::Waiting(since) if self.is_incomplete || since > self.started)
+                {
                     blocked.bell.notify_one();
                 }
             }
@@ -171,7 +178,12 @@ fn kind_at(rows: &mut BatchRows<'_>, head: &Bytes) -> Result<Option<Kind>, Batch
 }
 
 /// Runs a waiter's command on one of its keys. `None`: it has to wait on.
-fn attempt(rows: &mut BatchRows<'_>, blocked: &Blocked, index: usize, has_type: bool) -> Result<Option<Replies>, BatchPause> {
+fn attempt(
+    rows: &mut BatchRows<'_>,
+    blocked: &Blocked,
+    index: usize,
+    has_type: bool,
+) -> Result<Option<Replies>, BatchPause> {
     let Handler::Rows(handler) = blocked.command.does else {
         unreachable!("blocking commands work on rows")
     };

@@ -186,6 +186,8 @@ fn every_command_of_redis_needs_its_rules() {
         &["SET k x GET", "GETDEL k", "INCR n", "KEYS *", "WATCH k"],
         "-NOPERM -NOPERM -NOPERM -NOPERM -NOPERM",
     );
+    says(&["FLUSHDB", "FLUSHALL"], "-NOPERM -NOPERM");
+    says(&["MULTI", "FLUSHDB", "EXEC"], "+OK -NOPERM -EXECABORT");
     says(&["MULTI", "SET k late"], "+OK +QUEUED");
     broker.rule("deny", "bob", "write", "redis");
     says(&["EXEC", "RESET", "PING"], "-EXECABORT +RESET -NOAUTH");
@@ -193,6 +195,12 @@ fn every_command_of_redis_needs_its_rules() {
         redis(&mut wire, &["HELLO 3 AUTH alice alice-secret", "GET k"], 28)[26..],
         ["$1", "w"]
     );
+    broker.rule("allow", "alice", "delete", "redis");
+    assert_eq!(
+        redis(&mut wire, &["FLUSHALL", "DBSIZE", "FLUSHDB", "DBSIZE"], 4),
+        ["-NOPERM", ":1", "+OK", ":0"]
+    );
+    assert_eq!(redis(&mut admin, &["DBSIZE"], 1), [":1"]);
     assert!(!broker.log().contains("-secret"));
 }
 
@@ -205,14 +213,14 @@ fn the_doors_note_what_was_done_to_tables_and_no_more() {
     assert!(ask("PUT /kv/made/k", "{}") < 300 && ask("PUT /kv/made/l", "{}") < 300);
     assert_eq!(ask("POST /kv/made", r#"{"settings":{"nonsense":"1"}}"#), 400);
     assert!(ask("POST /kv/made", r#"{"settings":{"segment.ms":"100000"}}"#) < 300);
-    let commands = ["DEL k", "SELECT 1", "SET k v", "SET k w"];
+    let commands = ["DEL k", "SELECT 1", "SET k v", "SET k w", "FLUSHDB"];
     assert_eq!(
-        redis(&mut BufReader::new(broker.plain("OPEN")), &commands, 4),
-        [":0", "+OK", "+OK", "+OK"]
+        redis(&mut BufReader::new(broker.plain("OPEN")), &commands, 5),
+        [":0", "+OK", "+OK", "+OK", "+OK"]
     );
 
     let read = || std::fs::read_to_string(log.path()).unwrap();
-    eventually(|| read().contains("redis-1") && read().ends_with('\n'), read);
+    eventually(|| read().contains("FlushTable") && read().ends_with('\n'), read);
     let noted = |line: &str| {
         let line: serde_json::Value = serde_json::from_str(line).unwrap();
         ["what", "resource", "outcome", "detail"]
@@ -226,6 +234,7 @@ fn the_doors_note_what_was_done_to_tables_and_no_more() {
             "AlterTable Topic:made failed nonsense=1",
             "AlterTable Topic:made done segment.ms=100000",
             "CreateTable Topic:redis-1 done -",
+            "FlushTable Topic:redis-1 done -",
         ]
     );
 }
