@@ -37,9 +37,6 @@ impl Runner {
             out.simple("QUEUED");
             return Ok(());
         }
-        if self.session.is_forwarded {
-            return Err("ERR a flush is run by the client's own node".into());
-        }
         check_options(words)?;
         let image = self.inner.node.image();
         let mut tables: Vec<String> = image.topics().map(|topic| topic.name.to_string()).collect();
