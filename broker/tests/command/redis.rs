@@ -459,7 +459,16 @@ fn blocked_clients_are_served_in_order_before_the_next_command() {
         "XREADGROUP GROUP g bo BLOCK 0 STREAMS s >",
     ];
     let mut blocked = commands.map(block);
-    let writes = ["MULTI", "RPUSH l lost", "DEL l", "EXEC", "RPUSH l a b c d", "DEL l", "XADD s 1 f v", "FLUSHDB"];
+    let writes = [
+        "MULTI",
+        "RPUSH l lost",
+        "DEL l",
+        "EXEC",
+        "RPUSH l a b c d",
+        "DEL l",
+        "XADD s 1 f v",
+        "FLUSHDB",
+    ];
     writer.send(&writes);
     assert_eq!(
         writes.map(|_| writer.answer()),
@@ -467,7 +476,14 @@ fn blocked_clients_are_served_in_order_before_the_next_command() {
     );
     assert_eq!(
         blocked.each_mut().map(Client::answer),
-        ["l a", "b", "l d", "moved b", "s 1-0 f v", "-UNBLOCKED the stream key no longer exists"]
+        [
+            "l a",
+            "b",
+            "l d",
+            "moved b",
+            "s 1-0 f v",
+            "-UNBLOCKED the stream key no longer exists"
+        ]
     );
     weir.stop();
 }

@@ -13,7 +13,7 @@ fn numbered(count: usize, word: impl Fn(usize) -> String) -> String {
 /// Waits until the sweeper has left at most so many records.
 fn await_records(weir: &Weir, most: u64) {
     let count = || {
-        http(weir, "GET /kv/redis?count", &[], "").json()["count"]
+        ask(weir, "GET /kv/redis?count", &[], "").json()["count"]
             .as_u64()
             .unwrap()
     };

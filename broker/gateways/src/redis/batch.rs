@@ -19,7 +19,7 @@ use super::rows::{Halt, Rows, told};
 use super::runner::{
     BatchInput, CONTENDED, MUCH, PendingReplies, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time, resolve,
 };
-use super::script_pool::has_lua;
+use super::script_pool::needs_pool;
 use super::server_commands::{Client, ServerContext};
 use super::session::MultiQueue;
 use super::watched::WatchedKeys;
@@ -182,7 +182,7 @@ impl Runner {
                 Err(error) => return (turn, serving, (0, Some(error.into()), Effects::default())),
             }
         }
-        if !asked.any(has_lua) {
+        if !asked.any(needs_pool) {
             let (table, client) = (self.session.topic.name(), &mut self.session.client);
             let filled = fill(
                 &self.inner,
@@ -276,7 +276,7 @@ fn fill(
     let mut context = inner.context(client);
     let mut rows = BatchRows::new(turn, table, &inner.subscriptions, &inner.scripts);
     let list_keys = keyspace::lister(inner, table);
-    rows.list_keys = asked.any(has_lua).then_some(&list_keys);
+    rows.list_keys = asked.any(needs_pool).then_some(&list_keys);
     rows.can_stage = true;
     rows.has_level_2 = inner.cluster.is_none() || has_level_2(&inner.node.image());
     let (commands, first) = match asked {
@@ -294,7 +294,7 @@ fn fill(
     while first + done < commands.len() && done < most && out.len() - begin < MUCH && rows.turn.bytes() < MUCH {
         let words = commands.get(first + done);
         let Ok(command) = Command::of(words) else { break };
-        let begins_anew = || command.blocks() || has_lua(command);
+        let begins_anew = || command.blocks() || needs_pool(command);
         if !matches!(command.does, Handler::Rows(_) | Handler::Talk(_)) || done > 0 && begins_anew() {
             break;
         }

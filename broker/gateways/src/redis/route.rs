@@ -16,7 +16,7 @@ use super::parse::Commands;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
 use super::runner::{BatchInput, Runner};
-use super::script_pool::has_lua;
+use super::script_pool::needs_pool;
 use super::session::MultiQueue;
 use super::watched::{KeyState, WatchedKeys};
 use super::{keyspace, number};
@@ -212,7 +212,7 @@ impl Runner {
                 Handler::Talk(_) if out.len() - begin > MAX_BYTES => {
                     out.error("ERR the transaction's replies exceed 32 MiB")
                 }
-                Handler::Talk(does) if has_lua(command) => {
+                Handler::Talk(does) if needs_pool(command) => {
                     if let Err(Halt::Error(error)) = Box::pin(self.run_in_pool(does, words, out)).await {
                         out.error(&error);
                     }

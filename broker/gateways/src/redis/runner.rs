@@ -24,7 +24,7 @@ use super::parse::Commands;
 use super::pubsub::PendingMessages;
 use super::reply::Replies;
 use super::rows::{Halt, told};
-use super::script_pool::has_lua;
+use super::script_pool::needs_pool;
 use super::server_commands::Client;
 use super::session::{MultiQueue, Session};
 use super::timer::Timer;
@@ -208,7 +208,7 @@ impl Runner {
         }
         let done = match (command.does, &mut self.session.queue) {
             _ if command.is_flush() => Box::pin(self.flush(command, words, out)).await,
-            (Handler::Talk(does), None) if has_lua(command) => Box::pin(self.run_in_pool(does, words, out)).await,
+            (Handler::Talk(does), None) if needs_pool(command) => Box::pin(self.run_in_pool(does, words, out)).await,
             // It is about this connection, or about no rows at all: no other node is asked, and no table is needed.
             (Handler::Talk(does), None) if self.forwarder.is_some() || reads_view => {
                 self.run_server_command(does, words, out);

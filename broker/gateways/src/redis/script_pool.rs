@@ -1,4 +1,4 @@
-//! Runs Lua on the blocking pool: a script can take seconds, and the connection threads also serve Kafka clients.
+//! Runs Lua and other slow commands on the blocking pool: they can take seconds, and the connection threads also serve Kafka clients.
 
 use std::sync::Arc;
 
@@ -31,9 +31,13 @@ impl Default for ScriptPool {
     }
 }
 
-/// Whether a command may compile or run a script, or list keys, which blocks as well.
-pub(super) fn has_lua(command: &Command) -> bool {
-    command.is_script() || command.name == "script" || command.lists_keys()
+/// Whether a command can keep its thread for seconds: it runs Lua, lists keys, or processes whole collections.
+pub(super) fn needs_pool(command: &Command) -> bool {
+    let is_slow = matches!(
+        command.name,
+        "script" | "copy" | "sort" | "sort_ro" | "lcs" | "zunion" | "zinter" | "zdiff"
+    );
+    is_slow || command.is_script() || command.lists_keys() || command.name.ends_with("store")
 }
 
 impl BatchInput<'_> {

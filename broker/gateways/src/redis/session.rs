@@ -9,7 +9,7 @@ use super::server_commands::Client;
 use super::watched::WatchedKeys;
 
 /// Commands that a transaction has at most, and their bytes.
-const MAX_QUEUED: usize = 10_000;
+const MAX_QUEUED: usize = 100_000;
 const MAX_QUEUED_BYTES: usize = tables::MAX_BYTES_TOGETHER;
 /// What a word takes beside its bytes.
 const FRAME: usize = 64;
@@ -43,7 +43,7 @@ impl MultiQueue {
     pub(super) fn push(&mut self, command: &'static Command, words: &[Bytes]) -> Result<(), &'static str> {
         let bytes: usize = words.iter().map(|word| word.len() + FRAME).sum();
         if self.commands.len() == MAX_QUEUED || self.bytes + bytes > MAX_QUEUED_BYTES {
-            return Err("ERR transaction too large: the limit is 10000 commands and 16 MiB");
+            return Err("ERR transaction too large: the limit is 100000 commands and 16 MiB");
         }
         self.bytes += bytes;
         let words = words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
