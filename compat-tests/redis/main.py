@@ -61,7 +61,8 @@ def _checks(redis: str, weir: str) -> Checks:
     checks.add("redis.sequences_cluster", lambda: _on_three_nodes(
         lambda brokers: sequences.check(redis, _addresses(brokers), "201", range(5 * len(SEEDS))),
         lambda brokers: blocked.compare(redis, _addresses(brokers), "203", range(3 * len(SEEDS)))))
-    checks.add("redis.groups_and_flushes", lambda: _on_one_node(lambda brokers: flushes.run(_addresses(brokers)), workers.run))
+    checks.add("redis.groups_and_flushes", lambda: _on_one_node(
+        lambda brokers: flushes.run(_addresses(brokers)), workers.run, workers.beside_producers))
     checks.add("redis.groups_and_flushes_cluster", lambda: _on_three_nodes(
         lambda brokers: flushes.run(_addresses(brokers)), workers.run, workers.blocked_during_failover))
     for name, command in redis_clients.COMMANDS.items():

@@ -10,6 +10,7 @@ from harness.brokers import Broker
 from talk import Connection, Error, encode
 
 JOBS_PER_ROUND = 60
+BUSY_READ = 2_000
 
 
 def _ask(broker: Broker, command: str) -> object:
@@ -43,6 +44,21 @@ def run(brokers: Sequence[Broker]) -> str:
     equal([b"1"] * jobs, _ask(brokers[0], "HVALS done"), "how often each job was acknowledged")
     equal([0, None, None, []], _ask(brokers[0], "XPENDING jobs workers"), "pending entries")
     return f"{jobs} jobs, {len(brokers)} kills"
+
+
+def beside_producers(brokers: Sequence[Broker]) -> str:
+    """A large read of a group succeeds although the stream changes many times during each attempt."""
+    host, port = brokers[0].bootstrap.split(":")
+    equal("OK", _ask(brokers[0], "XGROUP CREATE busy g 0 MKSTREAM"), "the group")
+    command = ["redis-benchmark", "-h", host, "-p", port, "-c", "20", "-l", "-q", "XADD", "busy", "*", "f", "v"]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=process.die_with_parent) as producers:
+        try:
+            eventually("entries", lambda: _ask(brokers[0], "XLEN busy") not in range(BUSY_READ))
+            reply = _ask(brokers[0], f"XREADGROUP GROUP g ana COUNT {BUSY_READ} STREAMS busy >")
+        finally:
+            producers.kill()
+    true(isinstance(reply, list) and len(reply[0][1]) == BUSY_READ, f"{reply!r:.200}")
+    return f"{BUSY_READ} entries beside producers"
 
 
 def blocked_during_failover(brokers: Sequence[Broker]) -> str:

@@ -14,6 +14,7 @@ use weir_network::audit::Ending;
 
 use super::commands::{Command, Handler};
 use super::parse::Commands;
+use super::priority::STARVED_AFTER;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
 use super::runner::{
@@ -52,7 +53,11 @@ impl Runner {
         let (begin, mut begun) = (out.len(), None);
         let (mut may_wait, mut is_wide) = (false, false);
         let mut most = if self.unbatched > 0 { 1 } else { at_most };
+        let mut priority = None;
         let (done, refusal) = loop {
+            if priority.is_none() && self.inner.priorities.is_any_held() {
+                Box::pin(self.inner.priorities.give_way(self.session.topic.name())).await;
+            }
             out.truncate(begin);
             let sees_all = !self.settling.is_empty();
             let (topic, is_clustered) = (&self.session.topic, self.forwarder.is_some());
@@ -142,7 +147,14 @@ impl Runner {
                     break (done, None);
                 }
                 // Somebody has written a row meanwhile.
-                Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => yield_now().await,
+                Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => {
+                    // Scripts and the like could stop the table for seconds.
+                    if begun.is_some_and(|begun| begun.elapsed() > STARVED_AFTER) && !asked.any(needs_pool) {
+                        let table = self.session.topic.name();
+                        priority = Some(Box::pin(self.inner.priorities.renew(table, priority.take())).await);
+                    }
+                    yield_now().await;
+                }
                 Ok(None) => break (1, Some(CONTENDED.to_owned())),
                 Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => break (1, Some(in_doubt(&error))),
                 Err(Error::Elsewhere(_)) => break (0, None),

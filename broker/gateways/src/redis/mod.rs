@@ -16,6 +16,7 @@ mod gather;
 mod inline;
 mod keyspace;
 pub mod parse;
+mod priority;
 mod pubsub;
 mod route;
 mod runner;
@@ -64,6 +65,7 @@ struct Inner {
     node: Arc<Node>,
     subscriptions: Arc<Subscriptions>,
     waiters: Arc<Waiters>,
+    priorities: priority::Priorities,
     scripts: Scripts,
     /// For scripts that run.
     script_pool: script_pool::ScriptPool,
@@ -90,6 +92,7 @@ impl Redis {
             node,
             subscriptions: Arc::default(),
             waiters: Arc::default(),
+            priorities: priority::Priorities::default(),
             scripts: Scripts::default(),
             script_pool: script_pool::ScriptPool::default(),
             sweeper: sweep::Sweeper::default(),

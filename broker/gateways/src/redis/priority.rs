@@ -1,0 +1,74 @@
+//! Keeps a slow batch from losing every conflict against a stream of fast ones, as `XREADGROUP` would against many `XADD`s.
+//!
+//! A batch that has been retried for some time takes its table's lock, and the other batches of this node do not start meanwhile. The
+//! lock only saves retries: every batch is still validated.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+
+/// A batch gets priority after conflicting for this long.
+pub(super) const STARVED_AFTER: Duration = Duration::from_millis(10);
+/// It lets the others pass after so many further conflicts, which may come from writers that the lock does not stop.
+const ATTEMPTS: u32 = 4;
+
+#[derive(Default)]
+pub(super) struct Priorities {
+    /// How many locks are held. Other batches read only this while it is 0.
+    held: Arc<AtomicUsize>,
+    locks: Mutex<HashMap<String, Weak<AsyncMutex<()>>>>,
+}
+
+/// Priority in one table, until it is dropped.
+pub(super) struct Priority {
+    held: Arc<AtomicUsize>,
+    attempts_left: u32,
+    _guard: OwnedMutexGuard<()>,
+}
+
+impl Priorities {
+    pub(super) fn is_any_held(&self) -> bool {
+        self.held.load(Relaxed) > 0
+    }
+
+    /// Waits for the batches that have priority or have asked for it.
+    pub(super) async fn give_way(&self, table: &str) {
+        let lock = self.locks.lock().get(table).and_then(Weak::upgrade);
+        if let Some(lock) = lock {
+            drop(lock.lock().await);
+        }
+    }
+
+    /// The priority for a starved batch's next attempt.
+    pub(super) async fn renew(&self, table: &str, current: Option<Priority>) -> Priority {
+        if let Some(mut current) = current.filter(|it| it.attempts_left > 0) {
+            current.attempts_left -= 1;
+            return current;
+        }
+        let guard = self.lock_of(table).lock_owned().await;
+        self.held.fetch_add(1, Relaxed);
+        Priority {
+            held: self.held.clone(),
+            attempts_left: ATTEMPTS - 1,
+            _guard: guard,
+        }
+    }
+
+    fn lock_of(&self, table: &str) -> Arc<AsyncMutex<()>> {
+        let mut locks = self.locks.lock();
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(table).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(table.to_owned(), Arc::downgrade(&lock));
+        lock
+    }
+}
+
+impl Drop for Priority {
+    fn drop(&mut self) {
+        self.held.fetch_sub(1, Relaxed);
+    }
+}
