@@ -64,7 +64,7 @@ impl Client {
     }
 }
 
-fn start(more: &[&str]) -> Weir {
+pub(crate) fn start(more: &[&str]) -> Weir {
     Weir::start_as(tempfile::tempdir().unwrap(), |command| {
         command.args(more);
     })

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::redis::Client;
+use crate::redis::{Client, start};
 use crate::starter::Weir;
 use crate::tables::ask;
 
@@ -26,7 +26,7 @@ fn await_records(weir: &Weir, most: u64) {
 
 #[test]
 fn trimmed_elements_are_gone_at_once_and_swept_after_a_restart() {
-    let mut weir = Weir::start();
+    let mut weir = start(&[]);
     Client::connect(&weir).check(&[
         (&format!("RPUSH l {}", numbered(12_000, |it| it.to_string())), ":12000"),
         (
@@ -57,7 +57,7 @@ fn trimmed_elements_are_gone_at_once_and_swept_after_a_restart() {
 
 #[test]
 fn collections_larger_than_a_batch_are_written_whole_or_not_at_all() {
-    let mut weir = Weir::start();
+    let mut weir = start(&[]);
     let value = |number: usize| format!("{number:03}{}", "x".repeat(500_000));
     let mut client = Client::connect(&weir);
     client.check(&[
@@ -85,7 +85,7 @@ fn collections_larger_than_a_batch_are_written_whole_or_not_at_all() {
 
 #[test]
 fn scripts_and_transactions_list_the_keys_that_they_have_written() {
-    let mut weir = Weir::start();
+    let mut weir = start(&[]);
     Client::connect(&weir).check(&[
         ("RANDOMKEY", "$-1"),
         ("MSET a 1 b 2", "+OK"),
