@@ -4,17 +4,24 @@
 //! and the [`subscriptions`] knows who waits for messages and elements.
 
 pub mod batch_rows;
+mod bitfield;
+mod bitmaps;
 pub mod blocking;
 pub mod collection;
 pub mod commands;
 mod elements;
 mod expiry;
+pub mod flush;
 pub mod glob;
 mod hashes;
+mod hyperloglog;
 pub mod import_order;
 mod keys;
+pub mod keyspace;
 pub mod layout;
+mod lcs;
 mod lists;
+mod long_double;
 pub mod lua;
 pub mod number;
 pub mod reply;
@@ -23,13 +30,18 @@ pub mod scan;
 mod score;
 pub mod server_commands;
 mod sets;
+mod sort;
+mod sorted_set_algebra;
 mod sorted_set_ranges;
 mod sorted_sets;
+pub mod staging;
 mod streams;
 mod strings;
 pub mod subscriptions;
 #[cfg(test)]
 mod tests;
+pub mod waiters;
+mod write_buffer;
 
 // Released names.
 pub use {batch_rows as of_turn, import_order as arrival, server_commands as talk, subscriptions as hub};

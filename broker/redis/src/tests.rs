@@ -1,5 +1,7 @@
 //! What commands decide, over rows in memory. That Redis answers the same is compared in `compat-tests/redis`.
 
+mod trims;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -21,7 +23,7 @@ fn words(text: &str) -> Vec<Bytes> {
 }
 
 /// The answer to a command, in one line.
-fn ask(rows: &mut InMemory, text: &str) -> String {
+pub(crate) fn ask(rows: &mut InMemory, text: &str) -> String {
     let (words, mut out) = (words(text), Replies::default());
     let command = Command::of(&words).unwrap_or_else(|halt| panic!("{text}: {halt:?}"));
     let Handler::Rows(does) = command.does else {
@@ -34,10 +36,32 @@ fn ask(rows: &mut InMemory, text: &str) -> String {
     }
 }
 
-fn check(rows: &mut InMemory, answers: &[(&str, &str)]) {
+pub(crate) fn check(rows: &mut InMemory, answers: &[(&str, &str)]) {
     for (command, answer) in answers {
         assert_eq!(ask(rows, command), *answer, "{command}");
     }
+}
+
+#[test]
+fn replies_are_those_recorded_from_redis() {
+    let mut rows = InMemory::default();
+    for line in include_str!("tests/replies.txt")
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
+        let (command, reply) = line.split_once(" => ").unwrap();
+        check(&mut rows, &[(&command.replace("\\n", "\n"), reply)]);
+    }
+}
+
+#[test]
+fn a_dense_hyperloglog_has_the_count_of_redis() {
+    let elements = Vec::from_iter((0..20_000).map(|number| number.to_string())).join(" ");
+    let add = format!("PFADD k {elements}");
+    check(
+        &mut InMemory::default(),
+        &[(&add, ":1"), ("PFCOUNT k", ":19891"), ("STRLEN k", ":12304")],
+    );
 }
 
 #[test]

@@ -5,21 +5,26 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use model::{Error, Result};
+use node::metadata::features::has_level_2;
 use redis_commands::batch_rows::{BatchRows, Effects};
 use redis_commands::layout::{self, stored};
+use redis_commands::waiters::{Claim, Serving, Waiter};
 use tables::{BatchPause, CommandBatch, Topic, yield_now};
 use weir_network::audit::Ending;
 
 use super::commands::{Command, Handler};
 use super::parse::Commands;
+use super::priority::STARVED_AFTER;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
-use super::runner::{BatchInput, CONTENDED, MUCH, PendingReplies, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
-use super::script_pool::has_lua;
+use super::runner::{
+    BatchInput, CONTENDED, MUCH, PendingReplies, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time, resolve,
+};
+use super::script_pool::needs_pool;
 use super::server_commands::{Client, ServerContext};
 use super::session::MultiQueue;
 use super::watched::WatchedKeys;
-use super::{Inner, sweep};
+use super::{Inner, keyspace, staged, sweep};
 use crate::authorizer::{CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission};
 
 /// So many keys are read in at once that are not in memory, by so many threads.
@@ -34,10 +39,25 @@ type BatchOutcome = (usize, Option<BatchPause>, Effects);
 impl Runner {
     /// Does what can be done together, of so many commands; how many that were. None: another node is to be asked.
     pub(super) async fn run_batch(&mut self, asked: &BatchInput<'_>, at_most: usize, out: &mut Replies) -> usize {
+        self.run_batch_for(None, asked, at_most, out).await
+    }
+
+    /// The same, after serving the keys that `waiter` is blocked on.
+    pub(super) async fn run_batch_for(
+        &mut self,
+        waiter: Option<&Waiter>,
+        asked: &BatchInput<'_>,
+        at_most: usize,
+        out: &mut Replies,
+    ) -> usize {
         let (begin, mut begun) = (out.len(), None);
         let (mut may_wait, mut is_wide) = (false, false);
         let mut most = if self.unbatched > 0 { 1 } else { at_most };
+        let mut priority = None;
         let (done, refusal) = loop {
+            if priority.is_none() && self.inner.priorities.is_any_held() {
+                Box::pin(self.inner.priorities.give_way(self.session.topic.name())).await;
+            }
             out.truncate(begin);
             let sees_all = !self.settling.is_empty();
             let (topic, is_clustered) = (&self.session.topic, self.forwarder.is_some());
@@ -56,7 +76,8 @@ impl Runner {
                 Err(Error::Timeout) => break (1, Some(LOADING.to_owned())),
                 Err(error) => break (1, Some(told(&error))),
             };
-            let (mut turn, (done, pause, effects)) = self.fill(turn, asked, most, out).await;
+            let serving = waiter.map_or_else(|| Serving::new(&self.inner.waiters), Serving::for_waiter);
+            let (mut turn, mut serving, (done, pause, mut effects)) = self.fill(turn, serving, asked, most, out).await;
             self.saw_all |= sees_all && done > 0;
             if let Some(led) = led.filter(|_| done > 0 && turn.has_told()) {
                 self.led.get_or_insert_default().add(led);
@@ -90,26 +111,50 @@ impl Runner {
                 };
                 break (1, Some(refusal));
             }
+            let claims = serving.take_claims();
             if turn.is_empty() {
+                resolve(claims, Ok(()));
                 self.announce(effects, begin);
                 break (done, None);
             }
             if begun.is_none() {
                 turn.share_batch();
             }
-            let decided = self.timer.limit(pin!(turn.decide())).await;
+            let decided = match std::mem::take(&mut effects.staged) {
+                records if records.is_empty() => self.timer.limit(pin!(turn.decide())).await,
+                records => {
+                    begun.get_or_insert_with(Instant::now);
+                    Box::pin(staged::commit(&self.session.topic, turn, records)).await
+                }
+            };
+            let claims = match &decided {
+                Ok(Some(_)) => claims,
+                _ => {
+                    claims.into_iter().for_each(Claim::release);
+                    Vec::new()
+                }
+            };
             match decided {
                 Ok(Some(settling)) => {
+                    serving.wake_missed(self.session.topic.name(), &effects.heads);
                     self.announce(effects, begin);
                     self.settling.push(PendingReplies {
                         answers: begin..out.len(),
                         count: done,
                         settling,
+                        claims,
                     });
                     break (done, None);
                 }
                 // Somebody has written a row meanwhile.
-                Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => yield_now().await,
+                Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => {
+                    // Scripts and the like could stop the table for seconds.
+                    if begun.is_some_and(|begun| begun.elapsed() > STARVED_AFTER) && !asked.any(needs_pool) {
+                        let table = self.session.topic.name();
+                        priority = Some(Box::pin(self.inner.priorities.renew(table, priority.take())).await);
+                    }
+                    yield_now().await;
+                }
                 Ok(None) => break (1, Some(CONTENDED.to_owned())),
                 Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => break (1, Some(in_doubt(&error))),
                 Err(Error::Elsewhere(_)) => break (0, None),
@@ -133,25 +178,33 @@ impl Runner {
     pub(super) async fn fill(
         &mut self,
         mut turn: CommandBatch,
+        mut serving: Serving,
         asked: &BatchInput<'_>,
         most: usize,
         out: &mut Replies,
-    ) -> (CommandBatch, BatchOutcome) {
+    ) -> (CommandBatch, Serving, BatchOutcome) {
         if let BatchInput::Exec(_, watched) = asked {
             let has_heads = turn.is_of_bytes() && turn.is_in_one_piece();
             match Box::pin(self.is_any_created(watched, has_heads)).await {
                 Ok(false) => {}
                 Ok(true) => {
                     out.null_array();
-                    return (turn, (1, None, Effects::default()));
+                    return (turn, serving, (1, None, Effects::default()));
                 }
-                Err(error) => return (turn, (0, Some(error.into()), Effects::default())),
+                Err(error) => return (turn, serving, (0, Some(error.into()), Effects::default())),
             }
         }
-        if !asked.any(has_lua) {
+        if !asked.any(needs_pool) {
             let (table, client) = (self.session.topic.name(), &mut self.session.client);
-            let filled = fill(&self.inner, (table, client), &mut turn, asked, most, out);
-            return (turn, filled);
+            let filled = fill(
+                &self.inner,
+                (table, client),
+                (&mut turn, &mut serving),
+                asked,
+                most,
+                out,
+            );
+            return (turn, serving, filled);
         }
         let table = self.session.topic.name().to_owned();
         let (command, transaction) = match asked {
@@ -167,8 +220,15 @@ impl Runner {
                 Some((queue, watched)) => BatchInput::Exec(queue, watched),
                 None => BatchInput::Commands(&command, 0),
             };
-            let filled = fill(inner, (table.as_str(), client), &mut turn, &asked, 1, out);
-            (turn, filled)
+            let filled = fill(
+                inner,
+                (table.as_str(), client),
+                (&mut turn, &mut serving),
+                &asked,
+                1,
+                out,
+            );
+            (turn, serving, filled)
         }))
         .await
     }
@@ -176,7 +236,6 @@ impl Runner {
     /// A turn is decided on, whose answers begin there: others hear of it.
     pub(super) fn announce(&mut self, effects: Effects, begin: usize) {
         let table = self.session.topic.name();
-        self.inner.subscriptions.stir(table, effects.heads);
         self.published.add(begin, effects.messages);
         if self.swept != table && self.inner.authorizer.exists(table) {
             table.clone_into(&mut self.swept);
@@ -185,7 +244,7 @@ impl Runner {
     }
 
     /// Makes the topic, where a write may.
-    async fn make(&self) -> Result<(), String> {
+    pub(super) async fn make(&self) -> Result<(), String> {
         let topic = &self.session.topic;
         if !self.inner.creates {
             return Err(format!(
@@ -221,25 +280,33 @@ impl Runner {
 fn fill(
     inner: &Inner,
     (table, client): (&str, &mut Client),
-    turn: &mut CommandBatch,
+    (turn, serving): (&mut CommandBatch, &mut Serving),
     asked: &BatchInput<'_>,
     most: usize,
     out: &mut Replies,
 ) -> BatchOutcome {
     let mut context = inner.context(client);
     let mut rows = BatchRows::new(turn, table, &inner.subscriptions, &inner.scripts);
+    let list_keys = keyspace::lister(inner, table);
+    rows.list_keys = asked.any(needs_pool).then_some(&list_keys);
+    rows.can_stage = true;
+    rows.has_level_2 = inner.cluster.is_none() || has_level_2(&inner.node.image());
     let (commands, first) = match asked {
         BatchInput::Commands(commands, first) => (commands, *first),
         BatchInput::Exec(queue, watched) => {
-            let pause = exec(&mut rows, queue, watched, &mut context, out).err();
+            let pause = exec(&mut rows, queue, watched, &mut context, out);
+            let pause = pause.and_then(|()| serving.serve(&mut rows, table)).err();
             return (usize::from(pause.is_none()), pause, rows.effects);
         }
     };
+    if let Err(pause) = serving.serve(&mut rows, table) {
+        return (0, Some(pause), rows.effects);
+    }
     let (begin, mut done) = (out.len(), 0);
     while first + done < commands.len() && done < most && out.len() - begin < MUCH && rows.turn.bytes() < MUCH {
         let words = commands.get(first + done);
         let Ok(command) = Command::of(words) else { break };
-        let begins_anew = || command.blocks() || has_lua(command);
+        let begins_anew = || command.blocks() || needs_pool(command);
         if !matches!(command.does, Handler::Rows(_) | Handler::Talk(_)) || done > 0 && begins_anew() {
             break;
         }
@@ -255,6 +322,9 @@ fn fill(
             return (done, Some(pause), rows.effects);
         }
         done += 1;
+        if serving.serve(&mut rows, table) != Ok(true) || !rows.effects.staged.is_empty() {
+            break;
+        }
     }
     (done, None, rows.effects)
 }
@@ -271,7 +341,8 @@ fn one(
     let done = match command.does {
         Handler::Rows(does) => rows.attempt(does, words, out),
         Handler::Talk(does) => does(context, words, out).and_then(|()| out.check_length(begin)),
-        Handler::Whole(_) | Handler::Flow(_) => {
+        Handler::Whole(kind) => rows.attempt(redis_commands::keyspace::handler(kind), words, out),
+        Handler::Flow(_) => {
             out.ok();
             Ok(())
         }
@@ -296,7 +367,7 @@ fn exec(
     context: &mut ServerContext<'_>,
     out: &mut Replies,
 ) -> Result<(), BatchPause> {
-    let (mark, begin) = (rows.turn.mark(), out.len());
+    let begin = out.len();
     rows.hold_still(true);
     for (_, key, state) in &watched.keys {
         match (&mut *rows as &mut dyn Rows).state(key) {
@@ -309,17 +380,16 @@ fn exec(
         }
     }
     out.array(queue.commands.len());
-    for (command, words) in &queue.commands {
-        one(rows, command, words, context, out)?;
-        if out.len() - begin > MAX_BYTES {
-            rows.turn.unwrite(mark);
-            rows.effects = Effects::default();
-            out.truncate(begin);
-            out.error("ERR transaction not applied: its replies would exceed 32 MiB; split it up");
-            return Ok(());
+    let done = rows.atomically(|rows| {
+        for (command, words) in &queue.commands {
+            one(rows, command, words, context, out).map_err(Halt::Pause)?;
+            if out.len() - begin > MAX_BYTES {
+                return Err("ERR transaction not applied: its replies would exceed 32 MiB; split it up".into());
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    });
+    done.or_else(|halt| fail(halt, begin, out))
 }
 
 /// The key of the head that a stored key may have.

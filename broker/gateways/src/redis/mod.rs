@@ -7,19 +7,23 @@
 mod auth;
 mod batch;
 mod blocked;
+mod blocked_remote;
 mod connection;
 mod cross_partition;
+mod flush;
 mod forward;
 mod gather;
 mod inline;
 mod keyspace;
 pub mod parse;
+mod priority;
 mod pubsub;
 mod route;
 mod runner;
 mod script_pool;
 mod session;
 mod session_commands;
+mod staged;
 mod sweep;
 mod timer;
 mod view;
@@ -33,6 +37,7 @@ use std::time::Instant;
 use node::Node;
 use redis_commands::lua::Scripts;
 use redis_commands::subscriptions::Subscriptions;
+use redis_commands::waiters::Waiters;
 use redis_commands::{commands, number, reply, rows, server_commands};
 use server_commands::{Client, ServerContext};
 use tables::{Tables, Topic, Values};
@@ -59,6 +64,8 @@ struct Inner {
     cluster: Option<Arc<Cluster>>,
     node: Arc<Node>,
     subscriptions: Arc<Subscriptions>,
+    waiters: Arc<Waiters>,
+    priorities: priority::Priorities,
     scripts: Scripts,
     /// For scripts that run.
     script_pool: script_pool::ScriptPool,
@@ -84,6 +91,8 @@ impl Redis {
             cluster,
             node,
             subscriptions: Arc::default(),
+            waiters: Arc::default(),
+            priorities: priority::Priorities::default(),
             scripts: Scripts::default(),
             script_pool: script_pool::ScriptPool::default(),
             sweeper: sweep::Sweeper::default(),

@@ -16,7 +16,7 @@ use super::parse::Commands;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
 use super::runner::{BatchInput, Runner};
-use super::script_pool::has_lua;
+use super::script_pool::needs_pool;
 use super::session::MultiQueue;
 use super::watched::{KeyState, WatchedKeys};
 use super::{keyspace, number};
@@ -25,7 +25,7 @@ use crate::service::Retry;
 /// So many commands are passed on at once.
 const AT_ONCE: usize = 1_000;
 
-const IN_DOUBT: &str =
+pub(super) const IN_DOUBT: &str =
     "ERR no response from the partition leader; the data may have been written, so check before retrying";
 
 const NOBODY_LEADS: &str = "ERR the key's partition has no leader; a majority of its replicas must be running";
@@ -212,7 +212,7 @@ impl Runner {
                 Handler::Talk(_) if out.len() - begin > MAX_BYTES => {
                     out.error("ERR the transaction's replies exceed 32 MiB")
                 }
-                Handler::Talk(does) if has_lua(command) => {
+                Handler::Talk(does) if needs_pool(command) => {
                     if let Err(Halt::Error(error)) = Box::pin(self.run_in_pool(does, words, out)).await {
                         out.error(&error);
                     }
@@ -343,7 +343,7 @@ impl Runner {
         for place in first..commands.len().min(first + AT_ONCE) {
             let words = commands.get(place);
             let Ok(command) = Command::of(words) else { break };
-            if !command.is_on_rows() || run.count > 0 && command.blocks() {
+            if !command.is_on_rows() || run.count > 0 && (command.blocks() || command.is_flush()) {
                 break;
             }
             let keys = self.keys(command, words);
@@ -365,7 +365,7 @@ impl Runner {
 
     /// The keys of a command, as the table has them.
     fn keys(&self, command: &Command, words: &[Bytes]) -> Vec<Bytes> {
-        if command.is_script() && command.keys(words).next().is_none() {
+        if command.lists_keys() || command.is_script() && command.keys(words).next().is_none() {
             // It may use keys that it does not name: some leader has to run it.
             return vec![Bytes::from_static(b"script")];
         }

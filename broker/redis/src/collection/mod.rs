@@ -4,8 +4,11 @@
 //! Invariant: the other records are named by an id that no other collection ever has. Once no head has it they are nobody's, for good.
 
 mod btree;
+mod copy;
+mod garbage;
 mod named_elements;
 mod page;
+mod side_map;
 
 use std::ops::Range;
 
@@ -16,8 +19,10 @@ use crate::layout::{self, Id, stored};
 use crate::rows::{Done, Found, Halt, Read, Rows, WRONG_TYPE};
 pub(crate) use btree::{MAX_READ, TOO_MANY};
 use btree::{MAX_READ_BYTES, Pages};
+pub use garbage::{collect_garbage, is_garbage_record};
 pub(crate) use named_elements::{name_of, number_of};
 use page::Page;
+pub(crate) use side_map::SideMap;
 
 pub(crate) const DAMAGED: &str =
     "ERR this key is corrupt: its records were modified outside the Redis protocol; DEL it";
@@ -45,7 +50,7 @@ const KINDS: [(Kind, &str); 5] = [
     (Kind::Stream, "stream"),
 ];
 
-fn kind_of(head: &[u8]) -> Option<(Kind, &'static str)> {
+pub(crate) fn kind_of(head: &[u8]) -> Option<(Kind, &'static str)> {
     KINDS
         .into_iter()
         .find(|(kind, _)| head.starts_with(&[VERSION, *kind as u8]))
@@ -90,19 +95,26 @@ pub(crate) struct Collection {
     pages: Pages,
     is_new: bool,
     has_changed: bool,
+    /// Whether it has a garbage record, if that is known.
+    has_garbage: Option<bool>,
     /// Bytes of the elements that were read to be kept.
     read: usize,
 }
 
 impl Collection {
     pub(crate) fn open(rows: &mut dyn Rows, key: &Bytes, kind: Kind) -> Result<Self, Halt> {
+        Self::open_any(rows, key, &[kind])
+    }
+
+    /// One of any of these types. If the key does not exist, it is of the first.
+    pub(crate) fn open_any(rows: &mut dyn Rows, key: &Bytes, kinds: &[Kind]) -> Result<Self, Halt> {
         if !rows.takes_collections() {
             return Err(NOT_HERE.into());
         }
         match rows.find(key, Read::Rests)? {
-            None => Ok(Self::new(key, kind)),
+            None => Ok(Self::new(key, kinds[0])),
             Some(Found::Head(head)) => match Self::of(&head).ok_or(DAMAGED)? {
-                found if found.kind == kind => Ok(found),
+                found if kinds.contains(&found.kind) => Ok(found),
                 _ => Err(WRONG_TYPE.into()),
             },
             Some(Found::String(_)) => Err(WRONG_TYPE.into()),
@@ -126,6 +138,7 @@ impl Collection {
             root: Page::default(),
             pages: Pages::new(rand::random(), 1),
             is_new: true,
+            has_garbage: Some(false),
             has_changed: false,
             read: 0,
         }
@@ -149,6 +162,7 @@ impl Collection {
             root: Page::read(bytes)?,
             pages: Pages::new(id, next),
             is_new: false,
+            has_garbage: None,
             has_changed: false,
             read: 0,
         })
@@ -163,6 +177,7 @@ impl Collection {
         if self.len() == 0 && self.kind != Kind::Stream {
             return self.clear(rows);
         }
+        self.collect_some(rows)?;
         if self.is_new {
             if rows.read(&layout::MARK, Read::Rests)?.is_none() {
                 rows.put(&layout::MARK, Some(Bytes::from_static(&[VERSION])), None)?;
@@ -210,6 +225,19 @@ impl Collection {
         rows.put(&head.key, None, None)?;
         rows.put(&layout::owner(&id), Some(key.clone()), None)?;
         rows.put(&key, Some(head.value), head.ends_ms)
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// About how much memory it takes while it is open.
+    pub(crate) fn root_bytes(&self) -> usize {
+        self.root
+            .items
+            .iter()
+            .map(|item| size_of_val(item) + item.first.len())
+            .sum()
     }
 
     pub(crate) fn exists(&self) -> bool {
@@ -302,9 +330,7 @@ impl Collection {
         if ranks == (0..self.len()) && self.kind != Kind::Stream {
             return self.clear(rows);
         }
-        for rank in ranks.rev() {
-            self.remove(rows, rank)?;
-        }
+        self.remove_range(rows, ranks)?;
         self.save(rows)
     }
 }
