@@ -92,5 +92,6 @@ fn writes_delete_the_garbage_of_a_busy_stream() {
     check(&mut rows, &[("XTRIM x MAXLEN 10", ":690")]);
     assert!(element_records(&rows) > 500);
     (701..=740).for_each(|id| _ = ask(&mut rows, &format!("XADD x {id} f v")));
-    assert_eq!((element_records(&rows), sweep(&mut rows, 1_000)), (50, 0));
+    // 50 entries, and the stream's counters.
+    assert_eq!((element_records(&rows), sweep(&mut rows, 1_000)), (51, 0));
 }
