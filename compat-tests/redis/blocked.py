@@ -18,7 +18,9 @@ BLOCKING = ["{BLPOP|BRPOP} l {|l|l l} 0", "BLMOVE l l {LEFT|RIGHT} {LEFT|RIGHT} 
             "XGROUP CREATE x0 g $ MKSTREAM; XREADGROUP GROUP g v {|COUNT 1} {|NOACK} BLOCK 0 STREAMS x0 >"]
 WRITES = ["{RPUSH|LPUSH} l v {|v|v v}", "RPUSH l0 v; {DEL|LPOP|LLEN} l0", "ZADD z 1 v {|2 v}", "ZADD z0 1 v; DEL z0", "XADD x i f v",
           "XADD x0 i f v; XADD x0 i f v", "XADD x0 i f v; DEL x0", "{DEL|LPOP|EXISTS} k", "RPUSH other v v; RENAME other l",
-          "{SET k v|XGROUP DESTROY x0 g|XPENDING x0 g}", "ZADD ranked 1 v; {ZUNIONSTORE z 1 ranked|SORT ranked ALPHA STORE l|COPY ranked z}"]
+          "{SET k v|XGROUP DESTROY x0 g|XPENDING x0 g}",
+          # Redis 7.0 leaves a client blocked if a STORE replaces a key of another type. Weir serves it.
+          "ZADD ranked 1 v; {DEL z0; ZUNIONSTORE z0 1 ranked|DEL l0; SORT ranked ALPHA STORE l0|COPY ranked z}"]
 SCRIPT = b"for i = 1, #ARGV do redis.pcall(unpack(cjson.decode(ARGV[i]))) end"
 KEYS = ["l0", "l1", "z0", "z1", "x0", "x1", "other", "ranked"]
 
