@@ -3,7 +3,7 @@
 use crate::settings::Settings;
 use crate::{Fault, Result};
 
-/// Applies them all, or refuses the connection. As in PostgreSQL, named parameters override `options`.
+/// Applies them, or refuses the connection. As in PostgreSQL, named parameters override `options`.
 pub(super) fn apply(settings: &mut Settings, parameters: &[(String, String)]) -> Result<()> {
     for (_, options) in parameters.iter().filter(|(name, _)| name == "options") {
         let mut words = words(options).into_iter();
@@ -17,7 +17,7 @@ pub(super) fn apply(settings: &mut Settings, parameters: &[(String, String)]) ->
                 .as_deref()
                 .and_then(|it| it.split_once('='))
                 .ok_or_else(invalid)?;
-            settings.set(&name.replace('-', "_"), value)?;
+            set(settings, &name.replace('-', "_"), value)?;
         }
     }
     for (name, value) in parameters {
@@ -27,10 +27,19 @@ pub(super) fn apply(settings: &mut Settings, parameters: &[(String, String)]) ->
             "replication" => return Err(Fault::Unsupported.because("replication connections are not supported")),
             // The login has answered these.
             _ if name == "user" || name == "options" || name.starts_with("_pq_.") => {}
-            _ => settings.set(name, value)?,
+            _ => set(settings, name, value)?,
         }
     }
     Ok(())
+}
+
+/// Released versions let clients connect with any setting. That remains so for unknown ones, such as the planner's, and for the
+/// encoding, whose actual value the client is told.
+fn set(settings: &mut Settings, name: &str, value: &str) -> Result<()> {
+    match settings.set(name, value) {
+        Err(error) if error.code == "42704" || name.eq_ignore_ascii_case("client_encoding") => Ok(()),
+        result => result,
+    }
 }
 
 /// Splits at spaces that no backslash escapes.
