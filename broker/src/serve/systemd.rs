@@ -127,7 +127,7 @@ mod tests {
                 to: Some(Notify::to(&name).unwrap()),
                 watchdog: Some(Duration::from_millis(20)),
             });
-            assert_eq!(notify.opening(tokio::time::sleep(Duration::from_millis(1))).await, ());
+            assert_eq!(notify.opening(tokio::task::yield_now()).await, ());
             assert_eq!(hear(), "STATUS=Opening the logs\nEXTEND_TIMEOUT_USEC=60000000");
             notify.ready("127.0.0.1:9092");
             assert_eq!(hear(), "READY=1\nSTATUS=Serving clients at 127.0.0.1:9092");
