@@ -149,6 +149,7 @@ select public.c.key from public.c --> only Weir answers
 
 -- Subqueries, set operations and WITH
 select (select qty from b)
+select key, (select count(*) from b where b.id = a.id having count(*) < 2) from a
 select key, (select count(*) from b where b.id = a.id), (select sum(qty) from b where b.id < a.id), (select name from c where c.key = a.key) from a
 select key from a where qty > (select avg(qty) from a x where x.ok = a.ok)
 select key from a where exists (select 1 from b where b.id = a.id and exists (select 1 from c where c.qty = a.qty))
