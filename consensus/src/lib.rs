@@ -21,8 +21,8 @@ pub use member::{FOUNDER, epoch_of, member_of, node_of};
 pub use raft_log::{CatchUp, CaughtUp};
 pub use replica::{
     Append, Confirmation, Durability, Follower, Heartbeat, IdleTimers, Leadership, LogProgress, Membership,
-    MembershipChange, Offer, OpenReplica, Outbound, PeerMessage, Readiness, Replica, ReplicaFlush, RingFlush, Role,
-    TERMS_SKIPPED, has_other_voters, is_member, sole_voter,
+    MembershipChange, Offer, OpenReplica, Outbound, PeerMessage, Readiness, RemoteState, Replica, ReplicaFlush,
+    RingFlush, Role, SharedRemoteState, TERMS_SKIPPED, has_other_voters, is_member, sole_voter,
 };
 
 // Released names.

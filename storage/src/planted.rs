@@ -338,6 +338,78 @@ pub enum Defect {
     DemotedReplicaNotPromoted,
     /// Recovery replays only the write-ahead ring of the first log directory.
     FurtherRingNotReplayed,
+    /// A leader uploads before the first entry of its epoch is committed.
+    RemoteRoundBeforeEstablished,
+    /// Closed segments are uploaded although they are not committed.
+    RemoteUploadAboveWatermark,
+    /// Records are uploaded before their transaction has ended.
+    RemoteUploadOfOpenTransaction,
+    /// Records are uploaded that only the page cache has.
+    RemoteUploadUnsynced,
+    /// A segment whose PUT failed or timed out is named in the manifest.
+    RemoteFailedPutCounts,
+    /// The manifest is written while its segments are still being uploaded.
+    RemoteManifestBeforeSegments,
+    /// A remote segment's name has only its base offset.
+    RemoteNameWithoutRound,
+    /// A remote segment lists only the aborted transactions whose markers it has.
+    RemoteAbortsByMarkerOnly,
+    /// A pointer is proposed in a later epoch than that of its round.
+    RemotePointerInLaterEpoch,
+    /// A leader begins the next round while its last pointer may still be committed.
+    RemoteProposalTimesOut,
+    /// A new leader does not look for manifests that are newer than its pointer.
+    RemoteUncommittedManifestIgnored,
+    /// A leader deletes the remote log by settings that the controller has not confirmed.
+    RemoteDisabledOnUnconfirmedSettings,
+    /// A round does not check that the store belongs to this cluster.
+    RemoteOwnerUnchecked,
+    /// Objects that a round drops are deleted before its pointer is committed.
+    RemoteDeleteBeforeCommit,
+    /// A sweep deletes objects of later rounds than its manifest.
+    RemoteSweepOfLaterRounds,
+    /// A sweep continues without a page that it cannot read.
+    RemoteSweepWithoutPage,
+    /// The controller deletes the objects of a topic id that it does not know.
+    RemoteUnknownTopicSwept,
+    /// A leader removes local segments by a pointer that is only proposed.
+    RemoteRemovalByUncommittedPointer,
+    /// A local segment is removed once its first offset is uploaded.
+    RemoteRemovalByBaseOffset,
+    /// The topic's configuration, not the pointer, says that local retention applies.
+    RemoteRetentionByConfig,
+    /// `retention.bytes` counts records twice that are in both tiers.
+    RemoteSizeCountedTwice,
+    /// Checkpoints lack the pointer.
+    RemotePointerNotJournaled,
+    /// The files for a new replica come without the pointer.
+    RemoteInstallWithoutPointer,
+    /// A replica whose local log begins above the remote end keeps the earlier log start offset.
+    RemoteGapIgnored,
+    /// A follower with a full disk does not learn newer pointers.
+    RemoteFullFollowerNotTold,
+    /// A failed remote read is reported as an offset out of range.
+    RemoteErrorAsOutOfRange,
+    /// A download is discarded if no fetch waits for it any more.
+    RemoteDownloadCanceled,
+    /// The checksums of remote blocks are not verified.
+    RemoteChecksumIgnored,
+    /// A lookup by time returns a remote record below the log start offset.
+    RemoteTimeLookupBelowStart,
+    /// A share group starts at the local start offset.
+    RemoteRecordsSkippedByQueue,
+    /// The local cleaner compacts records that are not uploaded yet.
+    RemoteCleanerAboveEnd,
+    /// The first upload of a compacted log ends before the last stable offset.
+    RemoteFirstUploadPartial,
+    /// A replica that lacks the front of a compacted log serves the segments that it has cleaned.
+    RemoteCleanedReadLocally,
+    /// Remote compaction begins at the first dirty segment.
+    RemoteCompactionSkipsFront,
+    /// An unclean recovery continues with the pointer of the surviving replica.
+    RemoteRecoveryKeepsPointer,
+    /// A log that is recovered from the bucket lacks the markers of transactions that were open at its end.
+    RemoteRecoveryLeavesTransactions,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -8,7 +8,7 @@ part_lint() {
     check "$tools/bin/cargo-deny" --workspace --log-level error check bans licenses sources
     # The published crates.
     check cargo package --quiet --locked --allow-dirty --no-verify -p weir-storage -p weir-consensus -p weir-balance \
-        -p weir-metadata -p weir-node -p weir-security -p weir-client -p weir-model -p weir-text -p weir-tables \
+        -p weir-metadata -p weir-remote -p weir-node -p weir-security -p weir-client -p weir-model -p weir-text -p weir-tables \
         -p weir-derive -p weir
     check "$tools/bin/ruff" check --quiet
     # Packages are also built with an older Python than the tests need.

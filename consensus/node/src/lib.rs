@@ -13,7 +13,7 @@
 //! 4. `store`: partitions, log directories, the flusher and the write-ahead ring.
 //! 5. `maintenance`: retention, compaction, scrubbing and disk space.
 //! 6. `reconciler`: reads the metadata log, and opens and removes partitions to match it.
-//! 7. `node`: [`Node`], which combines these: appends, moves between directories, and its work in a cluster.
+//! 7. `node`: [`Node`], which combines these: appends, moves between directories, tiered storage, and its work in a cluster.
 //! 8. `lifecycle`: start, threads, periodic work and shutdown.
 
 #![forbid(unsafe_code)]
@@ -78,6 +78,14 @@ pub mod dirs {
     pub use crate::metadata::image::config::are_all_named;
     pub use crate::node::dirs::moves::{Move, MoveError};
     pub use crate::store::dirs::{FurtherDirs, LogDir, Space, names_dir};
+}
+
+/// Tiered storage: the part of a node's partitions that is in a remote store.
+pub mod tiering {
+    pub use crate::node::tiering::{
+        ReadError, RemoteSettings, RemoteStatus, RemoteStorage, StoreStatus, TieredRead, owner_of, owner_records,
+    };
+    pub use remote;
 }
 
 /// The other nodes of the cluster: the frames exchanged with them, and their status.

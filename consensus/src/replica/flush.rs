@@ -1,7 +1,7 @@
 //! Makes durable what is written, and notes it.
 
 use storage::journal::{Anchor, JournalPosition, Record};
-use storage::log::{LogError, LogFlush, LogPosition};
+use storage::log::{LocalRetention, LogError, LogFlush, LogPosition};
 
 use super::{Core, Replica, State};
 use crate::error::ReplicaError;
@@ -114,10 +114,19 @@ impl Replica {
 
     /// Rolls the active segment, and notes where Raft stands there.
     pub fn expired_before(&mut self, now_ms: i64) -> Result<Option<i64>, ReplicaError> {
+        self.expired_locally_before(now_ms, None)
+    }
+
+    /// The same by the local limits of a tiered log, if there are any.
+    pub fn expired_locally_before(
+        &mut self,
+        now_ms: i64,
+        local: Option<LocalRetention>,
+    ) -> Result<Option<i64>, ReplicaError> {
         self.run(|core| {
             let before = core.node.store().log.end().segment_base;
             let log = &mut core.raft_log().log;
-            let expired = match log.expired_before(now_ms) {
+            let expired = match log.expired_locally_before(now_ms, local) {
                 Ok(expired) => expired,
                 Err(error) if !log.is_poisoned() => {
                     tracing::warn!(group = %core.group, %error, "cannot determine which segments have expired");

@@ -11,6 +11,7 @@ use storage::record_batch::{BatchHeader, verify_crc};
 use super::log_start::is_start;
 use super::membership;
 use super::read_index::{as_raft_has_it, is_of_reading};
+use super::remote_state::pointer_of;
 use super::{Core, Replica};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
@@ -327,7 +328,7 @@ fn is_of_leader(message: &Message) -> bool {
 /// Whether the entry is one of Raft's own, in our coding.
 fn is_own(entry: &Entry) -> bool {
     match entry.entry_type {
-        EntryType::EntryNormal => entry.data.is_empty() || is_start(entry),
+        EntryType::EntryNormal => entry.data.is_empty() || is_start(entry) || pointer_of(entry).is_some(),
         EntryType::EntryConfChange => false,
         EntryType::EntryConfChangeV2 => membership::decode(&entry.data).is_some(),
     }

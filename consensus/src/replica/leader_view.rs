@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use raft::StateRole;
 
-use super::{Core, IdleTimers};
+use super::{Core, IdleTimers, SharedRemoteState};
 use crate::member::node_of;
 
 /// This replica does not lead.
@@ -21,6 +21,7 @@ pub struct Leadership {
     /// The member that leads, 0 while that is not known: its low half, and the epoch.
     known: AtomicU64,
     idle_timers: IdleTimers,
+    remote: SharedRemoteState,
 }
 
 impl Default for Leadership {
@@ -29,6 +30,7 @@ impl Default for Leadership {
             own: AtomicI64::new(NOT_OWN),
             known: AtomicU64::new(0),
             idle_timers: IdleTimers::default(),
+            remote: SharedRemoteState::default(),
         }
     }
 }
@@ -55,6 +57,11 @@ impl Leadership {
     /// What takes ticks and heartbeats while the replica is idle.
     pub fn idle_timers(&self) -> &IdleTimers {
         &self.idle_timers
+    }
+
+    /// What the group has committed about its remote log.
+    pub fn remote(&self) -> &SharedRemoteState {
+        &self.remote
     }
 
     /// The replica is out of service.

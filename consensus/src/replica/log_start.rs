@@ -9,6 +9,7 @@ use raft::eraftpb::{Entry, EntryType};
 use storage::journal::{EntryKind, RaftEntry};
 use storage::planted::{Bug, is_planted};
 
+use super::remote_state::pointer_of;
 use super::{Core, Replica, State};
 use crate::error::AppendError;
 
@@ -40,6 +41,11 @@ impl LogStart {
     /// Where the log is to begin, by what is committed.
     pub(super) fn wanted(&self) -> i64 {
         self.wanted
+    }
+
+    /// Takes a committed log start offset.
+    pub(super) fn raise(&mut self, offset: i64) {
+        self.wanted = self.wanted.max(offset);
     }
 }
 
@@ -85,8 +91,9 @@ impl Core {
             return;
         }
         if let Some(offset) = decode(&entry.data) {
-            self.log_start.wanted = self.log_start.wanted.max(offset);
+            self.log_start.raise(offset);
         }
+        self.merge_remote_state(pointer_of(entry));
     }
 }
 

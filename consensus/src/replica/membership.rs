@@ -383,6 +383,12 @@ pub(super) fn encode_membership(state: &ConfState) -> Vec<u8> {
 }
 
 pub(super) fn decode_membership(bytes: &[u8]) -> Result<ConfState, ReplicaError> {
+    let unreadable = || ReplicaError::Damaged("the journal's membership record is unreadable".to_string());
+    Ok(split_membership(bytes).ok_or_else(unreadable)?.0)
+}
+
+/// The members, and what follows them: see [`crate::RemoteState`].
+pub(super) fn split_membership(bytes: &[u8]) -> Option<(ConfState, &[u8])> {
     let mut rest = bytes;
     let mut members = || -> Option<Vec<u64>> {
         let (count, after) = rest.split_first_chunk::<2>()?;
@@ -395,17 +401,13 @@ pub(super) fn decode_membership(bytes: &[u8]) -> Result<ConfState, ReplicaError>
             })
             .collect()
     };
-    match (members(), members()) {
-        (Some(voters), Some(learners)) => Ok(ConfState {
-            voters,
-            learners,
-            voters_outgoing: members().unwrap_or_default(),
-            ..ConfState::default()
-        }),
-        _ => Err(ReplicaError::Damaged(
-            "the journal's membership record is unreadable".to_string(),
-        )),
-    }
+    let state = ConfState {
+        voters: members()?,
+        learners: members()?,
+        voters_outgoing: members().unwrap_or_default(),
+        ..ConfState::default()
+    };
+    Some((state, rest))
 }
 
 #[cfg(test)]

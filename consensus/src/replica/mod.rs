@@ -26,6 +26,7 @@ mod membership;
 mod outbound;
 mod read_index;
 mod ready;
+mod remote_state;
 mod ring;
 mod snapshot_offer;
 mod stall_timeout;
@@ -56,12 +57,13 @@ pub use leader_append::Append;
 pub use leader_view::Leadership;
 pub use membership::{Confirmation, Membership, MembershipChange, has_other_voters, is_member, sole_voter};
 pub use outbound::Outbound;
+pub use remote_state::{RemoteState, SharedRemoteState};
 pub use ring::RingFlush;
 pub use snapshot_offer::Offer;
 pub use unclean_recovery::{LogProgress, TERMS_SKIPPED};
 
 use crate::error::ReplicaError;
-use crate::raft_log::RaftLog;
+use crate::raft_log::{RaftLog, own_entry};
 use election_timeout::ElectionTimeout;
 use fast_election::FastElection;
 use flush::FlushInFlight;
@@ -69,6 +71,7 @@ use idle::Idleness;
 use log_start::LogStart;
 use membership::decode_membership;
 use read_index::ReadIndexRounds;
+use remote_state::pointer_of;
 use stall_timeout::StallTimeout;
 use votes_after_loss::Ballot;
 use write_caching::Cache;
@@ -221,11 +224,15 @@ impl Replica {
     pub fn open(open: OpenReplica<'_>) -> Result<Replica, ReplicaError> {
         let group = open.group;
         let reader = open.recovered.log.reader().clone();
+        let checkpoint = open.state.checkpoint.as_ref();
+        let remote = checkpoint.and_then(|it| RemoteState::of_membership(&it.membership));
+        let leadership = Arc::<Leadership>::default();
+        leadership.remote().set(remote.clone());
         if let Some(damage) = open.recovered.damage {
             return Ok(Replica {
                 group,
                 reader,
-                leadership: Arc::default(),
+                leadership,
                 state: State::Quarantined(damage),
             });
         }
@@ -297,13 +304,20 @@ impl Replica {
             return Err(ReplicaError::Damaged(reason));
         }
         raft_log.log.set_high_watermark(visible);
-        let log_start = LogStart::of(&open.state.entries, applied);
+        let mut log_start = LogStart::of(&open.state.entries, applied);
+        // An anchor may know of a later applied index than the checkpoint.
+        let applied_entries = open.state.entries.iter().filter(|own| own.index <= applied);
+        let pointer = applied_entries.filter_map(|own| pointer_of(&own_entry(own))).max();
         let new_anchors = raft_log
             .anchored()
             .filter(|base| !open.state.anchors.contains_key(base))
             .collect();
         let members = &raft_log.conf_state;
         let single = members.voters == [open.member] && members.voters_outgoing.is_empty();
+        if let Some(remote) = remote {
+            // After an unclean recovery or a repair the log may end below what was deleted.
+            log_start.raise(remote.log_start.min(if single { end.offset } else { i64::MAX }));
+        }
         if single {
             // What a power cut took was nobody else's: its indexes are given again.
             raft_log.members_index = raft_log.members_index.min(last_index);
@@ -324,7 +338,6 @@ impl Replica {
         let node = catch_unwind(build)
             .map_err(|panic| ReplicaError::Panicked(panic_text(&*panic)))?
             .map_err(|error| ReplicaError::Panicked(error.to_string()))?;
-        let leadership = Arc::<Leadership>::default();
         let core = Core {
             group,
             leadership: leadership.clone(),
@@ -375,6 +388,7 @@ impl Replica {
             state: State::Up(Box::new(core)),
         };
         replica.run(|core| {
+            core.merge_remote_state(pointer);
             if single {
                 core.node
                     .campaign()

@@ -4,10 +4,10 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
 use storage::journal::{Checkpoint, EntryKind, HardState, JournalPosition, RaftEntry, Record};
 use storage::log::LogPosition;
-use storage::planted::{Bug, is_planted};
+use storage::planted::{Bug, Defect, is_planted};
 
 use super::inbound::is_batch;
-use super::membership::{encode_membership, in_own_form};
+use super::membership::in_own_form;
 use super::{Core, Durability, Unpersisted};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
@@ -294,7 +294,7 @@ impl Core {
         Record::Checkpoint(Checkpoint {
             commit,
             applied,
-            membership: encode_membership(&self.node.store().conf_state).into(),
+            membership: self.replicated_state(Defect::RemotePointerNotJournaled).into(),
             membership_index: applied.max(self.node.store().members_index),
         })
     }

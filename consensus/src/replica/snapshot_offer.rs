@@ -7,8 +7,8 @@ use raft::StateRole;
 use storage::disk::DiskFile;
 use storage::journal::EpochStart;
 use storage::log::{LogPosition, LogReader, Outline};
+use storage::planted::Defect;
 
-use super::membership::encode_membership;
 use super::{Core, Replica, State};
 use crate::error::ReplicaError;
 
@@ -25,7 +25,7 @@ pub struct Offer {
     pub index: u64,
     /// See `index`.
     pub term: u64,
-    /// The members, as the journal has them, with all changes up to `members_index`.
+    /// The members, as the journal has them, with all changes up to `members_index`, and the [remote state](crate::RemoteState).
     pub members: Vec<u8>,
     /// See `members`.
     pub members_index: u64,
@@ -91,7 +91,7 @@ impl Core {
             end,
             index,
             term,
-            members: encode_membership(&raft_log.conf_state),
+            members: self.replicated_state(Defect::RemoteInstallWithoutPointer),
             members_index: self.applied.max(raft_log.members_index),
             segments: segments_below(reader, place),
             reader: reader.clone(),

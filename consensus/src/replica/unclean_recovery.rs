@@ -45,11 +45,16 @@ impl Replica {
             ..ConfState::default()
         };
         let (commit, applied) = state.checkpoint.as_ref().map_or((0, 0), |it| (it.commit, it.applied));
+        let members = encode_membership(&alone);
+        let members = match self.leadership.remote().get() {
+            Some(remote) => remote.with_membership(&members),
+            None => members,
+        };
         let checkpoint = |last: u64, membership_index| {
             Record::Checkpoint(Checkpoint {
                 commit: commit.min(last),
                 applied: applied.min(last),
-                membership: encode_membership(&alone).into(),
+                membership: members.clone().into(),
                 membership_index,
             })
         };

@@ -76,7 +76,7 @@ pub struct HardState {
 /// What an entry of raft's own is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A new leader's first entry, or a refused change of membership; with content it says where the log is to begin.
+    /// A new leader's first entry, or a refused change of membership; with content, a log start offset or a remote pointer.
     Empty,
     /// A change of membership.
     ConfChange,
@@ -104,7 +104,8 @@ pub struct Checkpoint {
     pub commit: u64,
     /// The index up to which entries are applied; at most `commit`.
     pub applied: u64,
-    /// The members as of `membership_index`, in the caller's coding, at most [`MAX_PAYLOAD`] bytes.
+    /// The members as of `membership_index` and a tiered partition's remote state, in the caller's coding, at most [`MAX_PAYLOAD`]
+    /// bytes.
     pub membership: Bytes,
     /// The index of the change that made this membership.
     pub membership_index: u64,

@@ -16,6 +16,7 @@
 mod append;
 mod appended_range;
 mod batch_reader;
+mod batch_scan;
 mod config;
 mod corruption_marker;
 mod delete_records;
@@ -73,6 +74,7 @@ pub use reader::{Fetched, LogPosition, LogReader, Slice, Suspected, TimestampedO
 pub use recovery::{Recovered, Recovery, StopKind, TailBatch, still_damaged};
 pub(crate) use replace_segments::CleanedWriter;
 pub use replace_segments::Replacement;
+pub use retention::LocalRetention;
 pub use scrub::{Scrub, Scrubbed};
 pub use segment::Segment;
 pub use sibling_dirs::name_beside;

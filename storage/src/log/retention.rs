@@ -5,25 +5,46 @@
 //! both durable, then [`Log::remove_before`] removes.
 
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 
 use super::error::LogError;
 use super::files::SNAPSHOT;
 use super::{Log, Segment};
-use crate::planted::{Bug, is_planted};
+use crate::planted::{Bug, Defect, is_planted};
 use crate::producer_state::ProducerStates;
+
+/// The limits of a tiered log on the local disk, which take the place of `retention.ms` and `retention.bytes`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LocalRetention {
+    /// `local.retention.ms`; -1 is no limit.
+    pub ms: i64,
+    /// `local.retention.bytes`; -1 is no limit.
+    pub bytes: i64,
+    /// Only segments that end at or below this offset expire.
+    pub uploaded_end: i64,
+}
 
 impl Log {
     /// The base offset of the first segment that stays, if any segment before it has to go by `retention.ms` or
     /// `retention.bytes`, or lies wholly below the log start offset. Only what is below the high watermark goes. Where all of the active segment has expired it is
     /// rolled, so that its records go too.
     pub fn expired_before(&mut self, now_ms: i64) -> Result<Option<i64>, LogError> {
+        self.expired_locally_before(now_ms, None)
+    }
+
+    /// The same by other limits, if there are any.
+    pub fn expired_locally_before(
+        &mut self,
+        now_ms: i64,
+        local: Option<LocalRetention>,
+    ) -> Result<Option<i64>, LogError> {
         if self.is_poisoned() {
             return Ok(None);
         }
-        let expired = if self.config.delete {
-            self.count_expired(now_ms)?
-        } else {
-            0
+        let expired = match local {
+            Some(local) => self.count_expired_locally(now_ms, local)?,
+            None if self.config.delete => self.count_expired(now_ms)?,
+            None => 0,
         };
         let expired = expired.max(self.count_below_start());
         let segments = self.reader.segments.load_full();
@@ -64,13 +85,60 @@ impl Log {
         Ok(count)
     }
 
+    fn count_expired_locally(&self, now_ms: i64, local: LocalRetention) -> Result<usize, LogError> {
+        let segments = self.reader.segments.load_full();
+        let (start, committed) = (self.reader.start_offset(), self.reader.high_watermark().offset);
+        if let Some((_, closed)) = segments.split_last() {
+            for segment in closed {
+                segment.closed_ms.fetch_min(now_ms, Ordering::Relaxed);
+            }
+        }
+        let mut bytes_after = self.reader.size();
+        for (place, segment) in segments.iter().enumerate() {
+            let next = segments.get(place + 1);
+            let end = next.map_or(self.reader.end().offset, |next| next.base_offset());
+            bytes_after = bytes_after.saturating_sub(segment.size());
+            let is_uploaded = end <= local.uploaded_end
+                || (Defect::RemoteRemovalByBaseOffset.is_planted() && segment.base_offset() < local.uploaded_end);
+            let is_too_old = || -> Result<bool, LogError> {
+                // A timestamp in the future would keep the segment, and all after it, on the disk.
+                let newest = self.newest_ms(segment)?.min(segment.closed_ms.load(Ordering::Relaxed));
+                Ok(now_ms.saturating_sub(newest) > local.ms)
+            };
+            let is_too_large = local.bytes >= 0 && bytes_after >= local.bytes as u64;
+            let is_expired = end <= committed
+                && (next.is_some() || segment.size() > 0)
+                && (end <= start || (is_uploaded && (is_too_large || (local.ms >= 0 && is_too_old()?))));
+            if !is_expired {
+                return Ok(place);
+            }
+        }
+        Ok(segments.len())
+    }
+
+    /// Whether the active segment has batches, and would be closed by now if rolling did not need an append: it is older than
+    /// `segment.ms`, or its newest record is older than `max_idle_ms`, unless that is -1.
+    pub fn is_active_segment_overdue(&self, now_ms: i64, max_idle_ms: i64) -> Result<bool, LogError> {
+        let (active, segment) = (&self.active, &self.active.segment);
+        let first_ms = active
+            .first_timestamp
+            .filter(|it| *it >= 0)
+            .unwrap_or(active.created_ms);
+        Ok(segment.size() > 0
+            && (now_ms.saturating_sub(first_ms) > self.config.segment_ms
+                || (max_idle_ms >= 0 && now_ms.saturating_sub(self.newest_ms(segment)?) > max_idle_ms)))
+    }
+
+    fn newest_ms(&self, segment: &Segment) -> Result<i64, LogError> {
+        let newest = segment.newest(&self.files)?.map_or(-1, |(timestamp, _)| timestamp);
+        Ok(if newest >= 0 { newest } else { self.active.created_ms })
+    }
+
     fn is_too_old(&self, segment: &Segment, now_ms: i64) -> Result<bool, LogError> {
         if self.config.retention_ms < 0 {
             return Ok(false);
         }
-        let newest = segment.newest(&self.files)?.map_or(-1, |(timestamp, _)| timestamp);
-        let newest = if newest >= 0 { newest } else { self.active.created_ms };
-        Ok(now_ms - newest > self.config.retention_ms)
+        Ok(now_ms - self.newest_ms(segment)? > self.config.retention_ms)
     }
 
     /// Whether the producers would still be known after a crash if everything below `base` were gone: a whole, durable

@@ -6,7 +6,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
@@ -54,6 +54,8 @@ pub struct Segment {
     pub(super) unverified: AtomicBool,
     /// Held while such a segment is verified.
     pub(super) verifying: Mutex<()>,
+    /// When local retention first saw it closed, on the wall clock.
+    pub(super) closed_ms: AtomicI64,
     pub(super) bookmarks: Bookmarks,
     pub(super) aborts: Aborts,
 }
@@ -180,6 +182,7 @@ impl Segment {
             cleaned,
             unverified: AtomicBool::new(cleaned.is_some_and(|it| it.stamps == CleanedSegment::UNKNOWN_STAMPS)),
             verifying: Mutex::new(()),
+            closed_ms: AtomicI64::new(i64::MAX),
             bookmarks: Bookmarks::default(),
             aborts: Aborts::default(),
         }

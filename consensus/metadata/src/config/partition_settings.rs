@@ -6,6 +6,7 @@ use consensus::Durability;
 use storage::log::LogConfig;
 use storage::record_batch::ProduceRules;
 
+use super::RemoteRules;
 use crate::image::Overrides;
 
 /// What the configuration means for a topic's partitions.
@@ -13,6 +14,11 @@ pub trait TopicSettings: Send + Sync {
     /// The settings of a partition of `topic`, whose own configuration is `overrides`. `broker` are the broker-level
     /// overrides in force: the cluster's default, under the node's own.
     fn partition_settings(&self, topic: &str, overrides: &Overrides, broker: &Overrides) -> Arc<PartitionSettings>;
+
+    /// The tiering settings that go with these settings of a partition.
+    fn remote_rules(&self, settings: &PartitionSettings, overrides: &Overrides, _broker: &Overrides) -> RemoteRules {
+        RemoteRules::resolve(settings, overrides, |_| None)
+    }
 }
 
 /// What the topic's configuration means for a partition. Partitions that are configured alike share it.

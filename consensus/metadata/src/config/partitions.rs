@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use consensus::Durability;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use storage::compaction::CompactionConfig;
 use storage::compression::Codec;
 use storage::log::LogConfig;
@@ -16,8 +16,8 @@ use storage::record_batch::{ProduceRules, TimestampType, TopicCompression};
 
 use super::dynamic::with_sound;
 use super::node::NodeConfig;
-use super::topic::{CleanupPolicy, Compression, MessageTimestampType, TopicConfig, TopicKind};
-use crate::config::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
+use super::topic::{CleanupPolicy, Compression, MessageTimestampType, TopicConfig, TopicKind, synonyms_of};
+use crate::config::{CatchUpRules, InSyncRules, PartitionSettings, RemoteRules, RowCheck, TopicSettings, Value};
 use crate::image::Overrides;
 use crate::topic_name::is_internal_topic;
 
@@ -60,21 +60,39 @@ impl ConfiguredTopics {
             resolved: Mutex::new(resolved),
         }
     }
-}
 
-impl TopicSettings for ConfiguredTopics {
-    fn partition_settings(&self, topic: &str, overrides: &Overrides, broker: &Overrides) -> Arc<PartitionSettings> {
+    fn resolved(&self, broker: &Overrides) -> MutexGuard<'_, Resolved> {
         let mut resolved = self.resolved.lock();
         if resolved.overrides != *broker {
             let config = with_sound(&*self.at_start, NodeConfig::with_dynamic, &Overrides::new(), broker);
             *resolved = Resolved::new(Arc::new(config), broker.clone());
         }
+        resolved
+    }
+}
+
+impl TopicSettings for ConfiguredTopics {
+    fn partition_settings(&self, topic: &str, overrides: &Overrides, broker: &Overrides) -> Arc<PartitionSettings> {
         let kind = if is_internal_topic(topic) {
             TopicKind::Internal
         } else {
             TopicKind::User
         };
-        resolved.settings(overrides, kind, &self.producers)
+        self.resolved(broker).settings(overrides, kind, &self.producers)
+    }
+
+    fn remote_rules(&self, settings: &PartitionSettings, overrides: &Overrides, broker: &Overrides) -> RemoteRules {
+        RemoteRules::resolve(settings, overrides, |name| {
+            match self
+                .resolved(broker)
+                .config
+                .settings()
+                .value(synonyms_of(name).first()?.name)
+            {
+                Value::Int(value) => Some(value),
+                _ => None,
+            }
+        })
     }
 }
 

@@ -177,7 +177,7 @@ impl Node {
             self.space.at(dir).measure();
         }
         if schedule.slow.is_due(now) {
-            self.retention.trim(dir);
+            self.trim_segments(dir);
             self.removals.run(dir);
             dir.remove_leftover_rings(&self.context);
         }

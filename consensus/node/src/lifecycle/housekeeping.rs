@@ -2,6 +2,7 @@
 
 use crate::base::log;
 use crate::node::Node;
+use crate::store::dirs::LogDir;
 use crate::store::flush::{Flusher, Urgency};
 
 const LOG_TARGET: &str = "broker::node::node";
@@ -16,6 +17,7 @@ impl Node {
         }
         self.flusher.flush_due(now);
         self.write_snapshot(now);
+        self.run_tiering(now);
         if self.meta.place.is_some() && self.schedule.members.is_due(now) {
             self.space.first().measure();
             self.change_metadata_members();
@@ -26,7 +28,10 @@ impl Node {
         if self.schedule.slow.is_due(now) {
             self.space.first().measure();
             self.trim_metadata();
-            self.retention.trim(first);
+            if self.meta.place.is_none() && self.tiering.get().is_some() {
+                self.follow_starts();
+            }
+            self.trim_segments(first);
             self.removals.run(first);
             first.remove_leftover_rings(&self.context);
             self.rebuild_metadata();
@@ -68,6 +73,14 @@ impl Node {
         });
     }
 
+    /// Removes the segments that retention has decided on, and uploaded ones if the disk is nearly full.
+    pub(super) fn trim_segments(&self, dir: &LogDir) {
+        if self.space.at(dir).is_nearly_full() && self.retention.expire_uploaded(dir) {
+            self.removals.hurry(dir);
+        }
+        self.retention.trim(dir);
+    }
+
     /// Removes what has expired, whether it is time for that or not.
     pub fn run_retention(&self) {
         self.context.dirs.online().for_each(|dir| self.retention.run(dir));
@@ -83,10 +96,12 @@ impl Node {
     /// The node is about to stop: what would only hold that up ends.
     pub fn begin_end(&self) {
         self.scrubber.begin_end();
+        self.stop_tiering();
     }
 
     /// Stops in order: everything is synced and checkpointed, and the journal says so. The flusher's threads have ended.
     pub fn stop(&self) {
+        self.stop_tiering();
         self.idle.producers_follow_clock();
         while self.flusher.pass() {}
         let all = self.hosted.all();

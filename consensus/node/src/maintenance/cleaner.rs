@@ -373,6 +373,7 @@ impl Cleaner {
             })
             .collect();
         let stable_end = Visible::of(reader).stable.offset.min(partition.uncleaned_from());
+        let stable_end = stable_end.min(partition.cleanable_end());
         let newest = |place: usize| {
             let newest = segments[place].newest(reader.files())?;
             Ok(newest.map_or(-1, |(timestamp, _)| timestamp))

@@ -4,7 +4,7 @@
 //! journal is told the new starts and synced, once for all partitions of a request; then records below them are hidden.
 //! Their segments go with the next retention run.
 //!
-//! Among several replicas the group commits first where the log is to begin, so that the next leader knows it. Then each notes it
+//! Among several replicas, and in a tiered partition, the group commits first where the log is to begin, so that the next leader knows it. Then each notes it
 //! for itself, the leader before it answers.
 
 use std::sync::Arc;
@@ -67,7 +67,10 @@ impl Retention {
             let offset = planned?;
             synced.clone().map_err(DeleteRecordsError::Storage)?;
             let hidden = partition.with_replica(|replica| replica.with_log(|log| log.advance_start(offset)));
-            hidden.ok_or_else(|| out_of_service(partition))
+            let local_start = hidden.ok_or_else(|| out_of_service(partition))?;
+            Ok(partition
+                .remote_pointer()
+                .map_or(local_start, |_| partition.log_start_offset()))
         };
         planned.into_iter().zip(targets).map(hide).collect()
     }
@@ -83,23 +86,29 @@ impl Retention {
             if is_asked && !matches!(replica.role(), Role::Leader(_)) {
                 return Ok(Err(DeleteRecordsError::NotLeader));
             }
-            match replica.with_log(|log| log.plan_start(offset))? {
+            let is_local = match replica.with_log(|log| log.plan_start(offset))? {
                 Err(LogError::OutOfRange { .. }) if (0..=replica.reader().end_offset()).contains(&offset) => {
                     return Ok(Err(DeleteRecordsError::NotSynced));
                 }
                 Err(error) => return Ok(Err(error.into())),
-                Ok(false) => return Ok(Ok(offset)),
-                Ok(true) => {}
-            }
-            if replica.synced_end().is_none_or(|end| end.offset < offset) {
+                Ok(is_local) => is_local,
+            };
+            if is_local && replica.synced_end().is_none_or(|end| end.offset < offset) {
                 return Ok(Err(DeleteRecordsError::NotSynced));
             }
-            if is_asked && partition.has_company() && replica.wanted_start() < offset {
+            let needs_entry = match partition.committed_start().filter(|(_, pointer)| pointer.is_enabled) {
+                Some((start, _)) => start < offset,
+                None => is_local && partition.has_company() && replica.wanted_start() < offset,
+            };
+            if is_asked && needs_entry {
                 return Ok(Err(match replica.propose_start(offset) {
                     Ok(()) | Err(AppendError::NotReady) => DeleteRecordsError::NotSynced,
                     Err(AppendError::Replica(error)) => return Err(error),
                     Err(_) => DeleteRecordsError::NotLeader,
                 }));
+            }
+            if !is_local {
+                return Ok(Ok(offset));
             }
             // Under the replica's lock: the journal has a partition's starts in their order. The mark goes along, so that a
             // start finds no log that begins above what it knows to be committed.

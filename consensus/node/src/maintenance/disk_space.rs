@@ -60,6 +60,11 @@ impl DiskSpace {
         self.left.load(Ordering::Relaxed) <= 0
     }
 
+    /// Whether no more than twice the reserve is free.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.left.load(Ordering::Relaxed) <= self.reserve_bytes as i64
+    }
+
     /// Whether no more than the reserve's `part`th part is left.
     pub(crate) fn is_down_to(&self, part: u64) -> bool {
         self.left.load(Ordering::Relaxed) <= -((self.reserve_bytes - self.reserve_bytes / part) as i64)

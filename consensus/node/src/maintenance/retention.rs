@@ -1,4 +1,5 @@
-//! Retention: segments whose records have expired go, and those below a log start that was moved by request.
+//! Retention: segments whose records have expired go, and those below a log start that was moved by request. Of a tiered
+//! partition only those go that are uploaded or below the log start.
 //!
 //! Order: the controller [confirms](crate::base::metadata_lease) the settings; the segment that stays is synced, and its name; then the
 //! journal is told; then the old ones go.
@@ -8,10 +9,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use storage::journal::{GroupId, Record};
-use storage::log::LogConfig;
+use storage::log::{LocalRetention, LogConfig};
 
 use super::segment_changes::Segments;
 use crate::base::log;
+use crate::config::RemoteRules;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
@@ -37,7 +39,7 @@ pub(crate) struct Retention {
 struct Expiry {
     partition: Arc<Partition>,
     base: i64,
-    config: Arc<LogConfig>,
+    config: (Arc<LogConfig>, RemoteRules),
     decided_ms: u64,
 }
 
@@ -79,24 +81,54 @@ impl Retention {
         let now = self.segments.settled_wall_ms();
         self.take_confirmed();
         for partition in self.hosted.topics.load_full().partitions_in(dir) {
-            // Settings change under the replica's lock.
-            let decided = partition.with_replica(|replica| {
-                let base = replica.expired_before(now)?;
-                Ok(base.map(|base| (base, partition.settings().log.clone())))
-            });
-            if let Some((base, config)) = decided.flatten() {
-                self.flusher.sync_segments(partition);
-                let expiry = Expiry {
-                    partition: partition.clone(),
-                    base,
-                    config,
-                    decided_ms: self.context.clock.monotonic_ms(),
-                };
-                // Keep the earlier decision, or frequent checks would always be ahead of their confirmation.
-                self.unconfirmed.lock().entry(partition.id).or_insert(expiry);
-            }
+            self.decide(partition, now, |local| local);
         }
         self.trim(dir);
+    }
+
+    /// Expires the oldest uploaded segment of each tiered partition in a directory, whatever `local.retention.*` says. Returns whether
+    /// the directory has such partitions.
+    pub(crate) fn expire_uploaded(&self, dir: &LogDir) -> bool {
+        let mut has_tiered = false;
+        for partition in self.hosted.topics.load_full().partitions_in(dir) {
+            let rules = partition.remote_rules();
+            if partition.remote_pointer().is_none() || !rules.is_enabled || rules.is_table {
+                continue;
+            }
+            has_tiered = true;
+            let bytes_after_first = partition
+                .reader()
+                .segments()
+                .iter()
+                .skip(1)
+                .map(|it| it.size() as i64)
+                .sum();
+            self.decide(partition, self.segments.settled_wall_ms(), |local| LocalRetention {
+                bytes: bytes_after_first,
+                ..local
+            });
+        }
+        has_tiered
+    }
+
+    fn decide(&self, partition: &Arc<Partition>, now_ms: i64, limits: impl FnOnce(LocalRetention) -> LocalRetention) {
+        // Settings and the pointer change under the replica's lock.
+        let decided = partition.with_replica(|replica| {
+            let rules = partition.remote_rules();
+            let base = replica.expired_locally_before(now_ms, partition.local_retention(&rules).map(limits))?;
+            Ok(base.map(|base| (base, (partition.settings().log.clone(), rules))))
+        });
+        if let Some((base, config)) = decided.flatten() {
+            self.flusher.sync_segments(partition);
+            let expiry = Expiry {
+                partition: partition.clone(),
+                base,
+                config,
+                decided_ms: self.context.clock.monotonic_ms(),
+            };
+            // Keep the earlier decision, or frequent checks would always be ahead of their confirmation.
+            self.unconfirmed.lock().entry(partition.id).or_insert(expiry);
+        }
     }
 
     /// Schedules the confirmed decisions, and drops those whose settings turned out to have changed.
@@ -104,7 +136,7 @@ impl Retention {
         let is_confirmed = |_: &GroupId, it: &mut Expiry| self.context.lease.confirms(it.decided_ms);
         let confirmed: Vec<_> = self.unconfirmed.lock().extract_if(.., is_confirmed).collect();
         for (_, expiry) in confirmed {
-            if expiry.partition.settings().log == expiry.config {
+            if (expiry.partition.settings().log.clone(), expiry.partition.remote_rules()) == expiry.config {
                 self.trim_later(&expiry.partition, expiry.base);
             }
         }
@@ -194,7 +226,10 @@ impl Retention {
             return;
         };
         self.removals.remove_files(partition, aside);
-        log::info!(%partition, log_start_offset = base, "removing expired segments");
+        match partition.remote_pointer() {
+            Some(_) => log::info!(%partition, local_start_offset = base, "removing local segments of a tiered log"),
+            None => log::info!(%partition, log_start_offset = base, "removing expired segments"),
+        }
     }
 }
 

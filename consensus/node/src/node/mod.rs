@@ -3,11 +3,12 @@
 pub(crate) mod cluster;
 pub(crate) mod dirs;
 pub(crate) mod metadata_log;
+pub(crate) mod tiering;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::Guard;
 use consensus::{Append, AppendError};
@@ -67,6 +68,7 @@ pub struct Node {
     pub(crate) newly_elected: Arc<NewlyElected>,
     pub(crate) offline: OfflineReplicas,
     pub(crate) rebuilds: RebuildBackoff,
+    pub(crate) tiering: OnceLock<Arc<tiering::Tiering>>,
 }
 
 /// Its parts, for who works with one of them.

@@ -170,10 +170,18 @@ impl Metadata {
             // The same for settings that an earlier release would misread.
             self.keep_out_before(WITH_SECURITY, context)?;
         }
-        let is_view = |record: &Record| matches!(record, Record::Config(set) if set.name == "weir.view");
+        let needs_level_2 = |record: &Record| match record {
+            Record::Config(set) if set.name == "remote.storage.enable" => set
+                .value
+                .as_ref()
+                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
+            Record::Config(set) => set.name == "weir.view",
+            _ => false,
+        };
         let image = &appended.state.image;
-        if !has_level_2(image) && knows_kafka_4_4(image) && decision.records.iter().any(is_view) {
-            // A single broker gets level 2 with its first view, which an earlier release would let clients write to.
+        if !has_level_2(image) && knows_kafka_4_4(image) && decision.records.iter().any(needs_level_2) {
+            // A single broker gets level 2 with its first view, which an earlier release would let clients write to, or with its first
+            // tiered topic, of which that release would see only the local part.
             self.keep_out_before(WITH_LEVEL_2, context)?;
             decision.records.push(WEIR.at_max());
         }

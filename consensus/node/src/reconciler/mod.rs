@@ -25,12 +25,12 @@ use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
 use crate::base::log;
-use crate::config::{PartitionSettings, TopicSettings};
+use crate::config::{PartitionSettings, RemoteRules, TopicSettings};
 use crate::data_dir::{ClusterIdentity, WITH_LEVEL_2, WITH_SECURITY, WITH_TRANSACTIONS};
 use crate::maintenance::DiskSpaces;
 use crate::metadata::features::{WEIR_VERSION, has_level_2};
 use crate::metadata::image::{Image, Overrides, Partition as ImagePartition, ResourceType, Topic};
-use crate::metadata::topic_name::TRANSACTION_STATE_TOPIC;
+use crate::metadata::topic_name::{TRANSACTION_STATE_TOPIC, is_internal_topic};
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
@@ -470,6 +470,7 @@ impl Reconciler {
                 ..self.opening(topic, index, in_image, image, Some(&mut placer))
             };
             let (partition, was_read) = opening.run();
+            partition.set_remote_rules(self.remote_rules_of(&topic.name, &partition.settings(), image));
             is_verified &= was_read;
             if let Some(count) = before.map(|before| partition_count(before, topic)) {
                 partition.note_made(count);
@@ -597,6 +598,16 @@ impl Reconciler {
             .partition_settings(topic, overrides, &self.broker_overrides(image))
     }
 
+    fn remote_rules_of(&self, topic: &str, settings: &PartitionSettings, image: &Image) -> RemoteRules {
+        let overrides = image.overrides(ResourceType::Topic, topic);
+        match overrides.is_empty() || is_internal_topic(topic) {
+            true => RemoteRules::DISABLED,
+            false => self
+                .settings
+                .remote_rules(settings, overrides, &self.broker_overrides(image)),
+        }
+    }
+
     /// The broker-level overrides in force: this node's own over the cluster's default.
     pub(crate) fn broker_overrides(&self, image: &Image) -> Overrides {
         let mut overrides = image.overrides(ResourceType::Broker, "").clone();
@@ -620,7 +631,9 @@ impl Reconciler {
             }
             any = true;
             let settings = self.settings_of(&topic.name, after);
+            let remote_rules = self.remote_rules_of(&topic.name, &settings, after);
             for partition in topic.partitions.values() {
+                partition.set_remote_rules(remote_rules);
                 partition.set_settings(settings.clone());
                 self.flusher.push(partition, Urgency::Now);
             }

@@ -17,6 +17,8 @@ const LOG_TARGET: &str = "broker::node::upkeep::removals";
 const AGAIN_MS: u64 = 60_000;
 /// So long answers that are under way have the files of a partition that has moved. Its room is often what it was moved for.
 const LEFT_MS: u64 = 5_000;
+/// The same for removed segments on a disk that is nearly full.
+const HURRIED_MS: u64 = 500;
 
 /// What is to be removed, and when.
 pub(crate) struct Removals {
@@ -66,6 +68,15 @@ impl Removals {
         let due_ms = self.due_ms(partition);
         let files = partition.reader().files().clone();
         self.waiting.lock().files.push((due_ms, files, paths));
+    }
+
+    /// The files of a directory that are out of use go within moments: their space is needed.
+    pub(crate) fn hurry(&self, within: &LogDir) {
+        let due_ms = self.context.clock.monotonic_ms() + HURRIED_MS;
+        let files = &mut self.waiting.lock().files;
+        for (at_ms, ..) in files.iter_mut().filter(|(_, it, _)| it.dir.starts_with(&within.path)) {
+            *at_ms = due_ms.min(*at_ms);
+        }
     }
 
     /// Removes what is due in one of the node's directories.

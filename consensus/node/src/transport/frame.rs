@@ -130,6 +130,8 @@ pub(crate) enum OutboundFrame {
     Raft(GroupId, Outbound),
     /// See [`super::heartbeats`].
     Heartbeats(PeerMessage),
+    /// See [`super::remote_states`].
+    RemoteStates(PeerMessage),
     Leads(Vec<LeaderReport>),
     Alive(i64),
     Settled(GroupId, i32),
@@ -158,6 +160,10 @@ impl OutboundFrame {
             }
             OutboundFrame::Heartbeats(message) => {
                 put_group(&mut head, COALESCED);
+                message.encode(&mut head);
+            }
+            OutboundFrame::RemoteStates(message) => {
+                put_group(&mut head, super::remote_states::REMOTE_STATES);
                 message.encode(&mut head);
             }
             OutboundFrame::Leads(led) => led.iter().for_each(|led| put_led(&mut head, led)),
@@ -192,7 +198,7 @@ impl OutboundFrame {
 
     fn kind(&self) -> u8 {
         match self {
-            OutboundFrame::Raft(..) | OutboundFrame::Heartbeats(_) => RAFT,
+            OutboundFrame::Raft(..) | OutboundFrame::Heartbeats(_) | OutboundFrame::RemoteStates(_) => RAFT,
             OutboundFrame::Leads(_) => LEADS,
             OutboundFrame::Alive(_) => ALIVE,
             OutboundFrame::Settled(..) => SETTLED,

@@ -8,6 +8,7 @@ mod frame;
 pub(crate) mod heartbeats;
 mod leaders;
 mod outbox;
+pub(crate) mod remote_states;
 mod snapshot_manifest;
 mod stopping;
 

@@ -273,6 +273,7 @@ impl OpenNode {
             offline: OfflineReplicas::default(),
             rebuilds: RebuildBackoff::default(),
             moves: Default::default(),
+            tiering: OnceLock::new(),
             metadata_upkeep: Default::default(),
             meta,
             reconciler: Arc::new(reconciler),

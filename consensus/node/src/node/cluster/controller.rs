@@ -114,7 +114,7 @@ impl Node {
     }
 
     /// Has each log begin where its group has said.
-    fn follow_starts(&self) {
+    pub(crate) fn follow_starts(&self) {
         let topics = self.hosted.topics.load_full();
         let behind = topics
             .partitions()

@@ -12,6 +12,7 @@ use crate::metadata::quorum::Quorum;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::heartbeats::{self, COALESCED, Heartbeats};
+use crate::transport::remote_states::REMOTE_STATES;
 use crate::transport::{Frame, OutboundFrame, Outbox, Peers, STOPPING};
 
 /// Whether all leaderships of this node must be reported again.
@@ -88,6 +89,7 @@ impl Node {
     pub fn receive(&self, from: i32, frame: Frame) {
         match frame {
             Frame::Raft(COALESCED, message) => self.receive_heartbeats(from, &message),
+            Frame::Raft(REMOTE_STATES, message) => self.receive_remote_states(&message),
             Frame::Raft(group, mut message) => {
                 // Who speaks for another node is not heard.
                 if node_of(message.message.from) != Some(from) {
@@ -102,7 +104,10 @@ impl Node {
             }
             Frame::Leads(led) => self.peers.leaders().told(from, led),
             Frame::Stranded(stranded) => self.on_offline_report(from, stranded),
-            Frame::Full => self.peers.full_disks.told(from, self.context.clock.monotonic_ms()),
+            Frame::Full => {
+                self.peers.full_disks.told(from, self.context.clock.monotonic_ms());
+                self.send_remote_states(from);
+            }
             Frame::Lacking(group) => self.lacks(group, from),
             Frame::HandOver(_, STOPPING) => self.peers.stopping.announce(from, self.context.clock.monotonic_ms()),
             Frame::HandOver(group, to) => self.on_transfer_request(group, to),

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{Offer, Replica, node_of};
+use consensus::{Offer, RemoteState, Replica, node_of};
 use parking_lot::{Condvar, Mutex};
+use remote::Pointer;
 use storage::disk::{NoSpace, read_exact_at};
 use storage::journal::{CleanedSegment, GroupId};
 use storage::log::{Beginning, IncomingError, IncomingLog, LogError, Outline, install_dir};
@@ -100,7 +101,11 @@ impl Node {
     /// As the leader of a partition: what one that lacks files is to get first. `None`: not now.
     pub fn offer(&self, group: GroupId) -> Option<Offer> {
         let partition = self.partition_of(group)?;
-        partition.with_replica(Replica::offer).flatten()
+        let mut offer = partition.with_replica(Replica::offer).flatten()?;
+        if self.skips_uploaded_segments(&partition) {
+            drop_uploaded(&mut offer);
+        }
+        Some(offer)
     }
 
     /// A partition whose replica here lacks files, and the node that leads it, of those that the caller takes.
@@ -342,6 +347,29 @@ impl Node {
             state.lacking.insert((is_of_users, group), (leader, dir));
         }
     }
+}
+
+/// Removes the segments from an offer that its own pointer covers, except those that its producer snapshot needs.
+fn drop_uploaded(offer: &mut Offer) {
+    let pointer = RemoteState::of_membership(&offer.members).and_then(|it| Pointer::decode(&it.pointer));
+    let Some(from) = pointer
+        .filter(|it| it.is_enabled)
+        .map(|it| it.end().min(offer.producers_from))
+    else {
+        return;
+    };
+    offer.segments.retain(|(outline, _)| outline.end_offset > from);
+    let start = offer
+        .segments
+        .first()
+        .map_or(offer.end, |(outline, _)| outline.base_offset);
+    offer.start_offset = offer.start_offset.max(start);
+    let begun = offer.epochs.partition_point(|epoch| epoch.start <= offer.start_offset);
+    offer.epochs.drain(..begun.saturating_sub(1));
+    offer.epochs.retain_mut(|epoch| {
+        epoch.start = epoch.start.max(offer.start_offset);
+        epoch.start < offer.end
+    });
 }
 
 fn no_room(partition: &Partition) -> InstallError {

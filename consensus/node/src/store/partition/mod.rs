@@ -19,6 +19,7 @@ mod replication;
 mod serving_state;
 mod stall;
 mod table_transactions;
+mod tiers;
 mod topics;
 mod waiters;
 
@@ -35,7 +36,7 @@ use storage::producer_state::ProducerStates;
 use storage::record_batch::ProducedBatch;
 
 use crate::base::log;
-use crate::config::PartitionSettings;
+use crate::config::{PartitionSettings, RemoteRules};
 use crate::store::flush::{FlushCounters, FlushQueue};
 use crate::store::subscribers::{Follower, Slot};
 use crate::transport::Peers;
@@ -71,6 +72,7 @@ pub struct Partition {
     reader: Arc<LogReader>,
     leadership: Arc<Leadership>,
     settings: ArcSwap<PartitionSettings>,
+    remote_rules: Mutex<RemoteRules>,
     waiters: Mutex<Waiters>,
     /// Whether anybody waits for the watermark, to be seen without the lock.
     has_waiters: AtomicBool,
@@ -142,6 +144,7 @@ impl Partition {
             reader,
             leadership,
             settings: ArcSwap::new(settings),
+            remote_rules: Mutex::new(RemoteRules::DISABLED),
             waiters: Mutex::default(),
             has_waiters: AtomicBool::new(false),
             flush_queue,

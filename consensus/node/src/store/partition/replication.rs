@@ -403,9 +403,11 @@ impl Partition {
         self.lock_replica().hasten_election(place);
     }
 
-    /// The first offset that can be read: what the group has deleted is gone, though this replica may still have to note that.
+    /// The first offset that can be read from the local log: what the group has deleted is gone, though this replica may still have to
+    /// note that. Clients see [`Partition::log_start_offset`], which is lower if older records are in the remote store.
     pub fn start_offset(&self) -> i64 {
         let wanted = self.replication.wanted_start.load(Ordering::Acquire);
+        let wanted = self.committed_start().map_or(wanted, |(start, _)| start.max(wanted));
         self.reader()
             .start_offset()
             .max(wanted.min(self.reader().high_watermark().offset))

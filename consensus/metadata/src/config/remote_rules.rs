@@ -1,0 +1,105 @@
+//! What a topic's configuration says about tiered storage.
+
+use super::PartitionSettings;
+use crate::decide::says_table;
+use crate::image::Overrides;
+
+/// The value of `local.retention.*` that stands for the topic's `retention.*`.
+const SAME_AS_TOTAL: i64 = -2;
+
+/// The tiering settings of a partition, with every default resolved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RemoteRules {
+    /// `remote.storage.enable`.
+    pub is_enabled: bool,
+    /// `remote.log.copy.disable`.
+    pub is_copy_disabled: bool,
+    /// `remote.log.delete.on.disable`.
+    pub deletes_on_disable: bool,
+    /// A table keeps its whole log on every replica.
+    pub is_table: bool,
+    /// `local.retention.ms`; -1 is no limit.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`; -1 is no limit.
+    pub local_retention_bytes: i64,
+    /// `remote.copy.lag.ms`: a closed segment is uploaded at this age. -1 is no limit.
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`: it is also uploaded once so many bytes follow it. -1 is no limit.
+    pub copy_lag_bytes: i64,
+}
+
+impl RemoteRules {
+    /// The rules of a topic that is not tiered.
+    pub const DISABLED: Self = RemoteRules {
+        is_enabled: false,
+        is_copy_disabled: false,
+        deletes_on_disable: false,
+        is_table: false,
+        local_retention_ms: -1,
+        local_retention_bytes: -1,
+        copy_lag_ms: 0,
+        copy_lag_bytes: -1,
+    };
+
+    /// `inherited` returns the broker's default for a topic property.
+    pub fn resolve(
+        settings: &PartitionSettings,
+        overrides: &Overrides,
+        inherited: impl Fn(&str) -> Option<i64>,
+    ) -> Self {
+        let flag = |name| {
+            overrides
+                .get(name)
+                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+        };
+        let (is_enabled, is_table) = (flag("remote.storage.enable"), says_table(overrides));
+        let flags = RemoteRules {
+            is_enabled,
+            is_table,
+            is_copy_disabled: flag("remote.log.copy.disable"),
+            deletes_on_disable: flag("remote.log.delete.on.disable"),
+            ..Self::DISABLED
+        };
+        if !is_enabled {
+            return flags;
+        }
+        let number = |name| {
+            let own = overrides.get(name).and_then(|it| it.trim().parse().ok());
+            own.or_else(|| inherited(name))
+        };
+        let local = |name, total| match number(name).unwrap_or(SAME_AS_TOTAL) {
+            _ if is_table => -1,
+            // `retention.*` does not apply to a topic that is only compacted.
+            SAME_AS_TOTAL if !settings.log.delete => -1,
+            SAME_AS_TOTAL => total,
+            limit => limit,
+        };
+        let local_retention_ms = local("local.retention.ms", settings.log.retention_ms);
+        let local_retention_bytes = local("local.retention.bytes", settings.log.retention_bytes);
+        let lag = |name, default, local| match number(name).unwrap_or(default) {
+            -1 => local,
+            lag => lag,
+        };
+        RemoteRules {
+            local_retention_ms,
+            local_retention_bytes,
+            copy_lag_ms: lag("remote.copy.lag.ms", 0, local_retention_ms),
+            copy_lag_bytes: lag("remote.copy.lag.bytes", -1, local_retention_bytes),
+            ..flags
+        }
+    }
+
+    /// Whether uploaded segments are ever removed from the local disk because of their age or size.
+    pub fn limits_local_log(&self) -> bool {
+        self.local_retention_ms >= 0 || self.local_retention_bytes >= 0
+    }
+
+    /// Whether a closed segment of this age, which so many bytes follow, is to be uploaded.
+    pub fn is_upload_due(&self, age_ms: i64, bytes_after: u64) -> bool {
+        let (by_age, by_size) = (self.copy_lag_ms >= 0, self.copy_lag_bytes >= 0);
+        !(by_age || by_size)
+            || (by_age && age_ms.max(0) >= self.copy_lag_ms)
+            || (by_size && bytes_after >= self.copy_lag_bytes as u64)
+    }
+}

@@ -1,0 +1,97 @@
+//! The leader applies `retention.*` to a tiered log by committing a log start offset, as DeleteRecords does. The next manifest omits
+//! what lies below, and each replica removes its own segments.
+
+use remote::{Extent, Pointer, Retention};
+use storage::log::LogError;
+use storage::planted::Defect;
+
+use super::leader::Task;
+use super::{LOG_TARGET, TaskError};
+use crate::base::log;
+
+/// An idle log expires in at most about so many steps. Each leaves two entries in the journal until the next segment is removed.
+const IDLE_STEPS: i64 = 256;
+
+impl Task<'_> {
+    pub(super) async fn expire(&mut self) -> Result<(), TaskError> {
+        let Some(pointer) = self.partition.remote_pointer() else {
+            return Ok(());
+        };
+        // This replica may lack records that the store lacks too.
+        self.commit_start(self.partition.log_start_offset()).await?;
+        let config = self.partition.settings().log.clone();
+        let (now_ms, log_end) = (self.now_ms(), self.partition.reader().end_offset());
+        let step_ms = config.retention_ms.max(0) / IDLE_STEPS;
+        let is_too_soon = |(expired_ms, end)| end == log_end && now_ms < expired_ms + step_ms as u64;
+        if !config.delete || (config.retention_ms < 0 && config.retention_bytes < 0) {
+            return Ok(());
+        }
+        let retention = Retention {
+            oldest_ms: match config.retention_ms {
+                _ if self.leader.expired.is_some_and(is_too_soon) => i64::MIN,
+                ms if ms < 0 => i64::MIN,
+                ms => self.wall_ms().saturating_sub(ms),
+            },
+            max_bytes: u64::try_from(config.retention_bytes).unwrap_or(u64::MAX),
+        };
+        let (local, bytes) = self.not_uploaded(&pointer)?;
+        let expired = retention.expired_below(
+            self.node.remote_reader(),
+            (self.partition.id, &pointer),
+            (&local, bytes),
+        );
+        let Some(start) = expired.await?.filter(|start| *start > self.committed_start()) else {
+            return Ok(());
+        };
+        if self.confirm_rules().await && self.partition.settings().log == config {
+            self.commit_start(start).await?;
+            self.leader.expired = Some((now_ms, log_end));
+            log::info!(partition = %self.partition, log_start_offset = start, "expired records of a tiered log");
+        }
+        Ok(())
+    }
+
+    /// The committed local segments from the remote end on, and the bytes of the whole local log from there.
+    fn not_uploaded(&self, pointer: &Pointer) -> Result<(Vec<Extent>, u64), LogError> {
+        let (reader, from) = (self.partition.reader(), pointer.end());
+        let (segments, log_end, committed) = (reader.segments(), reader.end(), reader.committed());
+        let (mut extents, mut total) = (Vec::new(), 0);
+        for (place, segment) in segments.iter().enumerate() {
+            let start = segment.base_offset();
+            let end = segments
+                .get(place + 1)
+                .map_or(log_end.offset, |next| next.base_offset());
+            let bytes = match () {
+                () if start >= from || Defect::RemoteSizeCountedTwice.is_planted() => segment.size(),
+                () if end <= from => 0,
+                () => {
+                    let rest = reader.read_for_replica(from)?;
+                    let rest = rest.filter(|it| std::sync::Arc::ptr_eq(&it.file, segment.file()));
+                    rest.map_or(0, |it| segment.size().saturating_sub(it.position))
+                }
+            };
+            total += bytes;
+            if end > from.max(start) && end <= committed {
+                let newest = segment.newest(reader.files())?.map(|(timestamp, _)| timestamp);
+                extents.push(Extent {
+                    end,
+                    bytes,
+                    // Records without timestamps get the time of their upload.
+                    newest_ms: newest.filter(|it| *it >= 0).unwrap_or(i64::MAX),
+                    ..Extent::empty_at(start)
+                });
+            }
+        }
+        Ok((extents, total))
+    }
+
+    async fn commit_start(&self, offset: i64) -> Result<(), TaskError> {
+        if offset > self.committed_start() {
+            self.propose(|replica| replica.propose_start(offset)).await?;
+        }
+        while offset > self.committed_start() {
+            self.pause().await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,444 @@
+//! What the leader of a tiered partition does, one round at a time.
+//!
+//! Order of a round: check the store's owner, PUT the segments, PUT the manifest, propose the pointer in the same epoch, wait until it
+//! is committed. Only then may replicas remove local segments, and may what the round has dropped be deleted. A failed round is
+//! abandoned, and the next has a new counter.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use consensus::{AppendError, Replica};
+use parking_lot::Mutex;
+use remote::{Compaction, CompactionOptions, Garbage, Kind, Manifest, Pointer, Reader, RemoteError, Round, Writer};
+use storage::planted::Defect;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::status::Progress;
+use super::upload::Uploadable;
+use super::{LOG_TARGET, POLL_MS, TaskError, Tiering, epoch_of, owner_of};
+use crate::base::log;
+use crate::config::RemoteRules;
+use crate::node::Node;
+use crate::store::flush::Urgency;
+use crate::store::partition::Partition;
+
+/// If the deletes of more rounds are waiting, a sweep takes their place.
+const MAX_WAITING_DELETES: usize = 1_000;
+/// The store is claimed moments after the first topic is tiered. So long that is no failure.
+const CLAIM_MS: u64 = 10_000;
+
+/// The state of one leadership.
+pub(super) struct Leader {
+    pub(super) partition: Arc<Partition>,
+    pub(super) epoch: i32,
+    pub(super) progress: Arc<Mutex<Progress>>,
+    began_ms: u64,
+    counter: u64,
+    pub(super) is_reconciled: bool,
+    /// Garbage of committed rounds, and when readers have had time to finish with it.
+    deletes: VecDeque<(u64, Garbage)>,
+    pub(super) sweep_ms: u64,
+    /// A round has failed or was interrupted: its objects are garbage after the next one.
+    pub(super) has_orphans: bool,
+    compaction: Option<(Compaction, OwnedSemaphorePermit)>,
+    /// When retention last moved the log start offset, and the log's end then.
+    pub(super) expired: Option<(u64, i64)>,
+}
+
+/// A leader at work.
+pub(super) struct Task<'a> {
+    pub(super) node: &'a Node,
+    pub(super) tiering: &'a Tiering,
+    pub(super) leader: &'a mut Leader,
+    pub(super) partition: Arc<Partition>,
+    pub(super) rules: RemoteRules,
+}
+
+/// What the next round is for.
+enum Purpose {
+    Enable,
+    Disable,
+    Update(Pointer),
+}
+
+impl Leader {
+    pub(super) fn new(
+        tiering: &Tiering,
+        partition: Arc<Partition>,
+        epoch: i32,
+        progress: Arc<Mutex<Progress>>,
+    ) -> Self {
+        let now_ms = tiering.runtime.monotonic_ms();
+        Leader {
+            partition,
+            epoch,
+            progress,
+            began_ms: now_ms,
+            counter: 0,
+            is_reconciled: Defect::RemoteUncommittedManifestIgnored.is_planted(),
+            deletes: VecDeque::new(),
+            // At a random time, so that sweeps are spread, and happen even if leaders change more often.
+            sweep_ms: now_ms + tiering.runtime.random() % tiering.settings().sweep_interval_ms.max(1),
+            has_orphans: false,
+            compaction: None,
+            expired: None,
+        }
+    }
+
+    /// Does what is due. Returns whether more may be due at once.
+    pub(super) async fn run(&mut self, node: &Node, tiering: &Tiering) -> Result<bool, TaskError> {
+        let partition = self.partition.clone();
+        let mut task = Task {
+            node,
+            tiering,
+            rules: partition.remote_rules(),
+            partition,
+            leader: self,
+        };
+        // None of these holds up the others.
+        let expired = task.expire().await;
+        let has_more = task.next_round().await;
+        let deleted = task.delete_garbage().await;
+        if has_more.is_err() {
+            task.leader.compaction = None;
+        }
+        match (has_more?, expired.and(deleted)) {
+            (false, Err(error)) => Err(error),
+            (has_more, _) => Ok(has_more),
+        }
+    }
+}
+
+impl<'a> Task<'a> {
+    async fn next_round(&mut self) -> Result<bool, TaskError> {
+        let uploadable = self.uploadable()?;
+        let purpose = self.purpose(uploadable.is_some());
+        if purpose.is_none() && self.leader.is_reconciled {
+            return Ok(false);
+        }
+        let is_claimed = owner_of(&self.node.image())?.is_some_and(|(_, is_claimed)| is_claimed);
+        if !is_claimed && self.now_ms() < self.leader.began_ms + CLAIM_MS {
+            return Err(TaskError::Deposed);
+        }
+        let _round = self.tiering.rounds.acquire().await;
+        let reader = self.checked_store().await?;
+        if !self.leader.is_reconciled {
+            self.reconcile(reader).await?;
+            return Ok(true);
+        }
+        let (writer, topic) = (self.writer(reader), self.partition.topic.clone());
+        let empty = Manifest::empty(writer.new_id(Kind::Manifest, 0), &topic, self.partition.start_offset());
+        match purpose {
+            Some(Purpose::Update(pointer)) => self.update(reader, &writer, &pointer, uploadable).await,
+            Some(_) if !self.confirm_rules().await => Ok(false),
+            Some(Purpose::Enable) => {
+                self.commit(reader, empty, Garbage::default()).await?;
+                log::info!(partition = %self.partition, "tiered storage is enabled");
+                Ok(true)
+            }
+            _ => {
+                let manifest = Manifest {
+                    is_enabled: false,
+                    ..empty
+                };
+                (self.leader.has_orphans, self.leader.compaction) = (true, None);
+                self.commit(reader, manifest, Garbage::default()).await?;
+                log::info!(partition = %self.partition, "tiered storage is disabled; deleting the remote log");
+                Ok(false)
+            }
+        }
+    }
+
+    fn purpose(&mut self, has_uploadable: bool) -> Option<Purpose> {
+        let (rules, pointer) = (self.rules, self.partition.remote_pointer());
+        if pointer.is_none() || self.compaction_options().is_none() {
+            self.leader.compaction = None;
+        }
+        let Some(pointer) = pointer else {
+            return rules.is_enabled.then_some(Purpose::Enable);
+        };
+        // Without that consent, metadata that was rolled back to before the topic was tiered would delete its history.
+        if !rules.is_enabled && rules.deletes_on_disable {
+            return Some(Purpose::Disable);
+        }
+        let is_compaction_due = self.leader.compaction.is_some()
+            || (self.tiering.compaction.available_permits() > 0
+                && self.compaction_options().is_some_and(|it| it.is_due(&pointer)));
+        let is_due = has_uploadable || is_compaction_due || self.committed_start() > pointer.log_start;
+        is_due.then_some(Purpose::Update(pointer))
+    }
+
+    /// A round that drops what has expired, uploads, and then compacts.
+    async fn update(
+        &mut self,
+        reader: &Reader,
+        writer: &Writer,
+        pointer: &Pointer,
+        uploadable: Option<Uploadable>,
+    ) -> Result<bool, TaskError> {
+        let (id, log_start) = (writer.new_id(Kind::Manifest, 0), self.committed_start());
+        let mut garbage = Garbage::default();
+        let mut manifest = match reader.manifest(self.partition.id, pointer).await {
+            // DeleteRecords gets past a manifest that is lost.
+            Err(RemoteError::Missing(_) | RemoteError::Corrupt { .. }) if log_start >= pointer.end() => {
+                garbage.needs_sweep = true;
+                Manifest {
+                    has_uploaded: pointer.has_uploaded,
+                    ..Manifest::empty(id, &self.partition.topic, log_start)
+                }
+            }
+            committed => Manifest {
+                id,
+                ..Manifest::clone(&*committed?)
+            },
+        };
+        let had_orphans = std::mem::replace(&mut self.leader.has_orphans, true);
+        manifest.trim(writer, log_start, &mut garbage).await?;
+        let uploaded = match &uploadable {
+            Some(uploadable) => self.upload(writer, &mut manifest, uploadable).await,
+            None => Ok(()),
+        };
+        let is_behind = uploadable.is_some_and(|it| manifest.end < it.end);
+        let compacted = match is_behind || uploaded.is_err() {
+            true => Ok(false),
+            false => self.compact(writer, &mut manifest, &mut garbage).await,
+        };
+        let is_changed =
+            compacted == Ok(true) || (manifest.log_start, manifest.end) != (pointer.log_start, pointer.end());
+        let has_failed = uploaded.is_err() || compacted.is_err();
+        if is_changed || garbage.needs_sweep {
+            manifest.spill(writer).await?;
+            self.leader.has_orphans = had_orphans;
+            self.commit(reader, manifest, garbage).await?;
+            self.leader.has_orphans = has_failed;
+        } else {
+            self.leader.has_orphans = had_orphans || has_failed;
+        }
+        uploaded?;
+        Ok(compacted? || is_behind || self.leader.compaction.is_some())
+    }
+
+    fn compaction_options(&self) -> Option<CompactionOptions> {
+        let settings = self.partition.settings();
+        (settings.log.compact && self.rules.is_enabled).then(|| CompactionOptions {
+            config: settings.log.compaction,
+            now_ms: self.wall_ms(),
+            map_bytes: self.tiering.settings().compaction_map_bytes,
+            max_decompressed: settings.rules.max_decompressed_bytes,
+        })
+    }
+
+    /// Continues or begins a pass. Returns whether that changed the manifest.
+    async fn compact(
+        &mut self,
+        writer: &Writer,
+        manifest: &mut Manifest,
+        garbage: &mut Garbage,
+    ) -> Result<bool, RemoteError> {
+        let Some(options) = self.compaction_options() else {
+            return Ok(false);
+        };
+        let mut running = self.leader.compaction.take();
+        running.take_if(|(pass, _)| pass.options().config != options.config);
+        if running.is_none()
+            && options.is_due(&manifest.pointer())
+            && let Ok(permit) = self.tiering.compaction.clone().try_acquire_owned()
+            && self.confirm_rules().await
+        {
+            running = Compaction::begin(writer, manifest, options)
+                .await?
+                .map(|pass| (pass, permit));
+        }
+        let Some((pass, _)) = &mut running else {
+            return Ok(false);
+        };
+        let is_changed = pass.step(writer, manifest, garbage).await?;
+        self.leader.compaction = running.filter(|(pass, _)| !pass.is_done());
+        Ok(is_changed)
+    }
+
+    /// Writes a manifest whose objects are in the store, and commits its pointer.
+    pub(super) async fn commit(
+        &mut self,
+        reader: &Reader,
+        manifest: Manifest,
+        mut garbage: Garbage,
+    ) -> Result<(), TaskError> {
+        let (group, pointer) = (self.partition.id, manifest.pointer());
+        garbage.needs_sweep |= std::mem::replace(&mut self.leader.has_orphans, true);
+        garbage
+            .objects
+            .extend(self.partition.last_pointer().map(|it| it.manifest));
+        self.check_leading()?;
+        reader.bucket().put_manifest(group, &manifest).await?;
+        reader.remember(group, Arc::new(manifest));
+        if Defect::RemoteDeleteBeforeCommit.is_planted() {
+            garbage.delete(reader.bucket(), group).await?;
+        }
+        let (epoch, bytes) = (self.leader.epoch, pointer.encode());
+        self.propose(|replica| replica.propose_pointer(epoch, &bytes)).await?;
+        if let Some(mut state) = self.partition.remote_state()
+            && Defect::RemoteRemovalByUncommittedPointer.is_planted()
+        {
+            state.pointer = bytes.into();
+            self.partition.learn_remote_state(state);
+        }
+        // No timeout: while this node leads, the pointer may still be committed, and the next round must build on it.
+        let give_up_ms = self.now_ms() + 500;
+        while self
+            .partition
+            .last_pointer()
+            .is_none_or(|it| it.manifest != pointer.manifest)
+        {
+            self.pause().await?;
+            if Defect::RemoteProposalTimesOut.is_planted() && self.now_ms() > give_up_ms {
+                return Err(TaskError::Deposed);
+            }
+        }
+        self.leader.has_orphans = false;
+        self.leader.progress.lock().note_uploaded(pointer.end(), self.now_ms());
+        self.delete_later(garbage);
+        Ok(())
+    }
+
+    fn delete_later(&mut self, mut garbage: Garbage) {
+        let due_ms = self.deletion_due_ms();
+        let leader = &mut *self.leader;
+        if leader.deletes.len() >= MAX_WAITING_DELETES {
+            leader.deletes.pop_front();
+            garbage.needs_sweep = true;
+        }
+        leader.deletes.push_back((due_ms, garbage));
+    }
+
+    /// When readers have had time to finish with objects that are dropped now.
+    pub(super) fn deletion_due_ms(&self) -> u64 {
+        let delay_ms = self.partition.settings().log.file_delete_delay_ms;
+        self.now_ms().saturating_add(delay_ms.max(0) as u64)
+    }
+
+    async fn delete_garbage(&mut self) -> Result<(), TaskError> {
+        let (now_ms, group) = (self.now_ms(), self.partition.id);
+        let due = self
+            .leader
+            .deletes
+            .iter()
+            .take_while(|(due_ms, _)| *due_ms <= now_ms)
+            .count();
+        let pointer = self.partition.last_pointer().filter(|_| self.leader.is_reconciled);
+        let Some(pointer) = pointer.filter(|_| due > 0 || now_ms >= self.leader.sweep_ms) else {
+            return Ok(());
+        };
+        let _round = self.tiering.rounds.acquire().await;
+        let reader = self.checked_store().await?;
+        if due > 0 {
+            let mut garbage = Garbage::default();
+            self.leader.deletes.drain(..due).for_each(|(_, it)| garbage.add(it));
+            if garbage.needs_sweep {
+                self.leader.sweep_ms = now_ms;
+            } else if let Err(error) = garbage.delete(reader.bucket(), group).await {
+                self.leader.sweep_ms = now_ms;
+                return Err(error.into());
+            }
+        }
+        if now_ms >= self.leader.sweep_ms {
+            let _only_sweep = self.tiering.sweep.acquire().await;
+            // Not from the cache: a sweep is also what notices that the manifest is lost.
+            let manifest = reader.bucket().get_manifest(group, pointer.manifest).await?;
+            let mut garbage = Garbage::find(reader.bucket(), group, &manifest).await?;
+            let waiting = self.leader.deletes.iter().flat_map(|(_, it)| &it.objects);
+            let waiting: std::collections::BTreeSet<_> = waiting.collect();
+            garbage.objects.retain(|id| !waiting.contains(id));
+            garbage.delete(reader.bucket(), group).await?;
+            self.leader.sweep_ms = match pointer.is_enabled {
+                true => now_ms + self.tiering.settings().sweep_interval_ms,
+                false => u64::MAX,
+            };
+        }
+        Ok(())
+    }
+
+    /// The store, if it is this cluster's and may be written.
+    async fn checked_store(&self) -> Result<&'a Reader, TaskError> {
+        self.check_leading()?;
+        let (owner, reader) = (self.node.remote_owner()?, self.node.remote_reader()?);
+        self.tiering.check_encryption(&owner)?;
+        if !Defect::RemoteOwnerUnchecked.is_planted() {
+            owner.check(reader.bucket().get_owner().await?.as_ref())?;
+        }
+        Ok(reader)
+    }
+
+    /// Begins a round.
+    pub(super) fn writer(&mut self, reader: &Reader) -> Writer {
+        self.leader.counter += 1;
+        let settings = self.tiering.settings();
+        Writer {
+            bucket: reader.bucket().clone(),
+            group: self.partition.id,
+            round: Round {
+                epoch: self.leader.epoch,
+                counter: self.leader.counter,
+            },
+            runtime: self.tiering.runtime.clone(),
+            slots: self.tiering.slots.clone(),
+            segment_bytes: settings.segment_bytes,
+            block_bytes: settings.block_bytes,
+            page_segments: settings.page_segments,
+        }
+    }
+
+    /// Proposes an entry, as soon as the replica takes one.
+    pub(super) async fn propose(
+        &self,
+        propose: impl Fn(&mut Replica) -> Result<(), AppendError>,
+    ) -> Result<(), TaskError> {
+        loop {
+            // Under the replica's lock, so that nothing is appended after a clean shutdown has flushed it.
+            let proposed = self
+                .partition
+                .with_replica(|replica| Ok(!self.tiering.is_stopping() && propose(replica).is_ok()));
+            if proposed.ok_or(TaskError::Deposed)? {
+                self.node.flusher.push(&self.partition, Urgency::Now);
+                return Ok(());
+            }
+            self.pause().await?;
+        }
+    }
+
+    /// Whether the controller confirms that the settings by which this task decides are still the topic's.
+    pub(super) async fn confirm_rules(&self) -> bool {
+        let log = self.partition.settings().log.clone();
+        Defect::RemoteDisabledOnUnconfirmedSettings.is_planted()
+            || (self.tiering.confirm_metadata(self.node).await
+                && self.partition.remote_rules() == self.rules
+                && self.partition.settings().log == log)
+    }
+
+    pub(super) async fn pause(&self) -> Result<(), TaskError> {
+        self.tiering.runtime.sleep(POLL_MS).await;
+        self.check_leading()
+    }
+
+    pub(super) fn check_leading(&self) -> Result<(), TaskError> {
+        let is_leading =
+            epoch_of(&self.partition) == Some(self.leader.epoch) || Defect::RemotePointerInLaterEpoch.is_planted();
+        match is_leading && !self.partition.is_closed() && !self.tiering.is_stopping() {
+            true => Ok(()),
+            false => Err(TaskError::Deposed),
+        }
+    }
+
+    pub(super) fn committed_start(&self) -> i64 {
+        self.partition.committed_start().map_or(0, |(start, _)| start)
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.tiering.runtime.monotonic_ms()
+    }
+
+    /// The time by which records expire and are compacted.
+    pub(super) fn wall_ms(&self) -> i64 {
+        self.node.cleaner.settled_wall_ms()
+    }
+}

@@ -1,0 +1,189 @@
+//! The controller claims the store for the cluster, and keeps checking that it is still the same store.
+//!
+//! Order: the metadata has the owner; the store has it; the metadata says so. Leaders use the store only after that, and from then on a
+//! store without an owner is a wrong one.
+
+use std::sync::Arc;
+
+use remote::{Lane, Owner, RemoteError};
+use uuid::Uuid;
+
+use super::purge::Purges;
+use super::{LOG_TARGET, POLL_MS, TaskError, Tiering};
+use crate::base::log;
+use crate::metadata::Decision;
+use crate::metadata::image::{Image, ResourceType};
+use crate::metadata::record::Record;
+use crate::node::Node;
+
+const SECTION: &str = "remote";
+const OWNER: &str = "owner";
+const CLAIMED: &str = "claimed";
+/// The owner is read this often, so that health shows a lost store even if all partitions are idle.
+const PROBE_MS: u64 = 60_000;
+
+/// The controller's work on the store.
+#[derive(Default)]
+pub(super) struct Controller {
+    is_running: bool,
+    due_ms: u64,
+    failures: u32,
+    /// The metadata offset at which no topic was tiered.
+    untiered_at: Option<i64>,
+    pub(super) error: Option<String>,
+    pub(super) purges: Purges,
+}
+
+/// The store's owner according to the metadata, and whether the store is known to have had it.
+pub fn owner_of(image: &Image) -> Result<Option<(Owner, bool)>, RemoteError> {
+    let owner = image.state(SECTION, OWNER).map(Owner::decode).transpose()?;
+    Ok(owner.map(|owner| (owner, image.state(SECTION, CLAIMED).is_some())))
+}
+
+/// The records after which [`owner_of`] returns this.
+pub fn owner_records(owner: &Owner, is_claimed: bool) -> Vec<Record> {
+    let claimed = is_claimed.then(|| Record::state(SECTION, CLAIMED, Some("true")));
+    [Record::state(SECTION, OWNER, Some(&owner.encode()))]
+        .into_iter()
+        .chain(claimed)
+        .collect()
+}
+
+fn has_tiered_topic(image: &Image) -> bool {
+    image.topics().any(|topic| {
+        let enabled = image
+            .overrides(ResourceType::Topic, &topic.name)
+            .get("remote.storage.enable");
+        enabled.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    })
+}
+
+impl Tiering {
+    pub(super) fn run_controller(self: &Arc<Self>, node: &Arc<Node>, now_ms: u64) {
+        let (image, mut controller) = (node.image(), self.controller.lock());
+        if controller.is_running {
+            return;
+        }
+        if !node.is_controller() {
+            *controller = Controller::default();
+            return;
+        }
+        if image.state(SECTION, OWNER).is_none() {
+            if controller.untiered_at == Some(image.offset()) || !has_tiered_topic(&image) {
+                controller.untiered_at = Some(image.offset());
+                return;
+            }
+        } else if controller.failures == 0 && controller.purges.is_due(node, now_ms) {
+            controller.due_ms = now_ms;
+        }
+        if now_ms >= controller.due_ms {
+            controller.is_running = true;
+            self.runtime
+                .spawn(Lane::Background, Box::pin(self.clone().control(node.clone())));
+        }
+    }
+
+    async fn control(self: Arc<Self>, node: Arc<Node>) {
+        let outcome = match self.claim(&node).await {
+            Ok(()) => self.purge_deleted_topics(&node).await,
+            failed => failed,
+        };
+        let mut controller = self.controller.lock();
+        let pause_ms = match &outcome {
+            Ok(()) => PROBE_MS,
+            Err(_) => self.backoff_ms(controller.failures),
+        };
+        controller.failures = if outcome.is_ok() { 0 } else { controller.failures + 1 };
+        (controller.is_running, controller.due_ms) = (false, self.runtime.monotonic_ms() + pause_ms);
+        let error = outcome.err().filter(|error| !matches!(error, TaskError::Deposed));
+        controller.error = error.map(|error| error.to_string());
+        if let Some(error) = &controller.error
+            && let Some(repeated) = node.may_say("the remote store", error)
+        {
+            log::error!(error, repeated, "cannot use the remote store; will retry");
+        }
+    }
+
+    async fn claim(&self, node: &Node) -> Result<(), TaskError> {
+        let known = owner_of(&node.image())?;
+        let is_claimed = known.as_ref().is_some_and(|(_, is_claimed)| *is_claimed);
+        let owner = self.wanted_owner(node, known.clone())?;
+        if known.as_ref().is_none_or(|(known, _)| *known != owner) {
+            self.record(node, &known, owner_records(&owner, is_claimed)).await?;
+        }
+        let found = self.bucket.get_owner().await?;
+        if is_claimed || found.is_some() {
+            owner.check(found.as_ref())?;
+        }
+        if found.as_ref() != Some(&owner) {
+            self.bucket.put_owner(&owner).await?;
+        }
+        if !is_claimed {
+            self.record(node, &Some((owner.clone(), false)), owner_records(&owner, true))
+                .await?;
+            log::info!(store_id = %owner.store_id, is_encrypted = owner.sealed_key.is_some(), "claimed the remote store");
+        }
+        Ok(self.check_encryption(&owner)?)
+    }
+
+    /// The owner with this node's keys. Until the store is claimed nothing depends on its data key.
+    fn wanted_owner(&self, node: &Node, known: Option<(Owner, bool)>) -> Result<Owner, RemoteError> {
+        let (mut owner, is_claimed) = known.unwrap_or_else(|| {
+            let owner = Owner {
+                store_id: Uuid::from_u64_pair(self.runtime.random(), self.runtime.random()),
+                cluster_id: node.meta.cluster_id.clone(),
+                sealed_key: None,
+            };
+            (owner, false)
+        });
+        match (&self.keys, &owner.sealed_key) {
+            (Some(keys), Some(sealed)) => match keys.rotated(sealed) {
+                Ok(rotated) => owner.sealed_key = rotated.or(owner.sealed_key),
+                Err(error) if is_claimed => return Err(error),
+                Err(_) => owner.sealed_key = Some(keys.new_data_key()?),
+            },
+            (keys, _) if !is_claimed => owner.sealed_key = keys.as_ref().map(|it| it.new_data_key()).transpose()?,
+            _ => {}
+        }
+        Ok(owner)
+    }
+
+    /// An error if objects would be written in plain text although this node has a key, or the other way round.
+    pub(super) fn check_encryption(&self, owner: &Owner) -> Result<(), RemoteError> {
+        match (&self.keys, &owner.sealed_key) {
+            (Some(_), None) => Err(RemoteError::Misconfigured(
+                "a remote key is set, but the remote store was begun without encryption, which cannot be added later: unset \
+                 weir.remote.key.file and weir.remote.key.command"
+                    .to_owned(),
+            )),
+            (None, Some(_)) => owner.cipher(None).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Commits records, unless the metadata's owner is no longer `expected`.
+    async fn record(
+        &self,
+        node: &Node,
+        expected: &Option<(Owner, bool)>,
+        records: Vec<Record>,
+    ) -> Result<(), TaskError> {
+        let epoch = node.hosted.metadata().established_epoch();
+        let is_leading =
+            || !self.is_stopping() && epoch.is_some() && node.hosted.metadata().established_epoch() == epoch;
+        let decide = |image: &Image| {
+            let is_expected = is_leading() && owner_of(image).is_ok_and(|it| it == *expected);
+            let records = if is_expected { records } else { Vec::new() };
+            Decision { records, response: () }
+        };
+        let end = match node.propose(decide) {
+            Ok(proposal) => proposal.end.ok_or(TaskError::Deposed)?,
+            Err(error) if is_leading() => return Err(RemoteError::Misconfigured(error.to_string()).into()),
+            Err(_) => return Err(TaskError::Deposed),
+        };
+        while is_leading() && node.image().offset() + 1 < end.offset {
+            self.runtime.sleep(POLL_MS).await;
+        }
+        is_leading().then_some(()).ok_or(TaskError::Deposed)
+    }
+}

@@ -1,0 +1,75 @@
+//! The controller deletes the objects of deleted topics.
+//!
+//! Invariant: only topic ids that the metadata records as deleted are purged. An unknown id is reported: it may be another cluster's,
+//! or the metadata may have been rolled back.
+
+use remote::topic_prefix;
+use storage::planted::Defect;
+use uuid::Uuid;
+
+use super::{LOG_TARGET, TaskError, Tiering};
+use crate::base::log;
+use crate::node::Node;
+
+/// After a deletion the store is listed once more after this long, for uploads that were in flight.
+const SECOND_LOOK_MS: u64 = 300_000;
+/// Unknown ids that are reported.
+const MAX_UNKNOWN: usize = 100;
+
+/// When the root of the store is listed next.
+#[derive(Default)]
+pub(super) struct Purges {
+    /// How many topics had been deleted at the last listing.
+    deletions: Option<u64>,
+    due_ms: u64,
+    /// The directories in the store that are of no topic that the metadata knows.
+    pub(super) unknown: Vec<Uuid>,
+}
+
+impl Purges {
+    pub(super) fn is_due(&self, node: &Node, now_ms: u64) -> bool {
+        now_ms >= self.due_ms || self.deletions != Some(node.metadata.replayed().history.deletions())
+    }
+}
+
+impl Tiering {
+    pub(super) async fn purge_deleted_topics(&self, node: &Node) -> Result<(), TaskError> {
+        let now_ms = self.runtime.monotonic_ms();
+        if !self.controller.lock().purges.is_due(node, now_ms) {
+            return Ok(());
+        }
+        let (state, mut unknown) = (node.metadata.replayed(), Vec::new());
+        let deleted: std::collections::BTreeSet<_> = state.history.deleted_after(0).collect();
+        for name in self.bucket.list_root().await? {
+            let Some(id) = Uuid::try_parse(&name).ok().filter(|id| topic_prefix(*id) == name) else {
+                continue;
+            };
+            let is_unknown = !node.is_deleted(id) && node.image().topic_by_id(id).is_none();
+            if deleted.contains(&id) || (is_unknown && Defect::RemoteUnknownTopicSwept.is_planted()) {
+                let _only_sweep = self.sweep.acquire().await;
+                let names: Vec<_> = self.bucket.list(&name).await?.into_iter().map(|it| it.name).collect();
+                self.bucket.delete(&names).await?;
+                log::info!(
+                    topic_id = name,
+                    objects = names.len(),
+                    "deleted the remote log of a deleted topic"
+                );
+            } else if is_unknown && unknown.len() < MAX_UNKNOWN {
+                unknown.push(id);
+            }
+        }
+        let (purges, deletions) = (&mut self.controller.lock().purges, Some(state.history.deletions()));
+        let interval_ms = self.settings().sweep_interval_ms;
+        let pause_ms = if purges.deletions == deletions {
+            interval_ms
+        } else {
+            interval_ms.min(SECOND_LOOK_MS)
+        };
+        *purges = Purges {
+            deletions,
+            due_ms: now_ms + pause_ms,
+            unknown,
+        };
+        Ok(())
+    }
+}

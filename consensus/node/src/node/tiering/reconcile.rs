@@ -1,0 +1,93 @@
+//! Before its first round a leader compares the store with its pointer.
+//!
+//! A newer manifest was written by an earlier leader. It may have been committed by a history that this replica lacks, and then the
+//! pointer may name deleted objects. It holds only committed records, so if this log has its last batch, the leader commits a copy of
+//! it. Otherwise the store is ahead, and nothing may be uploaded or deleted.
+
+use remote::{Garbage, Kind, Manifest, Pointer, Reader};
+use storage::record_batch::BatchHeader;
+
+use super::leader::Task;
+use super::{LOG_TARGET, TaskError};
+use crate::base::log;
+
+impl Task<'_> {
+    pub(super) async fn reconcile(&mut self, reader: &Reader) -> Result<(), TaskError> {
+        let (group, pointer) = (self.partition.id, self.partition.last_pointer());
+        let listed = reader.bucket().list_manifests(group).await?;
+        // A deposed leader would find its successor's manifests.
+        self.check_leading()?;
+        let own = pointer.map(|it| it.manifest);
+        let newest = listed
+            .iter()
+            .rfind(|id| own.is_none_or(|own| id.round >= own.round && **id != own));
+        match (newest, pointer) {
+            (Some(newest), _) if newest.round.epoch >= self.leader.epoch => {
+                let (found, epoch) = (newest.round.epoch, self.leader.epoch);
+                return self
+                    .diverged(format!(
+                        "it was written in leader epoch {found}, and this is epoch {epoch}"
+                    ))
+                    .await;
+            }
+            (Some(newest), _) => {
+                let manifest = reader.bucket().get_manifest(group, *newest).await?;
+                if let Some(reason) = self.mismatch(&manifest)? {
+                    return self.diverged(reason).await;
+                }
+                log::info!(partition = %self.partition, remote_end = manifest.end, "adopting a manifest of an earlier leader");
+                let id = self.writer(reader).new_id(Kind::Manifest, 0);
+                self.leader.has_orphans = true;
+                self.commit(reader, Manifest { id, ..manifest }, Garbage::default())
+                    .await?;
+            }
+            (None, Some(pointer)) if pointer.end() > self.partition.reader().committed() => {
+                return self
+                    .diverged(format!("it ends at offset {}, after the local log", pointer.end()))
+                    .await;
+            }
+            (None, Some(pointer)) if !listed.contains(&pointer.manifest) && self.needs_segments(&pointer) => {
+                return self.diverged("its manifest is missing".to_owned()).await;
+            }
+            // The previous leader has not finished its deletes.
+            (None, _) if listed.len() > 1 => self.leader.sweep_ms = self.leader.sweep_ms.min(self.deletion_due_ms()),
+            (None, _) => {}
+        }
+        self.leader.is_reconciled = true;
+        Ok(())
+    }
+
+    /// DeleteRecords, and disabling, get past a manifest that is lost.
+    fn needs_segments(&self, pointer: &Pointer) -> bool {
+        self.committed_start() < pointer.end() && (self.rules.is_enabled || !self.rules.deletes_on_disable)
+    }
+
+    /// Why the manifest is not of this log.
+    fn mismatch(&self, manifest: &Manifest) -> Result<Option<String>, TaskError> {
+        let (reader, last) = (self.partition.reader(), manifest.end - 1);
+        if manifest.end > reader.committed() {
+            return Ok(Some(format!("it ends at offset {}, after the local log", manifest.end)));
+        }
+        if last < reader.start_offset() || manifest.last_batch.epoch < 0 {
+            return Ok(None);
+        }
+        let mut is_same = reader.epoch_of(last) == Some(manifest.last_batch.epoch);
+        if let Some(crc) = manifest.last_batch.crc
+            && let Some(batch) = reader.read_for_replica(last)?
+        {
+            let bytes = batch.read();
+            let bytes =
+                bytes.map_err(|error| storage::log::LogError::plain_io("read", reader.files().dir.clone(), error))?;
+            is_same &= BatchHeader::parse(&bytes).is_ok_and(|it| (it.last_offset(), it.crc) == (last, crc));
+        }
+        Ok((!is_same).then(|| format!("it has another batch at offset {last}")))
+    }
+
+    /// That is an error only if a majority still follows this leader.
+    async fn diverged(&self, reason: String) -> Result<(), TaskError> {
+        match self.partition.confirm_lead_in(self.leader.epoch).await {
+            Ok(()) => Err(TaskError::Diverged(reason)),
+            Err(_) => Err(TaskError::Deposed),
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! Chooses the local records to upload, and makes remote segments of them.
+//!
+//! Invariant: only records below the last stable offset are uploaded, and only after this replica has synced the markers that made
+//! them stable. With `write.caching`, a power cut can take what is merely committed.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use remote::{LastBatch, Manifest, OpenTransaction, Segment, SegmentBuilder, Upload, Writer};
+use storage::leader_epochs::LeaderEpochs;
+use storage::log::{LogError, LogReader, Segment as LocalSegment};
+use storage::planted::Defect;
+
+use super::TaskError;
+use super::leader::Task;
+
+/// A round begins no further segment after this long, so that a slow link commits its progress.
+const ROUND_MS: u64 = 60_000;
+
+/// Local records that are due for upload.
+pub(super) struct Uploadable {
+    /// The offset after them.
+    pub(super) end: i64,
+    /// The high watermark at which they were stable.
+    committed: i64,
+    /// They must be uploaded in one round.
+    is_indivisible: bool,
+    segments: Arc<Vec<Arc<LocalSegment>>>,
+}
+
+/// What a manifest says about its end.
+#[derive(Clone)]
+struct End {
+    offset: i64,
+    last_batch: LastBatch,
+    epochs: LeaderEpochs,
+    open_transactions: Vec<OpenTransaction>,
+}
+
+impl Task<'_> {
+    /// What is due for upload, which is also noted as the partition's lag.
+    pub(super) fn uploadable(&self) -> Result<Option<Uploadable>, TaskError> {
+        let (reader, pointer) = (self.partition.reader(), self.partition.remote_pointer());
+        let from = self.partition.start_offset().max(pointer.map_or(0, |it| it.end()));
+        // In this order: the segments must have the markers of all that is stable.
+        let (marks, segments) = (reader.watermarks(), reader.segments());
+        let stable = match () {
+            () if Defect::RemoteUploadAboveWatermark.is_planted() => reader.end_offset(),
+            () if Defect::RemoteUploadOfOpenTransaction.is_planted() => marks.committed.offset,
+            () => marks.stable.offset,
+        };
+        let end = match self.rules.is_enabled && !self.rules.is_copy_disabled {
+            true => self.due_end(&segments, from, stable)?,
+            false => from,
+        };
+        self.leader.progress.lock().note_due(from..end, self.now_ms());
+        // Replicas have compacted differently until now. Parts from two of them could keep a value and lack its tombstone.
+        let is_indivisible = self.partition.settings().log.compact
+            && pointer.is_some_and(|it| !it.has_uploaded)
+            && !Defect::RemoteFirstUploadPartial.is_planted();
+        Ok((end > from).then(|| Uploadable {
+            end: if is_indivisible { stable } else { end },
+            committed: marks.committed.offset,
+            is_indivisible,
+            segments,
+        }))
+    }
+
+    /// The end of the closed segments that are due. An idle active segment counts as closed, and is not rolled for that.
+    fn due_end(&self, segments: &[Arc<LocalSegment>], from: i64, stable: i64) -> Result<i64, TaskError> {
+        let (reader, now_ms) = (self.partition.reader(), self.wall_ms());
+        let (mut end, mut bytes_after) = (from, segments.iter().map(|it| it.size()).sum::<u64>());
+        for (place, segment) in segments.iter().enumerate() {
+            bytes_after = bytes_after.saturating_sub(segment.size());
+            let next = segments.get(place + 1).map(|next| next.base_offset());
+            let segment_end = next.unwrap_or(stable);
+            if segment_end <= end {
+                continue;
+            }
+            let newest_ms = segment.newest(reader.files())?.map_or(-1, |(timestamp, _)| timestamp);
+            let is_due = segment_end <= stable
+                && self.rules.is_upload_due(now_ms.saturating_sub(newest_ms), bytes_after)
+                && (next.is_some() || (segment.base_offset() < stable && self.is_active_overdue(now_ms)?));
+            if !is_due {
+                break;
+            }
+            end = segment_end;
+        }
+        Ok(end)
+    }
+
+    fn is_active_overdue(&self, now_ms: i64) -> Result<bool, TaskError> {
+        let max_idle_ms = self.rules.local_retention_ms;
+        let is_overdue = self
+            .partition
+            .with_replica(|replica| replica.with_log(|log| log.is_active_segment_overdue(now_ms, max_idle_ms)));
+        Ok(is_overdue.ok_or(TaskError::Deposed)?? || self.rules.local_retention_bytes == 0)
+    }
+
+    /// Uploads segments in parallel, and adds them to the manifest. After an error it has those up to the first that failed.
+    pub(super) async fn upload(
+        &self,
+        writer: &Writer,
+        manifest: &mut Manifest,
+        due: &Uploadable,
+    ) -> Result<(), TaskError> {
+        self.await_durable(due.committed).await?;
+        let mut started = Vec::new();
+        let mut outcome = self.start_uploads(writer, manifest, due, &mut started).await;
+        let mut uploaded = Vec::new();
+        for (segment, end, upload) in started {
+            if !Defect::RemoteManifestBeforeSegments.is_planted()
+                && let Err(error) = upload.finish().await
+                && !Defect::RemoteFailedPutCounts.is_planted()
+            {
+                outcome = Err(error.into());
+                break;
+            }
+            uploaded.push((segment, end));
+        }
+        if due.is_indivisible && outcome.is_err() {
+            return outcome;
+        }
+        for (segment, end) in uploaded {
+            manifest.tail.push(segment);
+            manifest.has_uploaded = true;
+            (manifest.end, manifest.last_batch) = (end.offset, end.last_batch);
+            (manifest.epochs, manifest.open_transactions) = (end.epochs, end.open_transactions);
+        }
+        outcome
+    }
+
+    async fn await_durable(&self, offset: i64) -> Result<(), TaskError> {
+        let durable_end = || {
+            self.partition
+                .with_replica(|replica| Ok(replica.durable_end()))
+                .flatten()
+        };
+        while durable_end().ok_or(TaskError::Deposed)?.offset < offset && !Defect::RemoteUploadUnsynced.is_planted() {
+            self.node.flusher.sync_segments(&self.partition);
+            self.pause().await?;
+        }
+        Ok(())
+    }
+
+    async fn start_uploads(
+        &self,
+        writer: &Writer,
+        manifest: &Manifest,
+        due: &Uploadable,
+        started: &mut Vec<(Segment, End, Upload)>,
+    ) -> Result<(), TaskError> {
+        let mut end = End {
+            offset: manifest.end,
+            last_batch: manifest.last_batch,
+            epochs: manifest.epochs.clone(),
+            open_transactions: manifest.open_transactions.clone(),
+        };
+        let (mut bytes, until_ms) = (0, self.now_ms() + ROUND_MS);
+        let is_compacted = self.partition.settings().log.compact;
+        while end.offset < due.end {
+            let slot = writer.slot().await;
+            self.check_leading()?;
+            let is_full = bytes >= self.tiering.settings().round_bytes || (bytes > 0 && self.now_ms() > until_ms);
+            if (is_full && !due.is_indivisible) || started.iter_mut().any(|(.., upload)| upload.has_failed()) {
+                break;
+            }
+            let built = build_segment(self.partition.reader(), writer, due, &mut end, self.wall_ms());
+            let (segment, object) = built?;
+            if is_compacted {
+                end.last_batch.crc = None;
+            }
+            bytes += segment.extent.bytes;
+            started.push((segment, end.clone(), writer.upload(slot, &segment, object).await));
+        }
+        Ok(())
+    }
+}
+
+/// The next remote segment. It ends with its local segment at the latest, so that retention is as fine as without tiering.
+fn build_segment(
+    reader: &LogReader,
+    writer: &Writer,
+    due: &Uploadable,
+    end: &mut End,
+    now_ms: i64,
+) -> Result<(Segment, bytes::Bytes), LogError> {
+    let (start, segments) = (end.offset, &due.segments[..]);
+    let next = segments.partition_point(|it| it.base_offset() <= start);
+    let mut until = segments.get(next).map_or(due.end, |it| it.base_offset().min(due.end));
+    let mut builder = SegmentBuilder::new(writer, start, segments[next.saturating_sub(1)].size());
+    let mut is_cut = false;
+    reader.scan_batches(segments, start..until, |header, batch| {
+        is_cut = !builder.has_room(batch.len());
+        if is_cut {
+            return ControlFlow::Break(());
+        }
+        builder.push(header, batch);
+        end.pass(header);
+        ControlFlow::Continue(())
+    })?;
+    if is_cut {
+        until = builder.end();
+    } else if builder.end() < until {
+        end.last_batch = LastBatch::NONE;
+    }
+    let mut aborted = reader.aborted_among(segments, start, until)?;
+    for open in &mut end.open_transactions {
+        open.commits &= !aborted
+            .iter()
+            .any(|it| it.producer_id == open.producer_id && it.last_offset >= until);
+    }
+    if Defect::RemoteAbortsByMarkerOnly.is_planted() {
+        aborted.retain(|it| it.last_offset < until);
+    }
+    end.offset = until;
+    Ok(builder.finish(until, aborted, true, now_ms))
+}
+
+impl End {
+    fn pass(&mut self, header: &storage::record_batch::BatchHeader) {
+        self.last_batch = LastBatch {
+            epoch: header.leader_epoch,
+            crc: Some(header.crc),
+        };
+        if header.leader_epoch > self.epochs.latest().map_or(-1, |it| it.epoch) {
+            self.epochs.assign(header.leader_epoch, header.base_offset);
+        }
+        if !header.is_of_transaction() {
+            return;
+        }
+        let open = &mut self.open_transactions;
+        match (
+            open.binary_search_by_key(&header.producer_id, |it| it.producer_id),
+            header.attributes.is_control(),
+        ) {
+            (Ok(place), true) => _ = open.remove(place),
+            (Err(place), false) => {
+                let transaction = OpenTransaction {
+                    producer_id: header.producer_id,
+                    producer_epoch: header.producer_epoch,
+                    commits: true,
+                };
+                open.insert(place, transaction);
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Where a partition's records are: below the local log, in the remote store.
+//!
+//! Invariant: the committed pointer, never the topic's configuration, says what the store has. Readers load the local start offset
+//! before the pointer. Segments are removed only after their pointer is published, so the two never show a gap that is not there.
+
+use consensus::RemoteState;
+use remote::Pointer;
+use storage::log::LocalRetention;
+use storage::planted::Defect;
+
+use super::Partition;
+use crate::config::RemoteRules;
+
+impl Partition {
+    /// The committed pointer, if tiering is on.
+    pub fn remote_pointer(&self) -> Option<Pointer> {
+        self.last_pointer().filter(|pointer| pointer.is_enabled)
+    }
+
+    /// The same, also if it says that tiering was switched off.
+    pub(crate) fn last_pointer(&self) -> Option<Pointer> {
+        Pointer::decode(&self.remote_state()?.pointer)
+    }
+
+    pub(crate) fn remote_state(&self) -> Option<RemoteState> {
+        self.leadership.remote().get()
+    }
+
+    /// The topic's tiering settings.
+    pub fn remote_rules(&self) -> RemoteRules {
+        *self.remote_rules.lock()
+    }
+
+    pub(crate) fn set_remote_rules(&self, rules: RemoteRules) {
+        *self.remote_rules.lock() = rules;
+    }
+
+    /// The log start offset that clients see: the first that can be read from either tier.
+    pub fn log_start_offset(&self) -> i64 {
+        self.tiers().0
+    }
+
+    /// Offsets from [`Partition::log_start_offset`] up to this one are read from the remote store.
+    pub fn first_local_read(&self) -> i64 {
+        self.tiers().1
+    }
+
+    /// Those two, and the pointer that goes with them if they differ.
+    pub(crate) fn tiers(&self) -> (i64, i64, Option<Pointer>) {
+        let local = self.start_offset();
+        let Some((committed, pointer)) = self.committed_start().filter(|(_, it)| it.is_enabled) else {
+            return (local, local, None);
+        };
+        // This replica may have expired records before tiering was on that the leader has yet to upload.
+        let has_gap = local > pointer.end() && !Defect::RemoteGapIgnored.is_planted();
+        if has_gap || committed >= local {
+            return (local, local, None);
+        }
+        // The store may still have a value whose tombstone this replica has cleaned away.
+        let cleaned_end = match self.settings().log.compact && !Defect::RemoteCleanedReadLocally.is_planted() {
+            true => self.reader.first_uncleaned().min(pointer.end()),
+            false => local,
+        };
+        (committed, local.max(cleaned_end), Some(pointer))
+    }
+
+    /// The log start offset that the group has committed, if it has a pointer.
+    pub(crate) fn committed_start(&self) -> Option<(i64, Pointer)> {
+        let state = self.remote_state()?;
+        let pointer = Pointer::decode(&state.pointer)?;
+        Some((state.log_start.max(pointer.log_start), pointer))
+    }
+
+    /// The limits of the local log, if tiering is on: then `retention.*` is the leader's to apply.
+    pub(crate) fn local_retention(&self, rules: &RemoteRules) -> Option<LocalRetention> {
+        let uploaded_end = match self.remote_pointer() {
+            _ if Defect::RemoteRetentionByConfig.is_planted() && !rules.is_enabled => return None,
+            None if Defect::RemoteRetentionByConfig.is_planted() => i64::MAX,
+            pointer => pointer?.end(),
+        };
+        // With tiering disabled, the rules have no limits: the remote log is about to be deleted.
+        Some(LocalRetention {
+            ms: rules.local_retention_ms,
+            bytes: rules.local_retention_bytes,
+            uploaded_end,
+        })
+    }
+
+    /// The local cleaner works only below this offset. Call it after reading the last stable offset.
+    pub(crate) fn cleanable_end(&self) -> i64 {
+        match self.remote_pointer() {
+            None => i64::MAX,
+            Some(_) if Defect::RemoteCleanerAboveEnd.is_planted() => i64::MAX,
+            // Local retention bounds the log, and what was cleaned could be read only from the store.
+            Some(_) if self.remote_rules().limits_local_log() => 0,
+            Some(pointer) => pointer.end(),
+        }
+    }
+
+    /// Takes the state that the leader has sent outside of Raft, unless the replica is busy.
+    pub(crate) fn learn_remote_state(&self, state: RemoteState) {
+        if let Some(mut replica) = self.try_lock_replica().filter(|_| !self.is_closed()) {
+            _ = replica.learn_remote_state(state);
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! A summary of consecutive remote segments, by which retention, compaction and lookups skip them without reading them.
+
+use bytes::BufMut;
+
+use crate::codec::{Coded, Input};
+
+/// A range of offsets, and what it holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Extent {
+    /// The first offset.
+    pub start: i64,
+    /// The offset after the last.
+    pub end: i64,
+    /// Bytes of batches.
+    pub bytes: u64,
+    /// The largest timestamp; -1 if there is none.
+    pub max_timestamp: i64,
+    /// The time from which `retention.ms` counts: the largest timestamp, or that of the upload if there is none.
+    pub newest_ms: i64,
+    /// Bytes of the segments that compaction has not mapped.
+    pub dirty_bytes: u64,
+    /// The lowest `newest_ms` of those segments; `i64::MAX` without any.
+    pub dirty_since_ms: i64,
+}
+
+impl Extent {
+    /// No offsets.
+    pub const fn empty_at(offset: i64) -> Self {
+        Extent {
+            start: offset,
+            end: offset,
+            bytes: 0,
+            max_timestamp: -1,
+            newest_ms: -1,
+            dirty_bytes: 0,
+            dirty_since_ms: i64::MAX,
+        }
+    }
+
+    /// This one and the one that follows it.
+    #[must_use]
+    pub fn and(self, next: Extent) -> Self {
+        Extent {
+            start: self.start,
+            end: next.end,
+            bytes: self.bytes + next.bytes,
+            max_timestamp: self.max_timestamp.max(next.max_timestamp),
+            newest_ms: self.newest_ms.max(next.newest_ms),
+            dirty_bytes: self.dirty_bytes + next.dirty_bytes,
+            dirty_since_ms: self.dirty_since_ms.min(next.dirty_since_ms),
+        }
+    }
+}
+
+/// The fields in their order, 8 bytes each.
+impl Coded for Extent {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_i64(self.start);
+        out.put_i64(self.end);
+        out.put_u64(self.bytes);
+        out.put_i64(self.max_timestamp);
+        out.put_i64(self.newest_ms);
+        out.put_u64(self.dirty_bytes);
+        out.put_i64(self.dirty_since_ms);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        Some(Extent {
+            start: input.i64()?,
+            end: input.i64()?,
+            bytes: input.u64()?,
+            max_timestamp: input.i64()?,
+            newest_ms: input.i64()?,
+            dirty_bytes: input.u64()?,
+            dirty_since_ms: input.i64()?,
+        })
+    }
+}

@@ -1,0 +1,54 @@
+//! The remote log of a partition (KIP-405): old batches in an object store, listed by an immutable manifest.
+//!
+//! ```text
+//! owner                                                       which cluster uses the store
+//! TOPIC_ID/PARTITION/manifest/EPOCH-COUNTER-NONCE             the greatest name is the newest
+//! TOPIC_ID/PARTITION/data/EPOCH-COUNTER-OFFSET-NONCE.segment  batches and a footer
+//! TOPIC_ID/PARTITION/data/EPOCH-COUNTER-OFFSET-NONCE.page     a part of a manifest's list
+//! ```
+//!
+//! Invariants:
+//! - A name has its [`Round`] and is never used for other bytes, so a late PUT or DELETE is harmless.
+//! - An object is garbage if a committed manifest of a later round does not name it. Nothing else is deleted.
+//!
+//! The store, tasks, time and randomness come in through [`Store`] and [`Runtime`], so a simulation runs this code. The partition's
+//! Raft log replicates the [`Pointer`]; that, and the order of a round, are the node's part.
+
+#![forbid(unsafe_code)]
+
+mod bucket;
+mod cipher;
+mod codec;
+mod compaction;
+#[cfg(feature = "encryption")]
+pub mod encryption;
+mod error;
+mod extent;
+mod garbage;
+mod manifest;
+mod name;
+mod owner;
+mod pointer;
+mod reader;
+mod retention;
+mod segment;
+mod store;
+mod throttle;
+mod writer;
+
+pub use bucket::{Bucket, Operation, Traffic};
+pub use cipher::{Cipher, Keys, TAG_LEN};
+pub use compaction::{Compaction, CompactionOptions};
+pub use error::RemoteError;
+pub use extent::Extent;
+pub use garbage::Garbage;
+pub use manifest::{LastBatch, Manifest, OpenTransaction, Page};
+pub use name::{Kind, ObjectId, Round, partition_prefix, topic_prefix};
+pub use owner::{OWNER, Owner};
+pub use pointer::Pointer;
+pub use reader::{Batches, ReadRequest, Reader, ReaderSettings};
+pub use retention::Retention;
+pub use segment::{Block, Footer, Segment, SegmentBuilder};
+pub use store::{BoxFuture, Lane, Listed, Reply, Runtime, Store, StoreError};
+pub use throttle::Throttle;
+pub use writer::{Upload, UploadSlots, Writer};

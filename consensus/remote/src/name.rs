@@ -1,0 +1,112 @@
+//! The names of objects.
+
+use bytes::BufMut;
+use storage::journal::GroupId;
+use storage::planted::Defect;
+use uuid::Uuid;
+
+use crate::codec::{Coded, Input};
+
+/// One attempt of a leader to change the remote log. Later rounds are greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Round {
+    /// The leader epoch.
+    pub epoch: i32,
+    /// The number of the attempt in that epoch.
+    pub counter: u64,
+}
+
+/// What an object holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    /// A [`Manifest`](crate::Manifest).
+    Manifest,
+    /// The segments of a [`Page`](crate::Page).
+    Page,
+    /// Batches and their [`Footer`](crate::Footer).
+    Segment,
+}
+
+/// An object of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ObjectId {
+    /// The round that wrote it.
+    pub round: Round,
+    /// What it holds.
+    pub kind: Kind,
+    /// Its first offset; 0 for a manifest.
+    pub offset: i64,
+    /// Random, because an old copy of a data directory repeats rounds.
+    pub nonce: u64,
+}
+
+/// The directory of a topic's objects.
+pub fn topic_prefix(topic_id: Uuid) -> String {
+    topic_id.simple().to_string()
+}
+
+/// The directory of a partition's objects.
+pub fn partition_prefix(group: GroupId) -> String {
+    format!("{}/{}", topic_prefix(group.topic_id), group.partition)
+}
+
+impl ObjectId {
+    /// Its full name.
+    pub fn name(&self, group: GroupId) -> String {
+        let (prefix, ObjectId { offset, nonce, .. }) = (partition_prefix(group), self);
+        let round = format!("{:010}-{:012}", self.round.epoch, self.round.counter);
+        match self.kind {
+            Kind::Manifest => format!("{prefix}/manifest/{round}-{nonce:016x}"),
+            Kind::Page => format!("{prefix}/data/{round}-{offset:020}-{nonce:016x}.page"),
+            Kind::Segment if Defect::RemoteNameWithoutRound.is_planted() => format!("{prefix}/data/{offset}"),
+            Kind::Segment => format!("{prefix}/data/{round}-{offset:020}-{nonce:016x}.segment"),
+        }
+    }
+
+    /// The reverse; `None` for any name that Weir does not give to an object of this partition.
+    pub fn parse(group: GroupId, name: &str) -> Option<Self> {
+        let (_, file) = name.rsplit_once('/')?;
+        let (stem, kind) = match file.split_once('.') {
+            None => (file, Kind::Manifest),
+            Some((stem, "page")) => (stem, Kind::Page),
+            Some((stem, _)) => (stem, Kind::Segment),
+        };
+        let mut fields = stem.split('-');
+        let id = ObjectId {
+            round: Round {
+                epoch: fields.next()?.parse().ok()?,
+                counter: fields.next()?.parse().ok()?,
+            },
+            kind,
+            offset: match kind {
+                Kind::Manifest => 0,
+                _ => fields.next()?.parse().ok()?,
+            },
+            nonce: u64::from_str_radix(fields.next()?, 16).ok()?,
+        };
+        (id.name(group) == name).then_some(id)
+    }
+}
+
+/// Epoch i32, counter u64, kind u8, offset i64, nonce u64.
+impl Coded for ObjectId {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_i32(self.round.epoch);
+        out.put_u64(self.round.counter);
+        out.put_u8(self.kind as u8);
+        out.put_i64(self.offset);
+        out.put_u64(self.nonce);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        Some(ObjectId {
+            round: Round {
+                epoch: input.i32()?,
+                counter: input.u64()?,
+            },
+            kind: *[Kind::Manifest, Kind::Page, Kind::Segment].get(usize::from(input.u8()?))?,
+            offset: input.i64()?,
+            nonce: input.u64()?,
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! The object that says whose store this is. The cluster's metadata has the same text, and each round compares the two: that
+//! detects a wrong bucket, and a folder that is not mounted or not shared.
+
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use uuid::Uuid;
+
+use crate::{Cipher, Keys, RemoteError};
+
+/// The object's name. It is the only one that is ever overwritten.
+pub const OWNER: &str = "owner";
+const FORMAT: &str = "1";
+
+/// The owner of a store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Owner {
+    /// Random. A cluster that is restored from the store draws a new one, which locks the old cluster out.
+    pub store_id: Uuid,
+    /// The cluster, for messages.
+    pub cluster_id: String,
+    /// The data key, sealed, if the store is encrypted.
+    pub sealed_key: Option<Vec<u8>>,
+}
+
+impl Owner {
+    /// As lines of `name=value`.
+    pub fn encode(&self) -> String {
+        let mut text = format!(
+            "format={FORMAT}\nstore.id={}\ncluster.id={}\n",
+            self.store_id, self.cluster_id
+        );
+        text.extend(
+            self.sealed_key
+                .iter()
+                .map(|key| format!("key={}\n", STANDARD.encode(key))),
+        );
+        text
+    }
+
+    /// The reverse.
+    pub fn decode(text: &str) -> Result<Self, RemoteError> {
+        let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        let decode = || {
+            value("format").filter(|format| *format == FORMAT)?;
+            Some(Owner {
+                store_id: value("store.id")?.parse().ok()?,
+                cluster_id: value("cluster.id")?.to_owned(),
+                sealed_key: value("key").map(|key| STANDARD.decode(key)).transpose().ok()?,
+            })
+        };
+        decode().ok_or_else(|| RemoteError::corrupt(OWNER, "it is not an owner file of this release of Weir"))
+    }
+
+    /// The store's cipher; `None` if it is not encrypted.
+    pub fn cipher(&self, keys: Option<&dyn Keys>) -> Result<Option<Arc<dyn Cipher>>, RemoteError> {
+        match (&self.sealed_key, keys) {
+            (None, _) => Ok(None),
+            (Some(sealed), Some(keys)) => keys.cipher(sealed).map(Some),
+            (Some(_), None) => Err(RemoteError::Misconfigured(
+                "the remote store is encrypted: set weir.remote.key.file or weir.remote.key.command".to_owned(),
+            )),
+        }
+    }
+
+    /// An error unless the store, whose owner is `found`, is this owner's.
+    pub fn check(&self, found: Option<&Owner>) -> Result<(), RemoteError> {
+        let reason = match found {
+            Some(found) if found.store_id == self.store_id => return Ok(()),
+            Some(found) if found.cluster_id == self.cluster_id => {
+                "the remote store belongs to a restored copy of this cluster, or to the cluster that this one was restored from: give \
+                 each its own weir.remote.store"
+                    .to_owned()
+            }
+            Some(found) => format!(
+                "the remote store belongs to cluster {}: give this cluster its own weir.remote.store",
+                found.cluster_id
+            ),
+            None => format!(
+                "the remote store has no `{OWNER}` object, so it is not the one that this cluster has used: check weir.remote.store, \
+                 and that a folder is mounted and shared by all nodes"
+            ),
+        };
+        Err(RemoteError::Misconfigured(reason))
+    }
+}

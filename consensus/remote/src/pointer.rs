@@ -1,0 +1,71 @@
+//! What a partition's Raft log replicates of its remote log: the manifest's name, and a summary of fixed size.
+//!
+//! ```text
+//! version u8 = 1 | manifest id | enabled u8 | has uploaded u8 | log start i64 | its epoch i32 | all extent | first extent | last batch
+//! ```
+//!
+//! The round comes first, so that of two encoded pointers the greater is the newer.
+
+use bytes::BufMut;
+
+use crate::codec::{Coded, Input};
+use crate::{Extent, LastBatch, ObjectId};
+
+const VERSION: u8 = 1;
+
+/// The state of a partition's remote log. It answers most questions without a request to the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Pointer {
+    /// The manifest.
+    pub manifest: ObjectId,
+    /// False after tiering was disabled: then there are no segments.
+    pub is_enabled: bool,
+    /// Whether a segment was uploaded since tiering was enabled.
+    pub has_uploaded: bool,
+    /// The log start offset when the manifest was written.
+    pub log_start: i64,
+    /// The leader epoch of the record there; -1 if there is none.
+    pub log_start_epoch: i32,
+    /// All segments. It ends at the remote end.
+    pub all: Extent,
+    /// The first segment.
+    pub first: Extent,
+    /// The batch that ends at the remote end.
+    pub last_batch: LastBatch,
+}
+
+impl Pointer {
+    /// The remote end: every offset from the log start up to this one is in the store.
+    pub fn end(&self) -> i64 {
+        self.all.end
+    }
+
+    /// As bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = vec![VERSION];
+        self.manifest.put(&mut out);
+        out.put_u8(self.is_enabled.into());
+        out.put_u8(self.has_uploaded.into());
+        out.put_i64(self.log_start);
+        out.put_i32(self.log_start_epoch);
+        self.all.put(&mut out);
+        self.first.put(&mut out);
+        self.last_batch.put(&mut out);
+        out
+    }
+
+    /// The reverse; `None` for anything else.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let input = &mut Input(bytes.strip_prefix(&[VERSION])?);
+        Some(Pointer {
+            manifest: ObjectId::get(input)?,
+            is_enabled: input.bool()?,
+            has_uploaded: input.bool()?,
+            log_start: input.i64()?,
+            log_start_epoch: input.i32()?,
+            all: Extent::get(input)?,
+            first: Extent::get(input)?,
+            last_batch: LastBatch::get(input)?,
+        })
+    }
+}

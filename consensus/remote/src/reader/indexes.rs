@@ -1,0 +1,189 @@
+//! The cache of manifests, pages and footers. The least recently used go first.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+
+use parking_lot::Mutex;
+use storage::journal::GroupId;
+
+use super::loading::{IDLE_MS, Loading, MAX_LOADING, PINNED_MS};
+use super::{Polled, Source};
+use crate::{Footer, Lane, Manifest, ObjectId, Page, RemoteError, Segment};
+
+/// About what an entry takes beside its lists.
+const ENTRY_BYTES: usize = 512;
+
+type Key = (GroupId, ObjectId);
+/// Its type follows from the kind of the object.
+type Index = Arc<dyn Any + Send + Sync>;
+
+pub(super) struct Indexes {
+    source: Arc<Source>,
+    capacity: usize,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    entries: BTreeMap<Key, Entry>,
+    /// The entries that are not pending, by their `sequence`.
+    by_use: BTreeMap<u64, Key>,
+    sequence: u64,
+    bytes: usize,
+}
+
+struct Entry {
+    index: Loading<Index>,
+    bytes: usize,
+    sequence: u64,
+    used_ms: u64,
+    /// It was downloaded, and not read since.
+    is_unread: bool,
+}
+
+impl Indexes {
+    pub(super) fn new(source: Arc<Source>, capacity: usize) -> Self {
+        Indexes {
+            source,
+            capacity,
+            state: Mutex::default(),
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.state.lock().bytes
+    }
+
+    pub(super) fn manifest(self: &Arc<Self>, group: GroupId, id: ObjectId, waker: &Waker) -> Polled<Arc<Manifest>> {
+        self.poll((group, id), waker, move |source| async move {
+            let manifest = source.bucket.get_manifest(group, id).await?;
+            Ok((manifest_bytes(&manifest), manifest))
+        })
+    }
+
+    pub(super) fn page(self: &Arc<Self>, group: GroupId, &page: &Page, waker: &Waker) -> Polled<Arc<Vec<Segment>>> {
+        self.poll((group, page.id), waker, move |source| async move {
+            let segments = source.bucket.get_page(group, &page).await?;
+            Ok((size_of_val(&segments[..]), segments))
+        })
+    }
+
+    pub(super) fn footer(self: &Arc<Self>, group: GroupId, &segment: &Segment, waker: &Waker) -> Polled<Arc<Footer>> {
+        self.poll((group, segment.id), waker, move |source| async move {
+            let footer = source.bucket.get_footer(group, &segment).await?;
+            Ok((
+                size_of_val(&footer.blocks[..]) + size_of_val(&footer.aborted[..]),
+                footer,
+            ))
+        })
+    }
+
+    pub(super) fn remember(&self, group: GroupId, manifest: Arc<Manifest>) {
+        self.finish((group, manifest.id), false, Ok((manifest_bytes(&manifest), manifest)));
+    }
+
+    pub(super) fn release_idle(&self) {
+        let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
+        while let Some((_, &key)) = state.by_use.first_key_value()
+            && state.entries[&key].used_ms + IDLE_MS <= now_ms
+        {
+            state.remove(key);
+        }
+    }
+
+    fn poll<T: Send + Sync + 'static, F>(
+        self: &Arc<Self>,
+        key: Key,
+        waker: &Waker,
+        download: impl FnOnce(Arc<Source>) -> F,
+    ) -> Polled<Arc<T>>
+    where
+        F: Future<Output = Result<(usize, T), RemoteError>> + Send + 'static,
+    {
+        let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
+        if let Some(polled) = state.entries.get_mut(&key).and_then(|it| it.index.poll(now_ms, waker)) {
+            if polled.is_ready() {
+                state.touch(key, now_ms).is_unread = false;
+            }
+            return polled.map_ok(|index| index.downcast().expect("an object has one kind of index"));
+        }
+        state.remove(key);
+        if state.entries.len() - state.by_use.len() < MAX_LOADING {
+            state.entries.insert(key, Entry::pending(vec![waker.clone()]));
+            drop(state);
+            let (this, download) = (self.clone(), download(self.source.clone()));
+            let task = async move {
+                let _request = this.source.index_requests.acquire().await;
+                let outcome = download.await;
+                this.finish(
+                    key,
+                    true,
+                    outcome.map(|(bytes, index)| (bytes, Arc::new(index) as Index)),
+                );
+            };
+            self.source.runtime.spawn(Lane::Read, Box::pin(task));
+        }
+        Poll::Pending
+    }
+
+    fn finish(&self, key: Key, is_unread: bool, outcome: Result<(usize, Index), RemoteError>) {
+        let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
+        let bytes = ENTRY_BYTES + outcome.as_ref().map_or(0, |(bytes, _)| *bytes);
+        let mut entry = state.remove(key).unwrap_or_else(|| Entry::pending(Vec::new()));
+        let wakers = entry.index.finish(now_ms, outcome.map(|(_, index)| index));
+        (entry.bytes, entry.is_unread) = (bytes, is_unread);
+        // A read needs up to three indexes at once, so a tiny cache keeps those that are in use beyond its bound.
+        let is_in_use =
+            |entry: &Entry| now_ms < entry.used_ms + if entry.is_unread { PINNED_MS } else { PINNED_MS / 2 };
+        while state.bytes + bytes > self.capacity
+            && let Some((_, &oldest)) = state.by_use.first_key_value()
+            && (!is_in_use(&state.entries[&oldest]) || state.bytes > 2 * self.capacity.max(MIN_BYTES))
+        {
+            state.remove(oldest);
+        }
+        state.bytes += bytes;
+        state.entries.insert(key, entry);
+        state.touch(key, now_ms);
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+/// Room for a manifest of a million segments, a page and many footers.
+const MIN_BYTES: usize = 1 << 20;
+
+impl State {
+    fn touch(&mut self, key: Key, now_ms: u64) -> &mut Entry {
+        let entry = self.entries.get_mut(&key).expect("it was just seen");
+        self.by_use.remove(&entry.sequence);
+        self.sequence += 1;
+        (entry.sequence, entry.used_ms) = (self.sequence, now_ms);
+        self.by_use.insert(entry.sequence, key);
+        entry
+    }
+
+    fn remove(&mut self, key: Key) -> Option<Entry> {
+        let entry = self.entries.remove(&key)?;
+        self.by_use.remove(&entry.sequence);
+        self.bytes -= entry.bytes;
+        Some(entry)
+    }
+}
+
+impl Entry {
+    fn pending(wakers: Vec<Waker>) -> Self {
+        Entry {
+            index: Loading::Pending(wakers),
+            bytes: 0,
+            sequence: 0,
+            used_ms: 0,
+            is_unread: false,
+        }
+    }
+}
+
+fn manifest_bytes(manifest: &Manifest) -> usize {
+    size_of_val(&manifest.pages[..]) + size_of_val(&manifest.tail[..]) + size_of_val(manifest.epochs.entries())
+}

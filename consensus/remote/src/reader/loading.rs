@@ -1,0 +1,54 @@
+//! The state of a cache entry, which both caches share.
+
+use std::task::{Poll, Waker};
+
+use super::Polled;
+use crate::RemoteError;
+
+/// A failure is remembered this long, so that readers do not ask a failing store without pause.
+const FAILURE_MS: u64 = 1_000;
+/// An entry that was asked for is not evicted before it was used, for at most this long.
+pub(super) const PINNED_MS: u64 = 5_000;
+/// An entry is freed after this long without use.
+pub(super) const IDLE_MS: u64 = 60_000;
+/// Downloads that may be queued or in flight, in each cache. Beyond that a reader tries again with its next request.
+pub(super) const MAX_LOADING: usize = 20_000;
+/// Readers that one download wakes. The oldest have mostly timed out.
+const MAX_WAKERS: usize = 4_096;
+
+pub(super) enum Loading<T> {
+    Pending(Vec<Waker>),
+    Ready(T),
+    Failed { error: RemoteError, until_ms: u64 },
+}
+
+impl<T: Clone> Loading<T> {
+    /// `None` if a failure is old enough for another attempt.
+    pub(super) fn poll(&mut self, now_ms: u64, waker: &Waker) -> Option<Polled<T>> {
+        match self {
+            Loading::Ready(value) => Some(Poll::Ready(Ok(value.clone()))),
+            Loading::Failed { error, until_ms } => (now_ms < *until_ms).then(|| Poll::Ready(Err(error.clone()))),
+            Loading::Pending(wakers) => {
+                if !wakers.iter().any(|it| it.will_wake(waker)) {
+                    wakers.drain(..wakers.len() / MAX_WAKERS * (MAX_WAKERS / 2));
+                    wakers.push(waker.clone());
+                }
+                Some(Poll::Pending)
+            }
+        }
+    }
+
+    /// Takes the outcome of the download. Returns those to wake, once no lock is held.
+    pub(super) fn finish(&mut self, now_ms: u64, outcome: Result<T, RemoteError>) -> Vec<Waker> {
+        let until_ms = now_ms + FAILURE_MS;
+        let finished = outcome.map_or_else(|error| Loading::Failed { error, until_ms }, Loading::Ready);
+        match std::mem::replace(self, finished) {
+            Loading::Pending(wakers) => wakers,
+            _ => Vec::new(),
+        }
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        matches!(self, Loading::Pending(_))
+    }
+}

@@ -1,0 +1,260 @@
+//! Reads the remote logs of a node: manifest, page, footer, blocks, each through a bounded cache in memory.
+//!
+//! Nothing here waits. A miss starts a download and returns `Pending`; the download outlives the caller, is shared by all who want it,
+//! and wakes them when it ends.
+
+mod by_time;
+mod chunks;
+mod indexes;
+mod loading;
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Poll, Waker, ready};
+
+use bytes::Bytes;
+use storage::journal::GroupId;
+use storage::txn_index::Aborted;
+use tokio::sync::Semaphore;
+
+use crate::{Bucket, Footer, Manifest, Page, Pointer, RemoteError, Runtime, Segment, Throttle};
+use chunks::{Chunk, Chunks, MAX_CHUNK_BYTES};
+use indexes::Indexes;
+
+/// A sequential reader has so many chunks ahead of it, once they are at their largest.
+const MAX_CHUNKS_AHEAD: usize = 4;
+/// The part of the cache that is for manifests, pages and footers.
+const INDEX_SHARE: usize = 8;
+
+type Polled<T> = Poll<Result<T, RemoteError>>;
+
+/// The limits of a [`Reader`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReaderSettings {
+    /// `weir.remote.cache.bytes`: bounds indexes, blocks, downloads and responses that are not sent yet.
+    pub cache_bytes: usize,
+    /// Downloads of blocks in flight; as many again of indexes.
+    pub max_requests: usize,
+    /// `remote.log.manager.fetch.max.bytes.per.second`.
+    pub bytes_per_second: u64,
+}
+
+/// A read of a remote log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadRequest {
+    /// The first offset.
+    pub offset: i64,
+    /// No batch that begins at or after this offset is returned.
+    pub limit: i64,
+    /// The bound on the bytes, which the first batch may exceed.
+    pub max_bytes: u64,
+}
+
+/// Whole batches of one remote segment.
+#[derive(Debug, Clone, Default)]
+pub struct Batches {
+    /// The batches, at least one. They count against the cache until they are dropped.
+    pub parts: Vec<Bytes>,
+    /// Their bytes.
+    pub len: u64,
+    /// The offset after the last.
+    pub next_offset: i64,
+    /// The aborted transactions that they may be part of.
+    pub aborted: Vec<Aborted>,
+}
+
+/// The remote reads of a node.
+pub struct Reader {
+    source: Arc<Source>,
+    indexes: Arc<Indexes>,
+    chunks: Arc<Chunks>,
+}
+
+/// What downloads need.
+struct Source {
+    bucket: Bucket,
+    runtime: Arc<dyn Runtime>,
+    index_requests: Semaphore,
+    block_requests: Semaphore,
+    throttle: Throttle,
+}
+
+/// A block of a remote log.
+#[derive(Clone)]
+struct Place {
+    group: GroupId,
+    segment: Segment,
+    footer: Arc<Footer>,
+    block: usize,
+}
+
+impl Reader {
+    /// With empty caches.
+    pub fn new(bucket: Bucket, runtime: Arc<dyn Runtime>, settings: ReaderSettings) -> Self {
+        let requests = settings.max_requests.clamp(1, Semaphore::MAX_PERMITS);
+        let source = Arc::new(Source {
+            bucket,
+            runtime,
+            index_requests: Semaphore::new(requests),
+            block_requests: Semaphore::new(requests),
+            throttle: Throttle::new(settings.bytes_per_second),
+        });
+        let index_bytes = settings.cache_bytes / INDEX_SHARE;
+        Reader {
+            indexes: Arc::new(Indexes::new(source.clone(), index_bytes)),
+            chunks: Arc::new(Chunks::new(source.clone(), settings.cache_bytes - index_bytes)),
+            source,
+        }
+    }
+
+    /// The store.
+    pub fn bucket(&self) -> &Bucket {
+        &self.source.bucket
+    }
+
+    /// Limits the downloads of blocks.
+    pub fn throttle(&self) -> &Throttle {
+        &self.source.throttle
+    }
+
+    /// The bytes that count against `cache_bytes`.
+    pub fn cached_bytes(&self) -> usize {
+        self.indexes.bytes() + self.chunks.bytes()
+    }
+
+    /// Frees what was not used for a while. To be called every few seconds.
+    pub fn release_idle(&self) {
+        self.indexes.release_idle();
+        self.chunks.release_idle();
+    }
+
+    /// Caches a manifest that this node has written.
+    pub fn remember(&self, group: GroupId, manifest: Arc<Manifest>) {
+        self.indexes.remember(group, manifest);
+    }
+
+    /// The manifest of a pointer.
+    pub async fn manifest(&self, group: GroupId, pointer: &Pointer) -> Result<Arc<Manifest>, RemoteError> {
+        poll_fn(|context| self.poll_manifest(group, pointer, context.waker())).await
+    }
+
+    /// The same without waiting.
+    pub fn poll_manifest(&self, group: GroupId, pointer: &Pointer, waker: &Waker) -> Polled<Arc<Manifest>> {
+        self.indexes.manifest(group, pointer.manifest, waker)
+    }
+
+    /// The segments of a page.
+    pub async fn page(&self, group: GroupId, page: &Page) -> Result<Arc<Vec<Segment>>, RemoteError> {
+        poll_fn(|context| self.indexes.page(group, page, context.waker())).await
+    }
+
+    /// The batches from the one that has an offset, or the first after it. `None` if the remote log has none below the limit.
+    pub fn poll_read(
+        &self,
+        group: GroupId,
+        pointer: &Pointer,
+        request: ReadRequest,
+        waker: &Waker,
+    ) -> Polled<Option<Batches>> {
+        let manifest = ready!(self.poll_manifest(group, pointer, waker))?;
+        let Some(mut place) = ready!(self.locate(group, &manifest, request.offset, waker))? else {
+            return Poll::Ready(Ok(None));
+        };
+        let mut chunk = ready!(self.chunks.demand(&place, request.max_bytes, waker))?;
+        let (offset, mut read) = (request.offset.max(place.segment.extent.start), Batches::default());
+        loop {
+            let is_exhausted = take_batches(&place, &chunk, ReadRequest { offset, ..request }, &mut read);
+            self.chunks.served(&place, &chunk, is_exhausted);
+            let next = Place {
+                block: chunk.blocks.end,
+                ..place.clone()
+            };
+            match is_exhausted.then(|| self.chunks.cached(&next)).flatten() {
+                Some(cached) => (place, chunk) = (next, cached),
+                None => break,
+            }
+        }
+        if read.parts.is_empty() {
+            return Poll::Ready(Ok(None));
+        }
+        // A reader that only looks at a few records starts no prefetch.
+        let middle = &place.footer.blocks[(chunk.blocks.start + chunk.blocks.end - 1) / 2];
+        if chunk.is_prefetched || read.next_offset >= middle.end {
+            self.prefetch(&manifest, place.clone(), &chunk, request.limit);
+        }
+        let overlaps = |it: &&Aborted| it.last_offset >= offset && it.first_offset < read.next_offset;
+        read.aborted = place.footer.aborted.iter().filter(overlaps).copied().collect();
+        Poll::Ready(Ok(Some(read)))
+    }
+
+    /// The block that has an offset, or the first after it.
+    fn locate(&self, group: GroupId, manifest: &Manifest, mut offset: i64, waker: &Waker) -> Polled<Option<Place>> {
+        while let Some(segment) = ready!(self.segment_from(group, manifest, offset, waker))? {
+            if segment.extent.bytes > 0 {
+                let footer = ready!(self.indexes.footer(group, &segment, waker))?;
+                let block = footer.block_from(offset.max(segment.extent.start));
+                if block < footer.blocks.len() {
+                    return Poll::Ready(Ok(Some(Place {
+                        group,
+                        segment,
+                        footer,
+                        block,
+                    })));
+                }
+            }
+            offset = segment.extent.end;
+        }
+        Poll::Ready(Ok(None))
+    }
+
+    fn segment_from(&self, group: GroupId, manifest: &Manifest, offset: i64, waker: &Waker) -> Polled<Option<Segment>> {
+        let find = |all: &[Segment]| all.get(all.partition_point(|it| it.extent.end <= offset)).copied();
+        Poll::Ready(Ok(match manifest.page_from(offset) {
+            Some(page) => find(&ready!(self.indexes.page(group, page, waker))?),
+            None => find(&manifest.tail),
+        }))
+    }
+
+    /// Starts to download what follows a chunk, in chunks of twice its size, and the footer after those.
+    fn prefetch(&self, manifest: &Manifest, mut place: Place, current: &Chunk, limit: i64) {
+        let bytes = (2 * current.nominal_bytes).min(MAX_CHUNK_BYTES);
+        let count = if bytes == MAX_CHUNK_BYTES { MAX_CHUNKS_AHEAD } else { 2 };
+        let (group, mut end) = (place.group, current.blocks.end);
+        for _ in 0..count {
+            let offset = place.footer.blocks[end - 1].end;
+            if offset >= limit {
+                return;
+            }
+            let Poll::Ready(Ok(Some(next))) = self.locate(group, manifest, offset, Waker::noop()) else {
+                return;
+            };
+            let Some(next_end) = self.chunks.prefetch(&next, bytes) else {
+                return;
+            };
+            (place, end) = (next, next_end);
+        }
+        let is_near_end = place.footer.len_of(end..place.footer.blocks.len()) < count * bytes;
+        if is_near_end && place.segment.extent.end < limit {
+            _ = self.locate(group, manifest, place.segment.extent.end, Waker::noop());
+        }
+    }
+}
+
+/// Adds the batches of a chunk that the request asks for. Returns whether it took the chunk's last batch.
+fn take_batches(place: &Place, chunk: &Chunk, request: ReadRequest, read: &mut Batches) -> bool {
+    let bytes = chunk
+        .bytes
+        .slice(place.footer.len_of(chunk.blocks.start..place.block)..);
+    let mut taken: Option<std::ops::Range<usize>> = None;
+    for (header, batch) in Footer::batches(&bytes).filter(|(it, _)| it.last_offset() >= request.offset) {
+        let len = read.len + batch.len() as u64;
+        if header.base_offset >= request.limit || (len > request.max_bytes && read.len > 0) {
+            break;
+        }
+        (read.len, read.next_offset) = (len, header.next_offset());
+        taken.get_or_insert(batch.clone()).end = batch.end;
+    }
+    let is_exhausted = taken.as_ref().is_some_and(|taken| taken.end == bytes.len());
+    read.parts.extend(taken.map(|taken| bytes.slice(taken)));
+    is_exhausted
+}

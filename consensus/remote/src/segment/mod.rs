@@ -1,0 +1,162 @@
+//! A remote segment: whole batches as the log has them, and a footer that indexes them.
+//!
+//! ```text
+//! block | block | … | footer | length of the footer u32
+//! block:  batches of about 256 KiB, and a tag if the store is encrypted
+//! footer: an index (see `bucket`) of the extent, the blocks and the aborted transactions
+//! ```
+
+mod builder;
+
+use std::ops::Range;
+
+use bytes::{BufMut, Bytes};
+use storage::record_batch::BatchHeader;
+use storage::txn_index::Aborted;
+
+use crate::codec::{Coded, Input};
+use crate::{Extent, ObjectId};
+
+pub use builder::SegmentBuilder;
+
+/// A segment as a manifest lists it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Segment {
+    /// Its object.
+    pub id: ObjectId,
+    /// The offsets that are read from it. The object may have batches below them.
+    pub extent: Extent,
+    /// The first byte of its footer.
+    pub footer_position: u64,
+    /// The bytes of its footer.
+    pub footer_len: u32,
+}
+
+/// The index of a segment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Footer {
+    /// What the segment holds, from which a lost manifest can be rebuilt.
+    pub extent: Extent,
+    /// Its blocks, in order. Compaction may leave none.
+    pub blocks: Vec<Block>,
+    /// Every aborted transaction that overlaps the segment, wherever its marker lies, in the order of the markers.
+    pub aborted: Vec<Aborted>,
+}
+
+/// The unit in which a segment is read and verified.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Block {
+    /// The offset after its last batch.
+    pub end: i64,
+    /// Its first byte in the object.
+    pub position: u64,
+    /// Bytes of its batches.
+    pub len: u32,
+    /// Their largest timestamp.
+    pub max_timestamp: i64,
+    /// Their CRC32C. Unlike the batches' own, it covers base offsets and leader epochs.
+    pub crc: u32,
+}
+
+impl Segment {
+    /// The bytes of its object.
+    pub fn object_len(&self) -> u64 {
+        self.footer_position + u64::from(self.footer_len) + 4
+    }
+}
+
+impl Footer {
+    /// The first block that ends after an offset; the number of blocks if there is none.
+    pub fn block_from(&self, offset: i64) -> usize {
+        self.blocks.partition_point(|block| block.end <= offset)
+    }
+
+    /// Bytes of the batches in these blocks.
+    pub fn len_of(&self, blocks: Range<usize>) -> usize {
+        self.blocks[blocks].iter().map(|block| block.len as usize).sum()
+    }
+
+    /// The batches in verified blocks, each with its position.
+    pub fn batches(blocks: &Bytes) -> impl Iterator<Item = (BatchHeader, Range<usize>)> {
+        let mut position = 0;
+        std::iter::from_fn(move || {
+            let header = BatchHeader::parse(&blocks[position..]).ok()?;
+            let bytes = position..position + header.size();
+            blocks.get(bytes.clone())?;
+            position = bytes.end;
+            Some((header, bytes))
+        })
+    }
+}
+
+impl Coded for Segment {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.id.put(out);
+        self.extent.put(out);
+        out.put_u64(self.footer_position);
+        out.put_u32(self.footer_len);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        Some(Segment {
+            id: ObjectId::get(input)?,
+            extent: Extent::get(input)?,
+            footer_position: input.u64()?,
+            footer_len: input.u32()?,
+        })
+    }
+}
+
+impl Coded for Footer {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.extent.put(out);
+        self.blocks.put(out);
+        self.aborted.put(out);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        Some(Footer {
+            extent: Extent::get(input)?,
+            blocks: Vec::get(input)?,
+            aborted: Vec::get(input)?,
+        })
+    }
+}
+
+impl Coded for Block {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_i64(self.end);
+        out.put_u64(self.position);
+        out.put_u32(self.len);
+        out.put_i64(self.max_timestamp);
+        out.put_u32(self.crc);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        Some(Block {
+            end: input.i64()?,
+            position: input.u64()?,
+            len: input.u32()?,
+            max_timestamp: input.i64()?,
+            crc: input.u32()?,
+        })
+    }
+}
+
+impl Coded for Aborted {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_i64(self.producer_id);
+        out.put_i64(self.first_offset);
+        out.put_i64(self.last_offset);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        Some(Aborted {
+            producer_id: input.i64()?,
+            first_offset: input.i64()?,
+            last_offset: input.i64()?,
+            // Only a search through later segments would need it.
+            last_stable_offset: 0,
+        })
+    }
+}

@@ -1,0 +1,166 @@
+//! The replicated state of a tiered partition: a pointer to the list of its remote segments, and its log start offset.
+//!
+//! The pointer is an entry without an offset. It is opaque here, except that the greater of two, compared as bytes, is the newer.
+//!
+//! Invariant: the state is committed, never goes back, and is published before the high watermark moves past its entry. Each
+//! checkpoint and each offer has it after the members. A checkpoint precedes every journal record that drops entries, so the state
+//! outlives the entries that it came from.
+
+use std::sync::RwLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use raft::eraftpb::{Entry, EntryType};
+use storage::planted::Defect;
+
+use super::membership::{encode_membership, split_membership};
+use super::{Core, Replica, State};
+use crate::error::{AppendError, ReplicaError};
+
+/// The first byte of a pointer's entry.
+const POINTER: u8 = b'R';
+/// The entry must be longer than a batch's descriptor.
+const POINTER_LEN: std::ops::RangeInclusive<usize> = 32..=1_024;
+
+/// What a group has committed about its remote log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemoteState {
+    /// The newest pointer.
+    pub pointer: Bytes,
+    /// The highest log start offset that was [proposed](Replica::propose_start).
+    pub log_start: i64,
+}
+
+impl RemoteState {
+    /// The log start offset i64, big-endian, and the pointer.
+    pub fn encode(&self) -> Vec<u8> {
+        [&self.log_start.to_be_bytes(), &self.pointer[..]].concat()
+    }
+
+    /// The reverse; `None` for anything else.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (log_start, pointer) = bytes.split_first_chunk()?;
+        POINTER_LEN.contains(&pointer.len()).then(|| RemoteState {
+            pointer: Bytes::copy_from_slice(pointer),
+            log_start: i64::from_be_bytes(*log_start),
+        })
+    }
+
+    /// The state in the `membership` of a checkpoint, or the `members` of an offer.
+    pub fn of_membership(membership: &[u8]) -> Option<Self> {
+        Self::decode(split_membership(membership)?.1)
+    }
+
+    /// The same members with this state.
+    pub fn with_membership(&self, membership: &[u8]) -> Vec<u8> {
+        let (members, _) = split_membership(membership).expect("the members were encoded here");
+        let mut bytes = encode_membership(&members);
+        if members.voters_outgoing.is_empty() {
+            bytes.extend_from_slice(&0u16.to_be_bytes());
+        }
+        bytes.extend(self.encode());
+        bytes
+    }
+}
+
+/// The state, for readers that do not lock the replica. It stays if the replica fails.
+#[derive(Debug, Default)]
+pub struct SharedRemoteState {
+    is_set: AtomicBool,
+    state: RwLock<Option<RemoteState>>,
+}
+
+impl SharedRemoteState {
+    /// `None` if the partition was never tiered, which costs one atomic load.
+    #[inline]
+    pub fn get(&self) -> Option<RemoteState> {
+        match self.is_set.load(Ordering::Acquire) {
+            true => self.state.read().expect("no holder panics").clone(),
+            false => None,
+        }
+    }
+
+    pub(super) fn set(&self, state: Option<RemoteState>) {
+        let is_set = state.is_some();
+        *self.state.write().expect("no holder panics") = state;
+        self.is_set.store(is_set, Ordering::Release);
+    }
+}
+
+impl Replica {
+    /// As the leader of `epoch`, proposes a pointer. It counts once [`Leadership::remote`](crate::Leadership::remote) has it.
+    pub fn propose_pointer(&mut self, epoch: i32, pointer: &[u8]) -> Result<(), AppendError> {
+        assert!(POINTER_LEN.contains(&pointer.len()), "a pointer has an invalid length");
+        if let State::Up(core) = &mut self.state {
+            if core.node.raft.term != epoch as u64 && !Defect::RemotePointerInLaterEpoch.is_planted() {
+                return Err(AppendError::NotLeader);
+            }
+            match core.check_writable() {
+                Ok(()) | Err(AppendError::Backlog { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.run(|core| {
+            let proposed = core.node.propose(Vec::new(), [&[POINTER], pointer].concat());
+            core.pump()?;
+            Ok(proposed.map_err(|_| AppendError::NotLeader))
+        })?
+    }
+
+    /// Takes the committed state of another replica, for one that cannot take entries.
+    pub fn learn_remote_state(&mut self, state: RemoteState) -> Result<(), ReplicaError> {
+        self.run(|core| {
+            core.log_start.raise(state.log_start);
+            core.merge_remote_state(Some(state.pointer));
+            Ok(())
+        })
+    }
+}
+
+impl Core {
+    /// Publishes the log start offset, and this pointer if it is newer.
+    pub(super) fn merge_remote_state(&mut self, pointer: Option<Bytes>) {
+        let known = self.leadership.remote().get();
+        let newest = pointer.max(known.as_ref().map(|it| it.pointer.clone()));
+        let log_start = self.log_start.wanted();
+        let state = newest.map(|pointer| RemoteState { pointer, log_start });
+        if state != known {
+            self.leadership.remote().set(state);
+            self.marked = None;
+        }
+    }
+
+    /// The members and the remote state, as a checkpoint or an offer has them.
+    pub(super) fn replicated_state(&self, is_remote_dropped: Defect) -> Vec<u8> {
+        let members = encode_membership(&self.node.store().conf_state);
+        match self.leadership.remote().get() {
+            Some(state) if !is_remote_dropped.is_planted() => state.with_membership(&members),
+            _ => members,
+        }
+    }
+}
+
+/// The pointer in an entry.
+pub(super) fn pointer_of(entry: &Entry) -> Option<Bytes> {
+    let (kind, pointer) = entry.data.split_first()?;
+    let is_pointer = entry.entry_type == EntryType::EntryNormal && *kind == POINTER;
+    (is_pointer && POINTER_LEN.contains(&pointer.len())).then(|| entry.data.slice(1..))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replica::{has_other_voters, is_member, sole_voter};
+
+    #[test]
+    fn the_state_follows_the_members_and_leaves_them_readable() {
+        let state = |log_start| RemoteState {
+            pointer: Bytes::from_static(&[7; 40]),
+            log_start,
+        };
+        assert_eq!(RemoteState::of_membership(&sole_voter(3)), None);
+        let both = state(9).with_membership(&state(5).with_membership(&sole_voter(3)));
+        assert_eq!(RemoteState::of_membership(&both), Some(state(9)));
+        assert!(is_member(&both, 3) && !has_other_voters(&both));
+    }
+}

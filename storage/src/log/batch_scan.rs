@@ -1,0 +1,59 @@
+//! Reads and verifies the batches of a range of offsets, for copying them elsewhere.
+
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use super::batch_reader::{BatchReader, NextBatch};
+use super::error::{Corruption, LogError};
+use super::read_committed::place_of;
+use super::reader::LogReader;
+use super::segment::Segment;
+use crate::record_batch::BatchHeader;
+
+const READ_BYTES: usize = 1 << 20;
+
+impl LogReader {
+    /// Visits, in order, each batch that has an offset in `offsets`, which must be committed. `segments` are [`Self::segments`] as of
+    /// some moment after that commit.
+    pub fn scan_batches(
+        &self,
+        segments: &[Arc<Segment>],
+        offsets: Range<i64>,
+        mut visit: impl FnMut(&BatchHeader, &[u8]) -> ControlFlow<()>,
+    ) -> Result<(), LogError> {
+        self.check_damage(offsets.end - 1)?;
+        let (mut next, start) = (offsets.start, segments[0].base_offset());
+        if next < start {
+            let end = self.end_offset();
+            return Err(LogError::OutOfRange {
+                offset: next,
+                start,
+                end,
+            });
+        }
+        for (place, segment) in segments.iter().enumerate().skip(place_of(segments, next)) {
+            if segment.base_offset() >= offsets.end {
+                break;
+            }
+            let end = segments.get(place + 1).map_or(i64::MAX, |it| it.base_offset());
+            let chunk = READ_BYTES.min(segment.size() as usize);
+            let mut batches = BatchReader::from(self, segment.clone(), next, end, chunk)?;
+            while next < offsets.end {
+                match batches.next(self)? {
+                    NextBatch::Batch { header, .. } if header.last_offset() < next => {}
+                    NextBatch::Batch { header, bytes } => {
+                        if header.base_offset >= offsets.end || visit(&header, bytes).is_break() {
+                            return Ok(());
+                        }
+                        next = header.next_offset();
+                    }
+                    NextBatch::End => break,
+                    NextBatch::Damaged(Corruption { reason, .. }, at) => {
+                        return Err(self.met_damage(segment, at.position, at.offset, reason));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
