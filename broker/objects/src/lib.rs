@@ -1,10 +1,22 @@
-//! Folders and object stores, as users name them: a path, or `s3://BUCKET/PATH`.
+//! Folders and object stores, as users name them: a path, `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or
+//! `az://CONTAINER/PATH`.
 //!
 //! Invariant: what was put is durable when the call returns, in a folder too, and is there whole or not at all.
+//!
+//! The `object_store` crate speaks each cloud's protocol. `bucket` wraps it with retries, and `http` carries its requests.
 
 #![forbid(unsafe_code)]
 
+mod address;
+mod azure;
+mod bucket;
+mod failure;
+mod folder;
+mod gcs;
+mod http;
+mod retry;
 mod s3;
+mod variables;
 
 #[cfg(test)]
 mod tests;
@@ -12,11 +24,19 @@ mod tests;
 use std::fmt;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use object_store;
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
+
+use crate::address::{Address, Cloud};
+use crate::bucket::Bucket;
+pub use crate::failure::describe;
+use crate::folder::Folder;
+use crate::retry::Retry;
+use crate::variables::{Variables, environment};
 
 // Released names.
 pub use self::{Location as Place, LocationError as PlaceError};
@@ -33,16 +53,43 @@ pub struct Location {
     name: String,
 }
 
+/// When to give up on an object store. Nothing limits the duration of a transfer that makes progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Options {
+    /// How long a request is retried after it first fails or stalls. A download that makes progress starts anew.
+    pub retry_for: Duration,
+    /// An attempt fails if no byte moves for this long. Uploads get up to three times as long, for socket buffers.
+    pub stall_timeout: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Options {
+            retry_for: Duration::from_secs(300),
+            stall_timeout: Duration::from_secs(30),
+        }
+    }
+}
+
+/// Whether a folder must exist before it is used.
+enum Root {
+    Optional,
+    Required,
+}
+
 /// Why a path or URL cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LocationError {
     /// An address of a kind that is not served.
-    #[error("{0}:// is not supported: use a path or s3://BUCKET/PATH (for S3-compatible stores, set AWS_ENDPOINT_URL)")]
+    #[error(
+        "{0}:// is not supported: use a path, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH (for \
+         S3-compatible stores, set AWS_ENDPOINT_URL)"
+    )]
     Scheme(String),
     /// Nothing says who asks.
     #[error(
-        "no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; to use an EC2 instance role, set \
-         AWS_EC2_METADATA_DISABLED=false"
+        "no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; to use an EC2 \
+         instance role, set AWS_EC2_METADATA_DISABLED=false"
     )]
     NoKeys,
     /// Anything else.
@@ -56,12 +103,10 @@ pub enum LocationError {
 }
 
 impl Location {
-    /// The place of this name. S3 goes by the variables `AWS_…` of the environment. Nothing is asked or made yet.
+    /// The location of this name, for a command: default [`Options`], and a folder is created by the first write.
+    /// Credentials come from the environment. No request is made yet.
     pub fn named(name: &str) -> Result<Self, LocationError> {
-        let text = |(key, value): (std::ffi::OsString, std::ffi::OsString)| {
-            key.into_string().ok().zip(value.into_string().ok())
-        };
-        Self::named_with(name, std::env::vars_os().filter_map(text))
+        Self::named_with(name, environment())
     }
 
     /// The same with other variables.
@@ -69,31 +114,61 @@ impl Location {
         name: &str,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, LocationError> {
+        let retry = Retry::new(Options::default(), None);
+        Self::new(name, &Variables::new(variables), retry, Root::Optional)
+    }
+
+    /// Like [`Self::named`]. While requests are being retried, `report` gets an occasional line for the user.
+    pub fn named_reporting(name: &str, report: fn(&str)) -> Result<Self, LocationError> {
+        let retry = Retry::new(Options::default(), Some(report));
+        Self::new(name, &Variables::new(environment()), retry, Root::Optional)
+    }
+
+    /// The location of this name, for a server that has it to itself. No request is made yet.
+    ///
+    /// [`object_store::Error::NotFound`] from a GET means that the store is there and the object is not. Deleting a
+    /// missing object succeeds. A folder must exist, like a bucket; emptied directories and abandoned staging files
+    /// below it are removed.
+    pub fn open(name: &str, options: Options) -> Result<Self, LocationError> {
+        Self::open_with(name, options, environment())
+    }
+
+    /// The same with other variables.
+    pub fn open_with(
+        name: &str,
+        options: Options,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, LocationError> {
+        Self::new(
+            name,
+            &Variables::new(variables),
+            Retry::new(options, None),
+            Root::Required,
+        )
+    }
+
+    fn new(name: &str, variables: &Variables, retry: Retry, root: Root) -> Result<Self, LocationError> {
         let unusable = |reason: &dyn fmt::Display| LocationError::unusable(name, reason);
-        let address = name.split_once("://");
-        let (store, path, local): (Arc<dyn ObjectStore>, _, _) =
-            match address.filter(|(scheme, _)| !scheme.contains('/')) {
-                Some(("s3" | "s3a", rest)) => {
-                    // No bucket has a colon or an @. Messages would show the keys, which can have a slash.
-                    if rest.split('/').next().is_some_and(|it| it.contains([':', '@'])) && rest.contains('@') {
-                        let reason = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead";
-                        return Err(LocationError::unusable("an S3 URL with credentials", reason));
-                    }
-                    let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
-                    if bucket.is_empty() {
-                        return Err(unusable(&"the bucket is missing: use s3://BUCKET/PATH"));
-                    }
-                    let store = s3::builder(variables)?.with_bucket_name(bucket).build();
-                    let store = store.map_err(|error| unusable(&error))?;
-                    (Arc::new(store), Path::parse(path), None)
-                }
-                Some((scheme, _)) if scheme != "file" => return Err(LocationError::Scheme(scheme.to_owned())),
-                address => {
-                    let local = resolved(address.map_or(name, |(_, path)| path)).map_err(|error| unusable(&error))?;
-                    let store = LocalFileSystem::new().with_fsync(true);
-                    (Arc::new(store), Path::from_absolute_path(&local), Some(local))
-                }
-            };
+        let (store, path, local): (Arc<dyn ObjectStore>, _, _) = match Address::parse(name)? {
+            Address::Bucket { cloud, bucket, path } => {
+                let stall_timeout = retry.options.stall_timeout;
+                let backend = match cloud {
+                    Cloud::S3 => s3::backend(bucket, variables, stall_timeout),
+                    Cloud::Google => gcs::backend(bucket, variables, stall_timeout),
+                    Cloud::Azure { account } => azure::backend(bucket, account, variables, stall_timeout),
+                };
+                (Arc::new(Bucket::new(backend?, retry)), Path::parse(path), None)
+            }
+            Address::Folder(path) => {
+                let local = resolved(path).map_err(|error| unusable(&error))?;
+                let files = LocalFileSystem::new().with_fsync(true);
+                let store: Arc<dyn ObjectStore> = match root {
+                    Root::Optional => Arc::new(files),
+                    Root::Required => Arc::new(Folder::new(files, &local)),
+                };
+                (store, Path::from_absolute_path(&local), Some(local))
+            }
+        };
         Ok(Location {
             store,
             path: path.map_err(|error| unusable(&error))?,

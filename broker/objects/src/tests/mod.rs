@@ -1,9 +1,25 @@
-use object_store::ObjectStoreExt;
+mod folder;
+mod mock;
+mod network;
+mod profiles;
+mod stores;
+
+use object_store::{ObjectStoreExt, PutPayload};
 
 use super::*;
 
 fn named(name: &str, variables: &[(&str, &str)]) -> Result<Location, LocationError> {
     Location::named_with(name, variables.iter().map(|&(name, value)| (name.into(), value.into())))
+}
+
+async fn get(location: &Location) -> Result<bytes::Bytes, String> {
+    let bytes = async { location.store.get(&location.below("o")).await?.bytes().await };
+    bytes.await.map_err(|error| describe(&error))
+}
+
+async fn put(location: &Location, content: impl Into<PutPayload>) -> Result<(), String> {
+    let result = location.store.put(&location.below("o"), content.into()).await;
+    result.map(drop).map_err(|error| describe(&error))
 }
 
 #[tokio::test]

@@ -1,0 +1,155 @@
+//! A bucket of any cloud, with retries, and fallbacks for what a store does not implement.
+
+mod delete;
+mod download;
+mod multipart;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::multipart::MultipartStore;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMultipartOptions,
+    PutOptions, PutPayload, PutResult, Result,
+};
+
+use crate::failure::{Failure, Kind};
+use crate::retry::Retry;
+
+/// A client that makes one attempt per call.
+pub(crate) trait Client: ObjectStore + MultipartStore + PaginatedListStore {}
+
+impl<T: ObjectStore + MultipartStore + PaginatedListStore> Client for T {}
+
+/// The clients of one bucket.
+pub(crate) struct Backend {
+    /// Sends only what every store understands.
+    pub(crate) basic: Box<dyn Client>,
+    /// Sends CRC headers and bulk deletes, which some S3-compatible stores refuse.
+    pub(crate) extended: Option<Box<dyn ObjectStore>>,
+    /// Replaces `basic` for deletes.
+    pub(crate) deleter: Option<crate::azure::Deleter>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Bucket(Arc<Shared>);
+
+struct Shared {
+    backend: Backend,
+    retry: Retry,
+    refuses_checksums: AtomicBool,
+    refuses_bulk_delete: AtomicBool,
+}
+
+impl Bucket {
+    pub(crate) fn new(backend: Backend, retry: Retry) -> Self {
+        Bucket(Arc::new(Shared {
+            backend,
+            retry,
+            refuses_checksums: AtomicBool::new(false),
+            refuses_bulk_delete: AtomicBool::new(false),
+        }))
+    }
+
+    fn basic(&self) -> &dyn Client {
+        &*self.0.backend.basic
+    }
+
+    /// Stores refuse an unknown checksum with all kinds of errors, so any refusal is checked with a basic request.
+    async fn put_once(&self, path: &Path, payload: &PutPayload, options: &PutOptions) -> Result<PutResult> {
+        let basic = || self.basic().put_opts(path, payload.clone(), options.clone());
+        let extended = self.0.backend.extended.as_ref();
+        let Some(extended) = extended.filter(|_| !self.0.refuses_checksums.load(Relaxed)) else {
+            return basic().await;
+        };
+        match extended.put_opts(path, payload.clone(), options.clone()).await {
+            Err(error) if Failure::of(&error).is_some_and(|it| it.kind == Kind::Refused) => {
+                basic().await.inspect(|_| self.0.refuses_checksums.store(true, Relaxed))
+            }
+            result => result,
+        }
+    }
+
+    /// Each page is retried by itself.
+    fn pages(&self, prefix: Option<&Path>, delimiter: Option<&'static str>) -> BoxStream<'static, Result<ListResult>> {
+        let first = PaginatedListOptions {
+            delimiter: delimiter.map(Into::into),
+            ..PaginatedListOptions::default()
+        };
+        let start = (self.clone(), prefix.cloned().unwrap_or_default(), Some(first));
+        let pages = stream::try_unfold(start, |(bucket, path, options)| async move {
+            let Some(options) = options else { return Ok(None) };
+            let prefix = (!path.as_ref().is_empty()).then(|| format!("{path}/"));
+            let list = || bucket.basic().list_paginated(prefix.as_deref(), options.clone());
+            let page = bucket.0.retry.run(&path, list).await?;
+            let page_token = page.page_token.filter(|it| !it.is_empty());
+            let next = page_token
+                .is_some()
+                .then_some(PaginatedListOptions { page_token, ..options });
+            Ok(Some((page.result, (bucket, path, next))))
+        });
+        pages.boxed()
+    }
+}
+
+#[async_trait::async_trait]
+impl ObjectStore for Bucket {
+    /// If a response is lost, a conditional put can fail because of its own first attempt.
+    async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        self.0.retry.run(path, || self.put_once(path, &payload, &options)).await
+    }
+
+    async fn put_multipart_opts(&self, path: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        Ok(Box::new(multipart::Upload::begin(self, path, options).await?))
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        download::get(self, path, options).await
+    }
+
+    fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        delete::all(self.clone(), paths)
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let objects = |page: ListResult| stream::iter(page.objects).map(Ok);
+        self.pages(prefix, None).map_ok(objects).try_flatten().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        let mut pages = self.pages(prefix, Some("/"));
+        let mut all = pages.try_next().await?.expect("a listing has a first page");
+        while let Some(page) = pages.try_next().await? {
+            all.objects.extend(page.objects);
+            all.common_prefixes.extend(page.common_prefixes);
+        }
+        all.common_prefixes.sort_unstable();
+        all.common_prefixes.dedup();
+        Ok(all)
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.0
+            .retry
+            .run(from, || self.basic().copy_opts(from, to, options.clone()))
+            .await
+    }
+}
+
+impl fmt::Display for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self.basic(), f)
+    }
+}
+
+/// The clients would show their credentials.
+impl fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

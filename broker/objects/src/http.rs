@@ -1,0 +1,311 @@
+//! The HTTP client under `object_store`: it times out on stalls, and turns errors into a [`Failure`].
+
+use std::fmt;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use hyper::body::{Body, Frame, SizeHint};
+use hyper::{Method, StatusCode};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpResponseBody,
+    HttpService,
+};
+use object_store::{ClientConfigKey, ClientOptions};
+use parking_lot::Mutex;
+use reqwest::{Certificate, NoProxy, Proxy};
+use tokio::time::{Instant, Sleep};
+
+use crate::failure::{Failure, Kind, Sent, causes, generic, is_late_error};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// An upload's progress is seen in pieces of this size.
+const PIECE_BYTES: usize = 64 << 10;
+/// Socket buffers take this much of an upload at once and drain unseen. Each half earns one more stall timeout.
+const BUFFERED_BYTES: usize = 4 << 20;
+/// The limit for bodies that are read here: errors, and responses to POST.
+const MAX_BUFFERED_BODY: usize = 4 << 20;
+
+/// Adds a checksum header to an upload.
+pub(crate) type AddChecksum = Arc<dyn Fn(&mut HttpRequest) -> object_store::Result<()> + Send + Sync>;
+
+/// Makes the clients of one store: for its objects, and for its token service.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    pub(crate) stall_timeout: Duration,
+    /// The only CAs to trust, instead of the system's.
+    pub(crate) roots: Option<Vec<Certificate>>,
+    pub(crate) add_checksum: Option<AddChecksum>,
+}
+
+#[derive(Debug)]
+struct Client {
+    http: reqwest::Client,
+    connector: Connector,
+}
+
+impl Connector {
+    pub(crate) fn new(stall_timeout: Duration) -> Self {
+        Connector {
+            stall_timeout,
+            roots: None,
+            add_checksum: None,
+        }
+    }
+
+    fn client(&self, options: &ClientOptions) -> reqwest::Result<reqwest::Client> {
+        let option = |key| options.get_config_value(&key);
+        let is_set = |key| {
+            let value = option(key).unwrap_or_default().to_ascii_lowercase();
+            ["1", "true", "on", "yes", "y"].contains(&value.as_str())
+        };
+        let mut builder = reqwest::Client::builder()
+            .user_agent(concat!("weir/", env!("CARGO_PKG_VERSION")))
+            .http1_only()
+            .https_only(!is_set(ClientConfigKey::AllowHttp))
+            .danger_accept_invalid_certs(is_set(ClientConfigKey::AllowInvalidCertificates))
+            .connect_timeout(CONNECT_TIMEOUT.min(self.stall_timeout / 2));
+        // The kernel sees exactly whether the peer takes bytes.
+        #[cfg(target_os = "linux")]
+        {
+            builder = builder.tcp_user_timeout(self.stall_timeout);
+        }
+        if let Some(url) = option(ClientConfigKey::ProxyUrl) {
+            let excluded = option(ClientConfigKey::ProxyExcludes).and_then(|it| NoProxy::from_string(&it));
+            builder = builder.proxy(Proxy::all(url)?.no_proxy(excluded));
+        }
+        if let Some(pem) = option(ClientConfigKey::ProxyCaCertificate) {
+            builder = builder.tls_certs_merge([Certificate::from_pem(pem.as_bytes())?]);
+        }
+        if self.roots.is_some() || is_set(ClientConfigKey::NoSystemCertificates) {
+            builder = builder.tls_certs_only(self.roots.iter().flatten().cloned());
+        }
+        builder.no_gzip().no_brotli().no_zstd().no_deflate().build()
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let http = self
+            .client(options)
+            .map_err(|error| generic(root_cause(&error.without_url())))?;
+        let connector = self.clone();
+        Ok(HttpClient::new(Client { http, connector }))
+    }
+}
+
+impl fmt::Debug for Connector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connector").finish_non_exhaustive()
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Client {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let sent = Arc::new(summary(&request));
+        if let Some(add_checksum) = &self.connector.add_checksum
+            && request.method() == Method::PUT
+            && request.body().content_length() > 0
+        {
+            add_checksum(&mut request).map_err(|error| sent.failure(Kind::Refused, error))?;
+        }
+        let (head, body) = hyper::Response::from(self.send(request, &sent).await?).into_parts();
+        let body = HttpResponseBody::new(Download {
+            body,
+            sent: sent.clone(),
+            stall_timeout: self.connector.stall_timeout,
+            waiting: None,
+        });
+        if head.status.is_success() && sent.method != Method::POST {
+            return Ok(HttpResponse::from_parts(head, body));
+        }
+        let body = buffered(body).await?;
+        let text = String::from_utf8_lossy(&body);
+        if head.status.is_success() && !is_late_error(&text) {
+            return Ok(HttpResponse::from_parts(head, body.into()));
+        }
+        // `object_store` acts on these: failed conditions, and an EC2 metadata service without tokens.
+        let is_expected = match head.status {
+            StatusCode::NOT_MODIFIED | StatusCode::PRECONDITION_FAILED => true,
+            StatusCode::CONFLICT => text.contains("BlobAlreadyExists"),
+            StatusCode::FORBIDDEN => sent.url.ends_with("/latest/api/token"),
+            _ => false,
+        };
+        match is_expected {
+            true => Ok(HttpResponse::from_parts(head, Bytes::new().into())),
+            false => Err(sent.rejected(head.status, &head.headers, &text).into()),
+        }
+    }
+}
+
+impl Client {
+    /// Sends a request and waits for the head of the response.
+    async fn send(&self, request: HttpRequest, sent: &Sent) -> Result<reqwest::Response, Failure> {
+        let stall_timeout = self.connector.stall_timeout;
+        let deadline = Arc::new(Mutex::new(Instant::now() + stall_timeout));
+        let request = request.map(|body| match body.content_length() {
+            0 => reqwest::Body::from(Bytes::new()),
+            length => reqwest::Body::wrap(Upload {
+                body,
+                chunk: Bytes::new(),
+                length,
+                taken: 0,
+                stall_timeout,
+                deadline: deadline.clone(),
+            }),
+        });
+        let request = request.try_into().map_err(|error| broken(sent, error))?;
+        let mut response = std::pin::pin!(self.http.execute(request));
+        loop {
+            let until = *deadline.lock();
+            match tokio::time::timeout_at(until, &mut response).await {
+                Ok(response) => return response.map_err(|error| broken(sent, error)),
+                Err(_) if *deadline.lock() == until => return Err(stalled(sent, stall_timeout)),
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+/// A request body that moves the deadline whenever the connection takes a piece.
+struct Upload {
+    body: HttpRequestBody,
+    chunk: Bytes,
+    length: usize,
+    taken: usize,
+    stall_timeout: Duration,
+    deadline: Arc<Mutex<Instant>>,
+}
+
+impl Body for Upload {
+    type Data = Bytes;
+    type Error = HttpError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
+        while self.chunk.is_empty() {
+            match ready!(Pin::new(&mut self.body).poll_frame(cx)?) {
+                Some(frame) => self.chunk = frame.into_data().unwrap_or_default(),
+                None => return Poll::Ready(None),
+            }
+        }
+        let size = self.chunk.len().min(PIECE_BYTES);
+        self.taken += size;
+        let buffered = self.taken.min(BUFFERED_BYTES) as f64 / BUFFERED_BYTES as f64;
+        *self.deadline.lock() = Instant::now() + self.stall_timeout.mul_f64(1.0 + 2.0 * buffered);
+        Poll::Ready(Some(Ok(Frame::data(self.chunk.split_to(size)))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact((self.length - self.taken) as u64)
+    }
+}
+
+/// A response body that fails if its reader waits too long. Time that the reader spends elsewhere does not count.
+struct Download {
+    body: reqwest::Body,
+    sent: Arc<Sent>,
+    stall_timeout: Duration,
+    waiting: Option<Pin<Box<Sleep>>>,
+}
+
+impl Body for Download {
+    type Data = Bytes;
+    type Error = HttpError;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
+        let this = self.get_mut();
+        if let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) {
+            this.waiting = None;
+            return Poll::Ready(frame.map(|it| it.map_err(|error| broken(&this.sent, error).into())));
+        }
+        let timer = || Box::pin(tokio::time::sleep(this.stall_timeout));
+        ready!(this.waiting.get_or_insert_with(timer).as_mut().poll(cx));
+        Poll::Ready(Some(Err(stalled(&this.sent, this.stall_timeout).into())))
+    }
+}
+
+async fn buffered(body: HttpResponseBody) -> Result<Vec<u8>, HttpError> {
+    let (mut chunks, mut bytes) = (body.bytes_stream(), Vec::new());
+    while bytes.len() < MAX_BUFFERED_BODY
+        && let Some(chunk) = chunks.try_next().await?
+    {
+        bytes.extend_from_slice(&chunk);
+    }
+    Ok(bytes)
+}
+
+/// The chunks of a request's body, without copying them.
+pub(crate) fn chunks(request: &HttpRequest) -> impl Iterator<Item = Bytes> {
+    let mut body = request.body().clone();
+    std::iter::from_fn(move || {
+        match Pin::new(&mut body).poll_frame(&mut Context::from_waker(std::task::Waker::noop())) {
+            Poll::Ready(frame) => frame?.ok()?.into_data().ok(),
+            Poll::Pending => unreachable!("request bodies are in memory"),
+        }
+    })
+}
+
+fn summary(request: &HttpRequest) -> Sent {
+    let uri = request.uri();
+    let host = uri.authority().and_then(|it| it.as_str().rsplit('@').next());
+    let mut secrets = uri.query().unwrap_or_default().to_owned();
+    // A token request has its secret in the body.
+    let form = request.body().as_bytes().filter(|_| request.method() == Method::POST);
+    for value in request
+        .headers()
+        .values()
+        .map(|it| it.as_bytes())
+        .chain(form.map(|it| &it[..]))
+    {
+        secrets += " ";
+        secrets += &String::from_utf8_lossy(value);
+    }
+    Sent {
+        method: request.method().clone(),
+        url: format!(
+            "{}://{}{}",
+            uri.scheme_str().unwrap_or_default(),
+            host.unwrap_or_default(),
+            uri.path()
+        ),
+        secrets,
+    }
+}
+
+fn stalled(sent: &Sent, timeout: Duration) -> Failure {
+    sent.failure(Kind::Stalled, format!("timed out: no data moved for {timeout:?}"))
+}
+
+fn broken(sent: &Sent, error: reqwest::Error) -> Failure {
+    let error = error.without_url();
+    let is_not_http = causes(&error).any(|it| it.downcast_ref().is_some_and(hyper::Error::is_parse));
+    let is_timeout = causes(&error).any(|it| {
+        it.downcast_ref::<io::Error>()
+            .is_some_and(|it| it.kind() == io::ErrorKind::TimedOut)
+    });
+    let (kind, what) = if error.is_connect() || is_not_http {
+        (Kind::Unreachable, "cannot connect")
+    } else if error.is_builder() || error.is_redirect() {
+        (Kind::Refused, "cannot send the request")
+    } else if is_timeout {
+        (Kind::Stalled, "timed out")
+    } else {
+        (Kind::Transient(Duration::ZERO), "the connection broke")
+    };
+    sent.failure(kind, format!("{what}: {}", root_cause(&error)))
+}
+
+fn root_cause(error: &reqwest::Error) -> String {
+    causes(error).last().unwrap_or(error).to_string()
+}
+
+impl From<Failure> for HttpError {
+    fn from(failure: Failure) -> Self {
+        HttpError::new(HttpErrorKind::Unknown, failure)
+    }
+}

@@ -1,0 +1,129 @@
+//! Repeats failed operations.
+//!
+//! The retries of `object_store` are off. They count time from the start of a request, so a long transfer has none left,
+//! and they repeat its signature, which expires. Here each attempt is a new request.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use object_store::path::Path;
+use object_store::{Error, Result, RetryConfig};
+use parking_lot::Mutex;
+
+use crate::Options;
+use crate::failure::{Failure, Kind, generic};
+
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_secs(20);
+/// The retry budget for connecting to a store that has never answered: the endpoint is probably wrong.
+const FIRST_CONTACT: Duration = Duration::from_millis(500);
+/// Retries are reported once they have lasted this long, and then at most once per interval.
+const REPORT_AFTER: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The retry policy of one store.
+pub(crate) struct Retry {
+    pub(crate) options: Options,
+    report: Option<fn(&str)>,
+    reported: Mutex<Option<Instant>>,
+    has_answered: AtomicBool,
+}
+
+/// The failures of one operation since it last made progress.
+#[derive(Default)]
+pub(crate) struct Failures {
+    count: u32,
+    since: Option<Instant>,
+}
+
+/// For the builders of `object_store`.
+pub(crate) fn disabled() -> RetryConfig {
+    RetryConfig {
+        max_retries: 0,
+        ..RetryConfig::default()
+    }
+}
+
+impl Retry {
+    pub(crate) fn new(options: Options, report: Option<fn(&str)>) -> Self {
+        Retry {
+            options,
+            report,
+            reported: Mutex::new(None),
+            has_answered: AtomicBool::new(false),
+        }
+    }
+
+    /// Runs an operation until it succeeds, fails for good, or has used up the budget.
+    pub(crate) async fn run<T, F: Future<Output = Result<T>>>(
+        &self,
+        path: &Path,
+        attempt: impl Fn() -> F,
+    ) -> Result<T> {
+        let mut failures = Failures::default();
+        loop {
+            match attempt().await {
+                Ok(value) => {
+                    self.has_answered.store(true, Ordering::Relaxed);
+                    return Ok(value);
+                }
+                Err(error) => self.pause(path, error, &mut failures).await?,
+            }
+        }
+    }
+
+    /// Waits for the next attempt, or returns the error to give up with.
+    pub(crate) async fn pause(&self, path: &Path, error: Error, failures: &mut Failures) -> Result<()> {
+        let Some(mut failure) = Failure::of(&error).cloned() else {
+            return Err(error);
+        };
+        if failure.kind != Kind::Unreachable {
+            self.has_answered.store(true, Ordering::Relaxed);
+        }
+        let Options {
+            retry_for,
+            stall_timeout,
+        } = self.options;
+        let (budget, requested) = match failure.kind {
+            Kind::Refused => return Err(generic(failure)),
+            Kind::NotFound => {
+                let (path, source) = (path.to_string(), failure.into());
+                return Err(Error::NotFound { path, source });
+            }
+            Kind::Unreachable if !self.has_answered.load(Ordering::Relaxed) => (retry_for.min(FIRST_CONTACT), None),
+            Kind::Unreachable | Kind::Stalled => (retry_for, None),
+            Kind::Transient(pause) => (retry_for, Some(pause)),
+        };
+        let now = Instant::now();
+        let stall_began = now.checked_sub(stall_timeout).filter(|_| failure.kind == Kind::Stalled);
+        let spent = now - *failures.since.get_or_insert(stall_began.unwrap_or(now));
+        failures.count += 1;
+        if spent >= budget {
+            if failures.count > 1 {
+                failure.message += &format!("; gave up after {} attempts in {spent:.1?}", failures.count);
+            }
+            return Err(generic(failure));
+        }
+        if spent >= REPORT_AFTER {
+            self.report(&failure, budget - spent);
+        }
+        let pause = backoff(failures.count, rand::random()).max(requested.unwrap_or_default());
+        tokio::time::sleep(pause.min(budget - spent)).await;
+        Ok(())
+    }
+
+    fn report(&self, failure: &Failure, left: Duration) {
+        let Some(report) = self.report else { return };
+        let mut reported = self.reported.lock();
+        if reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+            *reported = Some(Instant::now());
+            report(&format!("{failure}; retrying for up to {} s", left.as_secs()));
+        }
+    }
+}
+
+/// Doubles with each failure. `jitter`, from 0 to 1, takes off up to half.
+fn backoff(failures: u32, jitter: f64) -> Duration {
+    let full = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(failures - 1));
+    full.min(MAX_PAUSE).mul_f64(1.0 - jitter / 2.0)
+}

@@ -1,0 +1,67 @@
+//! A folder that stands in for a bucket.
+
+use std::fs::{self, File};
+use std::time::{Duration, SystemTime};
+
+use futures_util::TryStreamExt;
+use object_store::{Error, ObjectStoreExt};
+
+use super::mock::{PATIENT, open};
+use super::{get, put};
+use crate::describe;
+
+#[tokio::test]
+async fn a_missing_root_is_neither_created_nor_taken_for_an_empty_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("mount");
+    let location = open(root.to_str().unwrap(), PATIENT, &[]);
+    let (store, path) = (&location.store, location.below("o"));
+    let errors = [
+        get(&location).await.unwrap_err(),
+        put(&location, "x").await.unwrap_err(),
+        describe(&store.delete(&path).await.unwrap_err()),
+        describe(&store.list(Some(&location.path)).try_next().await.unwrap_err()),
+        describe(&store.list_with_delimiter(Some(&location.path)).await.unwrap_err()),
+    ];
+    let expected = format!("the folder {} does not exist: create or mount it", root.display());
+    assert_eq!(errors, [&*expected; 5]);
+
+    fs::create_dir(&root).unwrap();
+    let error = store.get(&path).await.unwrap_err();
+    assert!(matches!(error, Error::NotFound { .. }) && error.to_string().ends_with("is empty: is it mounted?"));
+}
+
+#[tokio::test]
+async fn nothing_is_left_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("100% #1");
+    fs::create_dir(&root).unwrap();
+    let location = open(root.to_str().unwrap(), PATIENT, &[]);
+    for name in ["a/0/data/x", "b/0/data/x"] {
+        location.store.put(&location.below(name), "text".into()).await.unwrap();
+    }
+    let long_ago = SystemTime::now() - Duration::from_secs(7200);
+    File::create(root.join("b/0/data/crashed#1"))
+        .unwrap()
+        .set_modified(long_ago)
+        .unwrap();
+    File::open(root.join("b/0/data/x"))
+        .unwrap()
+        .set_modified(long_ago)
+        .unwrap();
+    File::create(root.join("b/0/data/running#1")).unwrap();
+
+    let listed = location
+        .store
+        .list(Some(&location.below("b")))
+        .map_ok(|it| (it.location, it.size));
+    assert_eq!(
+        listed.try_collect::<Vec<_>>().await.unwrap(),
+        [(location.below("b/0/data/x"), 4)]
+    );
+    fs::remove_file(root.join("b/0/data/running#1")).unwrap();
+    for name in ["a/0/data/x", "b/0/data/x", "b/0/data/x"] {
+        location.store.delete(&location.below(name)).await.unwrap();
+    }
+    assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
+}
