@@ -11,6 +11,7 @@ use super::error::{conflict, invalid};
 use super::key_source::KeySource;
 use super::listeners::Listeners;
 use super::reloadable::Reloadable;
+use super::remote::RemoteConfig;
 use super::secured::{self, HandshakeConfig};
 use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
@@ -38,6 +39,8 @@ pub struct BrokerConfig {
     pub further_dirs: Vec<PathBuf>,
     /// Where its key comes from, if it is encrypted.
     pub encryption: Option<KeySource>,
+    /// Tiered storage, if it is on.
+    pub remote: Option<RemoteConfig>,
     /// The other nodes, where there are any.
     pub cluster: Option<ClusterConfig>,
     /// Addresses for clients.
@@ -284,6 +287,7 @@ impl BrokerConfig {
             data_dir,
             further_dirs,
             encryption: KeySource::of(&settings)?,
+            remote: RemoteConfig::of(&settings)?,
             admin_security: secured::of_admin(&settings, lenders, &admin_listen)?,
             listeners,
             admin_listen,

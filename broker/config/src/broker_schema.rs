@@ -40,6 +40,33 @@ impl BrokerSchema<'_> {
         }
     }
 
+    fn check_except_left_overs(
+        &self,
+        kind: ResourceType,
+        resource: &str,
+        overrides: &Overrides,
+        current: &Overrides,
+    ) -> Result<(), Refusal> {
+        let error = match self.check(kind, resource, overrides) {
+            Ok(()) => return Ok(()),
+            Err(error) => error,
+        };
+        if kind == ResourceType::Link || self.check(kind, resource, current).is_ok() {
+            return Err(error);
+        }
+        // A stored value that an older release allowed must not stand in the way of changing others.
+        let is_left_over = |name: &String, value: &String| {
+            let alone = Overrides::from([(name.clone(), value.clone())]);
+            current.get(name) == Some(value) && self.check(kind, resource, &alone).is_err()
+        };
+        let mut sound = overrides.clone();
+        sound.retain(|name, value| !is_left_over(name, value));
+        if sound.len() == overrides.len() {
+            return Err(error);
+        }
+        self.check(kind, resource, &sound)
+    }
+
     fn check_broker(&self, resource: &str, overrides: &Overrides) -> Result<(), ConfigError> {
         let of = |name: &str| self.image.overrides(ResourceType::Broker, name);
         let own = self.config.node_id.to_string();
@@ -116,24 +143,11 @@ impl ConfigRules for BrokerSchema<'_> {
             let marked = link::definition::check_marks(self.image, overrides, current);
             marked.map_err(|problem| Refusal::new(RefusalKind::Config, problem))?;
         }
-        let error = match self.check(kind, resource, overrides) {
-            Ok(()) => return Ok(()),
-            Err(error) => error,
-        };
-        if kind == ResourceType::Link || self.check(kind, resource, current).is_ok() {
-            return Err(error);
+        self.check_except_left_overs(kind, resource, overrides, current)?;
+        match kind {
+            ResourceType::Topic => node::config::check_tiering(self.config.settings(), resource, overrides, current),
+            _ => Ok(()),
         }
-        // A stored value that an older release allowed must not stand in the way of changing others.
-        let is_left_over = |name: &String, value: &String| {
-            let alone = Overrides::from([(name.clone(), value.clone())]);
-            current.get(name) == Some(value) && self.check(kind, resource, &alone).is_err()
-        };
-        let mut sound = overrides.clone();
-        sound.retain(|name, value| !is_left_over(name, value));
-        if sound.len() == overrides.len() {
-            return Err(error);
-        }
-        self.check(kind, resource, &sound)
     }
 
     fn validate_partitions(&self, overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {

@@ -1,4 +1,4 @@
-//! `weir.encryption.*`: where the key of the data directory comes from.
+//! Where the key of the data directory, or of the remote store, comes from.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -22,15 +22,20 @@ pub enum KeySource {
 impl KeySource {
     /// `None`: nothing is encrypted. A value that is empty, as of a variable that nobody has set, is refused and does not mean that.
     pub(super) fn of(settings: &Settings) -> Result<Option<Self>, ConfigError> {
+        Self::named(settings, FILE, COMMAND)
+    }
+
+    /// The same for another pair of settings.
+    pub(super) fn named(settings: &Settings, file: &str, command: &str) -> Result<Option<Self>, ConfigError> {
         let refused = |name: &str, problem: String| Err(conflict(settings, name, problem));
         let empty = |name: &str| refused(name, format!("{name} is empty: set a value or remove it"));
-        match (settings.value(FILE).to_text(), settings.value(COMMAND).to_text()) {
+        match (settings.value(file).to_text(), settings.value(command).to_text()) {
             (None, None) => Ok(None),
-            (Some(_), Some(_)) => refused(FILE, format!("{FILE} and {COMMAND} are both set: keep one")),
-            (Some(path), None) if path.is_empty() => empty(FILE),
+            (Some(_), Some(_)) => refused(file, format!("{file} and {command} are both set: keep one")),
+            (Some(path), None) if path.is_empty() => empty(file),
             (Some(path), None) => Ok(Some(KeySource::File(path.into()))),
-            (None, Some(command)) if command.is_empty() => empty(COMMAND),
-            (None, Some(command)) => Ok(Some(KeySource::Command(command))),
+            (None, Some(text)) if text.is_empty() => empty(command),
+            (None, Some(text)) => Ok(Some(KeySource::Command(text))),
         }
     }
 }

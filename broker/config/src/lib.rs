@@ -35,6 +35,7 @@ pub mod problems;
 pub mod quotas;
 pub mod references;
 pub mod reloadable;
+mod remote;
 mod roles;
 mod secret;
 pub mod secured;
@@ -64,6 +65,7 @@ pub use node::config::{
     TopicConfig, Value, properties, topic,
 };
 pub use problems::Problems;
+pub use remote::RemoteConfig;
 pub use secret::is_secret;
 pub use secured::HandshakeConfig;
 

@@ -14,6 +14,7 @@ mod failure;
 mod folder;
 mod gcs;
 mod http;
+mod remote_store;
 mod retry;
 mod s3;
 mod variables;
@@ -35,6 +36,7 @@ use crate::address::{Address, Cloud};
 use crate::bucket::Bucket;
 pub use crate::failure::describe;
 use crate::folder::Folder;
+pub use crate::remote_store::RemoteStore;
 use crate::retry::Retry;
 use crate::variables::{Variables, environment};
 

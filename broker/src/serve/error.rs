@@ -78,6 +78,9 @@ pub enum ServeError {
     /// Where traces are to go.
     #[error(transparent)]
     Traces(#[from] TraceError),
+    /// The remote store of tiered storage.
+    #[error("cannot use weir.remote.store: {0}")]
+    RemoteStore(String),
     /// The node.
     #[error(transparent)]
     Node(#[from] StartError),

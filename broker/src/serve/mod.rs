@@ -29,6 +29,7 @@ mod ring_metrics;
 mod signals;
 mod sockets;
 mod systemd;
+mod tiering;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -127,6 +128,7 @@ async fn serve(
     let traces = Traces::start(&config, &host_name())?;
     let quotas = connection_quotas::of(&config.network).await?;
     let keys = listener_security::Keys::read(&config)?;
+    let tiering = tiering::Tiering::open(&config)?;
     let listeners = listen::bind_all(&config).await?;
     let admin = bind(&config.admin_listen, "--admin-listen", &SocketOptions::default()).await?;
     let told = listeners
@@ -203,6 +205,7 @@ async fn serve(
         context.telemetry.clone(),
     ];
     observers.push(tables.clone());
+    observers.extend(tiering.map(|tiering| tiering.start(&node, &config)));
     if let Some(cluster) = &cluster {
         tables.set_controller(Arc::new(ByCluster(cluster.clone())));
         cluster.join_tables(&tables).map_err(ServeError::Threads)?;

@@ -40,6 +40,7 @@ mod table_admin;
 mod table_service;
 mod table_settings;
 mod tables;
+mod tiered;
 mod tls;
 mod transactions;
 mod unique;

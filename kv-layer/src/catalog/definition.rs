@@ -319,11 +319,12 @@ fn add_indexes(context: &Context<'_>, topic: &str, indexes: &[Index]) -> Result<
 }
 
 impl ConfigRules for TableAdmin {
-    fn validate(&self, _: ResourceType, _: &str, overrides: &Overrides, current: &Overrides) -> Result<(), Refusal> {
+    fn validate(&self, _: ResourceType, name: &str, overrides: &Overrides, current: &Overrides) -> Result<(), Refusal> {
         check_view_change(current, overrides)?;
         check_change(current, overrides)?;
         topic::validate(&self.settings, overrides)
             .map_err(|error| Refusal::new(RefusalKind::Config, error.to_string()))?;
+        node::config::check_tiering(&self.settings, name, overrides, current)?;
         check_settings(overrides)
     }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use node::dirs::roster::Roster;
 use node::{DataDirError, note_encryption, read_meta};
 use storage::disk::Disk;
-use storage::disk::encrypted::{Conversion, Converted, EncryptedDisk, EncryptionError, Entropy, KEYRING};
+use storage::disk::encrypted::{Conversion, Converted, EncryptedDisk, EncryptionError, Entropy, KEYRING, MasterKey};
 
 use crate::KeySource;
 
@@ -62,6 +62,11 @@ pub enum KeyError {
         "{0} is not a Weir data directory: give the directory that contains weir.meta. To encrypt a new one, start the broker with a key"
     )]
     NoData(PathBuf),
+}
+
+/// The keys of a source, the current one first; at least one.
+pub fn read_keys(source: &KeySource) -> Result<Vec<MasterKey>, KeyError> {
+    keys::read(source)
 }
 
 /// The disk of a node that starts in `dir`, which is locked.

@@ -169,7 +169,6 @@ fn overrides_are_checked_as_kafka_checks_them() {
         ("leader.replication.throttled.replicas", "x"),
         ("leader.replication.throttled.replicas", "*,1:2"),
         ("leader.replication.throttled.replicas", "*,*"),
-        ("remote.storage.enable", "true"),
         ("local.retention.ms", "-3"),
         ("max.message.bytes", "-1"),
         ("min.insync.replicas", "0"),

@@ -14,17 +14,24 @@
 //! aside, as in Kafka: they get their error when the others have theirs, so that a consumer of a topic that is gone does
 //! not ask without pause. So are those that the rules refuse. Where all are put aside, there is nothing to wait for.
 //!
+//! Records in the remote store come from its cache. A miss counts as no records yet, and its download wakes the fetch. With nothing
+//! else to return, a fetch waits for that up to `remote.fetch.max.wait.ms`, even if `max_wait_ms` is shorter. A store that fails gives
+//! KAFKA_STORAGE_ERROR after the wait, where Kafka gives UNKNOWN_SERVER_ERROR.
+//!
 //! Records that the consumer's quota has no room for are left out with all else: the answer says how long to pause, and a session stays
 //! as it was.
 
 mod preferred_replica;
+mod remote;
 
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::protocol::StrBytes;
+use node::tiering::{ReadError, TieredRead};
 use node::{Isolation, Located, Locator, Node, Partition, TopicKey, Visible};
 use security::quota::Kind;
 use storage::log::LogError;
@@ -44,9 +51,10 @@ use super::group_response::detached;
 use super::guard::Authorizer;
 use super::leader_epoch_check::{check_current_epoch, check_followed_epoch, is_beginning};
 use super::partition_lookup::{self, here, isolation_of};
-use super::{Context, leader_hints};
+use super::{Context, leader_hints, remote_epochs};
 use crate::fetch_session::{FetchKey, Fetching, PartitionRequest, ReportedOffsets};
 use preferred_replica::ReplicaSelector;
+use remote::RemoteWait;
 
 const LOG_TARGET: &str = "broker::api::fetch";
 
@@ -127,8 +135,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         fetching,
     };
     if !fetch.may_read_from_disk(context) {
-        let found = fetch.read(context);
-        let is_over = body.max_wait_ms <= 0 || fetch.is_enough(&found, &put_aside(&found));
+        let found = fetch.read(context, None);
+        let is_over =
+            (body.max_wait_ms <= 0 && !remote::is_awaited(&found)) || fetch.is_enough(&found, &put_aside(&found));
         if is_over && !resets_among_others(&found) {
             return fetch.answer(context, found);
         }
@@ -265,6 +274,18 @@ struct ReadLimit {
     there: u64,
     /// Whether the log has been continued in another segment.
     is_older: bool,
+    /// Why there is nothing from the remote store.
+    remote_wait: Option<RemoteWait>,
+}
+
+/// What the partitions before one have left of the request's limits.
+#[derive(Clone, Copy)]
+struct Budget {
+    bytes: u64,
+    /// No partition has returned a batch yet.
+    is_first: bool,
+    /// Bytes for which further downloads may be started.
+    download_bytes: u64,
 }
 
 impl Fetch {
@@ -275,14 +296,18 @@ impl Fetch {
         deadline: Instant,
         mut interrupt: FetchInterrupt,
     ) -> Vec<PartitionRead> {
-        let mut aside = None;
+        let (mut aside, began) = (None, Instant::now());
         loop {
             let moved = Arc::new(Notify::new());
             for partition in self.partitions(context) {
                 partition.watch(moved.clone());
             }
             // After the watch is set: what moved before it is seen here, what moves after it wakes.
-            let found = self.read_apart(context).await;
+            let found = self.read_apart(context, &moved).await;
+            let deadline = match remote::is_awaited(&found) {
+                true => deadline.max(began + remote::max_wait(context).min(MAX_WAIT)),
+                false => deadline,
+            };
             let aside = aside.get_or_insert_with(|| put_aside(&found));
             if self.is_enough(&found, aside) || Instant::now() >= deadline {
                 return found;
@@ -296,13 +321,13 @@ impl Fetch {
     }
 
     /// Reads, on a thread that may wait for the disk where that may be needed.
-    async fn read_apart(self: &Arc<Self>, context: &Arc<Context>) -> Vec<PartitionRead> {
+    async fn read_apart(self: &Arc<Self>, context: &Arc<Context>, moved: &Arc<Notify>) -> Vec<PartitionRead> {
         if !self.may_read_from_disk(context) {
-            return self.read(context);
+            return self.read(context, Some(moved));
         }
-        let (fetch, node) = (self.clone(), context.clone());
-        let read = tokio::task::spawn_blocking(move || fetch.read(&node));
-        read.await.unwrap_or_else(|_| self.read(context))
+        let (fetch, node, woken) = (self.clone(), context.clone(), moved.clone());
+        let read = tokio::task::spawn_blocking(move || fetch.read(&node, Some(&woken)));
+        read.await.unwrap_or_else(|_| self.read(context, Some(moved)))
     }
 
     /// Whether finding the records may have to wait for the disk. Sending them is the connection's affair.
@@ -313,8 +338,9 @@ impl Fetch {
                 .here()
                 .is_some_and(|partition| {
                     let from = asked.fetch_offset;
-                    partition.fetch_may_wait(from)
-                        || self.isolation == Isolation::Committed && partition.reader().aborted_may_wait(from)
+                    let may_wait = partition.fetch_may_wait(from)
+                        || self.isolation == Isolation::Committed && partition.reader().aborted_may_wait(from);
+                    may_wait && from >= partition.first_local_read()
                 })
         })
     }
@@ -328,10 +354,14 @@ impl Fetch {
             .collect()
     }
 
-    fn read(&self, context: &Context) -> Vec<PartitionRead> {
+    /// `moved` is notified when a download ends that this starts.
+    fn read(&self, context: &Context, moved: Option<&Arc<Notify>>) -> Vec<PartitionRead> {
         let locator = context.node.locator();
-        let mut left = self.limits.max_bytes;
-        let mut is_first = true;
+        let mut budget = Budget {
+            bytes: self.limits.max_bytes,
+            is_first: true,
+            download_bytes: self.limits.max_bytes.max(1),
+        };
         let mut found = Vec::with_capacity(self.fetching.asked.len());
         for (place, asked) in self.fetching.asked.iter().enumerate() {
             if let Some(Some(error)) = self.barred.get(place) {
@@ -351,7 +381,7 @@ impl Fetch {
             let mut room = ReadLimit::default();
             let mut answer = match partition {
                 Ok(partition) => {
-                    let mut answer = self.read_partition(&context.node, partition, asked, left, is_first, &mut room);
+                    let mut answer = self.read_partition(&context.node, partition, asked, budget, moved, &mut room);
                     let failed = ResponseError::KafkaStorageError;
                     if answer.error_code == failed.code() {
                         answer.error_code = errors::unless_deleted(failed, &context.node, partition.id.topic_id).code();
@@ -370,8 +400,11 @@ impl Fetch {
             }
             let is_reset = answer.error_code == ResponseError::OffsetOutOfRange.code();
             let reset_by = located.here().filter(|it| is_reset && it.has_company()).cloned();
-            left = left.saturating_sub(room.used);
-            is_first &= room.used == 0;
+            budget.bytes = budget.bytes.saturating_sub(room.used);
+            budget.is_first &= room.used == 0;
+            if room.remote_wait == Some(RemoteWait::Loading) {
+                budget.download_bytes = budget.download_bytes.saturating_sub(remote::download_bytes(asked));
+            }
             found.push(PartitionRead {
                 key: asked.key.clone(),
                 answer,
@@ -388,8 +421,8 @@ impl Fetch {
         node: &Node,
         partition: &Partition,
         asked: &PartitionRequest,
-        left: u64,
-        is_first: bool,
+        budget: Budget,
+        moved: Option<&Arc<Notify>>,
         room: &mut ReadLimit,
     ) -> FetchPartition {
         let index = asked.key.partition;
@@ -419,7 +452,7 @@ impl Fetch {
         let mut answer = FetchPartition::error(index, 0);
         answer.high_watermark = visible.committed.offset;
         answer.last_stable_offset = visible.stable.offset;
-        let start = partition.start_offset();
+        let start = partition.log_start_offset();
         answer.log_start_offset = start;
         answer.aborted_transactions = (self.isolation == Isolation::Committed).then(Vec::new);
         let is_there = (start..=visible.committed.offset).contains(&asked.fetch_offset);
@@ -439,7 +472,7 @@ impl Fetch {
             let (known, end) = if asked.last_fetched_epoch == epoch {
                 (epoch, reader.end_offset())
             } else {
-                reader.end_offset_for_epoch(asked.last_fetched_epoch)
+                remote_epochs::end_of_epoch(node, partition, asked.last_fetched_epoch)
             };
             if known < 0 || end < 0 || asked.fetch_offset < start {
                 return refused(index, ResponseError::OffsetOutOfRange);
@@ -456,8 +489,27 @@ impl Fetch {
         if asked.fetch_offset < start {
             return refused(index, ResponseError::OffsetOutOfRange);
         }
-        let max = left.min(asked.max_bytes.max(0) as u64);
-        match partition.fetch_isolated(asked.fetch_offset, (limit, self.isolation), max) {
+        let (max, is_first) = (budget.bytes.min(asked.max_bytes.max(0) as u64), budget.is_first);
+        let is_remote = asked.fetch_offset < partition.first_local_read();
+        if is_remote && (budget.download_bytes == 0 || (max == 0 && !is_first)) {
+            return answer;
+        }
+        let waker = moved.filter(|_| is_remote).map(remote::waker);
+        let waker = waker.as_ref().unwrap_or(Waker::noop());
+        let fetched = match node.fetch_tiered(partition, asked.fetch_offset, (limit, self.isolation), max, waker) {
+            Ok(TieredRead::Local(fetched)) => Ok(fetched),
+            Err(ReadError::Log(error)) => Err(error),
+            Ok(TieredRead::Remote(batches)) => return remote::with_batches(answer, batches, (max, is_first), room),
+            Ok(TieredRead::Pending) => {
+                room.remote_wait = Some(RemoteWait::Loading);
+                return answer;
+            }
+            Err(ReadError::Remote(_)) => {
+                room.remote_wait = Some(RemoteWait::Failed);
+                return refused(index, ResponseError::KafkaStorageError);
+            }
+        };
+        match fetched {
             Ok(None) if asked.fetch_offset > visible.committed.offset && partition.out_of_service().is_some() => {
                 // What was written there is never committed.
                 refused(index, ResponseError::KafkaStorageError)
@@ -511,8 +563,8 @@ impl Fetch {
             || aside.iter().all(|aside| *aside)
             || found.iter().zip(aside).any(|(found, aside)| {
                 let answer = &found.answer;
-                // What a follower lacks may be on its way.
-                let has_failed = !matches!(answer.error_code, 0 | NOT_AVAILABLE);
+                // What a follower lacks may be on its way. Clients would retry a failing remote store without pause.
+                let has_failed = !matches!(answer.error_code, 0 | NOT_AVAILABLE) && found.room.remote_wait.is_none();
                 !aside && (has_failed || answer.diverging_epoch.is_some() || answer.preferred_read_replica >= 0)
             })
     }

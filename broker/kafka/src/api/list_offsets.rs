@@ -2,12 +2,15 @@
 //!
 //! Special timestamps: −1 latest (the high watermark; the last stable offset for read_committed), −2 earliest, −3 the
 //! record with the largest timestamp (KIP-734), −4 earliest local (KIP-405), −5 latest tiered, −6 earliest pending upload.
-//! Nothing is tiered here, so −4 is the log start and −5 and −6 answer offset −1 without an error, as Kafka does. One that
+//! Of a topic that is not tiered, −4 is the log start and −5 and −6 answer offset −1 without an error, as Kafka does. Only lookups by
+//! time and −3 wait for the remote store; unlike in Kafka, −3 covers both tiers. One that
 //! is newer than the request's version: UNSUPPORTED_VERSION. A partition that is named twice: INVALID_REQUEST, once.
 //!
 //! What was answered with acks=1 is below the high watermark only when it is synced. Who asks for the end then is answered
 //! after that, at most [`SYNC_TIMEOUT`] later, so that a client finds what it has written, as in Kafka with one replica. A new
 //! leader that does not know by then what is committed says that no offset is available.
+
+mod remote;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -24,9 +27,10 @@ use weir_coordinator::error_codes as errors;
 use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::list_offsets;
 
-use super::Context;
 use super::leader_epoch_check::{check_current_epoch, is_beginning};
 use super::partition_lookup::{here, isolation_of};
+use super::{Context, remote_epochs};
+use remote::RemoteLookup;
 
 /// From this version on the answer has the leader epoch.
 const LEADER_EPOCH_FROM: i16 = 4;
@@ -51,7 +55,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let by_time = asked(&body).any(|(_, asked)| needs_reading(asked));
     let context = context.clone();
     if !by_time && beginning.is_empty() && unsynced.is_empty() {
-        return answer(&context, &request, body);
+        return respond(&request, &answer(&context, &request, &body).0);
     }
     Outcome::later(async move {
         let synced = async {
@@ -65,12 +69,32 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         };
         let _ = tokio::time::timeout(SYNC_TIMEOUT, synced).await;
         if !by_time {
-            return answer(&context, &request, body);
+            return respond(&request, &answer(&context, &request, &body).0);
         }
-        let work = tokio::task::spawn_blocking(move || answer(&context, &request, body));
-        work.await
-            .unwrap_or_else(|error| Outcome::Close(error.to_string().into()))
+        let (reading, timeout_ms) = (context.clone(), body.timeout_ms);
+        let work = tokio::task::spawn_blocking(move || (answer(&reading, &request, &body), request));
+        let ((mut response, lookups), request) = match work.await {
+            Ok(answered) => answered,
+            Err(error) => return Outcome::Close(error.to_string().into()),
+        };
+        let results = remote::look_up_all(&context, &lookups, timeout_ms).await;
+        for (lookup, found) in lookups.iter().zip(results) {
+            let answer = &mut response.topics[lookup.place.0].partitions[lookup.place.1];
+            *answer = partition_answer(answer.partition_index, found, request.header.api_version);
+        }
+        respond(&request, &response)
     })
+}
+
+fn respond(request: &Request, response: &ListOffsetsResponse) -> Outcome {
+    let failed = response
+        .topics
+        .iter()
+        .flat_map(|it| &it.partitions)
+        .any(|it| it.error_code != 0);
+    list_offsets::encode(&request.header, response)
+        .map(|response| response.failed(failed))
+        .into()
 }
 
 fn asked(request: &ListOffsetsRequest) -> impl Iterator<Item = (&str, &ListOffsetsPartition)> {
@@ -111,10 +135,11 @@ fn needs_reading(partition: &ListOffsetsPartition) -> bool {
     partition.timestamp >= 0 || partition.timestamp == MAX_TIMESTAMP
 }
 
-fn answer(context: &Context, request: &Request, body: ListOffsetsRequest) -> Outcome {
+/// The response by the local logs, and the lookups that the remote store has yet to complete.
+fn answer(context: &Context, request: &Request, body: &ListOffsetsRequest) -> (ListOffsetsResponse, Vec<RemoteLookup>) {
     let mut response = ListOffsetsResponse::default();
-    let mut failed = false;
-    let repeated = repeated(&body);
+    let mut lookups = Vec::new();
+    let repeated = repeated(body);
     let isolation = isolation_of(body.isolation_level);
     let mut refused = HashSet::new();
     for topic in &body.topics {
@@ -131,20 +156,29 @@ fn answer(context: &Context, request: &Request, body: ListOffsetsRequest) -> Out
                 Some(_) if refused.insert(key) => Err(ResponseError::InvalidRequest),
                 Some(_) => continue,
             };
-            failed |= found.is_err();
-            let mut partition = partition_answer(asked.partition_index, found);
-            if request.header.api_version < LEADER_EPOCH_FROM {
-                partition.leader_epoch = -1;
+            if let (Ok(local), Some(isolation), true) = (found, isolation, needs_reading(asked))
+                && let Some(partition) = context.node.topics().partition(key.0, key.1)
+                && partition.remote_pointer().is_some()
+            {
+                lookups.push(RemoteLookup {
+                    place: (response.topics.len(), answers.partitions.len()),
+                    limit: Visible::of(partition.reader()).end(isolation),
+                    partition,
+                    timestamp: asked.timestamp,
+                    local,
+                });
             }
-            answers.partitions.push(partition);
+            answers.partitions.push(partition_answer(
+                asked.partition_index,
+                found,
+                request.header.api_version,
+            ));
         }
         if !answers.partitions.is_empty() {
             response.topics.push(answers);
         }
     }
-    list_offsets::encode(&request.header, &response)
-        .map(|response| response.failed(failed))
-        .into()
+    (response, lookups)
 }
 
 /// The partitions that a request names more than once.
@@ -188,13 +222,18 @@ fn is_supported(timestamp: i64, version: i16) -> bool {
 fn partition_answer(
     index: i32,
     found: Result<Option<TimestampedOffset>, ResponseError>,
+    version: i16,
 ) -> ListOffsetsPartitionResponse {
     let answer = ListOffsetsPartitionResponse::default().with_partition_index(index);
     match found {
         Ok(Some(found)) => answer
             .with_timestamp(found.timestamp)
             .with_offset(found.offset)
-            .with_leader_epoch(found.leader_epoch),
+            .with_leader_epoch(if version < LEADER_EPOCH_FROM {
+                -1
+            } else {
+                found.leader_epoch
+            }),
         none => answer
             .with_error_code(none.err().map_or(0, |error| error.code()))
             .with_timestamp(-1)
@@ -219,8 +258,26 @@ fn look_up(
     let bound = context.config.load().node.log.max_decompressed_batch_bytes;
     let found = match asked.timestamp {
         LATEST => at(reader, partition, limit.offset),
-        EARLIEST | EARLIEST_LOCAL => at(reader, partition, partition.start_offset()),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(None),
+        EARLIEST => match partition.log_start_offset() {
+            start if start < reader.start_offset() => {
+                untimed(start, remote_epochs::epoch_of(&context.node, partition, start))
+            }
+            start => at(reader, partition, start),
+        },
+        EARLIEST_LOCAL => at(reader, partition, partition.start_offset()),
+        LATEST_TIERED => {
+            let pointer = partition
+                .remote_pointer()
+                .filter(|it| it.end() > partition.log_start_offset());
+            return Ok(pointer.and_then(|it| untimed(it.end() - 1, Some(it.last_batch.epoch))));
+        }
+        EARLIEST_PENDING_UPLOAD => {
+            let pending = partition
+                .start_offset()
+                .max(partition.remote_pointer().map_or(0, |it| it.end()));
+            let exists = partition.remote_rules().is_enabled && pending < reader.end_offset();
+            return Ok(at(reader, partition, pending).filter(|_| exists));
+        }
         MAX_TIMESTAMP => reader
             .max_timestamp(limit, bound)
             .map_err(|error| errors::of_log(&error))?,
@@ -247,11 +304,14 @@ fn at(reader: &LogReader, partition: &Partition, offset: i64) -> Option<Timestam
     } else {
         reader.epoch_of(offset)
     };
-    let leader_epoch = epoch.or_else(|| reader.latest_epoch()).unwrap_or(-1);
+    untimed(offset, epoch.or_else(|| reader.latest_epoch()))
+}
+
+fn untimed(offset: i64, epoch: Option<i32>) -> Option<TimestampedOffset> {
     Some(TimestampedOffset {
         timestamp: -1,
         offset,
-        leader_epoch,
+        leader_epoch: epoch.unwrap_or(-1),
     })
 }
 

@@ -76,6 +76,7 @@ mod produce;
 mod push_telemetry;
 mod raft_voters;
 mod rejected_records;
+mod remote_epochs;
 mod response_budget;
 mod sasl_disabled;
 mod share;

@@ -1,6 +1,7 @@
 //! OffsetForLeaderEpoch, versions 2 to 4: where a leader epoch ends (KIP-320).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
@@ -11,9 +12,12 @@ use weir_coordinator::error_codes as errors;
 use weir_network::connection::limits::LARGE_REQUEST;
 use weir_network::connection::{Outcome, Request};
 
-use super::Context;
 use super::leader_epoch_check::check_current_epoch;
 use super::partition_lookup::here;
+use super::{Context, remote_epochs};
+
+/// How long an answer waits for the epochs of a remote log.
+const MANIFEST_WAIT: Duration = Duration::from_millis(500);
 
 /// In its turn, as in Kafka: a Fetch before it may still wait. With an end below what that one brings, librdkafka takes the log for cut,
 /// goes on at that end, and drops the records that it had not handed out yet.
@@ -22,9 +26,30 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     Outcome::later(async move {
         match request.body.len() > LARGE_REQUEST {
             true => Outcome::large(move || answer(&context, &request)),
-            false => answer(&context, &request),
+            false => {
+                _ = tokio::time::timeout(MANIFEST_WAIT, load_remote_epochs(&context, &request)).await;
+                answer(&context, &request)
+            }
         }
     })
+}
+
+async fn load_remote_epochs(context: &Context, request: &Request) {
+    if context.config.load().remote.is_none() {
+        return;
+    }
+    let body: OffsetForLeaderEpochRequest = request.decode().unwrap_or_default();
+    let topics = context.node.topics();
+    let asked = body.topics.iter().flat_map(|topic| {
+        let of = |it: &OffsetForLeaderPartition| Some((topics.partition(&topic.topic, it.partition)?, it.leader_epoch));
+        topic.partitions.iter().filter_map(of).collect::<Vec<_>>()
+    });
+    let asked: Vec<_> = asked.collect();
+    let mut loads = Vec::new();
+    for (partition, epoch) in &asked {
+        loads.push(remote_epochs::load(&context.node, partition, *epoch));
+    }
+    futures_util::future::join_all(loads).await;
 }
 
 fn answer(context: &Context, request: &Request) -> Outcome {
@@ -61,7 +86,7 @@ fn end_offset(context: &Context, topic: &str, asked: &OffsetForLeaderPartition) 
     let reader = partition.reader();
     let (epoch, end) = match asked.leader_epoch == current {
         true => (current, reader.end_offset()),
-        false => reader.end_offset_for_epoch(asked.leader_epoch),
+        false => remote_epochs::end_of_epoch(&context.node, partition, asked.leader_epoch),
     };
     // A log that is damaged does not end where the damage begins: who believed that would cut off its own.
     reader.check_damage(end).map_err(|error| errors::of_log(&error))?;

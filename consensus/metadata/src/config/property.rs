@@ -147,7 +147,7 @@ reasons! {
     Purgatory = "purgatory", "delayed requests are purged as soon as they complete";
     Quota = "quota", "quotas are set at run time with `weir quota set`";
     Replication = "replication", "replication uses Raft, which needs no such setting";
-    RemoteStorage = "remote-storage", "tiered storage is not supported, so all data stays on this node";
+    RemoteStorage = "remote-storage", "tiered storage is built in, needs no plugin, and is configured with weir.remote.store";
     Retired = "retired", "it was removed in Kafka 4 or earlier";
     Scopes = "scopes", "permissions come from ACLs, not from token scopes";
     Startup = "startup", "startup has no time limit";

@@ -359,12 +359,12 @@ impl Effective<'_> {
         }
     }
 
-    fn value(&self, name: &str) -> Value {
+    pub(super) fn value(&self, name: &str) -> Value {
         let property = properties::topic_property(name).expect("a topic property of the table: a test reads them all");
         self.overridden(property).unwrap_or_else(|| self.inherited(property))
     }
 
-    fn long(&self, name: &str) -> i64 {
+    pub(super) fn long(&self, name: &str) -> i64 {
         match self.value(name) {
             Value::Int(value) => value,
             value => unreachable!("{name} is a number with a default, not {value:?}: a test reads them all"),

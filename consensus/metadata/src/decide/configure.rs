@@ -2,6 +2,7 @@
 
 use super::assignment::check_listed_together;
 use super::{ConfigBudget, Context, Refusal, RefusalKind, needs_common_node, says_table};
+use crate::config::says_tiered;
 use crate::features::{NEEDS_LEVEL_2, SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finalize, knows_kafka_4_4, knows_security};
 use crate::image::{Overrides, ResourceType};
 use crate::record::{MAX_STRING_LEN, ProducerIdsRecord, Record};
@@ -63,6 +64,7 @@ fn skip_producer_ids(context: &Context<'_>) -> Option<Record> {
 /// Refuses settings that a node of an earlier release would not know.
 fn check_known_everywhere(context: &Context<'_>, overrides: &Overrides) -> Result<(), Refusal> {
     let new = SETTINGS_OF_KAFKA_4_4.iter().find(|name| overrides.contains_key(**name));
+    let new = new.or(says_tiered(overrides).then_some(&"remote.storage.enable"));
     match new.filter(|_| !knows_kafka_4_4(context.image)) {
         Some(name) => Err(Refusal::new(
             RefusalKind::Config,

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::purge::Purges;
 use super::{LOG_TARGET, POLL_MS, TaskError, Tiering};
 use crate::base::log;
+use crate::config::says_tiered;
 use crate::metadata::Decision;
 use crate::metadata::image::{Image, ResourceType};
 use crate::metadata::record::Record;
@@ -50,12 +51,9 @@ pub fn owner_records(owner: &Owner, is_claimed: bool) -> Vec<Record> {
 }
 
 fn has_tiered_topic(image: &Image) -> bool {
-    image.topics().any(|topic| {
-        let enabled = image
-            .overrides(ResourceType::Topic, &topic.name)
-            .get("remote.storage.enable");
-        enabled.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
-    })
+    image
+        .topics()
+        .any(|topic| says_tiered(image.overrides(ResourceType::Topic, &topic.name)))
 }
 
 impl Tiering {

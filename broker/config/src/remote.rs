@@ -1,0 +1,86 @@
+//! The settings of tiered storage.
+
+use node::config::check_local_retention;
+use node::metadata::image::Overrides;
+use node::tiering::RemoteSettings;
+
+use super::error::conflict;
+use super::settings::Settings;
+use super::topic::{Effective, TopicKind};
+use super::{ConfigError, KeySource, Value, properties};
+
+const ENABLE: &str = "remote.log.storage.system.enable";
+const STORE: &str = "weir.remote.store";
+const PLAINTEXT: &str = "weir.remote.plaintext.allowed";
+/// Kafka's reader threads each wait for one download. Here a thread's worth is so many, because prefetch needs several for one reader.
+const REQUESTS_PER_READER_THREAD: usize = 8;
+
+/// Tiered storage on a broker.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct RemoteConfig {
+    /// `weir.remote.store`.
+    pub store: String,
+    /// Where the key of the objects comes from, if they are encrypted.
+    pub key: Option<KeySource>,
+    /// The node's part.
+    pub settings: RemoteSettings,
+}
+
+impl RemoteConfig {
+    /// `None` unless `remote.log.storage.system.enable` is set.
+    pub fn of(settings: &Settings) -> Result<Option<Self>, ConfigError> {
+        if !settings.bool(ENABLE) {
+            return Ok(None);
+        }
+        let Some(store) = settings.text(STORE).filter(|it| !it.trim().is_empty()) else {
+            let problem = format!(
+                "tiered storage needs {STORE}: set it to s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH or a folder that all \
+                 nodes share"
+            );
+            return Err(conflict(settings, ENABLE, problem));
+        };
+        let key = KeySource::named(settings, "weir.remote.key.file", "weir.remote.key.command")?;
+        if key.is_none() && KeySource::of(settings)?.is_some() && !settings.bool(PLAINTEXT) {
+            let problem = format!(
+                "the data directory is encrypted, but tiered records would not be: set weir.remote.key.file or weir.remote.key.command \
+                 to the same key on all nodes, or {PLAINTEXT}=true"
+            );
+            return Err(conflict(settings, STORE, problem));
+        }
+        check_defaults(settings)?;
+        Ok(Some(RemoteConfig {
+            store,
+            key,
+            settings: node_settings(settings),
+        }))
+    }
+}
+
+fn check_defaults(settings: &Settings) -> Result<(), ConfigError> {
+    let defaults = Effective {
+        broker: settings,
+        overrides: &Overrides::new(),
+        kind: TopicKind::User,
+    };
+    let inherited = |name: &str| match properties::topic_property(name).map(|it| defaults.inherited(it)) {
+        Some(Value::Int(value)) => value,
+        other => unreachable!("{name} is a number with a default, not {other:?}"),
+    };
+    check_local_retention("log.", inherited).map_err(|problem| conflict(settings, "log.local.retention.ms", problem))
+}
+
+fn node_settings(settings: &Settings) -> RemoteSettings {
+    let unsigned = |name| settings.long(name).unsigned_abs();
+    let mut remote = RemoteSettings::default();
+    remote.interval_ms = unsigned("remote.log.manager.task.interval.ms");
+    remote.max_uploads = settings.count("remote.log.manager.copier.thread.pool.size");
+    remote.max_rounds = remote.max_uploads + settings.count("remote.log.manager.expiration.thread.pool.size");
+    remote.copy_bytes_per_second = unsigned("remote.log.manager.copy.max.bytes.per.second");
+    remote.reader.cache_bytes = settings.count("weir.remote.cache.bytes");
+    remote.reader.max_requests = REQUESTS_PER_READER_THREAD * settings.count("remote.log.reader.threads");
+    remote.reader.bytes_per_second = unsigned("remote.log.manager.fetch.max.bytes.per.second");
+    remote.skips_uploaded_segments = settings.bool("follower.fetch.last.tiered.offset.enable");
+    remote.compaction_map_bytes = settings.count("log.cleaner.dedupe.buffer.size");
+    remote
+}

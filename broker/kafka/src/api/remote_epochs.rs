@@ -1,0 +1,58 @@
+//! Leader epochs below the local log of a tiered partition. They are in its manifest, which is used if it is in memory.
+
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+
+use node::tiering::remote::Manifest;
+use node::{Node, Partition};
+
+/// Where an epoch ends, and the largest known epoch that is not above it. Without the manifest, an epoch that ended in the remote log
+/// ends at the local start: no client truncates because of that.
+pub(super) fn end_of_epoch(node: &Node, partition: &Partition, epoch: i32) -> (i32, i64) {
+    let local = partition.reader().end_offset_for_epoch(epoch);
+    let manifest = is_remote(partition, epoch).then(|| cached_manifest(node, partition));
+    let Some(Manifest { epochs, .. }) = manifest.as_ref().and_then(Option::as_deref) else {
+        return local;
+    };
+    match epochs.latest() {
+        Some(latest) if latest.epoch <= epoch => (latest.epoch, local.1),
+        Some(_) => epochs.end_offset_for(epoch, local.1),
+        None => local,
+    }
+}
+
+/// The epoch of the record at an offset below the local log.
+pub(super) fn epoch_of(node: &Node, partition: &Partition, offset: i64) -> Option<i32> {
+    match partition.remote_pointer()? {
+        pointer if pointer.log_start == offset => Some(pointer.log_start_epoch),
+        _ => cached_manifest(node, partition)?.epochs.epoch_for_offset(offset),
+    }
+}
+
+/// Brings the manifest into memory if [`end_of_epoch`] needs it.
+pub(super) async fn load(node: &Node, partition: &Partition, epoch: i32) {
+    if is_remote(partition, epoch)
+        && let (Some(pointer), Ok(reader)) = (partition.remote_pointer(), node.remote_reader())
+    {
+        _ = reader.manifest(partition.id, &pointer).await;
+    }
+}
+
+/// Whether the epoch is older than all that the local log knows, and there is a remote log.
+fn is_remote(partition: &Partition, epoch: i32) -> bool {
+    let reader = partition.reader();
+    let is_older = || {
+        reader
+            .epoch_of(reader.start_offset())
+            .is_some_and(|first| (0..first).contains(&epoch))
+    };
+    partition.log_start_offset() < reader.start_offset() && is_older()
+}
+
+fn cached_manifest(node: &Node, partition: &Partition) -> Option<Arc<Manifest>> {
+    let (pointer, reader) = (partition.remote_pointer()?, node.remote_reader().ok()?);
+    match reader.poll_manifest(partition.id, &pointer, Waker::noop()) {
+        Poll::Ready(manifest) => manifest.ok(),
+        Poll::Pending => None,
+    }
+}
