@@ -31,7 +31,7 @@ BROKER_CRATES: dict[str, set[str]] = {
     "weir-broker": BASE | SERVER | {"weir-health", "weir-cli"},
 }
 LIBRARIES = {"weir-backup": {"weir-wire", "weir-metrics", "weir-coordinator"}}
-# The broker's crates may use these only by way of weir-cli.
+# Of the broker's crates, only weir-cli and weir-broker may use these.
 TOOL_CRATES = {"weir-databases", "weir-iceberg", "weir-backup", "weir-adopt", "weir-objects", "weir-bench"}
 
 # Lowest first. A module imports only from those before it.

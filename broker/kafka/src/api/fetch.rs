@@ -502,7 +502,11 @@ impl Fetch {
             Ok(TieredRead::Remote(batches)) => return remote::with_batches(answer, batches, (max, is_first), room),
             Ok(TieredRead::Pending) => {
                 room.remote_wait = Some(RemoteWait::Loading);
-                return answer;
+                // An empty answer between two failures would restart a client's timeout.
+                return match node.is_remote_read_failing(partition) {
+                    true => refused(index, ResponseError::KafkaStorageError),
+                    false => answer,
+                };
             }
             Err(ReadError::Remote(_)) => {
                 room.remote_wait = Some(RemoteWait::Failed);

@@ -35,7 +35,8 @@ pub fn check_tiering(
             "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and turn to \
              read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable remote storage \
              and delete all remote data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`.",
-        ),
+        )
+        .and_then(|()| check_not_made_table(overrides, current)),
         (false, true) => require(
             broker.bool("remote.log.storage.system.enable"),
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
@@ -122,11 +123,15 @@ fn check_tiered(values: &Effective<'_>, topic: &str) -> Result<(), String> {
     })
 }
 
-fn check_change(broker: &Settings, overrides: &Overrides, current: &Overrides) -> Result<(), String> {
+fn check_not_made_table(overrides: &Overrides, current: &Overrides) -> Result<(), String> {
     require(
         !says_table(overrides) || says_table(current),
         "A tiered topic cannot become a table, because a table needs its whole log on the local disk: copy it to a new table.",
-    )?;
+    )
+}
+
+fn check_change(broker: &Settings, overrides: &Overrides, current: &Overrides) -> Result<(), String> {
+    check_not_made_table(overrides, current)?;
     let is_compacted = |overrides| {
         TopicConfig::resolve(broker, overrides, TopicKind::User)
             .cleanup_policy

@@ -121,6 +121,12 @@ impl Node {
         Some(status)
     }
 
+    /// Whether a remote read of this partition has failed lately, and none has shown since that the cause is gone.
+    pub fn is_remote_read_failing(&self, partition: &Partition) -> bool {
+        let tiering = self.tiering.get();
+        tiering.is_some_and(|it| it.read_failures.lock().contains_key(&partition.id))
+    }
+
     /// `None` if tiered storage is not configured.
     pub fn store_status(&self) -> Option<StoreStatus> {
         let tiering = self.tiering.get()?;
