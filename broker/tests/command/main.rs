@@ -41,6 +41,7 @@ mod table_service;
 mod table_settings;
 mod tables;
 mod tiered;
+mod tiered_lifecycle;
 mod tls;
 mod transactions;
 mod unique;
