@@ -13,7 +13,7 @@ pub enum Error {
     #[error(transparent)]
     Cluster(#[from] ClientError),
     /// The folder or the object store.
-    #[error("cannot access {place}: {source}")]
+    #[error("cannot access {place}: {}", objects::describe(source))]
     Store {
         /// As it was named.
         place: String,

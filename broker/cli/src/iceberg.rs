@@ -41,7 +41,7 @@ struct AppendArgs {
     /// Topic name
     #[arg(add = ArgValueCompleter::new(dynamic_completion::topics))]
     topic: String,
-    /// Table location: a directory or s3://BUCKET/PATH
+    /// Table location: a directory, or an s3://, gs:// or az:// URL
     #[arg(value_name = "LOCATION", value_hint = ValueHint::DirPath)]
     place: String,
     /// Keep appending until stopped
@@ -109,7 +109,7 @@ pub(super) fn run(args: &IcebergArgs) -> Result<(), ToolError> {
 
 /// A first round that fails ends it, for then something was said wrongly. After that, what may pass is told and tried again.
 async fn append(args: &AppendArgs) -> Result<(), ToolError> {
-    let place = Location::named(&args.place).map_err(ToolError::usage)?;
+    let place = Location::named_reporting(&args.place, crate::confirm::warn).map_err(ToolError::usage)?;
     let options = args.options().map_err(ToolError::usage)?;
     let cluster = args.cluster.connect().await?;
     existing_topic(&cluster, &args.topic).await?;

@@ -140,7 +140,7 @@ pub enum Command {
     Sql(SqlArgs),
     /// Start an interactive shell for tables and SQL
     Shell(ShellArgs),
-    /// Export a topic to an Apache Iceberg table in a directory or S3
+    /// Export a topic to an Apache Iceberg table in a directory or object store
     Iceberg(IcebergArgs),
     /// List, get and change the settings of topics, brokers and groups
     Config(ConfigArgs),

@@ -17,6 +17,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 /// The retry budget for connecting to a store that has never answered: the endpoint is probably wrong.
 const FIRST_CONTACT: Duration = Duration::from_millis(500);
+/// The retry budget between giving up and the next success, so that a command's cleanup does not wait all over again.
+const AFTER_GIVING_UP: Duration = Duration::from_secs(3);
 /// Retries are reported once they have lasted this long, and then at most once per interval.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -27,6 +29,7 @@ pub(crate) struct Retry {
     report: Option<fn(&str)>,
     reported: Mutex<Option<Instant>>,
     has_answered: AtomicBool,
+    has_given_up: AtomicBool,
 }
 
 /// The failures of one operation since it last made progress.
@@ -51,6 +54,7 @@ impl Retry {
             report,
             reported: Mutex::new(None),
             has_answered: AtomicBool::new(false),
+            has_given_up: AtomicBool::new(false),
         }
     }
 
@@ -65,6 +69,7 @@ impl Retry {
             match attempt().await {
                 Ok(value) => {
                     self.has_answered.store(true, Ordering::Relaxed);
+                    self.has_given_up.store(false, Ordering::Relaxed);
                     return Ok(value);
                 }
                 Err(error) => self.pause(path, error, &mut failures).await?,
@@ -84,6 +89,10 @@ impl Retry {
             retry_for,
             stall_timeout,
         } = self.options;
+        let retry_for = match self.has_given_up.load(Ordering::Relaxed) {
+            true => retry_for.min(AFTER_GIVING_UP),
+            false => retry_for,
+        };
         let (budget, requested) = match failure.kind {
             Kind::Refused => return Err(generic(failure)),
             Kind::NotFound => {
@@ -99,6 +108,7 @@ impl Retry {
         let spent = now - *failures.since.get_or_insert(stall_began.unwrap_or(now));
         failures.count += 1;
         if spent >= budget {
+            self.has_given_up.store(true, Ordering::Relaxed);
             if failures.count > 1 {
                 failure.message += &format!("; gave up after {} attempts in {spent:.1?}", failures.count);
             }

@@ -56,7 +56,7 @@ impl Address {
         match (scheme.to_ascii_lowercase().as_str(), rest.strip_prefix("//")) {
             ("postgres" | "postgresql", Some(rest)) => Address::of_server(Dialect::Postgres, rest, password).map(Some),
             ("mysql" | "mariadb", Some(rest)) => Address::of_server(Dialect::MySql, rest, password).map(Some),
-            ("s3" | "s3a" | "file", _) => Ok(None),
+            ("s3" | "s3a" | "gs" | "az" | "abfs" | "abfss" | "file", _) => Ok(None),
             ("postgres" | "postgresql" | "mysql" | "mariadb" | "jdbc", _) => Err(wrong(&format!("use {FORMS}"))),
             (_, Some(rest)) if rest.contains(['@', '?', ';']) => Err(wrong(&format!("use {FORMS}"))),
             _ => Ok(None),

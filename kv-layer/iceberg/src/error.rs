@@ -20,7 +20,7 @@ pub enum Error {
     )]
     Registry(ClientError),
     /// The folder or the object store has failed.
-    #[error("cannot read or write the table: {0}")]
+    #[error("cannot read or write the table: {}", objects::describe(.0))]
     Store(#[from] object_store::Error),
     /// The catalog has not answered, or has refused.
     #[error("cannot update the catalog: {0}")]

@@ -28,6 +28,8 @@ use end_offsets::{EndOffsets, Producers, UncertainCommit};
 const MAX_ROUNDS: usize = 12;
 /// How often a backup says that it runs.
 const SIGN_EACH: Duration = Duration::from_secs(60);
+/// A renewal that retries for longer could restore a marker that `prune` has removed, and hide that files are gone.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(7 * 60);
 
 const DELETED: &str = "deleted during the backup, and not included";
 
@@ -276,7 +278,8 @@ impl<S: Source> BackupRun<'_, S> {
                 self.check_sign().await?;
                 self.store.put(&running_path(self.id), "").await
             };
-            if let Err(error) = kept.await {
+            let kept = tokio::time::timeout(RENEWAL_TIMEOUT, kept).await;
+            if let Err(error) = kept.unwrap_or(Err(Error::GivenUp)) {
                 return error;
             }
         }

@@ -25,7 +25,7 @@ pub(super) use restore::run as restore;
 pub struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
-    /// Backup location: a directory, or s3://BUCKET/PATH with credentials in the AWS_* environment variables
+    /// Backup location: a directory, or an s3://, gs:// or az:// URL with credentials in the environment
     #[arg(value_name = "LOCATION", required = true)]
     place: Option<String>,
     /// After the backup, remove all but the newest N backups
@@ -73,7 +73,7 @@ enum BackupCommand {
 
 #[derive(Debug, Args)]
 struct LocationArgs {
-    /// Backup location: a directory, or s3://BUCKET/PATH with credentials in the AWS_* environment variables
+    /// Backup location: a directory, or an s3://, gs:// or az:// URL with credentials in the environment
     #[arg(value_name = "LOCATION")]
     place: String,
     #[command(flatten)]
@@ -140,7 +140,7 @@ async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), To
 /// From here on all that this process makes is its user's alone: a backup has every record, and is not encrypted.
 fn open(place: &str) -> Result<Store, ToolError> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    let place = Location::named(place).map_err(ToolError::usage)?;
+    let place = Location::named_reporting(place, crate::confirm::warn).map_err(ToolError::usage)?;
     Ok(Store::at(place))
 }
 

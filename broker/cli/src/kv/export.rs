@@ -26,7 +26,7 @@ use crate::signals;
 pub(super) struct ExportArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Destination: a file, s3://BUCKET/PATH, or - for standard output; an existing file is replaced. Or a database: postgres://…,
+    /// Destination: a file, an s3://, gs:// or az:// URL, or - for standard output; an existing file is replaced. Or a database: postgres://…,
     /// mysql://…, sqlite:FILE
     #[arg(value_hint = ValueHint::FilePath)]
     file: String,

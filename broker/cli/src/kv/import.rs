@@ -23,7 +23,7 @@ use crate::http_client::HttpClient;
 pub(super) struct ImportArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Source: a file, a folder of Parquet files, s3://BUCKET/PATH, or - for standard input. Or a database: postgres://…, mysql://…,
+    /// Source: a file, a folder of Parquet files, an s3://, gs:// or az:// URL, or - for standard input. Or a database: postgres://…, mysql://…,
     /// sqlite:FILE
     #[arg(value_hint = ValueHint::AnyPath)]
     file: String,

@@ -62,11 +62,11 @@ enum KvCommand {
     AddIndex(add_index::AddIndexArgs),
     /// Remove a secondary index from a table
     DropIndex(drop_index::DropIndexArgs),
-    /// Export a table or topic to a file or S3 (Parquet, CSV or JSON Lines), or a table to a SQL database
+    /// Export a table or topic to a file or object store (Parquet, CSV or JSON Lines), or a table to a SQL database
     Export(export::ExportArgs),
-    /// Import rows from a file, S3 or a SQL database; creates the table if needed
+    /// Import rows from a file, an object store or a SQL database; creates the table if needed
     Import(import::ImportArgs),
-    /// Save a snapshot of a table to a directory or S3, once or periodically
+    /// Save a snapshot of a table to a directory or object store, once or periodically
     Snapshot(snapshot::SnapshotArgs),
     /// Restore a table from its newest snapshot and the log written since
     Restore(restore::RestoreArgs),

@@ -20,7 +20,7 @@ use crate::time::{parse_time, show_time};
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// Directory or s3://BUCKET/PATH with the snapshots, or one Parquet file written by `snapshot` or `export`
+    /// Directory or s3://, gs:// or az:// URL with the snapshots, or one Parquet file written by `snapshot` or `export`
     #[arg(value_name = "LOCATION", value_hint = ValueHint::AnyPath)]
     place: String,
     /// Table to create; an existing table must have no records

@@ -30,7 +30,7 @@ const LONGEST: Duration = Duration::from_secs(366 * 86_400);
 pub(super) struct SnapshotArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Snapshot location: a directory or s3://BUCKET/PATH
+    /// Snapshot location: a directory, or an s3://, gs:// or az:// URL
     #[arg(value_name = "LOCATION", value_hint = ValueHint::DirPath)]
     place: String,
     /// Take a snapshot at this interval until stopped: seconds, or 30m, 1h, 1d
@@ -131,7 +131,7 @@ async fn write(
         }
         for old in snapshot.replaces(all(&place).await?, keep.get()) {
             let deleted = place.store.delete(&place.below(&old.name())).await;
-            deleted.map_err(|problem| cannot("delete the old snapshot", old.name(), problem))?;
+            deleted.map_err(|problem| cannot("delete the old snapshot", old.name(), objects::describe(&problem)))?;
         }
     }
     Ok(log)
@@ -140,7 +140,9 @@ async fn write(
 /// Those in a folder.
 pub(super) async fn all(folder: &Location) -> Result<Vec<Snapshot>, ToolError> {
     let listed = folder.store.list_with_delimiter(Some(&folder.path)).await;
-    let objects = listed.map_err(|problem| cannot("list", folder, problem))?.objects;
+    let objects = listed
+        .map_err(|problem| cannot("list", folder, objects::describe(&problem)))?
+        .objects;
     Ok(objects
         .iter()
         .filter_map(|object| Snapshot::of_name(object.location.filename()?))

@@ -5,8 +5,8 @@ mod download;
 mod multipart;
 
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
@@ -42,7 +42,7 @@ pub(crate) struct Bucket(Arc<Shared>);
 struct Shared {
     backend: Backend,
     retry: Retry,
-    refuses_checksums: AtomicBool,
+    accepts_checksums: OnceLock<bool>,
     refuses_bulk_delete: AtomicBool,
 }
 
@@ -51,7 +51,7 @@ impl Bucket {
         Bucket(Arc::new(Shared {
             backend,
             retry,
-            refuses_checksums: AtomicBool::new(false),
+            accepts_checksums: OnceLock::new(),
             refuses_bulk_delete: AtomicBool::new(false),
         }))
     }
@@ -60,18 +60,30 @@ impl Bucket {
         &*self.0.backend.basic
     }
 
-    /// Stores refuse an unknown checksum with all kinds of errors, so any refusal is checked with a basic request.
-    async fn put_once(&self, path: &Path, payload: &PutPayload, options: &PutOptions) -> Result<PutResult> {
+    /// Stores refuse an unknown checksum with all kinds of errors, so any refusal is checked with a basic request. The
+    /// refusal can also look like an outage, so until one checksum has been accepted, every second attempt is basic.
+    async fn put_once(
+        &self,
+        attempt: u32,
+        path: &Path,
+        payload: &PutPayload,
+        options: &PutOptions,
+    ) -> Result<PutResult> {
         let basic = || self.basic().put_opts(path, payload.clone(), options.clone());
-        let extended = self.0.backend.extended.as_ref();
-        let Some(extended) = extended.filter(|_| !self.0.refuses_checksums.load(Relaxed)) else {
+        let is_wanted = self
+            .0
+            .accepts_checksums
+            .get()
+            .copied()
+            .unwrap_or(attempt.is_multiple_of(2));
+        let Some(extended) = self.0.backend.extended.as_ref().filter(|_| is_wanted) else {
             return basic().await;
         };
         match extended.put_opts(path, payload.clone(), options.clone()).await {
             Err(error) if Failure::of(&error).is_some_and(|it| it.kind == Kind::Refused) => {
-                basic().await.inspect(|_| self.0.refuses_checksums.store(true, Relaxed))
+                basic().await.inspect(|_| _ = self.0.accepts_checksums.set(false))
             }
-            result => result,
+            result => result.inspect(|_| _ = self.0.accepts_checksums.set(true)),
         }
     }
 
@@ -101,7 +113,9 @@ impl Bucket {
 impl ObjectStore for Bucket {
     /// If a response is lost, a conditional put can fail because of its own first attempt.
     async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        self.0.retry.run(path, || self.put_once(path, &payload, &options)).await
+        let attempts = AtomicU32::new(0);
+        let put = || self.put_once(attempts.fetch_add(1, Relaxed), path, &payload, &options);
+        self.0.retry.run(path, put).await
     }
 
     async fn put_multipart_opts(&self, path: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {

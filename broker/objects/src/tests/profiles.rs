@@ -81,7 +81,8 @@ async fn a_credential_process_runs_again_when_its_keys_expire() {
     let location = open(&home, &[("AWS_CONFIG_FILE", "~/other")]).unwrap();
 
     fs::write(&output, "hunter2").unwrap();
-    let expected = "cannot use AWS profile default: credential_process must print JSON with Version 1, AccessKeyId and SecretAccessKey";
+    let expected = "cannot use AWS profile default: credential_process must print JSON with Version 1, \
+                    AccessKeyId and SecretAccessKey";
     assert_eq!(put(&location, "x").await.unwrap_err(), expected);
     for (id, year, used) in [("a", 2001, "a"), ("b", 2999, "b"), ("c", 2999, "b")] {
         let keys = format!(r#""AccessKeyId": "{id}", "SecretAccessKey": "s", "SessionToken": "t""#);

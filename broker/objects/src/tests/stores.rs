@@ -3,7 +3,7 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::{Error, ObjectStoreExt, PutMode};
 
-use super::mock::{Mock, PATIENT, Reply, open};
+use super::mock::{Fault, Mock, PATIENT, Reply, open};
 use super::{get, named, put};
 use crate::Location;
 
@@ -68,6 +68,16 @@ async fn a_store_that_refuses_the_checksum_gets_signed_payloads() {
         mock.header("x-amz-content-sha256"),
         ["UNSIGNED-PAYLOAD", SHA256, SHA256]
     );
+}
+
+#[tokio::test]
+async fn a_store_that_hangs_up_on_the_checksum_still_works() {
+    let mock = Mock::start(|_, request| match request.header("x-amz-checksum-crc64nvme") {
+        "" => Reply::ok(),
+        _ => Reply::ok().failing(Fault::Close),
+    });
+    put(&mock.s3(PATIENT), CHECK).await.unwrap();
+    assert_eq!(mock.header("x-amz-content-sha256"), ["UNSIGNED-PAYLOAD", SHA256]);
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ fn names_are_told_apart() {
     for (name, shown) in [
         ("users.csv", "a file"),
         ("s3://bucket/a@b.csv", "a file"),
+        ("abfss://container@account.dfs.core.windows.net/a.csv", "a file"),
         ("08:00.csv", "a file"),
         ("sqlite:shop.db", "sqlite:shop.db"),
         ("sqlite:///var/shop.db", "sqlite:/var/shop.db"),

@@ -38,7 +38,7 @@ impl Folder {
             None => {
                 listing = list_objects(place)
                     .await
-                    .map_err(|problem| cannot("read", place, problem))?;
+                    .map_err(|problem| cannot("read", place, objects::describe(&problem)))?;
                 if listing.is_empty() {
                     return Ok(None);
                 }

@@ -65,7 +65,7 @@ impl From<files::Error> for ToolError {
 }
 
 pub(super) fn place(name: &str) -> Result<Location, ToolError> {
-    Location::named(name).map_err(|problem| ToolError::Usage(problem.to_string()))
+    Location::named_reporting(name, crate::confirm::warn).map_err(|problem| ToolError::Usage(problem.to_string()))
 }
 
 /// Says that something cannot be done with a file.

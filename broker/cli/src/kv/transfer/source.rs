@@ -36,7 +36,7 @@ pub(in crate::kv) async fn open(place: &Location, reading: &FileImport) -> Resul
 pub(super) async fn download(place: &Location, path: &Path) -> Result<File, String> {
     let not_read = |problem: object_store::Error| match problem {
         object_store::Error::NotFound { .. } => "the object does not exist".to_owned(),
-        problem => problem.to_string(),
+        problem => objects::describe(&problem),
     };
     let not_kept =
         |problem: io::Error| format!("cannot make a temporary copy: {problem}; set TMPDIR to another directory");

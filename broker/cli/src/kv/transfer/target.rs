@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use objects::Location;
-use objects::object_store::{ObjectStoreExt, WriteMultipart};
+use objects::object_store::{self, ObjectStoreExt, WriteMultipart};
 use tempfile::NamedTempFile;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -58,7 +58,7 @@ impl Target {
             Some(path) => Sink::local(path).map_err(|problem| cannot("write", place, problem))?,
             None => {
                 let upload = place.store.put_multipart(&place.path).await;
-                let upload = upload.map_err(|problem| cannot("write", place, problem))?;
+                let upload = upload.map_err(|problem| cannot("write", place, store_error(problem)))?;
                 Sink::Object(Upload(Some(WriteMultipart::new_with_chunk_size(upload, PART_BYTES))))
             }
         };
@@ -132,7 +132,7 @@ impl Sink {
             Sink::File(file, _) => file.as_file_mut().write_all(&piece),
             Sink::Object(Upload(upload)) => {
                 if let Some(upload) = upload {
-                    upload.wait_for_capacity(PARTS_UNDER_WAY).await?;
+                    upload.wait_for_capacity(PARTS_UNDER_WAY).await.map_err(store_error)?;
                     upload.put(piece.into());
                 }
                 Ok(())
@@ -149,7 +149,7 @@ impl Sink {
                 File::open(folder_of(&path))?.sync_all()
             }
             Sink::Object(mut upload) => match upload.0.take() {
-                Some(upload) => Ok(upload.finish().await.map(drop)?),
+                Some(upload) => upload.finish().await.map(drop).map_err(store_error),
                 None => Ok(()),
             },
         }
@@ -164,6 +164,10 @@ impl Drop for Upload {
             let _ = tokio::task::block_in_place(|| Handle::current().block_on(abort));
         }
     }
+}
+
+fn store_error(error: object_store::Error) -> io::Error {
+    io::Error::other(objects::describe(&error))
 }
 
 fn folder_of(path: &Path) -> &Path {
