@@ -73,6 +73,8 @@ impl Sent {
             || matches!(status.as_u16(), 408 | 429)
             || code.is_some_and(|it| TRANSIENT_CODES.contains(&it));
         let (kind, summary) = match (status.as_u16(), code) {
+            // Azurite sends this with status 500.
+            (_, Some("FeatureNotSupported")) => (Kind::Refused, ""),
             _ if is_busy => {
                 let seconds = header(header::RETRY_AFTER.as_str()).and_then(|it| it.parse().ok());
                 (Kind::Transient(Duration::from_secs(seconds.unwrap_or(0))), "")

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -46,6 +46,7 @@ pub(crate) struct Connector {
 struct Client {
     http: reqwest::Client,
     connector: Connector,
+    accepts_checksums: OnceLock<bool>,
 }
 
 impl Connector {
@@ -94,7 +95,11 @@ impl HttpConnector for Connector {
             .client(options)
             .map_err(|error| generic(root_cause(&error.without_url())))?;
         let connector = self.clone();
-        Ok(HttpClient::new(Client { http, connector }))
+        Ok(HttpClient::new(Client {
+            http,
+            connector,
+            accepts_checksums: OnceLock::new(),
+        }))
     }
 }
 
@@ -106,14 +111,29 @@ impl fmt::Debug for Connector {
 
 #[async_trait::async_trait]
 impl HttpService for Client {
-    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let sent = Arc::new(summary(&request));
-        if let Some(add_checksum) = &self.connector.add_checksum
-            && request.method() == Method::PUT
-            && request.body().content_length() > 0
-        {
-            add_checksum(&mut request).map_err(|error| sent.failure(Kind::Refused, error))?;
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let is_upload = request.method() == Method::PUT && request.body().content_length() > 0;
+        let is_wanted = is_upload && self.accepts_checksums.get() != Some(&false);
+        let Some(add_checksum) = self.connector.add_checksum.as_ref().filter(|_| is_wanted) else {
+            return self.exchange(request).await;
+        };
+        let mut checksummed = request.clone();
+        add_checksum(&mut checksummed).map_err(|error| summary(&request).failure(Kind::Refused, error))?;
+        let is_refusal = |failure: &Failure| failure.kind == Kind::Refused;
+        match self.exchange(checksummed).await {
+            // Emulators refuse the header.
+            Err(error) if causes(&error).any(|it| it.downcast_ref().is_some_and(is_refusal)) => self
+                .exchange(request)
+                .await
+                .inspect(|_| _ = self.accepts_checksums.set(false)),
+            result => result.inspect(|_| _ = self.accepts_checksums.set(true)),
         }
+    }
+}
+
+impl Client {
+    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let sent = Arc::new(summary(&request));
         let (head, body) = hyper::Response::from(self.send(request, &sent).await?).into_parts();
         let body = HttpResponseBody::new(Download {
             body,
@@ -141,9 +161,7 @@ impl HttpService for Client {
             false => Err(sent.rejected(head.status, &head.headers, &text).into()),
         }
     }
-}
 
-impl Client {
     /// Sends a request and waits for the head of the response.
     async fn send(&self, request: HttpRequest, sent: &Sent) -> Result<reqwest::Response, Failure> {
         let stall_timeout = self.connector.stall_timeout;

@@ -81,6 +81,18 @@ async fn a_store_that_hangs_up_on_the_checksum_still_works() {
 }
 
 #[tokio::test]
+async fn an_azure_emulator_that_refuses_the_checksum_still_works() {
+    let mock = Mock::start(|_, request| match request.header("x-ms-content-crc64") {
+        "" => Reply::ok(),
+        _ => Reply::error(500, "FeatureNotSupported"),
+    });
+    let location = azure(&mock, "AccountKey=a2V5");
+    put(&location, CHECK).await.unwrap();
+    put(&location, CHECK).await.unwrap();
+    assert_eq!(mock.header("x-ms-content-crc64"), ["iJh5CoYUi64=", "", ""]);
+}
+
+#[tokio::test]
 async fn deletes_are_sent_in_bulk_only_if_the_store_can() {
     let able = Mock::start(|_, _| Reply::new(200, "<DeleteResult><Deleted><Key>p/a</Key></Deleted></DeleteResult>"));
     assert_eq!(delete(&able.s3(PATIENT), &["a", "b"]).await.unwrap(), 2);
