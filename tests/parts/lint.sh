@@ -17,6 +17,7 @@ part_lint() {
     # The tests do not install DuckDB for this.
     check mypy --follow-imports=silent --disable-error-code import-not-found bench/scans.py
     MYPYPATH=compat-tests check mypy --follow-imports=silent -m harness.controllers
+    MYPYPATH=compat-tests:bench check mypy --follow-imports=silent bench/tiered.py bench/runner/{tiered_*,raw_clients,s3_mock}.py
     MYPYPATH=tests/released check mypy tests/docs/reference.py tests/docs/run.py
     check lint_shell
     check format_go
