@@ -29,6 +29,8 @@ def main() -> int:
     try:
         if options.record:
             recordings.refuse_variables()
+            if options.suite == ["tiered"]:
+                recordings.verify(ignored=recordings.TIERED_ONLY)
         results = Results()
         chosen = _prepare(options, results)
         if options.prepare:
@@ -93,7 +95,7 @@ def _run(options: argparse.Namespace, chosen: list, directory: Path, results: Re
     print(f"{len(failures)} failed, in {time.monotonic() - start:.0f} s")
     _print_failures(failures)
     if options.record and not failures:
-        suites.save_recordings(directory, inputs)
+        suites.save_recordings(directory, inputs, options.suite)
         print(f"wrote {recordings.FOLDER}; check it with --quick, then commit it")
     if failures or options.keep:
         print(f"logs and data are in {directory}")
@@ -221,9 +223,9 @@ def _options() -> argparse.Namespace:
         if not set(options.suite or []) <= set(names):
             parser.error("--quick has these suites: " + ", ".join(names))
     if options.record:
-        if options.suite or options.check:
-            parser.error("--record runs all request sequences; omit --suite and --check")
-        options.broker, options.suite = "kafka", list(recordings.PROFILES)
+        if options.suite not in (None, ["tiered"]) or options.check:
+            parser.error("--record runs all request sequences, or with --suite tiered those of that suite; omit other suites and --check")
+        options.broker, options.suite = "kafka", options.suite or list(recordings.PROFILES)
     if options.cluster and (options.proxy or not set(options.suite or []) <= set(matrix.CLIENTS)):
         parser.error("--cluster goes without --proxy, and with these suites: " + ", ".join(matrix.CLIENTS))
     if options.scattered:

@@ -8,6 +8,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from . import errors
+from .batch import BASE_TIMESTAMP
 from .compare import ABSENT, Difference
 
 ANY = object()
@@ -17,6 +18,8 @@ SAYS_WHY = "Weir says what is wrong, where Kafka has no words"
 
 # The section of APIs that are left out.
 UNSERVED = "APIs that are not served yet"
+# The section whose entries only the suite `tiered` meets.
+TIERED = "Tiered storage"
 
 
 @dataclass(frozen=True)
@@ -58,6 +61,24 @@ def _secured(topic: str, entries: list[tuple]) -> list[Accepted]:
     """What only the sequences on the secured broker meet."""
     return [replace(Accepted(topic, *entry), sometimes=True) for entry in entries]
 
+
+def _tiered(*entry: Any, **options: Any) -> Accepted:
+    return Accepted(TIERED, *entry, **options, sometimes=True)
+
+
+# The suite `tiered` fails unless Weir shows each of these, with exactly these values.
+TIERED_DEVIATIONS = [
+    *[_tiered(sequence, "ListOffsets", f"max_timestamp.{field}", "Weir finds the largest timestamp (-3) in both tiers; Kafka looks only "
+              "at local segments", kafka, weir, name=name)
+      for sequence, field, name, kafka, weir in (
+          ("tiered.offloaded", "Offset", "offset", 20, 11),
+          ("tiered.offloaded", "Timestamp", "timestamp", BASE_TIMESTAMP + 502, BASE_TIMESTAMP + 902),
+          ("tiered.all_remote", "Offset", "offset if nothing is local", -1, 11),
+          ("tiered.all_remote", "Timestamp", "timestamp if nothing is local", -1, BASE_TIMESTAMP + 902))],
+    _tiered("tiered.missing_object", "Fetch", "missing.ErrorCode", "a missing object is a storage error, which clients retry", -1, 56),
+    *[_tiered("tiered.compacted", api, field, "Weir can tier compacted topics", 40, 0)
+      for api, field in (("CreateTopics", "ErrorCode"), ("IncrementalAlterConfigs", "enable.ErrorCode"))],
+]
 
 ACCEPTED: list[Accepted] = [
     *_unserved("a broker by itself has no other to unregister, and no voters to change",
@@ -260,6 +281,11 @@ ACCEPTED: list[Accepted] = [
              "Weir answers UNKNOWN_TOPIC_ID for a deleted topic in a session, too"),
     Accepted("Fetch", "fetch.*bytes[*", "Fetch", "Responses[].Partitions[].*",
              "Kafka fails on a negative size; Weir takes it for 0"),
+    *TIERED_DEVIATIONS,
+    _tiered("tiered.all_remote", "ListOffsets", "max_timestamp.LeaderEpoch", "Weir finds the largest timestamp (-3) in both tiers; Kafka "
+            "looks only at local segments", -1, 0, name="leader epoch if nothing is local"),
+    *[_tiered("tiered.*", "ListOffsets", f"{field}.LeaderEpoch", "the log start (-2) and the local log start (-4) never wait for the "
+              "store, so their epoch may be unknown", weir=-1) for field in ("earliest", "earliest_local")],
 ]
 
 

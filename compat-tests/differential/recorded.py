@@ -4,7 +4,7 @@ Transcripts are stored masked, so they hold no dates, ports, paths or generated 
 `[api, version, request, outcome, answer, detail]`; the request is null except for the number of a random sequence.
 Types that JSON lacks are objects with one key: `$bytes`, `$uuid` or `$tuple`.
 
-`python -m differential.recorded RUN` converts the answers in the folder of a run on Kafka; `run.py --record` calls it.
+`python -m differential.recorded RUN PROFILE…` converts the answers in the folder of a run on Kafka; `run.py --record` calls it.
 """
 
 import json
@@ -79,5 +79,5 @@ def _decode(fields: dict[str, Any]) -> Any:
 
 if __name__ == "__main__":
     sequences.load()
-    for each in recordings.PROFILES:
+    for each in sys.argv[2:]:
         save(each, Recording.load(Path(sys.argv[1]) / f"{each}.answers"))

@@ -26,7 +26,7 @@ from .talk import Talk, Target
 
 WORKERS = 10
 # The settings of brokers that sequences run on.
-PROFILES = ("differential", "limits", "secured")
+PROFILES = ("differential", "limits", "secured", "tiered")
 # Enough names to meet every partition of the topic of groups, and of those of transactions and of share groups.
 WARM_GROUPS = 64
 NO_SUCH_ID = 105

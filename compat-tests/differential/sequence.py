@@ -27,12 +27,13 @@ class Sequence:
         """The settings of the broker that it runs on (`harness/brokers.py`)."""
         if self.name.startswith(SECURED):
             return "secured"
-        return "limits" if self.name.startswith("limits.") else "differential"
+        area = self.name.split(".")[0]
+        return area if area in ("limits", "tiered") else "differential"
 
     @property
     def aged(self) -> bool:
         """Whether it is about the topic that was prepared in several epochs (`aged.py`)."""
-        return self.name.startswith("aged.")
+        return self.name.startswith(("aged.", "tiered.aged"))
 
     def instances(self, advertised: dict[str, tuple[int, int]]) -> list["Instance"]:
         """One for each version of its API that Kafka advertises, or a single one without an API."""

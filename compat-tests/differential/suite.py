@@ -51,14 +51,15 @@ def main(kind: str, bootstrap: str, folder: Path, profile: str, filters: list[st
     # The pages say what a whole run came to.
     others = {other: _answers(folder, other) for other in runner.PROFILES if other != MAIN}
     pages = not filters and kind == "weir" and profile == MAIN and all(other.exists() for other in others.values())
-    for check in areas + ["random"] * bool(random_blocks) + ["pages"] * pages:
+    deviations = not filters and kind == "weir" and profile == "tiered"
+    for check in areas + ["random"] * bool(random_blocks) + ["pages"] * pages + ["deviations"] * deviations:
         print(f"PLAN\tdifferential.{check}", flush=True)
     # Weir gets timestamps near its own clock, however old Kafka's answers are.
     now = recording.now if kind == "kafka" else int(time.time() * 1000)
     aim = runner.target(kind, bootstrap, schemas, replace(recording, now=now))
     if kind == "kafka":
         return _record(recording, aim, chosen, areas, random_blocks, answers)
-    return _compare(recording, aim, chosen, areas, random_blocks, others if pages else None)
+    return _compare(recording, aim, chosen, areas, random_blocks, others if pages else None, deviations)
 
 
 def _answers(folder: Path, profile: str) -> Path:
@@ -114,7 +115,7 @@ def _record(recording: Recording, aim: runner.Target, chosen: list[Instance], ar
 
 
 def _compare(recording: Recording, aim: runner.Target, chosen: list[Instance], areas: list[str],
-             random_blocks: list[Instance], pages: dict[str, Path] | None) -> int:
+             random_blocks: list[Instance], pages: dict[str, Path] | None, deviations: bool) -> int:
     verdict, seconds, counts = runner.Verdict(), defaultdict(float), defaultdict(int)
     failed: dict[str, list[Difference]] = defaultdict(list)
     for instance, (transcript,), took in runner.run(chosen, [aim]):
@@ -136,6 +137,10 @@ def _compare(recording: Recording, aim: runner.Target, chosen: list[Instance], a
         for line in lines:
             print(line, file=sys.stderr)
         _check("random", lines, time.monotonic() - begin, f"seed {_seed(random_blocks)}: {tally.summary()}")
+    if deviations:
+        absent = [f"expected Weir to answer {entry.weir}, unlike Kafka: {entry.sequences} {entry.api} {entry.field}"
+                  for entry in differences.TIERED_DEVIATIONS if entry not in verdict.accepted]
+        _check("deviations", absent, 0, f"all {len(differences.TIERED_DEVIATIONS)} were seen")
     if pages is not None:
         for profile, path in pages.items():
             recording.transcripts |= _load(path, profile).transcripts

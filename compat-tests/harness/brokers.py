@@ -121,6 +121,10 @@ PROFILES = {
 }
 # With an authorizer and logins, whose settings are in `secured.py`. Who may create topics is part of what is looked at.
 PROFILES["secured"] = PROFILES["differential"] | {"auto.create.topics.enable": "true"}
+# With tiered storage. The settings of each broker's store are in `tiered.py`.
+TIERING = {"remote.log.storage.system.enable": "true", "remote.log.manager.task.interval.ms": "200", "log.retention.check.interval.ms": "200"}
+# The longer wait lets a busy machine answer the first remote fetch with records.
+PROFILES["tiered"] = PROFILES["differential"] | TIERING | {"remote.fetch.max.wait.ms": "5000"}
 
 
 class Broker:

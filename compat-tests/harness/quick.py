@@ -7,7 +7,7 @@ from .suites import SUITES as ALL
 SUITES: list[Suite] = [ALL["java"], ALL["python"], go.FRANZ_ONLY, *(ALL[name] for name in recordings.PROFILES)]
 
 # All profiles overlap; the longest start first.
-STAGES = [("differential", "matrix", "secured", "limits", "restart")]
+STAGES = [("differential", "matrix", "secured", "tiered", "limits", "restart")]
 
 # A hung program costs at most this long.
 PROGRAM_SECONDS = 900

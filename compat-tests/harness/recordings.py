@@ -10,17 +10,19 @@ import json
 import os
 from pathlib import Path
 
-from . import brokers, install, keys, paths, secured
+from . import brokers, install, keys, paths, secured, tiered
 from .process import Failure
 
 FOLDER = paths.SOURCES / "recordings"
-PROFILES = ("differential", "limits", "secured")
+PROFILES = ("differential", "limits", "secured", "tiered")
 RECORD = "compat-tests/run.py --record"
 
 # These select other requests than the recorded ones.
 VARIABLES = ("WEIR_RANDOM_SEQUENCES", "WEIR_SEQUENCES_SEED", "WEIR_SHARE_WALKS", "WEIR_MATRIX_VERSIONS")
 # Modules of `differential` that only compare or report.
 NOT_INPUTS = ("__main__.py", "compare.py", "coverage.py", "differences.py", "show.py", "suite.py")
+# What concerns only the profile `tiered`, which can be recorded alone.
+TIERED_ONLY = ("tiered settings", "differential/sequences/tiered.py", "tiered.json.xz")
 
 
 def path(profile: str) -> Path:
@@ -28,14 +30,14 @@ def path(profile: str) -> Path:
     return FOLDER / f"{profile}.json.xz"
 
 
-def verify() -> None:
-    """Fails unless all recordings exist and match the current inputs."""
+def verify(ignored: tuple[str, ...] = ()) -> None:
+    """Fails unless all recordings exist and match the current inputs, apart from the ignored ones."""
     refuse_variables()
     for file in (_manifest(), *map(path, PROFILES)):
         if not file.exists():
             raise Failure(f"{file} is missing; record Kafka's answers with: {RECORD}")
     recorded, current = json.loads(_manifest().read_text()), input_hashes() | _recording_hashes()
-    if changed := [name for name in recorded | current if recorded.get(name) != current.get(name)]:
+    if changed := [name for name in recorded | current if recorded.get(name) != current.get(name) and name not in ignored]:
         raise Failure(f"Kafka's recorded answers are stale; record them again with: {RECORD} (changed: {', '.join(changed)})")
 
 
@@ -54,12 +56,13 @@ def input_hashes() -> dict[str, str]:
     """A hash or version for each input, independent of the checkout's location."""
     package = paths.SOURCES / "differential"
     sources = {*package.rglob("*.py"), paths.SOURCES / "harness" / "keys.py"} - {package / name for name in NOT_INPUTS}
-    settings = [[brokers.PROFILES[profile] for profile in PROFILES], secured.LISTENERS,
+    settings = [[brokers.PROFILES[profile] for profile in PROFILES if profile != tiered.PROFILE], secured.LISTENERS,
                 {name: value.replace(keys.FOLDER.as_uri(), "").replace(str(keys.FOLDER), "") for name, value in secured.SETTINGS.items()}]
     return {
         "Kafka version": install.kafka_version(),
         "cramjam version": install.requirement("cramjam"),
         "broker settings": _hash(json.dumps(settings, sort_keys=True).encode()),
+        "tiered settings": _hash(json.dumps([brokers.PROFILES[tiered.PROFILE], tiered.PLUGIN_SETTINGS], sort_keys=True).encode()),
         **{str(file.relative_to(paths.SOURCES)): source_hash(file.read_text(encoding="utf-8")) for file in sorted(sources)},
     }
 

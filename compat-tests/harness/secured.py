@@ -5,7 +5,7 @@ The first listener is plain, and whoever comes there is a super user: that is wh
 
 from pathlib import Path
 
-from . import brokers, keys
+from . import brokers, keys, tiered
 from .process import reserved_ports
 
 PROFILE = "secured"
@@ -117,4 +117,4 @@ class Weir(Secured, brokers.Weir):
 
 def kinds(profile: str) -> dict[str, type[brokers.Broker]]:
     """The brokers for a profile, by their names."""
-    return {"kafka": Kafka, "weir": Weir} if profile == PROFILE else brokers.BROKERS
+    return {PROFILE: {"kafka": Kafka, "weir": Weir}, tiered.PROFILE: tiered.BROKERS}.get(profile, brokers.BROKERS)

@@ -21,7 +21,7 @@ from .suite import PREPARATION, RESTART, Run, Suite
 PHASES = 3
 
 # The order of the broker profiles. Those of one stage overlap, as they mostly wait.
-STAGES = [("matrix",), ("compaction", "limits"), ("tools",), ("differential",), ("restart",), ("secured",)]
+STAGES = [("matrix",), ("compaction", "limits", "tiered"), ("tools",), ("differential",), ("restart",), ("secured",)]
 
 
 def _write_files(run: Run, broker: brokers.Broker) -> None:
@@ -64,9 +64,9 @@ def _module(name: str, *arguments: str) -> list[str]:
     return ["env", f"PYTHONPATH={paths.SOURCES}", python, "-B", "-m", f"differential.{name}", *arguments]
 
 
-def _age(run: Run, broker: brokers.Broker) -> None:
+def _age(run: Run, broker: brokers.Broker, check: str = "differential.aged") -> None:
     """Lets the broker lead a topic in several epochs, if sequences about it are asked for."""
-    if not run.wants("differential.aged") and not any("aged" in text for text in run.options.filters):
+    if not run.wants(check) and not any("aged" in text for text in run.options.filters):
         return
     for phase in range(PHASES):
         if phase > 0:
@@ -164,6 +164,9 @@ SUITES = {suite.name: suite for suite in [
           profile="tools", restarts=False, is_compared=True),
     Suite("limits", "Request sequences, little room", install.kafka_version, _prepare_python_and_java,
           body=_differential("limits"), profile="limits", restarts=False, is_compared=True),
+    Suite("tiered", "Request sequences with tiered storage", install.kafka_version, _prepare_python_and_java,
+          body=_differential("tiered"), profile="tiered", restarts=False, is_compared=True,
+          before=partial(_age, check="differential.tiered.aged")),
     *logins.SUITES,
     Suite("secured", "Request sequences with logins and ACLs", install.kafka_version, _prepare_secured,
           body=_differential("secured"), profile="secured", restarts=False, is_compared=True),
@@ -212,9 +215,9 @@ def _run_profile(profile: str, members: list[Suite], run: Run) -> None:
                     suite.after(run, broker)
 
 
-def save_recordings(directory: Path, inputs: dict[str, str]) -> None:
+def save_recordings(directory: Path, inputs: dict[str, str], profiles: list[str]) -> None:
     """Replaces the checked-in recordings with Kafka's answers in a run's folder."""
-    process.run(_module("recorded", str(directory)), directory / "recorded.log", "writing the recordings")
+    process.run(_module("recorded", str(directory), *profiles), directory / "recorded.log", "writing the recordings")
     recordings.write_manifest(inputs)
 
 

@@ -22,6 +22,12 @@ part_faults() {
     check python3 -B -m faults.partial_cut --weir "$weir"
 }
 
+part_tiered() {
+    cd compat-tests
+    check python3 -B -m unittest -q tiered.test_model
+    check python3 -B -m tiered --weir "$optimized_weir"
+}
+
 part_compat() {
     need_node
     need sidekiq:ruby-sidekiq redis-server chromium-headless-shell

@@ -279,6 +279,15 @@ def together(t: Talk, values: dict[str, str]) -> None:
     _describe(t, topic, sorted(values))
 
 
+@sequence("topic_config.tiering_disabled")
+def tiering_disabled(t: Talk) -> None:
+    """These brokers have no tiered storage."""
+    values = {"remote.storage.enable": "true"}
+    for result in (t.send("CreateTopics", bodies.create_topic(t.name(), configs=values))["Topics"][0],
+                   t.send("IncrementalAlterConfigs", _alter(t.topic(), values))["Responses"][0]):
+        t.words(result["ErrorMessage"], "Tiered Storage functionality is disabled in the broker")
+
+
 # Creation
 
 @sequence("topic_config.created", api="CreateTopics", cases={
