@@ -75,6 +75,8 @@ TIERED_DEVIATIONS = [
           ("tiered.offloaded", "Timestamp", "timestamp", BASE_TIMESTAMP + 502, BASE_TIMESTAMP + 902),
           ("tiered.all_remote", "Offset", "offset if nothing is local", -1, 11),
           ("tiered.all_remote", "Timestamp", "timestamp if nothing is local", -1, BASE_TIMESTAMP + 902))],
+    _tiered("tiered.idle_segment", "ListOffsets", "latest_tiered.Offset", "Weir uploads an idle segment after `segment.ms`; Kafka waits for "
+            "an append to close it", -1, 2, name="last tiered offset"),
     _tiered("tiered.missing_object", "Fetch", "missing.ErrorCode", "a missing object is a storage error, which clients retry", -1, 56),
     *[_tiered("tiered.compacted", api, field, "Weir can tier compacted topics", 40, 0)
       for api, field in (("CreateTopics", "ErrorCode"), ("IncrementalAlterConfigs", "enable.ErrorCode"))],

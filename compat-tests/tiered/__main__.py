@@ -12,6 +12,9 @@ from pathlib import Path
 from harness import brokers, install, paths, seaweedfs
 from harness.process import Failure
 
+# Syncs do not matter to a kill, and on a busy disk they would take most of each restart.
+MEMORY, MEMORY_BYTES = Path("/dev/shm"), 2 << 30
+
 
 def main() -> int:
     options = _options()
@@ -32,12 +35,16 @@ def main() -> int:
 
     brokers.Weir.binary = options.weir.resolve()
     paths.RUNS.mkdir(parents=True, exist_ok=True)
-    directory = Path(tempfile.mkdtemp(prefix="tiered-", dir=options.dir or paths.RUNS)).resolve()
+    parent = options.dir or (MEMORY if MEMORY.is_dir() and shutil.disk_usage(MEMORY).free > MEMORY_BYTES else paths.RUNS)
+    directory = Path(tempfile.mkdtemp(prefix="tiered-", dir=parent)).resolve()
     print(f"{options.kills} kills, seed {options.seed}, store {options.store}", flush=True)
     try:
         campaign.run(directory, options.store, options.kills, options.seed, options.check_every)
-    except Failure as problem:
-        print(f"FAIL: {problem}\nlogs and data are in {directory}", file=sys.stderr)
+    except BaseException as problem:
+        print(f"logs and data are in {shutil.move(directory, paths.RUNS) if parent == MEMORY else directory}", file=sys.stderr)
+        if not isinstance(problem, Failure):
+            raise
+        print(f"FAIL: {problem}", file=sys.stderr)
         return 1
     shutil.rmtree(directory)
     return 0
@@ -54,7 +61,7 @@ def _options() -> argparse.Namespace:
                         help="none runs without tiered storage, to tell whether a failure depends on it (default %(default)s)")
     parser.add_argument("--check-every", type=int, metavar="KILLS",
                         help="kills between the checks of a healthy cluster (default a third of all, at most 50)")
-    parser.add_argument("--dir", type=Path, help="where logs and data go (default under target/compat/runs)")
+    parser.add_argument("--dir", type=Path, help="where logs and data go (default /dev/shm if it has 2 GiB free, else target/compat/runs)")
     options = parser.parse_args()
     if options.check_every is None:
         options.check_every = max(1, min(50, options.kills // 3))

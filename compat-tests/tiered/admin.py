@@ -13,7 +13,7 @@ from harness import paths
 from harness.process import Failure, ending
 
 PATIENCE_SECONDS = 120
-VERSIONS = {"CreateTopics": 7, "DeleteRecords": 2, "ListOffsets": 10, "Metadata": 12}
+VERSIONS = {"CreateTopics": 7, "DeleteRecords": 2, "IncrementalAlterConfigs": 1, "ListOffsets": 10, "Metadata": 12}
 TOPIC_ALREADY_EXISTS = 36
 
 
@@ -34,6 +34,9 @@ class Admin:
     def create(self, topic: str, partitions: int, configs: dict[str, Any]) -> None:
         self._ask("CreateTopics", bodies.create_topic(topic, partitions, len(self._addresses), configs), lambda answer: answer["Topics"][0],
                   good=(0, TOPIC_ALREADY_EXISTS))
+
+    def alter(self, topic: str, configs: dict[str, Any]) -> None:
+        self._ask("IncrementalAlterConfigs", bodies.alter_config(bodies.TOPIC, topic, configs), lambda answer: answer["Responses"][0])
 
     def offset(self, topic: str, partition: int, timestamp: int, isolation: int = 0) -> int:
         body = bodies.list_offsets(Topic(topic, ZERO_UUID), [partition], timestamp, isolation)

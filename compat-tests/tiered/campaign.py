@@ -18,14 +18,15 @@ from harness.process import Failure, ending, tail
 from harness.seaweedfs import SeaweedFS
 
 from .admin import PATIENCE_SECONDS, Admin, wait_for
-from .clients import EVENTS, LATEST_VALUES, PARTITIONS, Load
+from .clients import CLEANED, EVENTS, OFFLOADED, PARTITIONS, Load
 
 SETTINGS = {"auto.create.topics.enable": "false", "min.insync.replicas": "2", "log.cleaner.backoff.ms": "200",
             "transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "1"}
 # Each partition closes a segment about once a second.
 SMALL = {"internal.segment.bytes": "24000", "retention.ms": "-1", "file.delete.delay.ms": "500"}
-TIERED = {"remote.storage.enable": "true", "local.retention.ms": "1500"}
-TOPICS = {EVENTS: {}, LATEST_VALUES: {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.05", "delete.retention.ms": "2000"}}
+SHORT_LOCAL = {"local.retention.ms": "1500"}
+COMPACTED = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.05", "delete.retention.ms": "2000"}
+TOPICS = {EVENTS: SHORT_LOCAL, OFFLOADED: COMPACTED | SHORT_LOCAL, CLEANED: COMPACTED}
 # How likely each rarer fault is, beside a kill.
 PAUSE, STORE_PAUSE, OUTAGE = 0.04, 0.1, 0.02
 
@@ -55,7 +56,7 @@ class Campaign:
         self._begin = time.monotonic()
         self._admin = Admin(cluster.bootstrap().split(","))
         for topic, configs in TOPICS.items():
-            self._admin.create(topic, PARTITIONS[topic], SMALL | configs | (TIERED if is_tiered else {}))
+            self._admin.create(topic, PARTITIONS[topic], SMALL | configs | {"remote.storage.enable": str(is_tiered).lower()})
         self._load = Load(cluster.bootstrap(), self._admin, seed)
 
     def run(self, kills: int, check_every: int) -> None:
@@ -71,6 +72,7 @@ class Campaign:
             if number % check_every == 0 and number < kills:
                 self._check()
         self._load.stop()
+        self._admin.alter(CLEANED, SHORT_LOCAL)
         if self._is_tiered:
             self._await_uploads()
         self._check()
@@ -122,23 +124,23 @@ class Campaign:
         return broker.process
 
     def _check(self) -> None:
-        """Lets the cluster and the store recover, and then checks the compacted topic and the bucket."""
+        """Lets the cluster and the store recover, and then checks the compacted topics and the bucket."""
         for node in self._cluster.brokers:
             self._process(node)
         if self._server:
             self._server.await_ready()
         wait_for("all replicas to be in sync", self._admin.unhealthy)
-        kept = self._load.check_table()
+        kept = {f"records left in `{topic}`": self._load.check_table(topic) for topic in (OFFLOADED, CLEANED)}
         if self._is_tiered:
             self._weir("remote", "verify")
             status = self._weir("remote", "status", "--output", "json")
             if EVENTS not in json.dumps(json.loads(status)):
                 raise Failure(f"weir remote status does not list the topic {EVENTS}: {status}")
-        counts = {**self._faults, **dict(sorted(self._load.counts.items())), "keyed records after compaction": kept}
+        counts = {**self._faults, **dict(sorted(self._load.counts.items())), **kept}
         print(f"{time.monotonic() - self._begin:4.0f} s: " + ", ".join(f"{count:,} {what}" for what, count in counts.items()), flush=True)
 
     def _await_uploads(self) -> None:
-        """Waits until the final reads depend on the store: no event is local, and the compacted topic has lost local segments."""
+        """Waits until the final reads depend on the store: no event is local, and the compacted topics have lost local segments."""
         def still_local() -> list[str]:
             return [f"{topic}-{partition} is local from {local} to {end}" for topic, count in PARTITIONS.items() for partition in range(count)
                     for local, end in [[self._admin.offset(topic, partition, which) for which in (EARLIEST_LOCAL, LATEST)]]

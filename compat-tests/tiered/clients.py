@@ -20,8 +20,10 @@ from harness.process import Failure, ending
 from .admin import PATIENCE_SECONDS, Admin
 from .model import History, Outcome, Sent, Transaction, table_differences
 
-EVENTS, LATEST_VALUES = "events", "latest"
-PARTITIONS = {EVENTS: 3, LATEST_VALUES: 2}
+EVENTS = "events"
+# Two compacted topics get the same records. The second keeps its whole log locally until the end, so local cleaners work on it too.
+OFFLOADED, CLEANED = "offloaded", "cleaned"
+PARTITIONS = {EVENTS: 3, OFFLOADED: 2, CLEANED: 1}
 # Between two records of a producer.
 PAUSE_SECONDS = 0.01
 # Clients find a new leader well within one kill.
@@ -75,20 +77,20 @@ class Load:
             total += history.check(durable, ((offset, value or b"") for offset, _, value in read), math.inf if is_final else end)
         return total
 
-    def check_table(self) -> int:
-        """Compares the compacted topic with the model, while its producer pauses. Returns the number of records in the topic."""
+    def check_table(self, topic: str) -> int:
+        """Compares a compacted topic with the model, while its producer pauses. Returns the number of records in the topic."""
         with self._table_lock:
             _flush(self._table_producer)
             self.raise_problems()
             # The cleaner may remove a value and its tombstone after a read has passed the value. A second read cannot see that value.
             for _ in range(3):
-                read = [(key, value) for partition in range(PARTITIONS[LATEST_VALUES])
-                        for _, key, value in self._read(LATEST_VALUES, partition, OFFSET_BEGINNING)[0]]
+                read = [(key, value) for partition in range(PARTITIONS[topic])
+                        for _, key, value in self._read(topic, partition, OFFSET_BEGINNING)[0]]
                 differences = table_differences(self._table, read)
                 if not differences or not all("expected none" in difference for difference in differences):
                     break
         if differences:
-            raise Failure(f"{LATEST_VALUES}: {len(differences)} keys differ from the model: {'; '.join(differences[:5])}")
+            raise Failure(f"{topic}: {len(differences)} keys differ from the model: {'; '.join(differences[:5])}")
         return len(read)
 
     def _guard(self, work: Callable[[random.Random], None], pick: random.Random) -> None:
@@ -152,7 +154,8 @@ class Load:
             sent = Sent("keyed", number)
             with self._table_lock:
                 self._table[key] = None if pick.random() < 0.3 else sent.value()
-                self._table_producer.produce(LATEST_VALUES, self._table[key], key, on_delivery=partial(self._delivered, sent))
+                for topic in (OFFLOADED, CLEANED):
+                    self._table_producer.produce(topic, self._table[key], key, on_delivery=partial(self._delivered, sent))
                 self._table_producer.poll(0)
 
     def _read_and_delete(self, pick: random.Random) -> None:

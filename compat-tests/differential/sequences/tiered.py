@@ -19,8 +19,8 @@ from ..talk import WAIT_SECONDS, Talk, Unready
 from ..transactional import Transactional
 
 ON = {"remote.storage.enable": "true"}
-# A segment holds two batches of three records.
-TIERED = ON | {"internal.segment.bytes": "1000", "file.delete.delay.ms": "100"}
+# A segment holds two batches of three records. Their timestamps are years old, but within `segment.ms`.
+TIERED = ON | {"internal.segment.bytes": "1000", "segment.ms": str(10**13), "file.delete.delay.ms": "100"}
 SPECIAL = {"latest": -1, "earliest": -2, "max_timestamp": -3, "earliest_local": -4, "latest_tiered": -5, "earliest_pending": -6}
 # Each batch's first timestamp, after BASE. They are not sorted, and the largest is in the second segment.
 TIMES = (100, 200, 150, 900, 300, 400, 500)
@@ -48,6 +48,17 @@ def before_upload(t: Talk) -> None:
     _look(t, topic)
     _delete_records(t, topic, 2)
     _offsets(t, topic, ("earliest", "earliest_local", "latest_tiered", "earliest_pending"))
+
+
+@sequence("tiered.idle_segment")
+def idle_segment(t: Talk) -> None:
+    """Weir uploads an active segment after `segment.ms`. Kafka first needs an append."""
+    topic = t.topic(configs=TIERED | {"segment.ms": "100"})
+    _write(t, topic, TIMES[:1])
+    t.pause(QUIET_SECONDS)
+    if t.target.kind == "weir":
+        _await_offset(t, topic, "latest_tiered", 2)
+    _note(t, "ListOffsets", {"latest_tiered": {"Offset": _offset(t, topic, bodies.LATEST_TIERED)["Offset"]}})
 
 
 @sequence("tiered.uploaded")
