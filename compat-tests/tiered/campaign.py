@@ -61,7 +61,7 @@ class Campaign:
 
     def run(self, kills: int, check_every: int) -> None:
         for number in range(1, kills + 1):
-            time.sleep(self._pick.uniform(0.1, 0.7))
+            time.sleep(self._pick.uniform(0.1, 0.5))
             # Early in every second interval between checks, because the store then stays down for many kills.
             if self._server and number % (2 * check_every) == check_every + 1:
                 self._note("store restarts")
@@ -95,7 +95,7 @@ class Campaign:
         for node in victims:
             self._process(node)
             self._cluster.brokers[node].kill()
-        time.sleep(self._pick.uniform(0, 0.4))
+        time.sleep(self._pick.uniform(0, 0.3))
         for node in victims:
             self._cluster.brokers[node].launch()
         for node in victims:
