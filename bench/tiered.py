@@ -20,7 +20,7 @@ from pathlib import Path
 from runner import paths
 from harness import brokers, install
 from harness import paths as compat
-from harness.process import Failure
+from harness.process import Failure, tail
 
 
 def main() -> int:
@@ -54,6 +54,8 @@ def main() -> int:
             except Failure as problem:
                 print(f"{name} failed: {problem}", file=sys.stderr, flush=True)
                 failed += 1
+                for log in folder.rglob("weir.log"):
+                    print(f"the end of {log.relative_to(folder)}:\n{tail(log, 10)}", file=sys.stderr)
     print(f"\n{missed} targets missed, {failed} parts failed, in {time.monotonic() - begin:.0f} s")
     return 1 if missed or failed else 0
 

@@ -41,7 +41,7 @@ def main() -> int:
     try:
         campaign.run(directory, options.store, options.kills, options.seed, options.check_every)
     except BaseException as problem:
-        print(f"logs and data are in {shutil.move(directory, paths.RUNS) if parent == MEMORY else directory}", file=sys.stderr)
+        print(f"logs and data are in {shutil.move(directory, paths.RUNS / directory.name) if parent == MEMORY else directory}", file=sys.stderr)
         if not isinstance(problem, Failure):
             raise
         print(f"FAIL: {problem}", file=sys.stderr)
