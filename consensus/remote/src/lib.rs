@@ -32,6 +32,7 @@ mod pointer;
 mod reader;
 mod retention;
 mod segment;
+pub mod simulated;
 mod store;
 mod throttle;
 mod writer;

@@ -18,7 +18,7 @@ impl Partition {
     }
 
     /// The same, also if it says that tiering was switched off.
-    pub(crate) fn last_pointer(&self) -> Option<Pointer> {
+    pub fn last_pointer(&self) -> Option<Pointer> {
         Pointer::decode(&self.remote_state()?.pointer)
     }
 
