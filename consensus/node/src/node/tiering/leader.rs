@@ -33,7 +33,7 @@ pub(super) struct Leader {
     pub(super) epoch: i32,
     pub(super) progress: Arc<Mutex<Progress>>,
     began_ms: u64,
-    counter: u64,
+    pub(super) counter: u64,
     pub(super) is_reconciled: bool,
     /// Garbage of committed rounds, and when readers have had time to finish with it.
     deletes: VecDeque<(u64, Garbage)>,

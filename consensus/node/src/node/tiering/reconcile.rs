@@ -4,7 +4,7 @@
 //! pointer may name deleted objects. It holds only committed records, so if this log has its last batch, the leader commits a copy of
 //! it. Otherwise the store is ahead, and nothing may be uploaded or deleted.
 
-use remote::{Garbage, Kind, Manifest, Pointer, Reader};
+use remote::{Garbage, Kind, Manifest, ObjectId, Pointer, Reader};
 use storage::record_batch::BatchHeader;
 
 use super::leader::Task;
@@ -18,9 +18,12 @@ impl Task<'_> {
         // A deposed leader would find its successor's manifests.
         self.check_leading()?;
         let own = pointer.map(|it| it.manifest);
+        // The PUT of this leader's own copy may have failed and taken effect all the same.
+        let is_failed_copy =
+            |id: &ObjectId| id.round.epoch == self.leader.epoch && id.round.counter <= self.leader.counter;
         let newest = listed
             .iter()
-            .rfind(|id| own.is_none_or(|own| id.round >= own.round && **id != own));
+            .rfind(|id| !is_failed_copy(id) && own.is_none_or(|own| id.round >= own.round && **id != own));
         match (newest, pointer) {
             (Some(newest), _) if newest.round.epoch >= self.leader.epoch => {
                 let (found, epoch) = (newest.round.epoch, self.leader.epoch);
