@@ -1,8 +1,8 @@
 //! What the leader of a tiered partition does, one round at a time.
 //!
-//! Order of a round: check the store's owner, PUT the segments, PUT the manifest, propose the pointer in the same epoch, wait until it
-//! is committed. Only then may replicas remove local segments, and may what the round has dropped be deleted. A failed round is
-//! abandoned, and the next has a new counter.
+//! Order of a round: check the store's owner, PUT the segments, PUT the manifest, check the owner again, propose the pointer in the same
+//! epoch, wait until it is committed. Only then may replicas remove local segments, and may what the round has dropped be deleted. A
+//! failed round is abandoned, and the next has a new counter.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -271,6 +271,8 @@ impl<'a> Task<'a> {
             .extend(self.partition.last_pointer().map(|it| it.manifest));
         self.check_leading()?;
         reader.bucket().put_manifest(group, &manifest).await?;
+        // A folder may have been unmounted during the round, and the pointer lets replicas remove their copies.
+        self.checked_store().await?;
         reader.remember(group, Arc::new(manifest));
         if Defect::RemoteDeleteBeforeCommit.is_planted() {
             garbage.delete(reader.bucket(), group).await?;
