@@ -352,10 +352,7 @@ impl<'a> Task<'a> {
             let waiting: std::collections::BTreeSet<_> = waiting.collect();
             garbage.objects.retain(|id| !waiting.contains(id));
             garbage.delete(reader.bucket(), group).await?;
-            self.leader.sweep_ms = match pointer.is_enabled {
-                true => now_ms + self.tiering.settings().sweep_interval_ms,
-                false => u64::MAX,
-            };
+            self.leader.sweep_ms = now_ms + self.tiering.settings().sweep_interval_ms;
         }
         Ok(())
     }
