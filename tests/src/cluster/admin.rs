@@ -43,7 +43,8 @@ impl World {
         if self.member(id).is_up() || self.gone == Some(id) || self.down == Some(id) || self.defers_start(id) {
             return Ok(());
         }
-        if !self.member(id).is_settled() && !self.settle(id) {
+        // A single broker has no place in a cluster.
+        if self.options.nodes > 1 && !self.member(id).is_settled() && !self.settle(id) {
             self.at(self.now + 100, Event::Start(id));
             return Ok(());
         }
@@ -58,6 +59,10 @@ impl World {
         match started {
             Ok(()) => {
                 self.report.outcome("starts");
+                if self.tiering.is_some() {
+                    self.start_tiering(id);
+                    self.look_at_tiers(id)?;
+                }
                 self.check_promises(id)
             }
             Err(_) if is_ill => {
@@ -165,9 +170,11 @@ impl World {
         if (1..=self.founders()).all(|id| is_registered(&id))
             && image.topic_count() == 0
             && self.allow_tie_breakers(&controller)
+            && self.allow_tiering(&controller)
         {
             _ = controller.propose(|image| Decision {
                 records: match image.topic_count() {
+                    0 if self.tiering.is_some() => self.new_tiered_topic(),
                     0 => self.new_topics(image),
                     _ => Vec::new(),
                 },

@@ -142,7 +142,7 @@ impl World {
 
     /// What people do: they move replicas away from where they are lost, and start one anew whose partitions say that only this
     /// helps.
-    fn attend(&mut self) {
+    pub(super) fn attend(&mut self) {
         if self.may_need_operator() {
             self.recover();
         }
@@ -179,7 +179,7 @@ impl World {
     }
 
     /// Whether all changes are over, and each partition is the same on all its nodes that are there.
-    fn are_equal(&self) -> bool {
+    pub(super) fn are_equal(&self) -> bool {
         let Some(controller) = self.controller() else {
             return false;
         };
@@ -235,7 +235,7 @@ impl World {
         sound
     }
 
-    fn state(&self) -> String {
+    pub(super) fn state(&self) -> String {
         let mut state = vec![format!("gone: {:?}, weak: {:?}", self.gone, self.weak)];
         state.extend(self.assigned.as_ref().map(Assigned::state));
         if let Some(controller) = self.controller() {

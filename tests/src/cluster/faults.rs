@@ -8,11 +8,11 @@ use node::metadata::image::{Image, Partition as Assignment};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use storage::disk::simulated::Fault;
 
-use super::Clients;
 use super::admin::partitions_of;
 use super::fragile::{FRAGILE, Fragile};
 use super::member::{DATA, Member};
 use super::world::{Event, World};
+use super::{Clients, Workload};
 use crate::simulation::Random;
 
 impl World {
@@ -125,6 +125,8 @@ impl World {
             self.options.has_tie_breakers && self.members.iter().all(|it| it.lost_disks == 0 && !it.is_damaged);
         let is_whole = |known: &Assignment| (may_be_moving || !known.is_changing()) && known.replicas.len() >= 3;
         let may_go = self.weak.is_none_or(|weak| weak == id)
+            // That could take an unclean recovery.
+            && self.options.tiered != Some(Workload::Cached)
             && self.have_all_disks(&image)
             && image.topic_count() > 0
             && self.all_know_the_voters()

@@ -13,6 +13,8 @@ use uuid::Uuid;
 use weir_coordinator::coordinator::{CoordinatorSettings, Coordinators};
 use weir_coordinator::group::GroupConfig;
 
+use super::Options;
+use super::tiering::Process;
 use crate::simulation::{
     ERRORS, NAME_ERRORS, Random, SimulatedClock, SimulatedSettings, metadata_settings, ring_settings,
 };
@@ -53,6 +55,8 @@ pub(super) struct Member {
     rest: u64,
     pub(super) node: Option<Arc<Node>>,
     pub(super) coordinators: Option<Arc<Coordinators>>,
+    pub(super) tiering: Option<Process>,
+    is_tiered: bool,
     /// Passes of the flusher that wait for the disk: when each began, and whether the disk has done its part.
     passes: VecDeque<(FlushPass, u64, bool)>,
     has_ring: bool,
@@ -82,7 +86,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(id: i32, has_ring: bool, random: &mut Random) -> Self {
+    pub(super) fn new(id: i32, options: &Options, random: &mut Random) -> Self {
         Member {
             id,
             disk: new_disk(random),
@@ -92,7 +96,9 @@ impl Member {
             node: None,
             coordinators: None,
             passes: VecDeque::new(),
-            has_ring,
+            tiering: None,
+            is_tiered: options.tiered.is_some(),
+            has_ring: options.has_rings,
             has_second_dir: false,
             drain: None,
             life: 0,
@@ -120,6 +126,11 @@ impl Member {
     /// The id of the data directory on the disk that it has now.
     pub(super) fn directory(&self) -> Uuid {
         Uuid::from_u128((u128::from(self.lost_disks) << 32) + 0xd0 + self.id as u128)
+    }
+
+    /// Checkpoints with a pointer need more.
+    pub(super) fn reserve_bytes(&self) -> u64 {
+        if self.is_tiered { 16_384 } else { 2_048 }
     }
 
     pub(super) fn is_up(&self) -> bool {
@@ -159,8 +170,8 @@ impl Member {
             new_cluster_id: cluster_id.to_owned(),
             settings: Arc::new(SimulatedSettings),
             metadata_settings: metadata_settings(),
-            reserve_bytes: 2_048,
-            retention_interval_ms: 2_000,
+            reserve_bytes: self.reserve_bytes(),
+            retention_interval_ms: if self.is_tiered { 200 } else { 2_000 },
             max_cached_bytes: 10_000,
         };
         let mut further = FurtherDirs::default();
@@ -171,9 +182,12 @@ impl Member {
         if self.has_ring {
             node.use_rings(ring_settings((self.life << 32) + self.life * 7 + self.id as u64));
         }
-        let coordinators = Arc::new(self.coordinators_of(&node));
-        node.set_observer(coordinators.clone());
-        (self.node, self.coordinators) = (Some(node), Some(coordinators));
+        if !self.is_tiered {
+            let coordinators = Arc::new(self.coordinators_of(&node));
+            node.set_observer(coordinators.clone());
+            self.coordinators = Some(coordinators);
+        }
+        self.node = Some(node);
         Ok(())
     }
 
@@ -243,19 +257,23 @@ impl Member {
 
     /// What is done now and then.
     pub(super) fn housekeep(&mut self, random: &mut Random) {
-        let (Some(node), Some(coordinators)) = (&self.node, &self.coordinators) else {
-            return;
-        };
+        let Some(node) = &self.node else { return };
         node.tick();
         node.housekeep();
-        if random.percent(10) {
-            coordinators.tick();
-            coordinators.housekeep();
+        let is_due = random.percent(10);
+        if is_due {
+            if let Some(coordinators) = &self.coordinators {
+                coordinators.tick();
+                coordinators.housekeep();
+            }
             node.retry_refused();
             if self.has_second_dir {
                 node.maintain_further_dirs();
             }
             node.scrubber().run(random.between(1, 2_000), 0);
+        }
+        // A tombstone goes only in the second round over it, which has to race with uploads.
+        if is_due || (self.is_tiered && random.percent(50)) {
             let round = self.cleaning.take().or_else(|| node.cleaner().begin(&CLEANER));
             self.cleaning = round.and_then(|round| node.cleaner().step(round, random.between(500, 20_000)).0);
         }
@@ -296,12 +314,13 @@ impl Member {
         self.passes.clear();
         self.drain = None;
         self.cleaning = None;
+        self.tiering = None;
         (self.coordinators, self.node) = (None, None);
     }
 
     /// The process stops in order.
     pub(super) fn stop(&mut self) {
-        if let (Some(node), Some(coordinators)) = (&self.node, &self.coordinators) {
+        if let Some(node) = &self.node {
             for (mut pass, _, is_synced) in self.passes.drain(..).chain(self.drain.take()) {
                 if !is_synced {
                     node.flusher().sync(&mut pass);
@@ -311,7 +330,7 @@ impl Member {
             if let Some(round) = self.cleaning.take() {
                 node.cleaner().abandon(round);
             }
-            coordinators.stop();
+            self.coordinators.iter().for_each(|it| it.stop());
             node.stop();
         }
         self.kill(false);

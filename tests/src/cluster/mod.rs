@@ -8,6 +8,7 @@
 //! once; no producer id is given twice. When the faults are over, all take batches again, and become equal.
 //!
 //! [`transactions`] and [`groups`] have runs of their own, with the same faults. In those of [`plots`] the faults follow a plan.
+//! The runs of [`tiering`] have their own clients and checks.
 
 mod admin;
 mod answers;
@@ -35,6 +36,7 @@ mod restarts;
 mod snapshots;
 mod stage;
 mod tie_breakers;
+mod tiering;
 mod transactions;
 mod world;
 
@@ -42,6 +44,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::simulation::{Broken, Report, Violation};
 pub use plots::Plot;
+pub use tiering::Workload;
 use world::World;
 
 /// What a run is.
@@ -65,6 +68,8 @@ pub struct Options {
     pub has_snapshots: bool,
     /// Whether the cluster is at level 2, nodes stop as a broker does, and a rolling restart follows the faults.
     pub restarts: bool,
+    /// The kind of topic, if the run is about tiered storage.
+    pub tiered: Option<Workload>,
     /// Who uses the cluster.
     pub clients: Clients,
     /// What goes wrong, where that is not left to chance.
@@ -104,14 +109,19 @@ pub const FIRST_WITH_SNAPSHOTS: u64 = 7_000_000_000;
 pub const FIRST_WITH_REBALANCING: u64 = 8_000_000_000;
 /// The billion seeds from this one on have two replicas of each partition, and orderly restarts.
 pub const FIRST_WITH_RESTARTS: u64 = 9_000_000_000;
-/// Those from this one on have tie-breakers and snapshots together, with a configured quorum or rebalancing in turn.
+/// The billion seeds from this one on have tie-breakers and snapshots together, with a configured quorum or rebalancing in turn.
 pub const FIRST_COMBINED: u64 = 10_000_000_000;
+/// Those from this one on have tiered topics.
+pub const FIRST_TIERED: u64 = 11_000_000_000;
 /// So many runs with groups are run where nobody says how many.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
 impl Options {
     /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.
     pub fn of(seed: u64) -> Self {
+        if seed >= FIRST_TIERED {
+            return tiering::options(seed);
+        }
         if let Some(turn) = seed.checked_sub(FIRST_COMBINED) {
             let first = [FIRST_WITH_QUORUM, FIRST_WITH_REBALANCING][turn as usize % 2];
             return Options {
@@ -174,6 +184,9 @@ impl Options {
 
     /// The topics that stay, and how many partitions each has.
     fn topics(&self) -> &'static [(&'static str, i32)] {
+        if let Some(workload) = self.tiered {
+            return workload.topics();
+        }
         match self.clients {
             Clients::Plain => &admin::TOPICS,
             Clients::Transactions => &transactions::TOPICS,
@@ -194,6 +207,7 @@ impl Default for Options {
             rebalances: false,
             has_quorum: false,
             has_snapshots: false,
+            tiered: None,
             clients: Clients::Plain,
             plot: None,
             faulty_ms: 8_000,

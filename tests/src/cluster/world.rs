@@ -20,8 +20,9 @@ use super::quorum::Voters;
 use super::rebalancing::Rebalancing;
 use super::restarts::Restarts;
 use super::snapshots::Snapshots;
+use super::tiering::Tiering;
 use super::transactions::Transactions;
-use super::{Clients, Options};
+use super::{Clients, Options, Workload};
 use crate::simulation::{Broken, Random, Report, Trace};
 
 const SOUND: &str = "a replica fails only where its disk does";
@@ -62,6 +63,8 @@ pub(super) enum Event {
     Consume,
     /// Metadata snapshots are configured and checked.
     Snapshots,
+    /// The remote store, the tasks of tiered storage and its clients go on.
+    Tiering,
 }
 
 /// Everything.
@@ -80,6 +83,7 @@ pub(super) struct World {
     pub(super) rebalancing: Option<Rebalancing>,
     pub(super) voters: Option<Voters>,
     pub(super) snapshots: Option<Snapshots>,
+    pub(super) tiering: Option<Tiering>,
     pub(super) history: History,
     pub(super) promises: Promises,
     pub(super) restarts: Restarts,
@@ -120,6 +124,7 @@ impl World {
         }
         producers.push(Producer::new(2_000, PASSING, 0));
         match options.clients {
+            _ if options.tiered.is_some() => producers.clear(),
             Clients::Plain => {}
             // Its batches lie between theirs.
             Clients::Transactions => producers.truncate(1),
@@ -130,7 +135,8 @@ impl World {
             .then(|| random.between(1, options.nodes as u64) as i32);
         // Two voters do not survive a disk that loses data.
         let weak = weak.filter(|_| !options.restarts || options.replicas > 2);
-        let fragile = if random.percent(65) {
+        let weak = weak.filter(|_| options.tiered.is_none());
+        let fragile = if random.percent(65) || options.tiered == Some(Workload::Cached) {
             Fragile::Cached
         } else {
             Fragile::OfTwo
@@ -139,7 +145,7 @@ impl World {
             seed,
             options,
             members: (1..=options.nodes)
-                .map(|id| Member::new(id, options.has_rings, &mut random))
+                .map(|id| Member::new(id, &options, &mut random))
                 .collect(),
             links: BTreeMap::new(),
             unheard: BTreeSet::new(),
@@ -153,6 +159,7 @@ impl World {
                 .then(|| Rebalancing::new(seed, options.nodes, options.replicas as i32)),
             voters: options.has_quorum.then(|| Voters::new(options.nodes, seed)),
             snapshots: options.has_snapshots.then(|| Snapshots::new(seed, options.nodes)),
+            tiering: options.tiered.map(|workload| Tiering::new(seed, workload)),
             history: History::default(),
             promises: Promises::default(),
             restarts: Restarts::default(),
@@ -185,6 +192,9 @@ impl World {
         }
         world.at(1, Event::Connect);
         world.at(1, Event::Administer);
+        if options.tiered.is_some() {
+            return world;
+        }
         world.at(1, Event::Offsets);
         match options.clients {
             Clients::Transactions => world.at(0, Event::Transact),
@@ -259,6 +269,9 @@ impl World {
 
     /// Faults for a while, then calm.
     pub(super) fn live(&mut self) -> Result<(), Broken> {
+        if self.tiering.is_some() {
+            return self.live_tiered();
+        }
         match self.options.plot {
             Some(plot) => self.play(plot)?,
             None => self.run_until(self.options.faulty_ms)?,
@@ -303,7 +316,7 @@ impl World {
                 self.check_troubles(id)
             }
             Event::Work(id) => {
-                let next = self.random.between(1, 6);
+                let next = self.random.between(1, if self.tiering.is_some() { 20 } else { 6 });
                 self.at(self.now + next, Event::Work(id));
                 let now = self.now;
                 self.with_member(id, |member, random| member.work(now, random))?;
@@ -351,6 +364,9 @@ impl World {
                 self.at(self.now + 50, Event::Administer);
                 self.note_founding();
                 self.administer();
+                if self.tiering.is_some() {
+                    return Ok(());
+                }
                 self.watch_quorum()?;
                 if self.is_faulty && self.random.percent(10) {
                     self.recover();
@@ -399,8 +415,10 @@ impl World {
             }
             Event::Rebalance => self.rebalance(),
             Event::Snapshots => self.tend_snapshots(),
+            Event::Tiering => self.turn_tiering(),
             Event::Transact => self.transact(),
             Event::Consume => self.consume(),
+            Event::Awake(_) if self.tiering.is_some() => Ok(()),
             Event::Awake(id) => self.ask_for_offsets(Some(id)),
             Event::Offsets => {
                 // Members commit for themselves, and each batch makes a run longer.
@@ -427,7 +445,11 @@ impl World {
     }
 
     /// `act` answers whether it has done anything.
-    fn with_member(&mut self, id: i32, act: impl FnOnce(&mut Member, &mut Random) -> bool) -> Result<(), Broken> {
+    pub(super) fn with_member(
+        &mut self,
+        id: i32,
+        act: impl FnOnce(&mut Member, &mut Random) -> bool,
+    ) -> Result<(), Broken> {
         let now = self.now;
         let member = &mut self.members[id as usize - 1];
         if member.paused_until > now {
@@ -441,6 +463,9 @@ impl World {
         }
         let is_damaged = member.is_damaged;
         self.send(id);
+        if self.tiering.is_some() {
+            return self.look_at_tiers(id);
+        }
         if self.promises.see_image(&node) {
             self.check_promises(id)?;
         }

@@ -35,6 +35,7 @@ impl TopicSettings for SimulatedSettings {
         };
         let policy = overrides.get("cleanup.policy").filter(|_| is_compacted(topic));
         let has = |what: &str| policy.is_some_and(|policy| policy.split(',').any(|it| it == what));
+        let min_dirty_ratio = overrides.get("min.cleanable.dirty.ratio");
         let is_internal = topic.starts_with("__");
         let is_caching = overrides.get("write.caching").is_some_and(|value| value == "true");
         Arc::new(PartitionSettings {
@@ -52,9 +53,9 @@ impl TopicSettings for SimulatedSettings {
                     delete_retention_ms: DELETE_RETENTION_MS,
                     min_lag_ms: number("min.compaction.lag.ms", 0),
                     max_lag_ms: i64::MAX,
-                    min_dirty_ratio: 0.1,
+                    min_dirty_ratio: min_dirty_ratio.and_then(|it| it.parse().ok()).unwrap_or(0.1),
                 },
-                file_delete_delay_ms: 1_000,
+                file_delete_delay_ms: number("file.delete.delay.ms", 1_000),
                 producer_expiration_ms: NEVER_MS,
                 ..LogConfig::default()
             }),

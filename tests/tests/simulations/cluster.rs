@@ -75,6 +75,12 @@ fn every_seed_with_two_replicas_and_restarts_keeps_the_invariants() {
     keep_invariants("WEIR_RESTARTS", 3, run_from(weir_tests::cluster::FIRST_WITH_RESTARTS));
 }
 
+/// `WEIR_TIERING_SEEDS`, `WEIR_TIERING_SEED`.
+#[test]
+fn every_seed_with_tiered_topics_keeps_the_invariants() {
+    keep_invariants("WEIR_TIERING", 32, run_from(weir_tests::cluster::FIRST_TIERED));
+}
+
 #[test]
 fn every_plot_keeps_the_invariants() {
     keep_invariants("WEIR_PLOTS", SEEDS_WITH_PLOT, run_from(FIRST_WITH_PLOT));
@@ -102,6 +108,7 @@ fn the_same_seed_gives_the_same_trace() {
         FIRST_WITH_TRANSACTIONS + 1,
         FIRST_WITH_GROUPS + 1,
         FIRST_WITH_RINGS + 1,
+        weir_tests::cluster::FIRST_TIERED + 1,
     ] {
         let traces = [(); 2].map(|()| run(seed, Options::of(seed)).expect("a sound run").trace);
         assert_eq!(traces[0], traces[1], "seed {seed}");

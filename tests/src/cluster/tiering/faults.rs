@@ -1,0 +1,238 @@
+//! What goes wrong with the store and the leaders, beside the faults of every run, and what the operator changes meanwhile.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use node::metadata::image::Image;
+use node::metadata::record::{Record, RemoveTopicRecord};
+use node::peers::Frame;
+use node::{DeleteRecordsError, Partition};
+use remote::simulated::Faults;
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use super::plan::{ENABLE, LOCAL_BYTES, LOCAL_MS, PASSING, config};
+use crate::cluster::member::Member;
+use crate::cluster::world::{Event, World};
+
+pub(super) const HEALTHY: Faults = Faults {
+    latency_ms: 0,
+    jitter_ms: 12,
+    failure_percent: 0,
+    late_ms: 0,
+    corruption_percent: 0,
+};
+pub(super) const OUTAGE: Faults = Faults {
+    failure_percent: 100,
+    ..HEALTHY
+};
+
+/// A DeleteRecords request that is not answered yet.
+pub(super) struct Deletion {
+    node: i32,
+    life: u64,
+    partition: Arc<Partition>,
+    offset: i64,
+}
+
+impl World {
+    pub(super) fn tiering_fault(&mut self) {
+        let (plan, is_cluster) = (self.plan(), u64::from(self.options.nodes > 1));
+        let is_enabled = self.main_leader().is_none_or(|(_, it)| it.remote_rules().is_enabled);
+        let weights = [
+            14,
+            16,
+            22,
+            3,
+            10 * is_cluster,
+            3 * is_cluster,
+            3,
+            4,
+            8 * u64::from(self.options.moves),
+            8 * u64::from(plan.deletes_records),
+            if is_enabled { 6 * u64::from(plan.toggles) } else { 10 },
+            3,
+            10 * u64::from(plan.has_passing_topic),
+        ];
+        let id = self.random.between(1, self.options.nodes as u64) as i32;
+        match self.random.weighted(&weights) {
+            0 => self.fault(),
+            1 => self.injure_store(),
+            2 => self.heal_all(),
+            3 => self.replace_bucket(id),
+            4 => self.hand_over_to(id),
+            5 => self.isolate_leader(),
+            6 => {
+                let ms = self.random.between(50, 700);
+                self.note_fault(&format!("all syncs take {ms} ms"), "slow syncs everywhere");
+                self.members.iter_mut().for_each(|it| it.sync_ms = it.sync_ms.max(ms));
+            }
+            7 => self.nearly_fill_disk(id),
+            8 => self.reassign(),
+            9 => self.begin_deletion(),
+            10 => self.set_tiered(!is_enabled),
+            11 => {
+                let name = [LOCAL_BYTES, LOCAL_MS][self.random.below(2) as usize];
+                let value = self.random.percent(50).then(|| self.random.below(1_000).to_string());
+                self.configure(name, value);
+            }
+            _ => self.renew_passing_topic(),
+        }
+    }
+
+    fn note_fault(&mut self, line: &str, kind: &str) {
+        self.say(|| line.to_owned());
+        self.report.fault(kind);
+    }
+
+    fn injure_store(&mut self) {
+        let (mut faults, late_ms) = (HEALTHY, self.random.below(2) * 1_500);
+        let kind = match self.random.below(5) {
+            0 => {
+                faults = Faults { late_ms, ..OUTAGE };
+                "a store that is down"
+            }
+            1 | 2 => {
+                (faults.failure_percent, faults.late_ms) = (self.random.between(3, 30), 1_500);
+                "a store that fails some requests, and carries out writes later"
+            }
+            3 => {
+                faults.jitter_ms = self.random.between(50, 1_200);
+                "a slow store"
+            }
+            _ => {
+                faults.corruption_percent = self.random.between(3, 30);
+                "a store that corrupts what it returns"
+            }
+        };
+        self.note_fault(&format!("the store has {faults:?}"), kind);
+        self.tiering().store.set_faults(faults);
+    }
+
+    /// The store, the network and the disks work again, and nodes that are down start.
+    pub(super) fn heal_all(&mut self) {
+        self.say(|| "all is well".to_owned());
+        self.tiering().store.set_faults(HEALTHY);
+        self.heal_network();
+        self.members.iter_mut().for_each(Member::heal_disk);
+        for id in 1..=self.options.nodes {
+            match self.member(id).tiering.as_ref().map(|it| &it.mount) {
+                Some(mount) if !mount.needs_restart.load(Relaxed) => mount.is_wrong.store(false, Relaxed),
+                _ => self.stop(id, "restarted with the right bucket", |member, _| member.stop()),
+            }
+            self.at(self.now + 1, Event::Start(id));
+        }
+    }
+
+    fn replace_bucket(&mut self, id: i32) {
+        if let Some(process) = self.member(id).tiering.as_ref().filter(|_| self.knows_owner(id)) {
+            process.mount.is_wrong.store(true, Relaxed);
+            process.mount.needs_restart.store(true, Relaxed);
+            self.note_fault(&format!("node {id} has a wrong bucket"), "a bucket that is replaced");
+        }
+    }
+
+    /// The old leader's requests are still in flight, and it may soon lead again.
+    pub(super) fn hand_over_to(&mut self, to: i32) {
+        let Some((id, partition)) = self.main_leader().filter(|(id, _)| *id != to) else {
+            return;
+        };
+        let node = self.member(id).node.clone().expect("it leads");
+        node.receive_all(to, [Frame::HandOver(partition.id, to)].into_iter());
+        self.note_fault(&format!("node {id} hands over to {to}"), "a leadership transferred");
+        self.send_all();
+    }
+
+    /// It goes on with its work in the store, while the others elect a successor.
+    fn isolate_leader(&mut self) {
+        let Some((id, _)) = self.main_leader() else { return };
+        for other in (1..=self.options.nodes).filter(|other| *other != id) {
+            self.link((id, other)).is_silent = true;
+            self.link((other, id)).is_silent = true;
+        }
+        self.note_fault(&format!("node {id} is isolated"), "an isolated leader");
+    }
+
+    fn nearly_fill_disk(&mut self, id: i32) {
+        if self.members.iter().all(|it| !it.is_ill) {
+            let reserve = self.member(id).reserve_bytes();
+            let free = self.random.between(reserve - 2_000, reserve + 6_000);
+            self.member_mut(id).fill_disk(free);
+            self.member_mut(id).is_ill = true;
+            self.note_fault(&format!("node {id} has {free} bytes free"), "a nearly full disk");
+        }
+    }
+
+    pub(super) fn set_tiered(&mut self, is_enabled: bool) {
+        self.tiering().may_disable |= !is_enabled;
+        self.configure(ENABLE, Some(is_enabled.to_string()));
+    }
+
+    fn configure(&mut self, name: &str, value: Option<String>) {
+        let Some(controller) = self.controller() else { return };
+        self.note_fault(&format!("{name} is set to {value:?}"), &format!("{name} changed"));
+        let record = config(self.plan().topic, name, value);
+        _ = controller.propose(|_| [record].into_iter().collect());
+        self.send_all();
+    }
+
+    fn renew_passing_topic(&mut self) {
+        let Some(controller) = self.controller() else { return };
+        let configs =
+            [(ENABLE, "true"), (LOCAL_BYTES, "0"), ("segment.bytes", "400")].map(|it| (it.0, it.1.to_owned()));
+        let mut deleted = None;
+        _ = controller.propose(|image: &Image| {
+            deleted = image.topic(PASSING).map(|it| it.id);
+            let records = match deleted {
+                Some(topic_id) => vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })],
+                None => self.topic_records(PASSING, Uuid::from_u128(10_000 + u128::from(self.now)), &configs),
+            };
+            records.into_iter().collect()
+        });
+        if let Some(topic_id) = deleted {
+            self.tiering().log_of(GroupId::new(topic_id, 0), PASSING).is_doomed = true;
+            self.note_fault(&format!("topic {topic_id} is deleted"), "a topic deleted");
+        }
+        self.send_all();
+    }
+
+    fn begin_deletion(&mut self) {
+        let Some((node, partition)) = self.main_leader() else {
+            return;
+        };
+        let (start, end) = (partition.log_start_offset(), partition.reader().high_watermark().offset);
+        let offset = end.min(start + self.random.below((end - start).max(0) as u64 * 5 / 4) as i64);
+        self.say(|| format!("node {node} is to delete the records below {offset}"));
+        let log = self.tiering().log_of(partition.id, &partition.topic);
+        log.max_start = log.max_start.max(offset);
+        self.tiering().deletion = Some(Deletion {
+            node,
+            life: self.member(node).life,
+            partition,
+            offset,
+        });
+    }
+
+    pub(super) fn go_on_deleting(&mut self) {
+        let Some(deletion) = self.tiering().deletion.take() else {
+            return;
+        };
+        let (member, Deletion { partition, offset, .. }) = (self.member(deletion.node), &deletion);
+        let is_there = member.life == deletion.life && member.paused_until <= self.now;
+        let Some(node) = member.node.as_ref().filter(|_| is_there) else {
+            return;
+        };
+        match node.delete_records(&[(partition.clone(), *offset)]).pop() {
+            Some(Ok(start)) => {
+                self.note_fault(&format!("{partition} begins at {start}"), "records deleted");
+                // A replica that has expired more than the others proposes nothing.
+                let is_committed = partition.remote_pointer().is_some();
+                let log = self.tiering().log_of(partition.id, &partition.topic);
+                log.min_start = log.min_start.max(if is_committed { *offset } else { 0 });
+            }
+            Some(Err(DeleteRecordsError::NotSynced)) => self.tiering().deletion = Some(deletion),
+            _ => {}
+        }
+        self.send_all();
+    }
+}

@@ -1,0 +1,161 @@
+//! Tiered topics: the nodes share a simulated store, which fails on its own and together with them.
+//!
+//! A run has one partition, and sometimes a topic that comes and goes. The [`model`] knows every committed record. [`readers`] compare
+//! what the replicas serve with it, [`objects`] what the store holds, and [`replicas`] the pointers and log start offsets. After the
+//! [`faults`], which sometimes begin with one of the [`plots`], everything has to catch up: see [`calm`].
+
+mod calm;
+mod faults;
+mod model;
+mod objects;
+mod plan;
+mod plots;
+mod process;
+mod producer;
+mod readers;
+mod replicas;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use node::metadata::features::{WEIR, has_level_2};
+use node::metadata::image::Image;
+use remote::simulated::{SimulatedRuntime, SimulatedStore};
+use remote::{Bucket, Keys};
+use storage::journal::GroupId;
+
+use super::world::{Event, World};
+use crate::simulation::{Broken, Random};
+use faults::Deletion;
+use model::{Model, Policy};
+use objects::Objects;
+use plan::Plan;
+pub use plan::Workload;
+pub(super) use plan::options;
+pub(super) use process::Process;
+
+/// Between two turns of the store, the nodes' tasks and the clients.
+const TURN_MS: u64 = 8;
+
+/// The store, and all that is known about the partitions.
+pub(super) struct Tiering {
+    plan: Plan,
+    /// Runs the store's requests, which outlive the nodes.
+    runtime: Arc<SimulatedRuntime>,
+    store: SimulatedStore,
+    /// What a node with a wrong bucket reaches: it is empty, or another cluster's.
+    wrong_store: SimulatedStore,
+    keys: Option<Arc<dyn Keys>>,
+    /// The store without faults.
+    bucket: Bucket,
+    logs: BTreeMap<GroupId, Log>,
+    deletion: Option<Deletion>,
+    is_producing: bool,
+    /// Whether a leader has a reason to report that the store does not match its log.
+    may_diverge: bool,
+    /// Whether the remote log may be deleted, because the topic's configuration has said so.
+    may_disable: bool,
+}
+
+/// One partition.
+#[derive(Default)]
+struct Log {
+    model: Model,
+    objects: Objects,
+    /// The lowest log start offset that a leader may show from now on, and the highest that any replica may.
+    min_start: i64,
+    max_start: i64,
+    /// The highest epoch in which a leader was established.
+    established: i32,
+    /// Its topic's deletion was proposed.
+    is_doomed: bool,
+}
+
+impl Tiering {
+    pub(super) fn new(seed: u64, workload: Workload) -> Self {
+        let mut random = Random::new(!seed);
+        let (plan, runtime) = (Plan::new(seed, workload, &mut random), SimulatedRuntime::new(seed));
+        let store = SimulatedStore::new(runtime.clone());
+        let (keys, cipher) = plan.is_encrypted.then(process::keys).unzip();
+        let tiering = Tiering {
+            bucket: Bucket::new(Arc::new(store.direct())).with_cipher(cipher),
+            wrong_store: SimulatedStore::new(runtime.clone()),
+            plan,
+            runtime,
+            store,
+            keys,
+            logs: BTreeMap::new(),
+            deletion: None,
+            is_producing: true,
+            may_diverge: false,
+            may_disable: false,
+        };
+        tiering.add_foreign_objects(random.percent(50));
+        tiering.store.set_faults(faults::HEALTHY);
+        tiering
+    }
+
+    fn log_of(&mut self, group: GroupId, topic: &str) -> &mut Log {
+        self.logs.entry(group).or_insert_with(|| Log {
+            model: Model::new(match topic == self.plan.topic {
+                true => self.plan.policy,
+                false => Policy::default(),
+            }),
+            ..Log::default()
+        })
+    }
+}
+
+impl World {
+    fn tiering(&mut self) -> &mut Tiering {
+        self.tiering.as_mut().expect("the run has tiered topics")
+    }
+
+    fn plan(&self) -> &Plan {
+        &self.tiering.as_ref().expect("the run has tiered topics").plan
+    }
+
+    /// A whole run.
+    pub(super) fn live_tiered(&mut self) -> Result<(), Broken> {
+        self.at(1, Event::Tiering);
+        self.step_until("the topic has a leader", |world| world.main_leader().is_some())?;
+        let has_plot = self.play_tiered_plot()?;
+        let until = self.now + self.options.faulty_ms / if has_plot { 4 } else { 1 };
+        while self.now < until {
+            let pause = self.random.between(20, 500);
+            self.run_until(self.now + pause)?;
+            self.tiering_fault();
+        }
+        self.calm_tiered()
+    }
+
+    /// The store, the nodes' tasks and the clients each do what is due.
+    pub(super) fn turn_tiering(&mut self) -> Result<(), Broken> {
+        self.at(self.now + TURN_MS, Event::Tiering);
+        let now = self.now;
+        self.tiering().runtime.advance_to(now);
+        self.check_store_changes()?;
+        for id in 1..=self.options.nodes {
+            self.with_member(id, |member, _| member.tiering.as_ref().is_some_and(Process::run))?;
+            self.read_tiers(id)?;
+        }
+        self.go_on_deleting();
+        self.produce_tiered()
+    }
+
+    /// Raises `weir.version`, and returns whether topics may be tiered.
+    pub(super) fn allow_tiering(&self, controller: &node::Node) -> bool {
+        let is_due = |image: &Image| self.tiering.is_some() && !has_level_2(image);
+        if !is_due(&controller.image()) {
+            return true;
+        }
+        _ = controller.propose(|image| is_due(image).then(|| WEIR.at_max()).into_iter().collect());
+        false
+    }
+
+    /// The leader of the topic that stays.
+    fn main_leader(&self) -> Option<(i32, Arc<node::Partition>)> {
+        let leaders = self.leaders_of(self.plan().topic, 0).into_iter();
+        leaders.max_by_key(|(_, it)| it.leader_epoch())
+    }
+}

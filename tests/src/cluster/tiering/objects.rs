@@ -1,0 +1,186 @@
+//! Checks the store after each change: the committed manifest and the newest one name only objects that exist, and those hold the
+//! log's stable records.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use remote::simulated::{Change, SimulatedStore, ready};
+use remote::{Bucket, Kind, Manifest, OWNER, ObjectId, Owner, Pointer, RemoteError, Segment, partition_prefix};
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use super::model::Model;
+use super::{Log, Tiering};
+use crate::cluster::world::World;
+use crate::simulation::Broken;
+
+pub(super) const MANIFESTS: &str =
+    "the committed and the newest manifest name objects that exist, with the stable records";
+const IMMUTABLE: &str = "no name is used for other bytes";
+const FOREIGN: &str = "objects of unknown topics and other clusters are never deleted";
+const CONSENT: &str = "a remote log is deleted only if the topic's configuration says so";
+const SYNCED: &str = "a leader uploads only what it has synced";
+
+/// A topic that the metadata never had.
+pub(super) const UNKNOWN_TOPIC: Uuid = Uuid::from_u128(0xf00);
+
+/// What the store has of one partition.
+#[derive(Default)]
+pub(super) struct Objects {
+    pub(super) pointer: Option<Pointer>,
+    /// What the pointer's manifest needs, itself included.
+    pub(super) committed: BTreeSet<ObjectId>,
+    /// The greatest manifest that was ever written, and what it needs.
+    pub(super) newest: Option<(ObjectId, BTreeSet<ObjectId>)>,
+    /// The highest end of any manifest.
+    pub(super) uploaded_end: i64,
+    pages: BTreeMap<ObjectId, Vec<Segment>>,
+    /// The offsets of the records in each segment that was checked.
+    segments: BTreeMap<ObjectId, Vec<i64>>,
+}
+
+/// A manifest that was checked.
+pub(super) struct Checked {
+    pub(super) manifest: Manifest,
+    pub(super) needs: BTreeSet<ObjectId>,
+    /// Of a compacted log: the offsets of its records.
+    pub(super) present: Vec<i64>,
+}
+
+impl Objects {
+    /// Compares a manifest, and what it names, with the model.
+    pub(super) fn check(
+        &mut self,
+        (store, bucket): (&SimulatedStore, &Bucket),
+        (group, id): (GroupId, ObjectId),
+        model: &Model,
+    ) -> Result<Checked, String> {
+        let text = |error: RemoteError| error.to_string();
+        let manifest = ready(bucket.get_manifest(group, id)).map_err(text)?;
+        let (start, end) = (manifest.log_start, manifest.end);
+        if end > model.stable().max(start.min(model.end())) {
+            return Err(format!("it ends at {end}, and the log is stable to {}", model.stable()));
+        }
+        let (mut needs, mut segments) = (BTreeSet::from([id]), Vec::<Segment>::new());
+        for page in &manifest.pages {
+            if let Entry::Vacant(entry) = self.pages.entry(page.id) {
+                entry.insert(ready(bucket.get_page(group, page)).map_err(text)?);
+            }
+            needs.insert(page.id);
+            segments.extend(&self.pages[&page.id]);
+        }
+        segments.extend(&manifest.tail);
+        needs.extend(segments.iter().map(|it| it.id));
+        // Deletions of the committed manifest's objects are noticed when they happen.
+        let mut new = needs.difference(&self.committed).map(|it| it.name(group));
+        if let Some(name) = new.find(|name| store.object(name).is_none()) {
+            return Err(format!("{name} is missing"));
+        }
+        let (mut present, mut next) = (Vec::new(), segments.first().map_or(end, |it| it.extent.start));
+        for segment in &segments {
+            if std::mem::replace(&mut next, segment.extent.end) != segment.extent.start {
+                return Err(format!("{segment:?} does not follow the one before it"));
+            }
+            if let Entry::Vacant(entry) = self.segments.entry(segment.id) {
+                let offsets = check_segment(bucket, group, segment, model);
+                let offsets = offsets.map_err(|what| format!("{}: {what}", segment.id.name(group)))?;
+                entry.insert(offsets);
+            }
+            if model.policy.is_compacted {
+                present.extend(self.segments[&segment.id].iter().filter(|at| **at >= start));
+            }
+        }
+        model.check_keys(&present, end)?;
+        Ok(Checked {
+            manifest,
+            needs,
+            present,
+        })
+    }
+}
+
+fn check_segment(bucket: &Bucket, group: GroupId, segment: &Segment, model: &Model) -> Result<Vec<i64>, String> {
+    let footer = ready(bucket.get_footer(group, segment)).map_err(|error| error.to_string())?;
+    let blocks = ready(bucket.get_blocks(group, segment.id, &footer, 0..footer.blocks.len()));
+    let blocks = blocks.map_err(|error| error.to_string())?;
+    let (offsets, mut present) = ((segment.extent.start, segment.extent.end), Vec::new());
+    match model.check_copy(offsets, &blocks, Some(&footer.aborted), &mut present)? {
+        end if end == segment.extent.end => Ok(present),
+        end => Err(format!("it has batches up to {end}")),
+    }
+}
+
+impl Tiering {
+    /// Puts an object of an unknown topic into the store, and makes the wrong store another cluster's, or leaves it empty.
+    pub(super) fn add_foreign_objects(&self, has_other_owner: bool) {
+        let name = format!("{}/data/x", partition_prefix(GroupId::new(UNKNOWN_TOPIC, 0)));
+        self.store.set_object(&name, Some(Bytes::new()));
+        if has_other_owner {
+            let owner = Owner {
+                store_id: Uuid::max(),
+                cluster_id: "another".to_owned(),
+                sealed_key: None,
+            };
+            self.wrong_store.set_object(OWNER, Some(owner.encode().into()));
+        }
+    }
+}
+
+impl World {
+    pub(super) fn check_store_changes(&mut self) -> Result<(), Broken> {
+        for change in self.tiering().store.take_changes() {
+            self.say(|| format!("store: {change:?}"));
+            let (Change::Created(name) | Change::Overwritten(name) | Change::Deleted(name)) = &change;
+            let mut groups = self.tiering().logs.keys();
+            let object = groups.find_map(|group| Some((*group, ObjectId::parse(*group, name)?)));
+            match (&change, object) {
+                _ if name == OWNER => {}
+                (Change::Overwritten(_), _) => return Err(Broken::new(IMMUTABLE, name)),
+                (Change::Deleted(_), None) => return Err(Broken::new(FOREIGN, name)),
+                (Change::Deleted(_), Some((group, id))) => {
+                    self.report.outcome("objects deleted");
+                    let Log { objects, is_doomed, .. } = &self.tiering().logs[&group];
+                    let is_in_newest = objects.newest.as_ref().is_some_and(|(_, needs)| needs.contains(&id));
+                    if (is_in_newest || objects.committed.contains(&id)) && !is_doomed {
+                        return Err(Broken::new(MANIFESTS, format!("{name} is deleted")));
+                    }
+                }
+                (Change::Created(_), Some((group, id))) if id.kind == Kind::Manifest => self.see_manifest(group, id)?,
+                (Change::Created(_), _) => self.report.outcome("segments and pages written"),
+            }
+        }
+        Ok(())
+    }
+
+    fn see_manifest(&mut self, group: GroupId, id: ObjectId) -> Result<(), Broken> {
+        let tiering = self.tiering();
+        let log = tiering.logs.get_mut(&group).expect("its name was just parsed");
+        if log.is_doomed || log.objects.newest.as_ref().is_some_and(|(newest, _)| *newest > id) {
+            return Ok(());
+        }
+        let checked = log
+            .objects
+            .check((&tiering.store, &tiering.bucket), (group, id), &log.model);
+        let Checked { manifest, needs, .. } =
+            checked.map_err(|what| Broken::new(MANIFESTS, format!("{}: {what}", id.name(group))))?;
+        log.objects.newest = Some((id, needs));
+        if !manifest.is_enabled && !tiering.may_disable {
+            return Err(Broken::new(CONSENT, id.name(group)));
+        } else if !manifest.is_enabled {
+            // Each replica's log now begins with its local segments.
+            log.max_start = log.max_start.max(log.objects.uploaded_end);
+        }
+        if manifest.end == manifest.log_start || manifest.end <= log.objects.uploaded_end {
+            return Ok(());
+        }
+        log.objects.uploaded_end = manifest.end;
+        for (node, leader) in self.leaders_of(&manifest.topic, 0) {
+            let is_writer = leader.id == group && leader.leader_epoch() == Some(id.round.epoch);
+            if is_writer && leader.out_of_service().is_none() && !leader.is_synced_to(manifest.end) {
+                return Err(Broken::new(SYNCED, format!("node {node} wrote {}", id.name(group))));
+            }
+        }
+        Ok(())
+    }
+}

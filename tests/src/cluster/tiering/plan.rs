@@ -1,0 +1,170 @@
+//! What a seed chooses before its run: the nodes, the topic's configuration, and sizes so small that a short run has many objects.
+
+use node::metadata::image::Partition as Assignment;
+use node::metadata::image::ResourceType;
+use node::metadata::record::{ConfigRecord, Record, TopicRecord};
+use node::tiering::RemoteSettings;
+use uuid::Uuid;
+
+use super::model::Policy;
+use super::plots::Plot;
+use crate::cluster::admin::FIRST_TOPIC_ID;
+use crate::cluster::fragile::FRAGILE;
+use crate::cluster::world::World;
+use crate::cluster::{FIRST_TIERED, Options};
+use crate::simulation::Random;
+
+/// The topic that is deleted and created again.
+pub(super) const PASSING: &str = "p";
+pub(super) const ENABLE: &str = "remote.storage.enable";
+pub(super) const LOCAL_BYTES: &str = "local.retention.bytes";
+pub(super) const LOCAL_MS: &str = "local.retention.ms";
+
+/// The kind of the tiered topic that stays.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    /// Neither of the others.
+    Plain,
+    /// It has `write.caching`.
+    Cached,
+    /// It is compacted.
+    Compacted,
+}
+
+pub(super) struct Plan {
+    pub(super) topic: &'static str,
+    pub(super) policy: Policy,
+    configs: Vec<(&'static str, String)>,
+    pub(super) settings: RemoteSettings,
+    pub(super) plot: Option<Plot>,
+    pub(super) is_encrypted: bool,
+    pub(super) has_transactions: bool,
+    pub(super) deletes_records: bool,
+    /// Whether tiering is disabled and enabled again.
+    pub(super) toggles: bool,
+    pub(super) has_passing_topic: bool,
+}
+
+impl Workload {
+    /// As [`Options::topics`].
+    pub(in crate::cluster) fn topics(self) -> &'static [(&'static str, i32)] {
+        match self {
+            Workload::Plain => &[("a", 1)],
+            Workload::Cached => &[(FRAGILE, 1)],
+            Workload::Compacted => &[("compacted", 1)],
+        }
+    }
+}
+
+/// A single broker, three nodes, or four between which the replicas move.
+pub(in crate::cluster) fn options(seed: u64) -> Options {
+    use Workload::{Cached, Compacted, Plain};
+    let turn = (seed - FIRST_TIERED) as usize;
+    let (workload, nodes) = match Plot::of(seed) {
+        Some(_) => (Plain, 3),
+        None => (
+            [Plain, Compacted, Cached, Plain, Compacted][turn % 5],
+            [3, 4, 1, 3, 4, 1, 3][turn % 7],
+        ),
+    };
+    Options {
+        nodes,
+        replicas: nodes.min(3) as usize,
+        moves: nodes == 4,
+        has_rings: turn % 3 == 2,
+        tiered: Some(workload),
+        ..Options::default()
+    }
+}
+
+impl Plan {
+    pub(super) fn new(seed: u64, workload: Workload, random: &mut Random) -> Self {
+        let (plot, is_compacted) = (Plot::of(seed), workload == Workload::Compacted);
+        let expires = plot.is_none() && random.percent(if is_compacted { 25 } else { 50 });
+        let policy = Policy {
+            is_compacted,
+            is_cached: workload == Workload::Cached,
+            retention_bytes: (expires && random.percent(65)).then(|| random.between(2_000, 14_000)),
+            retention_ms: (expires && random.percent(50)).then(|| random.between(1_000, 5_000) as i64),
+        };
+        let mut configs = vec![
+            (ENABLE, (plot.is_some() || random.percent(55)).to_string()),
+            ("remote.log.delete.on.disable", true.to_string()),
+            ("write.caching", policy.is_cached.to_string()),
+            ("segment.bytes", random.between(600, 2_000).to_string()),
+            ("file.delete.delay.ms", (random.below(3) * 200).to_string()),
+        ];
+        configs.extend(policy.retention_bytes.map(|it| ("retention.bytes", it.to_string())));
+        configs.extend(policy.retention_ms.map(|it| ("retention.ms", it.to_string())));
+        if is_compacted {
+            let policy = if expires { "compact,delete" } else { "compact" };
+            configs.push(("cleanup.policy", policy.to_owned()));
+            configs.push(("min.cleanable.dirty.ratio", format!("0.{}", random.between(1, 6))));
+        }
+        match random.weighted(&[4, 3, if is_compacted { 7 } else { 1 }]) {
+            _ if plot.is_some() => configs.push((LOCAL_BYTES, 0.to_string())),
+            0 => configs.push((LOCAL_BYTES, (random.below(3) * 1_000).to_string())),
+            1 => configs.push((LOCAL_MS, random.between(1, 1_000).to_string())),
+            _ => {}
+        }
+        if random.percent(20) {
+            configs.push(("segment.ms", random.between(100, 600).to_string()));
+        }
+        Plan {
+            topic: workload.topics()[0].0,
+            policy,
+            configs,
+            settings: settings(random),
+            plot,
+            is_encrypted: random.percent(25),
+            has_transactions: plot.is_none() && random.percent(50),
+            deletes_records: random.percent(40),
+            toggles: random.percent(25),
+            has_passing_topic: random.percent(20),
+        }
+    }
+}
+
+fn settings(random: &mut Random) -> RemoteSettings {
+    let mut settings = RemoteSettings::default();
+    settings.interval_ms = random.between(20, 300);
+    settings.max_uploads = random.between(1, 6) as usize;
+    settings.max_rounds = random.between(1, 3) as usize;
+    settings.reader.cache_bytes = [1_000, 8_000, 100_000][random.below(3) as usize];
+    settings.reader.max_requests = random.between(1, 8) as usize;
+    settings.skips_uploaded_segments = random.percent(60);
+    settings.compaction_map_bytes = 24 * [16, 64, 1_024][random.below(3) as usize];
+    settings.segment_bytes = random.between(300, 2_500) as usize;
+    settings.block_bytes = random.between(100, 700) as usize;
+    settings.page_segments = random.between(2, 4) as usize;
+    settings.round_bytes = [1, 1_500, 20_000][random.below(3) as usize];
+    settings.sweep_interval_ms = random.between(200, 1_500);
+    settings
+}
+
+pub(super) fn config(topic: &str, name: &str, value: Option<String>) -> Record {
+    Record::Config(ConfigRecord {
+        resource_type: ResourceType::Topic.code(),
+        resource_name: topic.to_owned(),
+        name: name.to_owned(),
+        value,
+    })
+}
+
+impl World {
+    /// The records that create the topic that stays.
+    pub(in crate::cluster) fn new_tiered_topic(&self) -> Vec<Record> {
+        let plan = self.plan();
+        self.topic_records(plan.topic, Uuid::from_u128(FIRST_TOPIC_ID), &plan.configs)
+    }
+
+    pub(super) fn topic_records(&self, topic: &str, topic_id: Uuid, configs: &[(&str, String)]) -> Vec<Record> {
+        let (name, replicas) = (topic.to_owned(), Vec::from_iter(1..=self.options.replicas as i32));
+        let mut records = vec![Record::Topic(TopicRecord { name, topic_id })];
+        records.extend(configs.iter().map(|it| config(topic, it.0, Some(it.1.clone()))));
+        records.push(Record::Partition(
+            Assignment::created(&replicas, &replicas).record(topic_id, 0),
+        ));
+        records
+    }
+}

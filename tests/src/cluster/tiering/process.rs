@@ -1,0 +1,139 @@
+//! The tiered storage of one process: its tasks, its way to the store, and the clients that read from it. All end with it.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use bytes::Bytes;
+use node::Clock;
+use node::tiering::RemoteStorage;
+use remote::encryption::MasterKeys;
+use remote::simulated::{SimulatedRuntime, SimulatedStore};
+use remote::{Cipher, Keys, Listed, RemoteError, Reply, Store};
+use storage::disk::encrypted::{Entropy, KEY_LEN, MasterKey};
+
+use super::readers::Readers;
+use crate::cluster::world::World;
+use crate::simulation::SimulatedClock;
+
+pub(in crate::cluster) struct Process {
+    pub(super) runtime: Arc<SimulatedRuntime>,
+    clock: Arc<SimulatedClock>,
+    pub(super) mount: Arc<Mount>,
+    pub(super) readers: Readers,
+}
+
+/// The store that a node reaches.
+///
+/// No check could notice a store that is replaced and back within one round. So the wrong one is either there from the start until it is
+/// put right, or from some moment until the process ends.
+pub(super) struct Mount {
+    stores: [SimulatedStore; 2],
+    pub(super) is_wrong: AtomicBool,
+    pub(super) needs_restart: AtomicBool,
+}
+
+/// One data key, whose sealed form is the same in each run.
+struct FixedKey(Arc<dyn Cipher>);
+
+impl Process {
+    /// Runs the tasks that are due. Returns whether any was.
+    pub(super) fn run(&self) -> bool {
+        self.runtime.advance_to(self.clock.monotonic_ms())
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.runtime.stop();
+    }
+}
+
+impl World {
+    /// A node has started.
+    pub(in crate::cluster) fn start_tiering(&mut self, id: i32) {
+        let is_wrong = self.is_faulty && self.random.percent(10) && self.knows_owner(id);
+        let runtime = SimulatedRuntime::new(self.random.next());
+        let tiering = self.tiering();
+        let mount = Arc::new(Mount {
+            stores: [tiering.store.clone(), tiering.wrong_store.clone()],
+            is_wrong: is_wrong.into(),
+            needs_restart: false.into(),
+        });
+        let storage = RemoteStorage {
+            store: mount.clone(),
+            runtime: runtime.clone(),
+            keys: tiering.keys.clone(),
+            settings: tiering.plan.settings,
+        };
+        if is_wrong {
+            self.report.fault("a start with a wrong bucket");
+        }
+        let member = self.member_mut(id);
+        member.node.as_ref().expect("it has started").start_tiering(storage);
+        let process = Process {
+            runtime,
+            clock: member.clock.clone(),
+            mount,
+            readers: Readers::default(),
+        };
+        process.run();
+        member.tiering = Some(process);
+    }
+
+    /// Until the store is claimed, any bucket is the right one.
+    pub(super) fn knows_owner(&self, id: i32) -> bool {
+        let node = self.member(id).node.as_ref();
+        node.is_some_and(|it| it.remote_owner().is_ok())
+    }
+}
+
+/// The nodes' keys, and the cipher that they lead to.
+pub(super) fn keys() -> (Arc<dyn Keys>, Arc<dyn Cipher>) {
+    let keys = MasterKeys::new(MasterKey::new(&[1; KEY_LEN]), Vec::new(), Entropy::of_a_seed(1));
+    let cipher = keys.new_data_key().and_then(|sealed| keys.cipher(&sealed));
+    let cipher = cipher.expect("a new key opens");
+    (Arc::new(FixedKey(cipher.clone())), cipher)
+}
+
+impl Keys for FixedKey {
+    fn new_data_key(&self) -> Result<Vec<u8>, RemoteError> {
+        Ok(b"sealed".to_vec())
+    }
+
+    fn cipher(&self, _: &[u8]) -> Result<Arc<dyn Cipher>, RemoteError> {
+        Ok(self.0.clone())
+    }
+
+    fn rotated(&self, _: &[u8]) -> Result<Option<Vec<u8>>, RemoteError> {
+        Ok(None)
+    }
+}
+
+impl Mount {
+    fn store(&self) -> &SimulatedStore {
+        &self.stores[usize::from(self.is_wrong.load(Relaxed))]
+    }
+}
+
+impl Store for Mount {
+    fn put(&self, name: &str, bytes: Bytes) -> Reply<()> {
+        self.store().put(name, bytes)
+    }
+
+    fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+        self.store().get(name, range)
+    }
+
+    fn list(&self, directory: &str) -> Reply<Vec<Listed>> {
+        self.store().list(directory)
+    }
+
+    fn list_root(&self) -> Reply<Vec<String>> {
+        self.store().list_root()
+    }
+
+    fn delete(&self, names: Vec<String>) -> Reply<()> {
+        self.store().delete(names)
+    }
+}
