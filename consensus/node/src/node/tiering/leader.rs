@@ -1,8 +1,8 @@
 //! What the leader of a tiered partition does, one round at a time.
 //!
-//! Order of a round: check the store's owner, PUT the segments, PUT the manifest, propose the pointer in the same epoch, wait until it
-//! is committed. Only then may replicas remove local segments, and may what the round has dropped be deleted. A failed round is
-//! abandoned, and the next has a new counter.
+//! Order of a round: check the store's owner, PUT the segments, PUT the manifest, check the owner again, propose the pointer in the same
+//! epoch, wait until it is committed. Only then may replicas remove local segments, and may what the round has dropped be deleted. A
+//! failed round is abandoned, and the next has a new counter.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(super) struct Leader {
     pub(super) epoch: i32,
     pub(super) progress: Arc<Mutex<Progress>>,
     began_ms: u64,
-    counter: u64,
+    pub(super) counter: u64,
     pub(super) is_reconciled: bool,
     /// Garbage of committed rounds, and when readers have had time to finish with it.
     deletes: VecDeque<(u64, Garbage)>,
@@ -271,6 +271,8 @@ impl<'a> Task<'a> {
             .extend(self.partition.last_pointer().map(|it| it.manifest));
         self.check_leading()?;
         reader.bucket().put_manifest(group, &manifest).await?;
+        // A folder may have been unmounted during the round, and the pointer lets replicas remove their copies.
+        self.checked_store().await?;
         reader.remember(group, Arc::new(manifest));
         if Defect::RemoteDeleteBeforeCommit.is_planted() {
             garbage.delete(reader.bucket(), group).await?;
@@ -350,10 +352,7 @@ impl<'a> Task<'a> {
             let waiting: std::collections::BTreeSet<_> = waiting.collect();
             garbage.objects.retain(|id| !waiting.contains(id));
             garbage.delete(reader.bucket(), group).await?;
-            self.leader.sweep_ms = match pointer.is_enabled {
-                true => now_ms + self.tiering.settings().sweep_interval_ms,
-                false => u64::MAX,
-            };
+            self.leader.sweep_ms = now_ms + self.tiering.settings().sweep_interval_ms;
         }
         Ok(())
     }
