@@ -55,6 +55,8 @@ pub(super) struct Progress {
     due_end: i64,
     /// The end of the oldest records that are due, and since when.
     oldest: Option<(i64, u64)>,
+    /// The last stable offset, and since when.
+    stable: Option<(i64, u64)>,
     pub(super) error: Option<String>,
 }
 
@@ -65,6 +67,12 @@ pub(super) struct ReadFailure {
 }
 
 impl Progress {
+    /// Returns for how long the last stable offset has been this one.
+    pub(super) fn note_stable(&mut self, offset: i64, now_ms: u64) -> u64 {
+        self.stable.take_if(|(noted, _)| *noted != offset);
+        now_ms.saturating_sub(self.stable.get_or_insert((offset, now_ms)).1)
+    }
+
     pub(super) fn note_due(&mut self, offsets: Range<i64>, now_ms: u64) {
         self.due_end = offsets.end;
         self.note_uploaded(offsets.start, now_ms);

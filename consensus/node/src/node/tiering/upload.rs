@@ -69,6 +69,9 @@ impl Task<'_> {
     /// The end of the closed segments that are due. An idle active segment counts as closed, and is not rolled for that.
     fn due_end(&self, segments: &[Arc<LocalSegment>], from: i64, stable: i64) -> Result<i64, TaskError> {
         let (reader, now_ms) = (self.partition.reader(), self.wall_ms());
+        // Timestamps alone do not tell: a backfill of old records would be uploaded in small pieces.
+        let unchanged_ms = self.leader.progress.lock().note_stable(stable, self.now_ms());
+        let is_idle = unchanged_ms >= self.tiering.settings().interval_ms / 2;
         let (mut end, mut bytes_after) = (from, segments.iter().map(|it| it.size()).sum::<u64>());
         for (place, segment) in segments.iter().enumerate() {
             bytes_after = bytes_after.saturating_sub(segment.size());
@@ -80,7 +83,7 @@ impl Task<'_> {
             let newest_ms = segment.newest(reader.files())?.map_or(-1, |(timestamp, _)| timestamp);
             let is_due = segment_end <= stable
                 && self.rules.is_upload_due(now_ms.saturating_sub(newest_ms), bytes_after)
-                && (next.is_some() || (segment.base_offset() < stable && self.is_active_overdue(now_ms)?));
+                && (next.is_some() || (is_idle && segment.base_offset() < stable && self.is_active_overdue(now_ms)?));
             if !is_due {
                 break;
             }
