@@ -13,6 +13,7 @@ mod grpc;
 pub mod http;
 pub mod postgres;
 pub mod redis;
+mod remote_report;
 mod service;
 pub mod sql;
 

@@ -8,6 +8,7 @@ mod balance;
 mod facts;
 mod findings;
 mod group_lag;
+pub mod remote;
 pub mod status;
 mod tables;
 

@@ -196,3 +196,27 @@ groups:
         annotations:
           summary: "Partitions of {{ $labels.job }} keep electing leaders"
           description: Unless nodes are being restarted, the network or a disk is stalling.
+
+  - name: weir-tiered
+    rules:
+      - alert: WeirRemoteStorageFails
+        expr: sum by (job) (weir_remote_partitions_failing) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "Uploads or remote reads fail for {{ $value }} replicas of {{ $labels.job }}"
+          description: Disks fill, or consumers of old records wait. Run `weir remote status` to see the cause.
+      - alert: WeirRemoteStoreUnusable
+        expr: max by (job) (weir_remote_store_failing) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The controller of {{ $labels.job }} cannot use the remote store"
+          description: The store is unreachable, or it or its key is the wrong one. Run `weir remote status` to see the cause.
+      - alert: WeirRemoteUploadLags
+        expr: max by (job, topic) (weir_remote_upload_lag_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Uploads of {{ $labels.topic }} are {{ $value | humanizeDuration }} behind"
+          description: Records stay on the disk until they are uploaded. Check the bandwidth to the store, and `weir remote status`.

@@ -22,7 +22,8 @@ ALERTS = PACKAGE / "monitoring/alerts.yml"
 DASHBOARD = json.loads((PACKAGE / "monitoring/dashboard.json").read_text())
 ALONE, CLUSTER = "weir-alone", "weir-cluster"
 # The rows of the dashboard and the groups of alerts that are not for every broker.
-JOBS = {"Cluster": [CLUSTER], "weir-cluster": [CLUSTER], "TLS and authentication": [ALONE], "weir-secured": [ALONE]}
+JOBS = {"Cluster": [CLUSTER], "weir-cluster": [CLUSTER], "TLS and authentication": [ALONE], "weir-secured": [ALONE],
+        "Tiered storage": [ALONE], "weir-tiered": [ALONE]}
 # They tell of the machine that the test runs on, or take the first seconds of a cluster for a trend.
 BY_CHANCE = {"WeirDiskLow", "WeirDiskFillsUp", "WeirProduceSlow", "WeirRequestsFail", "WeirElectionsGoOn",
              "WeirReplicaFallsBehind", "WeirGroupFallsBehind"}
@@ -57,7 +58,10 @@ class Monitoring(unittest.TestCase):
         secured = {"KAFKA_LISTENERS": "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0",
                    "KAFKA_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-512", "KAFKA_SSL_KEYSTORE_TYPE": "PEM",
                    "KAFKA_SSL_KEYSTORE_LOCATION": f"{secrets.make(folder / 'secrets', 'localhost')}/broker.pem"}
-        self.alone = Broker(ending, folder / "alone", *few, environment=secured)
+        self.store = folder / "store"
+        tiered = ["--set", "remote.log.storage.system.enable=true", "--set", f"weir.remote.store={self.store}",
+                  "--set", "remote.log.manager.task.interval.ms=100"]
+        self.alone = Broker(ending, folder / "alone", *few, *tiered, environment=secured)
         self.nodes = [Broker(ending, folder / str(node), "--node-id", str(node), "--cluster", nodes, *few)
                       for node in range(3)]
         jobs = [{"job_name": job, "static_configs": [{"targets": [broker.address("admin") for broker in brokers]}]}
@@ -74,6 +78,7 @@ class Monitoring(unittest.TestCase):
             broker.tool("produce", "orders", text="one\ntwo\n")
             broker.tool("group", "reset", "billing", "--topic", "orders", "--to-earliest", "--execute")
             broker.tool("group", "reset", "workers", "--share", "--topic", "orders", "--to-earliest", "--execute")
+        self.alone.tool("topic", "create", "history", "-c", "remote.storage.enable=true", "-c", "local.retention.bytes=0")
         until(self.is_ready, self.log.read_text)
 
     def is_ready(self) -> bool:
@@ -124,6 +129,10 @@ class Monitoring(unittest.TestCase):
         until(lambda: self.raised(CLUSTER) >= two, lambda: self.raised(CLUSTER))
 
         self.assertEqual(self.raised(ALONE), set())
+        self.store.rename(self.store.with_name("away"))
+        self.alone.tool("produce", "history", text="one\n")
+        until(lambda: "WeirRemoteStorageFails" in self.raised(ALONE), lambda: self.raised(ALONE))
+
         rules = [rule for group in self.ask("rules")["groups"] for rule in group["rules"]]
         self.assertEqual([rule for rule in rules if rule["health"] != "ok"], [])
         self.assertNotIn("error expanding template", json.dumps(rules))

@@ -25,6 +25,7 @@ mod node_metrics;
 mod process;
 mod readiness;
 mod ready_line;
+mod remote_metrics;
 mod ring_metrics;
 mod signals;
 mod sockets;

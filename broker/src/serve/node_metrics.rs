@@ -110,7 +110,7 @@ impl Collector for NodeCollector {
             p.reader().size() as f64
         });
         family("weir_log_start_offset", "Log start offset of a partition.", &|p| {
-            p.reader().start_offset() as f64
+            p.log_start_offset() as f64
         });
         let help = "Log end offset of a partition: the offset of its next record.";
         family("weir_log_end_offset", help, &|p| p.reader().end_offset() as f64);
@@ -134,6 +134,7 @@ impl Collector for NodeCollector {
         out.gauge("weir_partitions_out_of_service", help, out_of_service as f64);
         self.collect_cleaner(out);
         super::ring_metrics::collect(&self.node, out);
+        super::remote_metrics::collect(&self.node, out);
         let (flusher, scrub) = (self.node.flusher(), self.node.scrubber().counters());
         let help = "Flush passes.";
         out.counter("weir_flush_passes_total", help, flusher.count(|it| &it.passes));

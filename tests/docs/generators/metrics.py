@@ -28,6 +28,7 @@ SECTIONS = {
     "Partitions": r"weir_(partitions|log_)",
     "Disks": r"weir_(disk|log_dir|flush|fsyncs|sync|ring|scrub)",
     "Compaction": r"weir_cleaner",
+    "Tiered storage": r"weir_(remote|log_local)",
     "Consumer groups": r"weir_group",
     "Share groups": r"weir_share",
     "Transactions": r"weir_transaction",
@@ -40,7 +41,7 @@ SECTIONS = {
 }
 CLUSTER = "Cluster only"
 # Labels of which every scrape has all values.
-ENUMERATED_LABELS = {"kind", "outcome", "quota", "state", "type"}
+ENUMERATED_LABELS = {"kind", "operation", "outcome", "quota", "state", "type"}
 
 
 @dataclass
@@ -75,11 +76,13 @@ def _single_broker(sandbox: Sandbox) -> Broker:
     (sandbox.folder / "broker.pem").write_text(sandbox.run(*CERTIFICATE.split()).stdout)
     settings = ["log.dirs=a,b", "ssl.keystore.type=PEM", "ssl.keystore.location=broker.pem"]
     settings += ["weir.traces.slow.ms=600000", f"weir.traces.endpoint=http://{sandbox.address()}"]
+    settings += ["remote.log.storage.system.enable=true", "weir.remote.store=store"]
     broker = Broker(sandbox, *workload.SMALL, *(f"--set={setting}" for setting in settings), tls=True).ready()
     workload.fill(broker)
     broker.weir(f"link create old --bootstrap {workload.link_source(broker)} --topics remote")
     broker.weir("config set --client-metrics all metrics=*")
     kafka.push_telemetry(broker.address)
+    broker.weir("topic create tiered --config remote.storage.enable=true")
     # A table that skips one record and rejects another.
     broker.weir("topic create invalid --config cleanup.policy=compact")
     broker.weir("produce invalid -K :", "a:not JSON\n")

@@ -148,6 +148,7 @@ async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolErro
     let mut findings = cluster_findings(&facts);
     findings.extend(table_findings(cluster, &facts).await);
     findings.extend(weir_health::balance_finding(cluster, &facts).await);
+    findings.extend(crate::remote::report::findings(cluster, place, &facts).await);
     findings.sort();
     Ok(Health {
         healthy: findings.iter().all(|finding| finding.severity == Severity::Warning),

@@ -96,7 +96,15 @@ impl Report for ChangeReport {
 pub(super) async fn run(args: &SetArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let resource = args.resource.existing(&cluster).await?;
-    change(&cluster, &resource, &args.values, &args.changes, &args.output).await
+    change(
+        &cluster,
+        &args.cluster,
+        &resource,
+        &args.values,
+        &args.changes,
+        &args.output,
+    )
+    .await
 }
 
 /// A broker takes it for done when what nobody knows is to go back to its default: a typing error would pass unseen.
@@ -117,6 +125,7 @@ async fn check_unset(cluster: &Cluster, resource: &Resource, changes: &[ConfigCh
 
 pub(crate) async fn change(
     cluster: &Arc<Cluster>,
+    place: &ClusterArgs,
     resource: &Resource,
     values: &[NameValue],
     args: &ChangeArgs,
@@ -131,7 +140,7 @@ pub(crate) async fn change(
     if changes.iter().any(|change| impact::is_checked(resource, change)) {
         // What the broker refuses needs no inspection.
         alter(cluster, resource, &changes, true).await?;
-        review(cluster, resource, &mut changes, args).await?;
+        review(cluster, place, resource, &mut changes, args).await?;
     }
     alter(cluster, resource, &changes, args.dry_run).await?;
     let change = |change: ConfigChange| {
@@ -178,11 +187,12 @@ async fn alter(
 /// Says what the changes would delete or hide and gets the user's consent. Adds the partitioner that a new table needs.
 async fn review(
     cluster: &Arc<Cluster>,
+    place: &ClusterArgs,
     resource: &Resource,
     changes: &mut Vec<ConfigChange>,
     args: &ChangeArgs,
 ) -> Result<(), ToolError> {
-    let impact = impact::assess(cluster, resource, changes).await;
+    let impact = impact::assess(cluster, place, resource, changes).await;
     if let Some(partitioner) = impact.partitioner {
         changes.push(ConfigChange::Set(PARTITIONER.to_owned(), partitioner.to_string()));
         warn(&format!(

@@ -26,6 +26,16 @@ pub(super) async fn gather(cluster: &Cluster, place: &ClusterArgs, facts: &Facts
         let settings = settings(cluster, ResourceKind::Broker, broker.id.to_string()).await;
         add(&format!("broker-{}/settings.json", broker.id), settings);
     }
+    match crate::remote::report::ask(cluster, place).await {
+        Ok(Some(report)) if !report.topics.is_empty() || !report.faults.is_empty() => {
+            bundle.add_json("remote.json", &report)
+        }
+        Ok(_) => {}
+        Err(error) => {
+            let why = error.reason().lines().next().unwrap_or_default();
+            bundle.missing.push(format!("remote.json: {why}"));
+        }
+    }
     match status::ask(place).await {
         Ok(status) => bundle.add_json("status.json", &status),
         Err(ToolError::Failed(why)) => {

@@ -12,7 +12,7 @@ use client::admin::ConfigEntry;
 
 const LEFT_OUT: &str = "(redacted)";
 /// A setting with one of these in its name keeps its value to itself, whatever the broker thinks.
-const NAMES: [&str; 7] = [
+const NAMES: [&str; 9] = [
     "password",
     "secret",
     "jaas",
@@ -20,6 +20,8 @@ const NAMES: [&str; 7] = [
     "credential",
     "header",
     "config.providers.",
+    "rsm.config.",
+    "rlmm.config.",
 ];
 
 /// Each pattern, and what stays of it.
@@ -42,7 +44,7 @@ static PATTERNS: LazyLock<[(Regex, String); 6]> = LazyLock::new(|| {
         pattern(r"eyJ[\w-]+\.[\w-]+\.[\w-]*", "", ""),
         // What follows such a name, to the end of the line: nobody knows where a password ends.
         pattern(
-            r#"(?i)((?:password|passwd|secret|token|hmac|authorization|[._-]key|jaas[._]config)\\?"?(?:[ \t]*=|:))[^\n]+"#,
+            r#"(?i)((?:password|passwd|secret|token|hmac|authorization|[._-]key(?:[._]id)?|[._-]key[._-]command|accountkey|sharedaccesssignature|jaas[._]config)\\?"?(?:[ \t]*=|:))[^\n]+"#,
             "${1}",
             "",
         ),
@@ -90,6 +92,12 @@ mod tests {
             "with Bearer hunter2hunter2",
             "it sent eyJhbGc.hunter2.",
             "x-api-key=hunter2",
+            "weir.remote.key.command=vault read hunter2",
+            "weir serve --key-command=echo hunter2",
+            "AWS_ACCESS_KEY_ID=hunter2",
+            "AWS_SECRET_ACCESS_KEY=hunter2",
+            "AccountName=a;AccountKey=hunter2",
+            "weir.remote.store=s3://ana:hunter2@bucket/prod",
             "-----BEGIN EC PRIVATE KEY-----\nhunter2\n-----END EC PRIVATE KEY-----",
         ] {
             let left = out_of_text(&format!("{line}\nnext"));

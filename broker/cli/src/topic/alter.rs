@@ -26,5 +26,13 @@ pub(super) struct AlterArgs {
 pub(super) async fn run(args: &AlterArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     existing_topic(&cluster, &args.name).await?;
-    change(&cluster, &Resource::topic(&args.name), &[], &args.changes, &args.output).await
+    change(
+        &cluster,
+        &args.cluster,
+        &Resource::topic(&args.name),
+        &[],
+        &args.changes,
+        &args.output,
+    )
+    .await
 }

@@ -7,12 +7,14 @@ use clap::Args;
 use clap_complete::ArgValueCompleter;
 use node::topic_id;
 use serde::Serialize;
+use weir_health::remote::{RemoteReport, Tiers};
 
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::dynamic_completion;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list};
 use crate::partitions::{offsets_at_hand, tell_silent};
+use crate::remote::report;
 use client::Cluster;
 use client::admin::{Disks, OffsetSpec, Resource, ResourceKind, TieBreakerState, TopicPartition};
 
@@ -53,6 +55,12 @@ struct Partition {
     /// The next offset to be written.
     latest: Option<i64>,
     bytes: Option<u64>,
+    /// The local and remote parts of a tiered partition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiers: Option<Tiers>,
+    /// Why its uploads or remote reads fail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remote_error: Option<String>,
     /// Why a broker does not serve it, or not all of it; only Weir tells.
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<String>,
@@ -97,14 +105,25 @@ impl Report for Vec<TopicDetails> {
                     None => Cell::plain("-"),
                 });
             }
-            table
+            table = table
                 .column(">earliest", |it| Cell::some(it.earliest))
                 .column(">latest", |it| Cell::some(it.latest))
-                .column(">size", |it| Cell::some(it.bytes.map(human_bytes)))
+                .column(">size", |it| Cell::some(it.bytes.map(human_bytes)));
+            if topic.partitions.iter().any(|it| it.tiers.is_some()) {
+                table = table
+                    .column(">local start", |it| {
+                        Cell::some(it.tiers.map(|it| it.local_start_offset))
+                    })
+                    .column(">remote", |it| {
+                        Cell::some(it.tiers.map(|it| human_bytes(it.remote_bytes)))
+                    });
+            }
+            table
                 .column("state", |it| match (&it.trouble, it.leader) {
                     (Some(trouble), _) => Cell::bad(trouble),
                     (None, None) => Cell::bad("no leader"),
                     (None, Some(_)) if it.latest.is_none() => Cell::bad("no response"),
+                    (None, Some(_)) if it.remote_error.is_some() => Cell::bad("see `weir remote status`"),
                     (None, Some(_)) => Cell::good("ok"),
                 })
                 .draw(page);
@@ -117,9 +136,17 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
     let disks = cluster.disks().await?;
     tell_silent(&disks, &args.output);
     let tie_breakers = cluster.tie_breakers().await?;
+    // A user who may not see the disks may not see the store either.
+    let names: Vec<&str> = args
+        .names
+        .iter()
+        .filter(|_| !disks.dirs.is_empty())
+        .map(String::as_str)
+        .collect();
+    let remote = report::if_tiered(&cluster, &args.cluster, &names, &args.output).await;
     let mut all = Vec::with_capacity(args.names.len());
     for name in &args.names {
-        all.push(describe(&cluster, name, &disks, &tie_breakers, &args.output).await?);
+        all.push(describe(&cluster, name, &disks, &tie_breakers, &remote, &args.output).await?);
     }
     args.output.show(&all)
 }
@@ -129,6 +156,7 @@ async fn describe(
     name: &str,
     disks: &Disks,
     tie_breakers: &BTreeMap<TopicPartition, TieBreakerState>,
+    remote: &RemoteReport,
     output: &OutputArgs,
 ) -> Result<TopicDetails, ToolError> {
     let topic = existing_topic(cluster, name).await?;
@@ -157,6 +185,8 @@ async fn describe(
             earliest: earliest.get(&key).copied(),
             latest: latest.get(&key).copied(),
             bytes: disks.sizes.as_ref().and_then(|sizes| sizes.get(&key).copied()),
+            tiers: remote.tiers(name, it.index).copied(),
+            remote_error: remote.fault_of(name, it.index).map(|it| it.message.clone()),
             trouble: disks.troubles.get(&key).map(|it| format!("{}: {}", it.kind, it.reason)),
         }
     });

@@ -9,6 +9,7 @@ use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes};
 use crate::partitions::tell_silent;
+use crate::remote::report;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -35,19 +36,26 @@ struct TopicEntry {
     out_of_service: usize,
     /// Bytes of one replica of each partition; absent where the brokers do not say.
     bytes: Option<u64>,
+    /// Bytes in the remote store, if the topic is tiered and its leaders report them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remote_bytes: Option<u64>,
     internal: bool,
 }
 
 impl Report for Vec<TopicEntry> {
     fn draw(&self, page: &mut Page) {
-        Table::of(self)
+        let mut table = Table::of(self)
             .column("topic", |it| match it.internal {
                 true => Cell::dim(&it.name),
                 false => Cell::strong(&it.name),
             })
             .column(">partitions", |it| Cell::plain(it.partitions))
             .column(">replicas", |it| Cell::plain(it.replication_factor))
-            .column(">size", |it| Cell::some(it.bytes.map(human_bytes)))
+            .column(">size", |it| Cell::some(it.bytes.map(human_bytes)));
+        if self.iter().any(|it| it.remote_bytes.is_some()) {
+            table = table.column(">remote", |it| Cell::some(it.remote_bytes.map(human_bytes)));
+        }
+        table
             .column("state", |it| match (it.out_of_service, it.impaired) {
                 (0, 0) => Cell::good("ok"),
                 (0, count) => Cell::bad(format!("{count} degraded")),
@@ -59,7 +67,7 @@ impl Report for Vec<TopicEntry> {
 
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let topics = cluster.topics().await?;
+    let mut topics = cluster.topics().await?;
     let disks = cluster.disks().await?;
     tell_silent(&disks, &args.output);
     let troubles = &disks.troubles;
@@ -71,26 +79,29 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
         by_topic
     });
     let is_wanted = |name: &str| args.filter.as_ref().is_none_or(|text| name.contains(text.as_str()));
-    let listed = topics
-        .into_iter()
-        .filter(|topic| (args.all || !topic.is_internal) && is_wanted(&topic.name))
-        .map(|topic| TopicEntry {
-            bytes: by_topic
-                .as_ref()
-                .map(|sizes| sizes.get(&topic.name).copied().unwrap_or(0)),
-            partitions: topic.partitions.len(),
-            replication_factor: topic.partitions.iter().map(|it| it.replicas.len()).max().unwrap_or(0),
-            impaired: (topic.partitions.iter())
-                .filter(|it| {
-                    it.leader.is_none()
-                        || it.isr.len() < it.replicas.len()
-                        || troubles.contains_key(&(topic.name.clone(), it.index))
-                })
-                .count(),
-            out_of_service: troubles.keys().filter(|(name, _)| *name == topic.name).count(),
-            internal: topic.is_internal,
-            name: topic.name,
-        });
+    topics.retain(|topic| (args.all || !topic.is_internal) && is_wanted(&topic.name));
+    // A user who may not see the disks may not see the store either.
+    let names = topics.iter().filter(|_| !disks.dirs.is_empty());
+    let names: Vec<&str> = names.map(|it| it.name.as_str()).collect();
+    let remote = report::if_tiered(&cluster, &args.cluster, &names, &args.output).await;
+    let listed = topics.into_iter().map(|topic| TopicEntry {
+        remote_bytes: remote.remote_bytes(&topic.name),
+        bytes: by_topic
+            .as_ref()
+            .map(|sizes| sizes.get(&topic.name).copied().unwrap_or(0)),
+        partitions: topic.partitions.len(),
+        replication_factor: topic.partitions.iter().map(|it| it.replicas.len()).max().unwrap_or(0),
+        impaired: (topic.partitions.iter())
+            .filter(|it| {
+                it.leader.is_none()
+                    || it.isr.len() < it.replicas.len()
+                    || troubles.contains_key(&(topic.name.clone(), it.index))
+            })
+            .count(),
+        out_of_service: troubles.keys().filter(|(name, _)| *name == topic.name).count(),
+        internal: topic.is_internal,
+        name: topic.name,
+    });
     let all: Vec<_> = listed.collect();
     if all.is_empty() {
         args.output.tell(&match &args.filter {

@@ -2,6 +2,7 @@
 
 use node::METADATA_TOPIC;
 use serde_json::{Value, json};
+use weir_health::remote::Tiers;
 use weir_health::{NodeStatus, Severity, group_by_cause};
 use weir_network::authorization::{CLUSTER, Operation, ResourceType};
 
@@ -30,6 +31,15 @@ pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError>
         .iter()
         .filter(|it| !it.is_internal && request.sees_topic(&it.name));
     let topics: Vec<_> = topics.collect();
+    let tiered: Vec<_> = snapshot
+        .remote
+        .topics
+        .iter()
+        .filter(|(name, _)| request.sees_topic(name))
+        .collect();
+    let sum = |of: fn(&Tiers) -> u64| tiered.iter().map(|(_, it)| it.sum(of)).sum::<Option<u64>>();
+    let remote = (!tiered.is_empty())
+        .then(|| json!({ "bytes": sum(|it| it.remote_bytes), "lag_bytes": sum(|it| it.upload_lag_bytes) }));
     Ok(json!({
         "id": request.console.context.node().image().cluster_id(),
         "version": env!("CARGO_PKG_VERSION"),
@@ -41,6 +51,7 @@ pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError>
         "topics": topics.len(),
         "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
         "bytes": topics.iter().map(|it| it.bytes).sum::<Option<u64>>(),
+        "remote": remote,
         "per_second": topics.iter().filter_map(|it| it.per_second).reduce(|sum, it| sum + it),
     }))
 }

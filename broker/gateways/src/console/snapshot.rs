@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use client::admin::{OffsetSpec, Topic, TopicPartition};
 use client::{ClientError, Cluster};
+use weir_health::remote::{RemoteReport, remote_findings};
 use weir_health::{Facts, Finding, Status, cluster_findings, facts_of, table_findings};
 
 use super::Console;
 use crate::http::status_json;
+use crate::remote_report;
 
 /// Two surveys that lie further apart say nothing of how fast records come now.
 const COMPARABLE: Duration = Duration::from_secs(60);
@@ -20,6 +22,7 @@ pub(super) struct Snapshot {
     pub(super) findings: Vec<Finding>,
     /// As this node knows it, also where it is alone.
     pub(super) status: Option<Status>,
+    pub(super) remote: RemoteReport,
     /// By name.
     pub(super) topics: Vec<Summary>,
     taken: Instant,
@@ -110,6 +113,8 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Snapshot>>
     facts.status = judged;
     let mut findings = cluster_findings(&facts);
     findings.extend(table_findings(client, &facts).await);
+    let remote = remote_report::of_cluster(console.context.node(), &console.inside).await;
+    findings.extend(remote_findings(&remote));
     findings.sort();
     // Tools are told of advertised addresses, by which nodes do not reach each other.
     for finding in findings.iter_mut().filter(|it| it.kind == "broker_unreachable") {
@@ -120,6 +125,7 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Snapshot>>
         findings,
         status: facts.status.take().or(beside),
         facts,
+        remote,
         topics,
         taken: Instant::now(),
     })

@@ -42,6 +42,8 @@ pub(super) async fn list(request: &ConsoleRequest, params: &Params) -> Result<Va
             "records": it.records,
             "per_second": it.per_second,
             "bytes": bytes(it),
+            "is_tiered": sees_cluster && snapshot.remote.topics.contains_key(&it.name),
+            "remote_bytes": snapshot.remote.remote_bytes(&it.name).filter(|_| sees_cluster),
         })
     })?;
     page["impaired"] = topics.iter().filter(|it| it.impaired > 0).count().into();
@@ -59,6 +61,7 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
         false => None,
     };
     let disks = snapshot.as_ref().map(|it| &it.facts.disks);
+    let remote = snapshot.as_ref().map(|it| &it.remote);
     let partitions = topic.partitions.iter().map(|it| {
         let key = (name.to_owned(), it.index);
         json!({
@@ -69,6 +72,8 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
             "begin": begins.get(&key),
             "end": ends.get(&key),
             "bytes": disks.and_then(|disks| disks.sizes.as_ref()?.get(&key)),
+            "tiers": remote.and_then(|remote| remote.tiers(name, it.index)),
+            "remote_error": remote.and_then(|remote| remote.fault_of(name, it.index)).map(|it| &it.message),
             "trouble": disks.and_then(|disks| disks.troubles.get(&key)).map(|it| format!("{}: {}", it.kind, it.reason)),
         })
     });
@@ -78,6 +83,7 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
     };
     Ok(json!({
         "is_table": request.is_table(name),
+        "is_tiered": remote.is_some_and(|it| it.topics.contains_key(name)),
         "partitions": partitions.collect::<Vec<_>>(),
         "settings": settings,
     }))

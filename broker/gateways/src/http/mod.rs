@@ -32,9 +32,9 @@ use weir_network::connection::{Control, Order};
 use weir_network::internal_client::InternalClient;
 use weir_network::peers::Cluster;
 
-use crate::TableAuthorizer;
 use crate::service::{RequestContext, Result, TableService, idempotency, offload_request, wait_for_memory};
 use crate::sql::Sql;
+use crate::{TableAuthorizer, remote_report};
 use request::Path;
 
 pub use crate::grpc::Grpc;
@@ -58,6 +58,7 @@ pub struct Http {
 
 struct Gateway {
     service: Arc<TableService>,
+    peers: Arc<InternalClient>,
     guard: Guard,
     admin: SocketAddr,
     sql: Arc<Sql>,
@@ -87,9 +88,10 @@ impl Http {
     ) -> Self {
         // The service never connects to its own node.
         let peers = InternalClient::new(node.meta().node_id, cluster, drop);
-        let service = Arc::new(TableService::new(tables, authorizer, creates, peers));
+        let service = Arc::new(TableService::new(tables, authorizer, creates, peers.clone()));
         let gateway = Arc::new(Gateway {
             service,
+            peers,
             guard,
             admin,
             sql,
@@ -225,6 +227,15 @@ impl Session {
                     format!("{}\n", status_json(&service.authorizer.node)).into(),
                 ));
             }
+            (path @ (Path::Remote | Path::RemoteOfNode), &Method::GET | &Method::HEAD) => {
+                service.authorize_cluster(&caller)?;
+                let report = match path {
+                    Path::Remote => remote_report::of_cluster(&service.authorizer.node, &self.gateway.peers).await,
+                    _ => remote_report::of_node(&service.authorizer.node),
+                };
+                let json = serde_json::to_vec(&report).expect("its keys are strings and numbers");
+                return Ok(response::json(client.response_body(json.into())));
+            }
             (Path::Views(name), &Method::GET | &Method::HEAD) => {
                 let json = match name {
                     Some(name) => service.describe_view(&caller, &name, head.uri.query()).await?,
@@ -235,7 +246,9 @@ impl Session {
             (Path::Row(..), _) => return Ok(response::wrong_method("GET, HEAD, PUT, PATCH, DELETE")),
             (Path::Table(_), _) => return Ok(response::wrong_method("GET, HEAD, POST")),
             (Path::Sql, _) => return Ok(response::wrong_method("POST")),
-            (Path::Cluster | Path::Views(_), _) => return Ok(response::wrong_method("GET")),
+            (Path::Cluster | Path::Remote | Path::RemoteOfNode | Path::Views(_), _) => {
+                return Ok(response::wrong_method("GET"));
+            }
             (Path::Tables, _) => {
                 let message = "name a table (/kv/TABLE) or a row (/kv/TABLE/KEY), or POST a transaction to /kv";
                 return Err(ApiError::new(404, "not_found", message));

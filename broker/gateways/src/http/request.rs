@@ -18,6 +18,10 @@ pub(super) enum Path {
     Row(String, Vec<u8>),
     /// `/cluster`.
     Cluster,
+    /// `/cluster/remote`.
+    Remote,
+    /// `/cluster/remote/node`.
+    RemoteOfNode,
     /// `/sql`.
     Sql,
     /// `/views`, or `/views/VIEW`.
@@ -29,6 +33,8 @@ impl Path {
     pub(super) fn read(path: &str) -> Result<Self> {
         match path {
             "/cluster" => return Ok(Path::Cluster),
+            "/cluster/remote" => return Ok(Path::Remote),
+            crate::remote_report::NODE_PATH => return Ok(Path::RemoteOfNode),
             "/sql" => return Ok(Path::Sql),
             "/views" => return Ok(Path::Views(None)),
             _ => {}

@@ -5,6 +5,7 @@
 mod key_scan;
 mod retention;
 mod table;
+mod tiers;
 
 use std::sync::Arc;
 
@@ -15,12 +16,14 @@ use model::KeyPartitioner;
 use node::config::topic::synonyms_of;
 use weir_config::properties::topic_property;
 
+use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
+use crate::remote::report::ENABLE;
 pub(crate) use retention::record_count;
 
 pub(super) const PARTITIONER: &str = "kv.partitioner";
 /// The topic settings whose change can delete or hide records, or that decide which ones.
-const CHECKED: [&str; 10] = [
+const CHECKED: [&str; 11] = [
     "cleanup.policy",
     "retention.ms",
     "retention.bytes",
@@ -31,6 +34,7 @@ const CHECKED: [&str; 10] = [
     "kv.value",
     "kv.invalid",
     PARTITIONER,
+    ENABLE,
 ];
 
 /// The consequences of a change.
@@ -59,7 +63,12 @@ fn topic_setting(resource: &Resource, change: &ConfigChange) -> Option<&'static 
 }
 
 /// The impact of changes that the broker has validated.
-pub(super) async fn assess(cluster: &Arc<Cluster>, resource: &Resource, changes: &[ConfigChange]) -> Impact {
+pub(super) async fn assess(
+    cluster: &Arc<Cluster>,
+    place: &ClusterArgs,
+    resource: &Resource,
+    changes: &[ConfigChange],
+) -> Impact {
     let mut impact = Impact::default();
     let assessed = async {
         let changes = as_topic_changes(cluster, resource, changes).await?;
@@ -69,7 +78,7 @@ pub(super) async fn assess(cluster: &Arc<Cluster>, resource: &Resource, changes:
             false => vec![cluster.topic(&resource.name).await?],
         };
         for topic in topics.iter().filter(|topic| !(is_default && topic.is_internal)) {
-            if let Err(problem) = assess_topic(cluster, topic, &changes, is_default, &mut impact).await {
+            if let Err(problem) = assess_topic(cluster, place, topic, &changes, is_default, &mut impact).await {
                 impact
                     .warnings
                     .push(unchecked(&format!("topic {}", topic.name), problem));
@@ -92,6 +101,7 @@ pub(crate) fn unchecked(subject: &str, problem: ToolError) -> String {
 /// `is_default`: the changes are to the brokers' defaults, so the topic's own settings override them.
 async fn assess_topic(
     cluster: &Arc<Cluster>,
+    place: &ClusterArgs,
     topic: &Topic,
     changes: &[ConfigChange],
     is_default: bool,
@@ -114,7 +124,8 @@ async fn assess_topic(
     }
     let may_choose = !is_overridden(PARTITIONER) && changes.iter().all(|it| it.name() != PARTITIONER);
     let of_table = table::assess(cluster, topic, &before, &after, may_choose, impact).await;
-    retention::assess(cluster, topic, &before, &after, &mut impact.warnings).await?;
+    tiers::assess(cluster, place, topic, &before, &after, impact).await;
+    retention::assess(cluster, place, topic, &before, &after, &mut impact.warnings).await?;
     of_table
 }
 

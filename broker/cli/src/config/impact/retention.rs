@@ -4,7 +4,8 @@ use client::Cluster;
 use client::admin::{OffsetSpec, Topic};
 use files::Settings;
 
-use super::{has, limit, lowered};
+use super::{has, limit, lowered, tiers};
+use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::human_bytes;
 use crate::time::show_time;
@@ -13,6 +14,7 @@ const POLICY: &str = "cleanup.policy";
 
 pub(super) async fn assess(
     cluster: &Cluster,
+    place: &ClusterArgs,
     topic: &Topic,
     before: &Settings,
     after: &Settings,
@@ -57,10 +59,16 @@ pub(super) async fn assess(
         }
     }
     if let Some(bytes) = retention_bytes {
-        let sizes = cluster.disks().await?.sizes;
-        let sizes = sizes.ok_or_else(|| ToolError::failed("a broker does not report its log sizes"))?;
-        let sizes = sizes.iter().filter(|((topic, _), _)| topic == name);
-        let excess: u64 = sizes.map(|(_, size)| size.saturating_sub(bytes.unsigned_abs())).sum();
+        let sizes = match tiers::is_tiered(before) && tiers::is_tiered(after) {
+            true => Vec::from_iter(
+                tiers::of_partitions(cluster, place, topic)
+                    .await?
+                    .iter()
+                    .map(|it| it.total_bytes),
+            ),
+            false => local_sizes(cluster, name).await?,
+        };
+        let excess: u64 = sizes.iter().map(|size| size.saturating_sub(bytes.unsigned_abs())).sum();
         if excess > 0 {
             warnings.push(format!(
                 "retention.bytes={bytes} will delete up to {} of the oldest records of {name}",
@@ -69,6 +77,13 @@ pub(super) async fn assess(
         }
     }
     Ok(())
+}
+
+async fn local_sizes(cluster: &Cluster, name: &str) -> Result<Vec<u64>, ToolError> {
+    let sizes = cluster.disks().await?.sizes;
+    let sizes = sizes.ok_or_else(|| ToolError::failed("a broker does not report its log sizes"))?;
+    let sizes = sizes.into_iter().filter(|((topic, _), _)| topic == name);
+    Ok(sizes.map(|(_, size)| size).collect())
 }
 
 /// An upper bound on a topic's records: offsets of compacted records and transaction markers count too.

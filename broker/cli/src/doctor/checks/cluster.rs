@@ -12,7 +12,7 @@ const REDUNDANT_FROM: usize = 3;
 /// Clocks that differ by so many seconds are not kept in step.
 const CLOCKS_APART: i64 = 3;
 /// What clients meet differently at each broker, where brokers differ in it.
-const ALIKE: [&str; 16] = [
+const ALIKE: [&str; 17] = [
     "allow.everyone.if.no.acl.found",
     "authorizer.class.name",
     "auto.create.topics.enable",
@@ -26,6 +26,7 @@ const ALIKE: [&str; 16] = [
     "min.insync.replicas",
     "num.partitions",
     "offsets.retention.minutes",
+    "remote.log.storage.system.enable",
     "super.users",
     "weir.tie.breakers.enable",
     "write.caching",

@@ -95,13 +95,19 @@ function findings(all) {
 function draw(cluster) {
   const living = cluster.nodes.filter((/** @type {any} */ it) => it.lives && !it.is_silent).length
   return [
-    h('div', { class: 'facts' }, fact('ID', cluster.id), fact('Version', cluster.version)),
+    h(
+      'div',
+      { class: 'facts' },
+      fact('ID', cluster.id),
+      fact('Version', cluster.version),
+      cluster.remote && [fact('Remote size', bytes(cluster.remote.bytes)), fact('Upload lag', bytes(cluster.remote.lag_bytes))],
+    ),
     tiles([
       ['Health', verdict(cluster)],
       ['Nodes alive', `${living} of ${cluster.nodes.length}`],
       ['Topics', number(cluster.topics)],
       ['Partitions', number(cluster.partitions)],
-      ['Size', bytes(cluster.bytes)],
+      [cluster.remote ? 'Local size' : 'Size', bytes(cluster.bytes)],
       ['Records per second', short(cluster.per_second)],
     ]),
     h(

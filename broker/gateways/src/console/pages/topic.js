@@ -3,7 +3,7 @@
 import { here, to } from './address.js'
 import { ask, repeat } from './api.js'
 import { h, update } from './dom.js'
-import { UNKNOWN, bytes, number } from './format.js'
+import { UNKNOWN, bytes, duration, number } from './format.js'
 import * as groups from './groups.js'
 import { fact, live, paged, state, table, title } from './parts.js'
 import * as record from './record.js'
@@ -18,17 +18,30 @@ const SETTINGS = [
   { title: 'Description', class: 'wrap minor dim', cell: (it) => it.about },
 ]
 
+/** @type {import('./parts.js').Column[]} */
+const TIERS = [
+  { title: 'Local start', class: 'right minor', cell: (it) => number(it.tiers?.local_start_offset), hint: "First offset on the leader's disk" },
+  { title: 'Remote end', class: 'right minor', cell: (it) => number(it.tiers?.remote_end_offset), hint: 'Offsets below it are uploaded' },
+  { title: 'Remote size', class: 'right minor', cell: (it) => bytes(it.tiers?.remote_bytes) },
+  {
+    title: 'Upload lag',
+    class: 'right minor',
+    cell: ({ tiers }) => (tiers ? `${bytes(tiers.upload_lag_bytes)}, ${duration(tiers.upload_lag_seconds)}` : UNKNOWN),
+  },
+]
+
 /** @param {any} partition */
-function standing({ trouble, leader, in_sync, replicas }) {
+function standing({ trouble, remote_error, leader, in_sync, replicas }) {
   if (trouble || leader == null) return state('bad', trouble ?? 'No leader')
+  if (remote_error) return h('span', { title: remote_error }, state('warn', 'Remote storage fails'))
   return in_sync.length < replicas.length ? state('warn', `${in_sync.length} of ${replicas.length} in sync`) : state('good', 'OK')
 }
 
 /**
  * @param {string} name
- * @param {any[]} all
+ * @param {{ partitions: any[], is_tiered: boolean }} topic
  */
-function partitions(name, all) {
+function partitions(name, { partitions: all, is_tiered }) {
   /** @type {import('./parts.js').Column[]} */
   const columns = [
     {
@@ -40,20 +53,22 @@ function partitions(name, all) {
     { title: 'In sync', class: 'minor', cell: (it) => it.in_sync.join(', ') },
     { title: 'Start offset', class: 'right minor', cell: (it) => number(it.begin) },
     { title: 'End offset', class: 'right', cell: (it) => number(it.end) },
-    { title: 'Size', class: 'right minor', cell: (it) => bytes(it.bytes) },
+    { title: is_tiered ? 'Local size' : 'Size', class: 'right minor', cell: (it) => bytes(it.bytes) },
+    ...(is_tiered ? TIERS : []),
     { title: 'State', cell: standing },
   ]
   return paged(columns, all, 'partition')
 }
 
-/** @param {any[]} all */
-function facts(all) {
+/** @param {{ partitions: any[], is_tiered: boolean }} topic */
+function facts({ partitions: all, is_tiered }) {
   const sum = (/** @type {(it: any) => number | null} */ of) =>
     all.some((it) => of(it) == null) ? null : all.reduce((sum, it) => sum + of(it), 0)
   const size = sum((it) => it.bytes)
   return [
     fact('Records', number(sum((it) => (it.end == null || it.begin == null ? null : it.end - it.begin)))),
-    size != null && fact('Size', bytes(size)),
+    size != null && fact(is_tiered ? 'Local size' : 'Size', bytes(size)),
+    is_tiered && fact('Remote size', bytes(sum((it) => it.tiers?.remote_bytes))),
     fact('Partitions', number(all.length)),
     fact('Replicas', all[0].replicas.length),
   ]
@@ -70,7 +85,7 @@ export function view(name, signal) {
   const describe = async () => {
     const topic = await ask('topic', { name }, signal)
     asTable.hidden = !topic.is_table
-    update(summary, facts(topic.partitions))
+    update(summary, facts(topic))
     return topic
   }
   const settings = async () => {
@@ -81,7 +96,7 @@ export function view(name, signal) {
     )
   }
   const content = () => {
-    if (tab === 'partitions') return live(h('div'), async () => partitions(name, (await describe()).partitions), signal)
+    if (tab === 'partitions') return live(h('div'), async () => partitions(name, await describe()), signal)
     // What goes wrong is told by the tab.
     repeat(describe, () => {}, signal)
     if (tab === 'groups')

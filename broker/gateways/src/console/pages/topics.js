@@ -14,7 +14,12 @@ const COLUMN = {
   topic: {
     title: 'Topic',
     sort: 'name',
-    cell: (it) => [opens(to(['topics', it.name]), it.name), it.is_table && tag('table'), it.is_internal && tag('internal')],
+    cell: (it) => [
+      opens(to(['topics', it.name]), it.name),
+      it.is_table && tag('table'),
+      it.is_tiered && tag('tiered'),
+      it.is_internal && tag('internal'),
+    ],
   },
   table: { title: 'Table', sort: 'name', cell: (it) => opens(to(['tables', it.name]), it.name) },
   records: {
@@ -32,6 +37,7 @@ const COLUMN = {
     hint: 'Records written per second',
   },
   size: { title: 'Size', sort: 'size', class: 'right minor', cell: (it) => bytes(it.bytes), hint: 'Size of one replica' },
+  remote: { title: 'Remote', class: 'right minor', cell: (it) => bytes(it.remote_bytes), hint: 'Size in the remote store' },
   partitions: { title: 'Partitions', sort: 'partitions', class: 'right minor', cell: (it) => number(it.partitions) },
   replicas: { title: 'Replicas', class: 'right minor', cell: (it) => it.replicas },
   state: {
@@ -40,7 +46,7 @@ const COLUMN = {
     cell: (it) => (it.impaired ? state('bad', `${number(it.impaired)} unhealthy`) : state('good', 'OK')),
   },
 }
-const FIGURES = [COLUMN.records, COLUMN.rate, COLUMN.size, COLUMN.partitions, COLUMN.replicas, COLUMN.state]
+const FIGURES = [COLUMN.records, COLUMN.rate, COLUMN.size, COLUMN.remote, COLUMN.partitions, COLUMN.replicas, COLUMN.state]
 
 const noTopics = () =>
   empty('No topics', 'No topic exists that you can access. To create one:', 'echo hello | weir produce greetings --create')
@@ -63,8 +69,9 @@ export function list(ofTables, signal) {
     const { filter, sort = 'name' } = here().words
     if (answer.count === 0 && filter) return empty(`No ${what}s match “${filter}”`, 'Try a shorter filter.')
     if (answer.count === 0) return ofTables ? noTables() : noTopics()
+    const hasTiered = answer.rows.some((/** @type {any} */ it) => it.is_tiered)
     return [
-      table([COLUMN[what], ...FIGURES], answer.rows, sort),
+      table([COLUMN[what], ...FIGURES.filter((it) => hasTiered || it !== COLUMN.remote)], answer.rows, sort),
       pager(answer, what, answer.impaired > 0 && state('bad', `${number(answer.impaired)} unhealthy`)),
     ]
   }

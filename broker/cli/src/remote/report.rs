@@ -1,0 +1,68 @@
+//! Asks a cluster for the status of its tiered storage, for every command that shows it.
+
+use client::Cluster;
+use node::metadata::features::WEIR_VERSION;
+use weir_health::remote::{RemoteReport, remote_findings};
+use weir_health::{Facts, Finding, Severity};
+
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+use crate::http_client::{HttpClient, HttpRequest};
+use crate::output::OutputArgs;
+
+/// The topic setting that enables tiering.
+pub(crate) const ENABLE: &str = "remote.storage.enable";
+
+/// The broker that is asked gathers the report from all nodes. `None` if it is Kafka, or a release without tiered storage.
+pub(crate) async fn ask(cluster: &Cluster, place: &ClusterArgs) -> Result<Option<RemoteReport>, ToolError> {
+    let supported = cluster.describe().await?.supported;
+    if !supported.iter().any(|it| it.name == WEIR_VERSION && it.level >= 2) {
+        return Ok(None);
+    }
+    let request = HttpRequest::get("/cluster/remote".to_owned());
+    let answer = HttpClient::new(place)?.ask(request).await?;
+    serde_json::from_slice(&answer.body).map_err(ToolError::undecodable)
+}
+
+/// The report if one of these topics is tiered, for a command that is useful without it. A failure is printed on the side.
+pub(crate) async fn if_tiered(
+    cluster: &Cluster,
+    place: &ClusterArgs,
+    topics: &[&str],
+    output: &OutputArgs,
+) -> RemoteReport {
+    if !has_tiered(cluster, topics).await {
+        return RemoteReport::default();
+    }
+    let report = ask(cluster, place).await;
+    let report =
+        report.inspect_err(|error| output.tell(&format!("weir: remote sizes are unknown: {}", error.reason())));
+    report.ok().flatten().unwrap_or_default()
+}
+
+/// The health findings about tiered storage.
+pub(crate) async fn findings(cluster: &Cluster, place: &ClusterArgs, facts: &Facts) -> Vec<Finding> {
+    let topics: Vec<&str> = facts.topics.iter().map(|it| it.name.as_str()).collect();
+    match ask(cluster, place).await {
+        Ok(report) => report.iter().flat_map(remote_findings).collect(),
+        Err(error) if has_tiered(cluster, &topics).await => {
+            let reason = error.reason().lines().next().unwrap_or_default();
+            vec![Finding {
+                severity: Severity::Warning,
+                kind: "remote_status_unknown".to_owned(),
+                topic: None,
+                partitions: Vec::new(),
+                broker: None,
+                detail: format!("the state of tiered storage is unknown: {reason}"),
+                step: "it needs http in weir.doors, and the permission Describe on the cluster".to_owned(),
+                cause: String::new(),
+            }]
+        }
+        Err(_) => Vec::new(),
+    }
+}
+
+async fn has_tiered(cluster: &Cluster, topics: &[&str]) -> bool {
+    let settings = cluster.setting_of_topics(topics, ENABLE).await.unwrap_or_default();
+    settings.values().any(|it| it.trim().eq_ignore_ascii_case("true"))
+}

@@ -1,0 +1,188 @@
+//! `weir remote status`.
+
+use std::collections::BTreeSet;
+
+use clap_complete::ArgValueCompleter;
+use serde::Serialize;
+use weir_health::remote::{RemoteFault, RemoteReport, TieredTopic, Tiers, remote_findings};
+use weir_health::{Finding, Severity, group_by_cause};
+
+use super::report;
+use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::dynamic_completion;
+use crate::error::ToolError;
+use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, human_bytes};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// Only this topic, with its partitions
+    #[arg(add = ArgValueCompleter::new(dynamic_completion::topics))]
+    topic: Option<String>,
+    /// Show the partitions of all topics
+    #[arg(long)]
+    partitions: bool,
+    /// Short for --output json
+    #[arg(long, help_heading = "Output")]
+    json: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Status {
+    topics: Vec<Topic>,
+    /// As in `weir cluster health`.
+    findings: Vec<Finding>,
+}
+
+/// The figures are `None` unless the leaders of all partitions have reported.
+#[derive(Debug, Serialize)]
+struct Topic {
+    name: String,
+    partition_count: usize,
+    local_bytes: Option<u64>,
+    remote_bytes: Option<u64>,
+    upload_lag_bytes: Option<u64>,
+    upload_lag_seconds: Option<u64>,
+    /// Partitions with an error on any node.
+    failing: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    partitions: Vec<Partition>,
+}
+
+#[derive(Debug, Serialize)]
+struct Partition {
+    partition: i32,
+    /// `None` if no leader has reported.
+    #[serde(flatten)]
+    tiers: Option<Tiers>,
+    errors: Vec<String>,
+}
+
+pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    if let Some(name) = &args.topic {
+        existing_topic(&cluster, name).await?;
+    }
+    let report = report::ask(&cluster, &args.cluster).await?;
+    let mut report = report.ok_or_else(|| {
+        ToolError::failed("this command needs a Weir broker with tiered storage, not Kafka or an earlier release")
+    })?;
+    if let Some(name) = &args.topic {
+        report.topics.retain(|it, _| it == name);
+        report.faults.retain(|it| it.topic.as_ref().is_none_or(|it| it == name));
+        report.unknown_topic_ids.clear();
+        if report.topics.is_empty() {
+            return Err(ToolError::Failed(format!(
+                "topic {name} is not tiered\n  enable it with `weir topic alter {name} --set {}=true`",
+                report::ENABLE
+            )));
+        }
+    }
+    let output = if args.json {
+        OutputArgs::of(Format::Json)
+    } else {
+        args.output
+    };
+    if report.topics.is_empty() {
+        output.tell("no tiered topics; create one with `weir topic create NAME --config remote.storage.enable=true`");
+    }
+    let with_partitions = args.partitions || args.topic.is_some();
+    let topics = report.topics.iter();
+    let topics = topics.map(|(name, it)| topic(&report, name, it, with_partitions));
+    let mut findings = remote_findings(&report);
+    findings.sort();
+    output.show(&Status {
+        topics: topics.collect(),
+        findings,
+    })
+}
+
+fn topic(report: &RemoteReport, name: &str, topic: &TieredTopic, with_partitions: bool) -> Topic {
+    let faults: Vec<&RemoteFault> = report.faults_of(name).collect();
+    let failing: BTreeSet<_> = faults.iter().flat_map(|it| &it.partitions).collect();
+    let partition = |index: i32| Partition {
+        partition: index,
+        tiers: topic.reported.get(&index).copied(),
+        errors: (faults.iter().filter(|it| it.partitions.contains(&index)))
+            .map(|it| format!("broker {}: {}", it.node, it.message))
+            .collect(),
+    };
+    let shown = if with_partitions { topic.partitions } else { 0 };
+    let lag_seconds = topic.reported.values().map(|it| it.upload_lag_seconds).max();
+    Topic {
+        name: name.to_owned(),
+        partition_count: topic.partitions,
+        local_bytes: topic.sum(|it| it.local_bytes),
+        remote_bytes: topic.sum(|it| it.remote_bytes),
+        upload_lag_bytes: topic.sum(|it| it.upload_lag_bytes),
+        upload_lag_seconds: lag_seconds.filter(|_| topic.is_complete()),
+        failing: failing.len(),
+        partitions: (0..).take(shown).map(partition).collect(),
+    }
+}
+
+impl Report for Status {
+    fn draw(&self, page: &mut Page) {
+        Table::of(&self.topics)
+            .column("topic", |it| Cell::strong(&it.name))
+            .column(">partitions", |it| Cell::plain(it.partition_count))
+            .column(">local", |it| size(it.local_bytes))
+            .column(">remote", |it| size(it.remote_bytes))
+            .column(">upload lag", |it| lag(it.upload_lag_bytes.zip(it.upload_lag_seconds)))
+            .column("state", |it| match (it.failing, it.remote_bytes) {
+                (0, Some(_)) => Cell::good("ok"),
+                (0, None) => Cell::bad("a leader did not report"),
+                (count, _) => Cell::bad(format!("{count} failing")),
+            })
+            .draw(page);
+        for topic in self.topics.iter().filter(|it| !it.partitions.is_empty()) {
+            page.heading(&format!("topic {}", topic.name));
+            draw_partitions(&topic.partitions, page);
+        }
+        if !self.findings.is_empty() {
+            page.heading("findings");
+        }
+        for (subject, finding) in group_by_cause(&self.findings) {
+            page.line(match finding.severity {
+                Severity::Problem => Cell::bad(format!("problem  {subject}: {}", finding.detail)),
+                Severity::Warning => Cell::strong(format!("warning  {subject}: {}", finding.detail)),
+            });
+            page.line(Cell::plain(format!("         {}", finding.step)));
+        }
+    }
+}
+
+fn draw_partitions(partitions: &[Partition], page: &mut Page) {
+    Table::of(partitions)
+        .column(">partition", |it| Cell::strong(it.partition))
+        .column(">leader", |it| Cell::some(it.tiers.map(|it| it.leader)))
+        .column(">log start", |it| Cell::some(it.tiers.map(|it| it.log_start_offset)))
+        .column(">local start", |it| {
+            Cell::some(it.tiers.map(|it| it.local_start_offset))
+        })
+        .column(">remote end", |it| {
+            Cell::some(it.tiers.and_then(|it| it.remote_end_offset))
+        })
+        .column(">local", |it| size(it.tiers.map(|it| it.local_bytes)))
+        .column(">remote", |it| size(it.tiers.map(|it| it.remote_bytes)))
+        .column(">upload lag", |it| {
+            lag(it.tiers.map(|it| (it.upload_lag_bytes, it.upload_lag_seconds)))
+        })
+        .column("state", |it| match (it.errors.is_empty(), it.tiers) {
+            (true, Some(_)) => Cell::good("ok"),
+            (true, None) => Cell::bad("no leader reported"),
+            (false, _) => Cell::bad("failing"),
+        })
+        .draw(page);
+}
+
+fn size(bytes: Option<u64>) -> Cell {
+    Cell::some(bytes.map(human_bytes))
+}
+
+fn lag(bytes_and_seconds: Option<(u64, u64)>) -> Cell {
+    Cell::some(bytes_and_seconds.map(|(bytes, seconds)| format!("{}, {seconds} s", human_bytes(bytes))))
+}

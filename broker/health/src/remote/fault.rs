@@ -1,0 +1,59 @@
+//! Failures of tiered storage, classified by what the operator must do.
+
+use serde::{Deserialize, Serialize};
+
+/// A failure on one node: of the store as a whole, or of the same kind in some partitions of a topic.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoteFault {
+    /// The node that reports it.
+    pub node: i32,
+    /// What fails.
+    pub kind: FaultKind,
+    /// `None` for the controller's check of the store.
+    pub topic: Option<String>,
+    /// The affected partitions.
+    pub partitions: Vec<i32>,
+    /// The error of the first of them.
+    pub message: String,
+}
+
+/// The kinds of failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum FaultKind {
+    /// Requests to the store fail.
+    StoreUnavailable,
+    /// The store or the key is the wrong one.
+    StoreMisconfigured,
+    /// The controller has never reached the store.
+    StoreUnclaimed,
+    /// The node has tiered partitions, but no store.
+    NotConfigured,
+    /// The store holds another history than the partition's log.
+    Diverged,
+    /// An object is missing or corrupt.
+    Damaged,
+    /// The leader cannot read what it must upload, or a later release reports a new kind.
+    #[serde(other)]
+    Failed,
+}
+
+impl FaultKind {
+    /// Classifies an error of [`node::tiering::RemoteStatus`] or [`node::tiering::StoreStatus`], which have only its text.
+    pub fn of(message: &str) -> Self {
+        let begins = |text| message.starts_with(text);
+        let is_damaged = message.ends_with(" is missing from the remote store")
+            || message.contains(" in the remote store is corrupt: ");
+        match () {
+            () if begins("the remote store failed to ") => FaultKind::StoreUnavailable,
+            () if begins("the remote log does not match ") => FaultKind::Diverged,
+            () if begins("the controller has not claimed ") => FaultKind::StoreUnclaimed,
+            () if begins("tiered storage is not configured ") => FaultKind::NotConfigured,
+            () if begins("cannot read the local log") => FaultKind::Failed,
+            // The owner belongs to no partition.
+            () if is_damaged && !begins("owner ") => FaultKind::Damaged,
+            () => FaultKind::StoreMisconfigured,
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Health findings about tiered storage. Pure.
+//!
+//! An outage of the store is one warning, however many partitions it affects: it may end by itself, and must not hold up a script
+//! that waits for a healthy cluster between restarts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{FaultKind, RemoteFault, RemoteReport};
+use crate::findings::broker_problem;
+use crate::{Finding, Severity, human_bytes};
+
+/// Uploads that have been due this long are lagging.
+const LAG_SECONDS: u64 = 600;
+/// Unknown topic ids that a finding names.
+const MAX_NAMED: usize = 4;
+
+/// The findings, unsorted.
+pub fn remote_findings(report: &RemoteReport) -> Vec<Finding> {
+    let mut alike: BTreeMap<_, Vec<&RemoteFault>> = BTreeMap::new();
+    for fault in &report.faults {
+        let scope = match fault.kind {
+            FaultKind::StoreUnavailable | FaultKind::StoreMisconfigured | FaultKind::StoreUnclaimed => (None, None),
+            FaultKind::NotConfigured => (Some(fault.node), None),
+            FaultKind::Diverged | FaultKind::Damaged | FaultKind::Failed => (None, fault.topic.as_deref()),
+        };
+        alike.entry((fault.kind, scope)).or_default().push(fault);
+    }
+    // The controller says why it cannot claim the store.
+    if report.faults.iter().any(|it| it.topic.is_none()) {
+        alike.retain(|(kind, _), _| *kind != FaultKind::StoreUnclaimed);
+    }
+    let mut findings: Vec<_> = alike.values().map(|faults| of_faults(faults)).collect();
+    findings.extend(of_lag(report));
+    findings.extend(of_unknown_topics(&report.unknown_topic_ids));
+    findings.extend(report.silent.iter().map(|(node, reason)| {
+        let detail = format!("the state of its tiered storage is unknown: {reason}");
+        let step = "check that the broker is running and has http in weir.doors";
+        Finding {
+            broker: Some(*node),
+            ..warning("remote_status_unknown", detail, step)
+        }
+    }));
+    findings
+}
+
+/// One finding for faults of the same kind and scope.
+fn of_faults(faults: &[&RemoteFault]) -> Finding {
+    let first = faults[0];
+    let nodes: BTreeSet<_> = faults.iter().map(|it| it.node).collect();
+    let nodes: Vec<_> = nodes.iter().map(i32::to_string).collect();
+    let partitions = faults
+        .iter()
+        .flat_map(|it| it.partitions.iter().map(|index| (&it.topic, *index)));
+    let partitions: BTreeSet<_> = partitions.collect();
+    let brokers = format!("broker{} {}", plural(nodes.len()), nodes.join(", "));
+    let detail = match partitions.len() {
+        0 => format!("{} (on {brokers})", first.message),
+        count => format!("{} ({count} partition{} on {brokers})", first.message, plural(count)),
+    };
+    let of_topic = |kind: &str, step: String| Finding {
+        topic: first.topic.clone(),
+        partitions: partitions.iter().map(|(_, index)| *index).collect(),
+        cause: kind.to_owned(),
+        ..problem(kind, format!("{} (on {brokers})", first.message), step)
+    };
+    let topic = first.topic.as_deref().unwrap_or("TOPIC");
+    match first.kind {
+        FaultKind::StoreUnavailable => warning(
+            "remote_store_unavailable",
+            detail,
+            "check the store, the network and the brokers' credentials; until it responds, uploads wait, disks fill, and records \
+             that are only in the store cannot be read",
+        ),
+        FaultKind::StoreUnclaimed => warning(
+            "remote_store_unavailable",
+            detail,
+            "check that there is a controller, and that it has the same weir.remote.store and key as the brokers",
+        ),
+        FaultKind::StoreMisconfigured => problem(
+            "remote_store_misconfigured",
+            detail,
+            "give every node the same weir.remote.store and key; until then those brokers upload and delete nothing",
+        ),
+        FaultKind::NotConfigured => {
+            let (count, plural) = (partitions.len(), plural(partitions.len()));
+            let detail =
+                format!("it holds {count} tiered partition{plural}, but tiered storage is not configured on it");
+            let step = "restart it with remote.log.storage.system.enable=true and the cluster's weir.remote.store";
+            broker_problem("remote_not_configured", first.node, detail, step)
+        }
+        FaultKind::Diverged => of_topic(
+            "remote_diverged",
+            format!(
+                "stop any other copy of this cluster that uses the store, then run `weir remote verify {topic}`; see \
+                 docs/operating/tiered-recovery.md"
+            ),
+        ),
+        FaultKind::Damaged => of_topic(
+            "remote_damaged",
+            format!(
+                "run `weir remote verify {topic}`, then restore the objects or run `weir remote repair`; consumers wait at the \
+                 damaged offsets"
+            ),
+        ),
+        FaultKind::Failed => of_topic("remote_upload_failed", "check that broker's log and disk".to_owned()),
+    }
+}
+
+/// One finding for the partitions whose lag no fault explains.
+fn of_lag(report: &RemoteReport) -> Option<Finding> {
+    let lagging = report.topics.iter().flat_map(|(name, topic)| {
+        let all = topic.reported.iter();
+        all.filter(|(index, it)| it.upload_lag_seconds >= LAG_SECONDS && report.fault_of(name, **index).is_none())
+    });
+    let lagging: Vec<_> = lagging.map(|(_, tiers)| tiers).collect();
+    let minutes = lagging.iter().map(|it| it.upload_lag_seconds).max()? / 60;
+    let bytes = human_bytes(lagging.iter().map(|it| it.upload_lag_bytes).sum());
+    let (count, plural) = (lagging.len(), plural(lagging.len()));
+    Some(warning(
+        "remote_upload_lag",
+        format!("{bytes} of {count} partition{plural} have waited for upload for up to {minutes} minutes"),
+        "`weir remote status` lists the topics; check the bandwidth to the store and remote.log.manager.copy.max.bytes.per.second",
+    ))
+}
+
+fn of_unknown_topics(ids: &[String]) -> Option<Finding> {
+    let mut named = ids[..ids.len().min(MAX_NAMED)].join(", ");
+    if ids.len() > MAX_NAMED {
+        named += &format!(" and {} more", ids.len() - MAX_NAMED);
+    }
+    (!ids.is_empty()).then(|| {
+        warning(
+            "remote_unknown_topics",
+            format!("the remote store has directories of topics that this cluster does not know: {named}"),
+            "Weir never deletes them; if the metadata was not rolled back and no other cluster uses them, delete them from the store",
+        )
+    })
+}
+
+fn problem(kind: &str, detail: String, step: impl Into<String>) -> Finding {
+    Finding {
+        broker: None,
+        ..broker_problem(kind, 0, detail, step)
+    }
+}
+
+fn warning(kind: &str, detail: String, step: &str) -> Finding {
+    Finding {
+        severity: Severity::Warning,
+        ..problem(kind, detail, step)
+    }
+}
+
+fn plural(count: usize) -> &'static str {
+    if count == 1 { "" } else { "s" }
+}
