@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use node::metadata::image::{Image, ResourceType};
+use node::tiering::remote::topic_prefix;
 use node::tiering::{RemoteStatus, owner_of};
 use node::{Node, Partition};
 use weir_health::remote::{FaultKind, RemoteFault, RemoteReport, TieredTopic, Tiers};
@@ -65,7 +66,7 @@ pub(crate) fn of_node(node: &Node) -> RemoteReport {
         report
             .faults
             .extend(store.error.iter().map(|message| fault(None, message)));
-        report.unknown_topic_ids = store.unknown_topics.iter().map(ToString::to_string).collect();
+        report.unknown_topic_ids = store.unknown_topics.iter().copied().map(topic_prefix).collect();
     }
     let (hosted, mut faults) = (node.topics().load_full(), BTreeMap::new());
     for partition in hosted.partitions() {

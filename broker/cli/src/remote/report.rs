@@ -1,7 +1,8 @@
 //! Asks a cluster for the status of its tiered storage, for every command that shows it.
 
 use client::Cluster;
-use node::metadata::features::WEIR_VERSION;
+use client::admin::ClusterInfo;
+use node::metadata::features::{METADATA_VERSION, WEIR_VERSION};
 use weir_health::remote::{RemoteReport, remote_findings};
 use weir_health::{Facts, Finding, Severity};
 
@@ -12,16 +13,20 @@ use crate::output::OutputArgs;
 
 /// The topic setting that enables tiering.
 pub(crate) const ENABLE: &str = "remote.storage.enable";
+/// How an earlier release refuses the route.
+const UNKNOWN_PATH: &str = "this port serves tables";
 
 /// The broker that is asked gathers the report from all nodes. `None` if it is Kafka, or a release without tiered storage.
 pub(crate) async fn ask(cluster: &Cluster, place: &ClusterArgs) -> Result<Option<RemoteReport>, ToolError> {
-    let supported = cluster.describe().await?.supported;
-    if !supported.iter().any(|it| it.name == WEIR_VERSION && it.level >= 2) {
+    if !may_have_report(&cluster.describe().await?) {
         return Ok(None);
     }
     let request = HttpRequest::get("/cluster/remote".to_owned());
-    let answer = HttpClient::new(place)?.ask(request).await?;
-    serde_json::from_slice(&answer.body).map_err(ToolError::undecodable)
+    match HttpClient::new(place)?.ask(request).await {
+        Ok(answer) => serde_json::from_slice(&answer.body).map_err(ToolError::undecodable),
+        Err(error) if error.reason().starts_with(UNKNOWN_PATH) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// The report if one of these topics is tiered, for a command that is useful without it. A failure is printed on the side.
@@ -60,6 +65,14 @@ pub(crate) async fn findings(cluster: &Cluster, place: &ClusterArgs, facts: &Fac
         }
         Err(_) => Vec::new(),
     }
+}
+
+/// Kafka must not get an HTTP request. A single Weir broker does not advertise `weir.version`; unlike Kafka with KRaft, it lacks
+/// UnregisterBroker.
+fn may_have_report(info: &ClusterInfo) -> bool {
+    let level = |name| info.supported.iter().find(|it| it.name == name).map(|it| it.level);
+    let can_unregister = info.apis.iter().any(|it| it.name == "UnregisterBroker");
+    level(WEIR_VERSION) >= Some(2) || (info.nodes.len() == 1 && level(METADATA_VERSION).is_some() && !can_unregister)
 }
 
 async fn has_tiered(cluster: &Cluster, topics: &[&str]) -> bool {
