@@ -9,6 +9,7 @@ use client::Way;
 use futures_util::future::join_all;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use node::config::says_tiered;
 use node::metadata::image::{Image, ResourceType};
 use node::tiering::remote::topic_prefix;
 use node::tiering::{RemoteStatus, owner_of};
@@ -30,9 +31,12 @@ pub(crate) async fn of_cluster(node: &Node, peers: &InternalClient) -> RemoteRep
     if report.topics.is_empty() && matches!(owner_of(&node.image()), Ok(None)) {
         return report;
     }
-    let others = node.standing().nodes.into_iter();
-    let others = others.filter(|it| it.lives && it.id != node.meta().node_id);
-    let asking = others.map(|it| async move { (it.id, tokio::time::timeout(NODE_TIMEOUT, ask(peers, it.id)).await) });
+    let mut others = node.standing().nodes;
+    others.retain(|it| it.lives && it.id != node.meta().node_id);
+    let mut asking = Vec::new();
+    for id in others.into_iter().map(|it| it.id) {
+        asking.push(async move { (id, tokio::time::timeout(NODE_TIMEOUT, ask(peers, id)).await) });
+    }
     for (id, answer) in join_all(asking).await {
         match answer.unwrap_or_else(|_| Err("timed out".into())) {
             Ok(other) => report.merge(other),
@@ -92,10 +96,8 @@ pub(crate) fn of_node(node: &Node) -> RemoteReport {
 }
 
 fn tiered_topics(image: &Image) -> impl Iterator<Item = &str> {
-    image.resources(ResourceType::Topic).filter_map(|(name, overrides)| {
-        let enabled = overrides.get("remote.storage.enable")?;
-        enabled.trim().eq_ignore_ascii_case("true").then_some(name)
-    })
+    let topics = image.resources(ResourceType::Topic);
+    topics.filter_map(|(name, overrides)| says_tiered(overrides).then_some(name))
 }
 
 fn tiers(leader: i32, leader_epoch: i32, partition: &Partition, status: &RemoteStatus) -> Tiers {
