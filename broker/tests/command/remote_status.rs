@@ -304,7 +304,7 @@ fn the_status_needs_describe_on_the_cluster_and_a_bundle_has_no_key() {
     weir.ok(&["acl", "deny", "*", "describe", "cluster"], "");
     let said = run(&weir, "remote status");
     assert!(
-        said.code == Some(1) && said.out.is_empty() && said.err.contains("Describe"),
+        said.code == Some(1) && said.out.is_empty() && said.err.contains("not allowed to describe"),
         "{}",
         said.err
     );

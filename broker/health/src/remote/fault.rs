@@ -34,6 +34,10 @@ pub enum FaultKind {
     Diverged,
     /// An object is missing or corrupt.
     Damaged,
+    /// The controller cannot save what a restore from the store needs.
+    StateNotSaved,
+    /// Deletions are paused after a recovery of the metadata.
+    RecoveryUnconfirmed,
     /// The leader cannot read what it must upload, or a later release reports a new kind.
     #[serde(other)]
     Failed,
@@ -42,6 +46,12 @@ pub enum FaultKind {
 impl FaultKind {
     /// Classifies an error of [`node::tiering::RemoteStatus`] or [`node::tiering::StoreStatus`], which have only its text.
     pub fn of(message: &str) -> Self {
+        if let Some(cause) = message.strip_prefix("cannot save the cluster's state: ") {
+            return match cause.contains("remote store") {
+                true => FaultKind::of(cause),
+                false => FaultKind::StateNotSaved,
+            };
+        }
         let begins = |text| message.starts_with(text);
         let is_damaged = message.ends_with(" is missing from the remote store")
             || message.contains(" in the remote store is corrupt: ");
@@ -50,6 +60,7 @@ impl FaultKind {
             () if begins("the remote log does not match ") => FaultKind::Diverged,
             () if begins("the controller has not claimed ") => FaultKind::StoreUnclaimed,
             () if begins("tiered storage is not configured ") => FaultKind::NotConfigured,
+            () if begins("the cluster metadata was recovered ") => FaultKind::RecoveryUnconfirmed,
             () if begins("cannot read the local log") => FaultKind::Failed,
             // The owner belongs to no partition.
             () if is_damaged && !begins("owner ") => FaultKind::Damaged,

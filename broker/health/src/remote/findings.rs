@@ -19,9 +19,9 @@ pub fn remote_findings(report: &RemoteReport) -> Vec<Finding> {
     let mut alike: BTreeMap<_, Vec<&RemoteFault>> = BTreeMap::new();
     for fault in &report.faults {
         let scope = match fault.kind {
-            FaultKind::StoreUnavailable | FaultKind::StoreMisconfigured | FaultKind::StoreUnclaimed => (None, None),
             FaultKind::NotConfigured => (Some(fault.node), None),
             FaultKind::Diverged | FaultKind::Damaged | FaultKind::Failed => (None, fault.topic.as_deref()),
+            _ => (None, None),
         };
         alike.entry((fault.kind, scope)).or_default().push(fault);
     }
@@ -80,6 +80,16 @@ fn of_faults(faults: &[&RemoteFault]) -> Finding {
             "remote_store_misconfigured",
             detail,
             "give every node the same weir.remote.store and key; until then those brokers upload and delete nothing",
+        ),
+        FaultKind::StateNotSaved => warning(
+            "remote_state_not_saved",
+            detail,
+            "check the controller's log; until it succeeds, `weir restore --from-remote` would restore older settings and offsets",
+        ),
+        FaultKind::RecoveryUnconfirmed => problem(
+            "remote_recovery_unconfirmed",
+            detail,
+            "see docs/operating/tiered-recovery.md",
         ),
         FaultKind::NotConfigured => {
             let (count, plural) = (partitions.len(), plural(partitions.len()));

@@ -55,6 +55,12 @@ fn errors_of_the_store_are_classified() {
     ] {
         assert_eq!(FaultKind::of(&error.to_string()), kind, "{error}");
     }
+    let saving = |cause| FaultKind::of(&format!("cannot save the cluster's state: {cause}"));
+    assert_eq!(
+        saving("the remote store failed to put a: b"),
+        FaultKind::StoreUnavailable
+    );
+    assert_eq!(saving("no coordinator"), FaultKind::StateNotSaved);
 }
 
 #[test]
