@@ -25,6 +25,10 @@ pub(crate) async fn ask(cluster: &Cluster, place: &ClusterArgs) -> Result<Option
     match HttpClient::new(place)?.ask(request).await {
         Ok(answer) => serde_json::from_slice(&answer.body).map_err(ToolError::undecodable),
         Err(error) if error.reason().starts_with(UNKNOWN_PATH) => Ok(None),
+        Err(error) if error.reason().ends_with("400 Bad Request") => Err(ToolError::Failed(format!(
+            "{}\n  the status of tiered storage needs http in weir.doors",
+            error.reason()
+        ))),
         Err(error) => Err(error),
     }
 }
