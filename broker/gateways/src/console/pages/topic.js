@@ -20,7 +20,12 @@ const SETTINGS = [
 
 /** @type {import('./parts.js').Column[]} */
 const TIERS = [
-  { title: 'Local start', class: 'right minor', cell: (it) => number(it.tiers?.local_start_offset), hint: "First offset on the leader's disk" },
+  {
+    title: 'Local start',
+    class: 'right minor',
+    cell: (it) => number(it.tiers?.local_start_offset),
+    hint: "First offset on the leader's disk",
+  },
   { title: 'Remote end', class: 'right minor', cell: (it) => number(it.tiers?.remote_end_offset), hint: 'Offsets below it are uploaded' },
   { title: 'Remote size', class: 'right minor', cell: (it) => bytes(it.tiers?.remote_bytes) },
   {
