@@ -177,4 +177,4 @@ tiered-storage:
           remote.log.storage.system.enable=true
           remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager
           rsm.config.storage.bucket.name=segments
-  refusal: tiered storage is not supported
+  refusal: tiered storage needs weir.remote.store
