@@ -73,6 +73,16 @@ impl ClusterArgs {
         ClusterArgs { command_config, ..self }
     }
 
+    /// Whether the command line names a cluster.
+    pub(super) fn is_named(&self) -> bool {
+        !self.bootstrap_server.is_empty() || self.profile.is_some() || self.command_config.is_some()
+    }
+
+    /// `--timeout`.
+    pub(super) fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout.unwrap_or(DEFAULT_TIMEOUT))
+    }
+
     /// Connects.
     pub(super) async fn connect(&self) -> Result<Arc<Cluster>, ToolError> {
         let place = self.place()?;

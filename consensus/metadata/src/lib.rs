@@ -12,6 +12,7 @@ pub mod image;
 pub mod quorum;
 pub mod rebalance;
 pub mod record;
+pub mod remote_repair;
 pub mod snapshot;
 pub mod topic_name;
 

@@ -9,6 +9,7 @@ mod replace_dir;
 mod rings;
 mod segment_file;
 mod target;
+mod tiered;
 mod verify;
 mod verify_kafka;
 

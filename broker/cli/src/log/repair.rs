@@ -13,6 +13,7 @@ use super::RepairArgs;
 use super::ownership::give_to_owner;
 use super::rings::Rings;
 use super::target::Target;
+use super::tiered::{TieredRepair, remote_state};
 use super::verify::say;
 use node::{Clock, METADATA_TOPIC_ID, SystemClock, drop_corrupt_metadata};
 
@@ -65,6 +66,21 @@ fn repair_all(target: &Target) -> Result<(), String> {
         if consensus::has_other_voters(members) {
             return Err(shared(&partition.name));
         }
+        if let Some(remote) = remote_state(&state) {
+            let tiered = TieredRepair {
+                name: &partition.name,
+                files: &partition.files,
+                group,
+                journal: &journal,
+                ring: &ring,
+                is_table: partition.is_table,
+            };
+            if let Some(end) = tiered.run(remote)?.filter(|_| stopped.stop != StopKind::Clean) {
+                say(&in_doubt(&partition.name, end));
+            }
+            repaired += 1;
+            continue;
+        }
         if group.topic_id == METADATA_TOPIC_ID {
             plan = plan_for_metadata(target, &partition.files, &state, plan)?;
         }
@@ -85,7 +101,11 @@ fn repair_all(target: &Target) -> Result<(), String> {
     Ok(())
 }
 
-fn plan_repair(files: &LogFiles, group: &GroupState, ring: &RingBatches) -> Result<Option<RepairPlan>, String> {
+pub(super) fn plan_repair(
+    files: &LogFiles,
+    group: &GroupState,
+    ring: &RingBatches,
+) -> Result<Option<RepairPlan>, String> {
     let noted = still_damaged(files, group).map_err(|error| error.to_string())?;
     plan_with(files, group, noted.as_ref(), ring).map_err(|error| error.to_string())
 }
@@ -135,7 +155,7 @@ fn replay(files: &LogFiles, group: &GroupState, stop: StopKind, ring: &RingBatch
     }
 }
 
-fn repair(files: &LogFiles, group: GroupId, journal: &Journal, plan: &RepairPlan) -> Result<(), String> {
+pub(super) fn repair(files: &LogFiles, group: GroupId, journal: &Journal, plan: &RepairPlan) -> Result<(), String> {
     plan.apply(files).map_err(|error| error.to_string())?;
     let records: Vec<_> = plan.records.iter().map(|record| (group, record.clone())).collect();
     journal.append(&records).map_err(|error| error.to_string())?;
@@ -151,7 +171,7 @@ fn shared(name: &str) -> String {
     )
 }
 
-fn line(name: &str, plan: &RepairPlan, had_damaged_ring: bool) -> String {
+pub(super) fn line(name: &str, plan: &RepairPlan, had_damaged_ring: bool) -> String {
     let (from, end, reason, lost_bytes) = (plan.from.offset, plan.end.offset, &plan.reason, plan.lost_bytes);
     if let Some(first) = plan.lost_before {
         return format!("{name}: {reason}; the log now begins at offset {first}");

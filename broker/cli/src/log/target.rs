@@ -12,6 +12,8 @@ use storage::log::{LogError, LogFiles, StopKind};
 
 use super::{KeyArgs, file_name};
 use node::dirs::roster::{Roster, boot_id_of_stopped};
+use node::metadata::decide::says_table;
+use node::metadata::image::ResourceType;
 use node::{
     METADATA_TOPIC, METADATA_TOPIC_ID, Meta, future_of, is_partition_name, read_meta, replay_files, stop_kind,
     topic_id_of,
@@ -44,6 +46,7 @@ pub(super) struct Partition {
     /// The group by the metadata.
     pub(super) expected: Option<GroupId>,
     pub(super) has_directory: bool,
+    pub(super) is_table: bool,
     /// Why the directory does not tell its topic, if the disk refuses to say.
     pub(super) nameless: Option<String>,
     /// The metadata does not have it, and is damaged.
@@ -146,7 +149,8 @@ impl Target {
         &self,
         journal: Option<&StoppedJournal>,
     ) -> Result<(Vec<Partition>, Option<String>), String> {
-        let (expected, is_whole, problem) = match self.expected(journal) {
+        let mut tables = BTreeSet::new();
+        let (expected, is_whole, problem) = match self.expected(journal, &mut tables) {
             Ok((expected, is_whole)) => (expected, is_whole, None),
             Err(problem) => (BTreeMap::new(), false, Some(problem)),
         };
@@ -189,6 +193,7 @@ impl Target {
                     .map(|(topic_id, partition)| GroupId { topic_id, partition }),
                 expected: expected.get(name).copied(),
                 has_directory,
+                is_table: expected.get(name).is_some_and(|it| tables.contains(&it.topic_id)),
                 offline,
                 nameless,
                 may_be_forgotten: !is_whole && !expected.contains_key(name),
@@ -252,8 +257,12 @@ impl Target {
         }
     }
 
-    /// What the metadata has on this node, as far as it can be read, and whether that is all.
-    fn expected(&self, journal: Option<&StoppedJournal>) -> Result<(BTreeMap<String, GroupId>, bool), String> {
+    /// What the metadata has on this node, as far as it can be read, and whether that is all. It adds the ids of `tables`.
+    fn expected(
+        &self,
+        journal: Option<&StoppedJournal>,
+        tables: &mut BTreeSet<uuid::Uuid>,
+    ) -> Result<(BTreeMap<String, GroupId>, bool), String> {
         let name = format!("{METADATA_TOPIC}-0");
         let id = GroupId {
             topic_id: METADATA_TOPIC_ID,
@@ -274,6 +283,7 @@ impl Target {
         let image =
             replay_files(&files, verified.next_offset, &self.meta.cluster_id).map_err(|error| error.to_string())?;
         for topic in image.topics() {
+            tables.extend(says_table(image.overrides(ResourceType::Topic, &topic.name)).then_some(topic.id));
             for (partition, number) in topic.partitions.iter().zip(0..) {
                 if partition.replicas.contains(&self.meta.node_id) {
                     let id = GroupId {

@@ -59,6 +59,20 @@ impl Cluster {
         Ok(None)
     }
 
+    /// The offset at which a partition continued after a recovery that has just happened.
+    pub async fn recovered_end(&self, topic: &str, index: i32) -> Result<Option<i64>, ClientError> {
+        let described = self.topic(topic).await?;
+        match described
+            .partitions
+            .iter()
+            .find(|it| it.index == index)
+            .and_then(|it| it.leader_epoch)
+        {
+            Some(epoch) => self.end_of_epoch(topic, index, epoch - RECOVERY_GAP / 2).await,
+            None => Ok(None),
+        }
+    }
+
     /// The first offset of a later epoch than this one, if there is any.
     async fn end_of_epoch(&self, topic: &str, index: i32, epoch: i32) -> Result<Option<i64>, ClientError> {
         let asked = OffsetForLeaderPartition::default()

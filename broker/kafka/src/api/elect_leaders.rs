@@ -2,6 +2,7 @@
 //! have, or when the request's time is over.
 
 mod recover;
+mod remote_repair;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -30,6 +31,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     ));
     if body.unknown_tagged_fields.contains_key(&client::admin::SURVIVOR_TAG) {
         return super::forward::forward(context, request, recover::handle);
+    }
+    if let Some(field) = body.unknown_tagged_fields.get(&client::admin::REMOTE_REPAIR_TAG) {
+        return remote_repair::route(context, request, field);
     }
     let Elections { mut response, wanted } =
         cluster_view::describe(context, &request, |view| elect_leaders(view, &body));

@@ -37,6 +37,7 @@ use crate::store::dirs::LogDir;
 use crate::store::fault::{FaultKind, PartitionFault};
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::open::OpenPartition;
+use crate::store::partition::remote_recovery::RemoteRecoveries;
 use crate::store::partition::{HostedPartitions, Partition, finish_install};
 use crate::store::subscribers::{Errand, Errands, Follower};
 use crate::transport::{Manifest, Peers};
@@ -95,6 +96,7 @@ pub(crate) struct Reconciler {
     pub(crate) boot_to_note: Mutex<Option<String>>,
     pub(crate) preferred: Preferred,
     pub(crate) recent: Mutex<RecentPartitions>,
+    pub(crate) remote_recoveries: RemoteRecoveries,
 }
 
 /// Applies the metadata whenever more of it is committed.
@@ -563,7 +565,15 @@ impl Reconciler {
             None => self.context.dirs.by_id(state.home.dir).clone(),
         };
         let (flush_queue, counters) = self.flusher.of(&dir).queue_and_counters();
+        let settings = self.settings_of(&topic.name, image);
+        let remote = |_| {
+            (
+                &self.remote_recoveries,
+                self.remote_rules_of(&topic.name, &settings, image),
+            )
+        };
         OpenPartition {
+            remote: in_image.refounded().map(remote),
             topic: topic.name.clone(),
             id,
             files: LogFiles::new(dir.disk.clone(), dir.of_partition(&topic.name, id)),
@@ -571,7 +581,7 @@ impl Reconciler {
             dirs: self.context.dirs.all(),
             removals: Some(&self.removals),
             is_shared: in_image.replicas.len() > 1,
-            settings: self.settings_of(&topic.name, image),
+            settings,
             member: member_of(self.node_id, in_image.replica_epoch(self.node_id).unwrap_or(FOUNDER)),
             founders: in_image
                 .founders()

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use client::{ClientError, Cluster};
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
 use serde::Serialize;
 
@@ -144,7 +145,7 @@ async fn status_when(cluster: &ClusterArgs, is_so: impl Fn(&Status) -> bool) -> 
 }
 
 /// Has the partitions founded anew, and answers those that have no leader after that.
-async fn carry_out(cluster: &ClusterArgs, steps: &[PartitionRecovery]) -> Result<Vec<String>, ToolError> {
+async fn carry_out(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Result<Vec<String>, ToolError> {
     let mut together: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
     for (step, survivor) in steps.iter().filter_map(|step| Some((step, step.survivor?))) {
         together
@@ -163,9 +164,12 @@ async fn carry_out(cluster: &ClusterArgs, steps: &[PartitionRecovery]) -> Result
         steps.iter().filter(move |step| without.contains(&step.name()))
     };
     let is_over = |status: &Status| left(status).all(|step| step.survivor.is_none_or(|it| it.damaged));
-    let leaderless = left(&status_when(cluster, is_over).await?)
+    let leaderless: Vec<_> = left(&status_when(cluster, is_over).await?)
         .map(PartitionRecovery::name)
         .collect();
+    if let Err(error) = find_remote_ends(&brokers, steps, &leaderless).await {
+        eprintln!("weir: cannot ask where tiered partitions continue ({error}): it may differ from the offset shown");
+    }
     let ends = steps.iter().filter_map(|step| {
         let survivor = step.survivor.filter(|it| !it.damaged)?;
         Some(((step.topic.clone(), step.partition), survivor.end))
@@ -181,6 +185,35 @@ async fn carry_out(cluster: &ClusterArgs, steps: &[PartitionRecovery]) -> Result
         }
     }
     Ok(leaderless)
+}
+
+/// A tiered partition continues at the end of its remote log if the survivor lacks that. Those in `leaderless` may still wait for the store.
+async fn find_remote_ends(
+    brokers: &Cluster,
+    steps: &mut [PartitionRecovery],
+    leaderless: &[String],
+) -> Result<(), ClientError> {
+    let topics = Vec::from_iter(steps.iter().map(|it| it.topic.as_str()).collect::<BTreeSet<_>>());
+    let mut tiered = brokers.setting_of_topics(&topics, "remote.storage.enable").await?;
+    tiered.retain(|_, value| value == "true");
+    for step in steps.iter_mut().filter(|it| tiered.contains_key(&it.topic)) {
+        let name = step.name();
+        match &mut step.survivor {
+            Some(it) if !it.damaged && leaderless.contains(&name) => {
+                eprintln!(
+                    "weir: {name} is tiered, and continues once the remote store has answered; see `weir cluster health`"
+                );
+            }
+            Some(it) if !it.damaged => {
+                it.end = brokers
+                    .recovered_end(&step.topic, step.partition)
+                    .await?
+                    .unwrap_or(it.end)
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
@@ -206,9 +239,9 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
                 "{name} matches no partition without a leader; `weir cluster status` lists those"
             )));
         }
-        let partitions = steps(&status);
+        let mut partitions = steps(&status);
         let left = match args.accept_loss {
-            true => carry_out(&args.cluster, &partitions).await?,
+            true => carry_out(&args.cluster, &mut partitions).await?,
             false => Vec::new(),
         };
         args.output.show(&Plan {

@@ -259,6 +259,7 @@ impl OpenNode {
             boot_to_note: Mutex::default(),
             preferred: Mutex::default(),
             recent: Mutex::default(),
+            remote_recoveries: Mutex::default(),
             space: space.clone(),
         };
         Ok(Node {

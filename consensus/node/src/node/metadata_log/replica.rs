@@ -59,6 +59,7 @@ impl OpenMetadata {
             founders: vec![first],
             is_in_cluster: meta.place.is_some(),
             refounded: None,
+            remote: None,
             journal: &context.journal,
             flush_queue: &self.queue,
             counters: &self.counters,

@@ -85,7 +85,7 @@ impl Task<'_> {
         Ok((extents, total))
     }
 
-    async fn commit_start(&self, offset: i64) -> Result<(), TaskError> {
+    pub(super) async fn commit_start(&self, offset: i64) -> Result<(), TaskError> {
         if offset > self.committed_start() {
             self.propose(|replica| replica.propose_start(offset)).await?;
         }

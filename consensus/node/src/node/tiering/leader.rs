@@ -36,11 +36,11 @@ pub(super) struct Leader {
     counter: u64,
     pub(super) is_reconciled: bool,
     /// Garbage of committed rounds, and when readers have had time to finish with it.
-    deletes: VecDeque<(u64, Garbage)>,
+    pub(super) deletes: VecDeque<(u64, Garbage)>,
     pub(super) sweep_ms: u64,
     /// A round has failed or was interrupted: its objects are garbage after the next one.
     pub(super) has_orphans: bool,
-    compaction: Option<(Compaction, OwnedSemaphorePermit)>,
+    pub(super) compaction: Option<(Compaction, OwnedSemaphorePermit)>,
     /// When retention last moved the log start offset, and the log's end then.
     pub(super) expired: Option<(u64, i64)>,
 }
@@ -95,6 +95,7 @@ impl Leader {
             partition,
             leader: self,
         };
+        task.repair_if_asked().await;
         // None of these holds up the others.
         let expired = task.expire().await;
         let has_more = task.next_round().await;
@@ -359,7 +360,7 @@ impl<'a> Task<'a> {
     }
 
     /// The store, if it is this cluster's and may be written.
-    async fn checked_store(&self) -> Result<&'a Reader, TaskError> {
+    pub(super) async fn checked_store(&self) -> Result<&'a Reader, TaskError> {
         self.check_leading()?;
         let (owner, reader) = (self.node.remote_owner()?, self.node.remote_reader()?);
         self.tiering.check_encryption(&owner)?;
@@ -411,6 +412,7 @@ impl<'a> Task<'a> {
         let log = self.partition.settings().log.clone();
         Defect::RemoteDisabledOnUnconfirmedSettings.is_planted()
             || (self.tiering.confirm_metadata(self.node).await
+                && !super::repair_store::are_settings_in_doubt(self.node)
                 && self.partition.remote_rules() == self.rules
                 && self.partition.settings().log == log)
     }

@@ -10,6 +10,10 @@ mod ownership;
 mod purge;
 mod read;
 mod reconcile;
+mod recovery;
+mod repair;
+mod repair_requests;
+mod repair_store;
 mod settings;
 mod status;
 mod upload;
@@ -77,6 +81,7 @@ pub(crate) struct Tiering {
     led: Mutex<BTreeMap<GroupId, Led>>,
     controller: Mutex<Controller>,
     read_failures: Mutex<BTreeMap<GroupId, ReadFailure>>,
+    repairs: Mutex<repair_requests::Repairs>,
     next_scan_ms: AtomicU64,
     is_stopping: AtomicBool,
 }
@@ -127,6 +132,7 @@ impl Node {
             led: Mutex::default(),
             controller: Mutex::default(),
             read_failures: Mutex::default(),
+            repairs: Mutex::default(),
             next_scan_ms: AtomicU64::new(0),
             is_stopping: AtomicBool::new(false),
         };
@@ -190,6 +196,7 @@ impl Node {
         let Some(node) = tiering.node.upgrade() else { return };
         tiering.run_controller(&node, now_ms);
         tiering.run_leaders(&node, now_ms);
+        tiering.run_recoveries(&node, now_ms);
         tiering.forget_read_failures(now_ms);
         if let Some(reader) = tiering.reader.get() {
             reader.release_idle();

@@ -16,7 +16,7 @@ use crate::metadata::image::{Image, ResourceType};
 use crate::metadata::record::Record;
 use crate::node::Node;
 
-const SECTION: &str = "remote";
+pub(super) const SECTION: &str = "remote";
 const OWNER: &str = "owner";
 const CLAIMED: &str = "claimed";
 /// The owner is read this often, so that health shows a lost store even if all partitions are idle.
@@ -26,7 +26,7 @@ const PROBE_MS: u64 = 60_000;
 #[derive(Default)]
 pub(super) struct Controller {
     is_running: bool,
-    due_ms: u64,
+    pub(super) due_ms: u64,
     failures: u32,
     /// The metadata offset at which no topic was tiered.
     untiered_at: Option<i64>,
@@ -123,7 +123,8 @@ impl Tiering {
                 .await?;
             log::info!(store_id = %owner.store_id, is_encrypted = owner.sealed_key.is_some(), "claimed the remote store");
         }
-        Ok(self.check_encryption(&owner)?)
+        self.check_encryption(&owner)?;
+        self.follow_metadata_epoch(node).await
     }
 
     /// The owner with this node's keys. Until the store is claimed nothing depends on its data key.
@@ -162,7 +163,7 @@ impl Tiering {
     }
 
     /// Commits records, unless the metadata's owner is no longer `expected`.
-    async fn record(
+    pub(super) async fn record(
         &self,
         node: &Node,
         expected: &Option<(Owner, bool)>,

@@ -5,6 +5,7 @@
 //! it. Otherwise the store is ahead, and nothing may be uploaded or deleted.
 
 use remote::{Garbage, Kind, Manifest, Pointer, Reader};
+use storage::log::{LogError, LogReader};
 use storage::record_batch::BatchHeader;
 
 use super::leader::Task;
@@ -32,7 +33,8 @@ impl Task<'_> {
             }
             (Some(newest), _) => {
                 let manifest = reader.bucket().get_manifest(group, *newest).await?;
-                if let Some(reason) = self.mismatch(&manifest)? {
+                let log = self.partition.reader();
+                if let Some(reason) = mismatch(log, log.committed(), &manifest.pointer())? {
                     return self.diverged(reason).await;
                 }
                 log::info!(partition = %self.partition, remote_end = manifest.end, "adopting a manifest of an earlier leader");
@@ -62,27 +64,6 @@ impl Task<'_> {
         self.committed_start() < pointer.end() && (self.rules.is_enabled || !self.rules.deletes_on_disable)
     }
 
-    /// Why the manifest is not of this log.
-    fn mismatch(&self, manifest: &Manifest) -> Result<Option<String>, TaskError> {
-        let (reader, last) = (self.partition.reader(), manifest.end - 1);
-        if manifest.end > reader.committed() {
-            return Ok(Some(format!("it ends at offset {}, after the local log", manifest.end)));
-        }
-        if last < reader.start_offset() || manifest.last_batch.epoch < 0 {
-            return Ok(None);
-        }
-        let mut is_same = reader.epoch_of(last) == Some(manifest.last_batch.epoch);
-        if let Some(crc) = manifest.last_batch.crc
-            && let Some(batch) = reader.read_for_replica(last)?
-        {
-            let bytes = batch.read();
-            let bytes =
-                bytes.map_err(|error| storage::log::LogError::plain_io("read", reader.files().dir.clone(), error))?;
-            is_same &= BatchHeader::parse(&bytes).is_ok_and(|it| (it.last_offset(), it.crc) == (last, crc));
-        }
-        Ok((!is_same).then(|| format!("it has another batch at offset {last}")))
-    }
-
     /// That is an error only if a majority still follows this leader.
     async fn diverged(&self, reason: String) -> Result<(), TaskError> {
         match self.partition.confirm_lead_in(self.leader.epoch).await {
@@ -90,4 +71,24 @@ impl Task<'_> {
             Err(_) => Err(TaskError::Deposed),
         }
     }
+}
+
+/// Why a remote log is not of this local one, which counts up to `log_end`.
+pub(super) fn mismatch(reader: &LogReader, log_end: i64, remote: &Pointer) -> Result<Option<String>, LogError> {
+    let last = remote.end() - 1;
+    if remote.end() > log_end {
+        return Ok(Some(format!("it ends at offset {}, after the local log", remote.end())));
+    }
+    if last < reader.start_offset() || remote.last_batch.epoch < 0 {
+        return Ok(None);
+    }
+    let mut is_same = reader.epoch_of(last) == Some(remote.last_batch.epoch);
+    if let Some(crc) = remote.last_batch.crc
+        && let Some(batch) = reader.read_for_replica(last)?
+    {
+        let bytes = batch.read();
+        let bytes = bytes.map_err(|error| LogError::plain_io("read", reader.files().dir.clone(), error))?;
+        is_same &= BatchHeader::parse(&bytes).is_ok_and(|it| (it.last_offset(), it.crc) == (last, crc));
+    }
+    Ok((!is_same).then(|| format!("it has another batch at offset {last}")))
 }

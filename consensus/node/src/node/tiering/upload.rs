@@ -22,10 +22,10 @@ pub(super) struct Uploadable {
     /// The offset after them.
     pub(super) end: i64,
     /// The high watermark at which they were stable.
-    committed: i64,
+    pub(super) committed: i64,
     /// They must be uploaded in one round.
-    is_indivisible: bool,
-    segments: Arc<Vec<Arc<LocalSegment>>>,
+    pub(super) is_indivisible: bool,
+    pub(super) segments: Arc<Vec<Arc<LocalSegment>>>,
 }
 
 /// What a manifest says about its end.

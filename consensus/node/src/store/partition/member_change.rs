@@ -7,7 +7,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use consensus::ReplicaError;
+use consensus::{Replica, ReplicaError};
 use storage::disk::{Disk, move_dir};
 use storage::journal::{Home, Record};
 use storage::log::StopKind;
@@ -41,7 +41,10 @@ impl OpenPartition<'_> {
             keep_left_out(&*self.files.disk, &self.damaged_dir(), &dir, self.id.topic_id).map_err(refused)?;
         }
         match self.refounded {
-            Some(refounded) if refounded.member == self.member => self.refound(refounded.term),
+            Some(refounded) if refounded.member == self.member => match self.remote {
+                Some(remote) => self.refound_with_store(refounded.term, remote),
+                None => self.refound(refounded.term),
+            },
             _ if self.state.member.is_some() && !is_planted(Bug::SuccessorKeepsLog) => {
                 self.put_aside(is_left_out).map_err(refused)?;
                 self.note(vec![Record::GroupRemoved, own])
@@ -53,7 +56,11 @@ impl OpenPartition<'_> {
 
     /// Makes this replica the group's only member, in `term` or later.
     pub(crate) fn refound(&mut self, term: u64) -> Result<(), ReplicaError> {
-        let replica = self.open()?;
+        self.refound_from(self.open()?, term)
+    }
+
+    /// The same with the replica that was just opened.
+    pub(super) fn refound_from(&mut self, replica: Replica, term: u64) -> Result<(), ReplicaError> {
         log::warn!(dir = %self.files.dir.display(), end = replica.reader().end_offset(), "unclean recovery: the partition restarts from this replica's log");
         let is_read = replica.damage().is_none();
         self.note(replica.refound(&self.state, self.member, term))?;
@@ -63,7 +70,7 @@ impl OpenPartition<'_> {
         Ok(())
     }
 
-    fn note(&mut self, mut records: Vec<Record>) -> Result<(), ReplicaError> {
+    pub(super) fn note(&mut self, mut records: Vec<Record>) -> Result<(), ReplicaError> {
         // Whoever's log it is from now on, it lies here.
         records.extend((self.home() != Home::default()).then(|| Record::Home(self.home())));
         let records: Vec<_> = records.into_iter().map(|record| (self.id, record)).collect();

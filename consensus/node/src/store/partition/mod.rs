@@ -15,6 +15,7 @@ pub(crate) mod member_change;
 mod notify;
 pub(crate) mod open;
 mod read_index;
+pub(crate) mod remote_recovery;
 mod replication;
 mod serving_state;
 mod stall;

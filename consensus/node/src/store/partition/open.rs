@@ -11,9 +11,10 @@ use storage::log::{LogError, LogFiles, PARTITION_METADATA, Recovered, Recovery, 
 use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
+use super::remote_recovery::RemoteRecoveries;
 use super::{Partition, finish_install};
 use crate::base::{METADATA_TOPIC_ID, log, topic_id};
-use crate::config::PartitionSettings;
+use crate::config::{PartitionSettings, RemoteRules};
 use crate::data_dir::partition_dir;
 use crate::metadata::image::UncleanRecovery;
 use crate::metadata::record::SnapshotPart;
@@ -45,6 +46,8 @@ pub(crate) struct OpenPartition<'a> {
     pub(crate) is_in_cluster: bool,
     /// Where the group was founded anew.
     pub(crate) refounded: Option<UncleanRecovery>,
+    /// What that needs if the partition is tiered.
+    pub(crate) remote: Option<(&'a RemoteRecoveries, RemoteRules)>,
     pub(crate) journal: &'a Arc<Journal>,
     pub(crate) flush_queue: &'a Arc<FlushQueue>,
     pub(crate) counters: &'a Arc<FlushCounters>,

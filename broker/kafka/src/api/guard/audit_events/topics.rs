@@ -102,6 +102,11 @@ pub(in crate::api::guard) fn elect_leaders(_: &Context, request: &Request) -> Op
         false => "partitions",
     };
     let all = body.topic_partitions.is_none().then(|| only("Topic:*", None));
+    let repair = body.unknown_tagged_fields.get(&client::admin::REMOTE_REPAIR_TAG);
+    let all = all.or(repair.map(|request| {
+        let request = String::from_utf8_lossy(&request[..request.len().min(super::MAX_BYTES)]);
+        only("Topic:*", Some(format!("remote repair {request}")))
+    }));
     let named = body
         .topic_partitions
         .iter()

@@ -1,0 +1,38 @@
+//! `weir remote …`: tiered storage.
+
+mod repair;
+mod verify;
+
+use clap::{Args, Subcommand};
+
+use crate::cluster_args::block_on;
+use crate::error::ToolError;
+
+/// Arguments of `weir remote`.
+#[derive(Debug, Args)]
+pub struct RemoteArgs {
+    #[command(subcommand)]
+    command: RemoteCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum RemoteCommand {
+    /// Check that the remote store has every object that its manifests name
+    ///
+    /// It reads the store directly, with the credentials of this shell, and changes nothing. The cluster may be running. The exit status
+    /// is 1 if an object is missing or corrupt; orphans do not count.
+    Verify(verify::VerifyArgs),
+    /// Repair remote logs that have lost objects, or that do not match their partitions
+    ///
+    /// Each leader rebuilds its manifest, and uploads again what it still has. A repair that would lose records changes nothing
+    /// without --accept-loss; the exit status is then 1.
+    Repair(repair::RepairArgs),
+}
+
+/// Runs `weir remote …`.
+pub(super) fn run(args: &RemoteArgs) -> Result<(), ToolError> {
+    match &args.command {
+        RemoteCommand::Verify(args) => block_on(verify::run(args)),
+        RemoteCommand::Repair(args) => block_on(repair::run(args)),
+    }
+}

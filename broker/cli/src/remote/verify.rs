@@ -1,0 +1,260 @@
+//! `weir remote verify`: checks that the manifests in a store name only intact objects. It reads the store directly, and never writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use client::Cluster;
+use client::admin::Resource;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use node::metadata::remote_repair::{Reply, Request};
+use objects::{Location, Options, RemoteStore};
+use remote::encryption::MasterKeys;
+use remote::{Bucket, Inspector, Keys, Kind, OWNER, ObjectId, Pointer, RemoteError, partition_prefix, topic_prefix};
+use serde::Serialize;
+use storage::disk::encrypted::Entropy;
+use storage::journal::GroupId;
+use uuid::Uuid;
+use weir_config::KeySource;
+
+use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::error::ToolError;
+use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, counted};
+
+/// Partitions that are checked at a time.
+const AT_ONCE: usize = 8;
+
+#[derive(Debug, Args)]
+pub(super) struct VerifyArgs {
+    /// Check only this topic
+    topic: Option<String>,
+    /// The store, as in weir.remote.store. The cluster is then asked only if an option names it [default: the cluster's]
+    #[arg(long, value_name = "LOCATION")]
+    store: Option<String>,
+    /// Download every segment, and check its footer, blocks and batches
+    #[arg(long)]
+    deep: bool,
+    /// Key file of an encrypted store, as in weir.remote.key.file
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Shell command that prints the key, as in weir.remote.key.command
+    #[arg(long, value_name = "COMMAND", conflicts_with = "key_file")]
+    key_command: Option<String>,
+    /// The same as --output json
+    #[arg(long, hide = true)]
+    json: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Verification {
+    consistent: bool,
+    /// Of the store as a whole.
+    problems: Vec<String>,
+    /// Directories of topics that the cluster does not have. They were not checked.
+    unknown_topic_ids: Vec<String>,
+    partitions: Vec<Checked>,
+}
+
+#[derive(Debug, Serialize)]
+struct Checked {
+    /// Unknown without a manifest and a cluster.
+    topic: Option<String>,
+    partition: i32,
+    /// The directory of its objects.
+    prefix: String,
+    log_start: Option<i64>,
+    remote_end: Option<i64>,
+    /// The intact ones.
+    segments: usize,
+    bytes: u64,
+    /// Segments and pages that the manifest does not name.
+    orphans: usize,
+    orphan_bytes: u64,
+    problems: Vec<String>,
+}
+
+impl Checked {
+    fn name(&self) -> String {
+        let named = self.topic.as_ref().map(|topic| format!("{topic}-{}", self.partition));
+        named.unwrap_or_else(|| self.prefix.clone())
+    }
+}
+
+impl Report for Verification {
+    fn draw(&self, page: &mut Page) {
+        if !self.partitions.is_empty() {
+            Table::of(&self.partitions)
+                .column("partition", |it| Cell::strong(it.name()))
+                .column(">log start", |it| Cell::some(it.log_start))
+                .column(">remote end", |it| Cell::some(it.remote_end))
+                .column(">segments", |it| Cell::plain(it.segments))
+                .column(">bytes", |it| Cell::plain(it.bytes))
+                .column(">orphans", |it| Cell::plain(it.orphans))
+                .column(">problems", |it| Cell::problems(it.problems.len() as u64))
+                .draw(page);
+        }
+        let named = |it: &Checked| Vec::from_iter(it.problems.iter().map(|problem| format!("{}: {problem}", it.name())));
+        let problems = self.problems.iter().cloned().chain(self.partitions.iter().flat_map(named));
+        page.section("Problems", &problems.collect::<Vec<_>>(), Cell::bad);
+        page.section("Not checked: no topic of the cluster has these ids", &self.unknown_topic_ids, Cell::plain);
+        page.line(match self.consistent {
+            true => Cell::good(format!("no problems in {}", counted(self.partitions.len() as u64, "partition"))),
+            false => Cell::bad("restore these objects from a copy, or run `weir remote repair TOPIC` (with --deep if this check had it)"),
+        });
+    }
+}
+
+impl From<RemoteError> for ToolError {
+    fn from(error: RemoteError) -> Self {
+        ToolError::failed(error)
+    }
+}
+
+pub(super) async fn run(args: &VerifyArgs) -> Result<(), ToolError> {
+    let cluster = match args.store.is_none() || args.cluster.is_named() {
+        true => Some(args.cluster.connect().await?),
+        false => None,
+    };
+    let (cluster, mut found) = (cluster.as_deref(), Verification::default());
+    match open(args, cluster).await? {
+        Ok(bucket) => check_all(args, (&bucket, cluster), &mut found).await?,
+        Err(problem) => found.problems.push(problem),
+    }
+    found.consistent = found.problems.is_empty() && found.partitions.iter().all(|it| it.problems.is_empty());
+    let output = if args.json { OutputArgs::of(Format::Json) } else { args.output };
+    output.show(&found)?;
+    ToolError::reported_if(!found.consistent)
+}
+
+/// The store with its cipher, or the problem of its owner.
+async fn open(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Result<Bucket, String>, ToolError> {
+    let (mut location, mut cluster_id) = (args.store.clone(), None);
+    if let Some(cluster) = cluster {
+        let info = cluster.describe().await?;
+        if let (None, Some(broker)) = (&location, info.nodes.first()) {
+            let mut settings = cluster.configs(&Resource::broker(broker.id), false).await?.into_iter();
+            location = settings.find(|it| it.name == "weir.remote.store").and_then(|it| it.value);
+        }
+        cluster_id = info.id;
+    }
+    let location = location.filter(|it| !it.is_empty());
+    let location = location.ok_or_else(|| ToolError::failed("the cluster does not show a weir.remote.store: name one with --store"))?;
+    let options = Options {
+        retry_for: args.cluster.timeout(),
+        ..Options::default()
+    };
+    let opened = Location::open(&location, options).map_err(ToolError::failed)?;
+    let bucket = Bucket::new(Arc::new(RemoteStore::new(opened, tokio::runtime::Handle::current)));
+    let owner = match bucket.get_owner().await {
+        Ok(Some(owner)) => owner,
+        Ok(None) => return Ok(Err(format!("{location} has no `{OWNER}` object: no cluster has used it, or that object is lost"))),
+        Err(fault @ RemoteError::Corrupt { .. }) => return Ok(Err(fault.to_string())),
+        Err(error) => return Err(error.into()),
+    };
+    if cluster_id.is_some_and(|id| id != owner.cluster_id) {
+        return Ok(Err(format!("{location} belongs to another cluster, {}", owner.cluster_id)));
+    }
+    let source = args.key_file.clone().map(KeySource::File);
+    let source = source.or_else(|| args.key_command.clone().map(KeySource::Command));
+    if source.is_none() && owner.sealed_key.is_some() {
+        return Err(ToolError::usage("the store is encrypted: give its key with --key-file or --key-command"));
+    }
+    let keys = source.as_ref().map(weir_config::encryption::read_keys).transpose();
+    let keys = keys.map_err(ToolError::failed)?;
+    let keys = keys.map(|mut keys| MasterKeys::new(keys.remove(0), keys, Entropy::of_the_system()));
+    Ok(Ok(bucket.with_cipher(owner.cipher(keys.as_ref().map(|it| it as &dyn Keys))?)))
+}
+
+async fn check_all(
+    args: &VerifyArgs,
+    (bucket, cluster): (&Bucket, Option<&Cluster>),
+    found: &mut Verification,
+) -> Result<(), ToolError> {
+    let directories = bucket.list_root().await?;
+    let mut ids: BTreeSet<_> = directories.iter().filter_map(|it| Uuid::try_parse(it).ok()).collect();
+    let mut groups: BTreeMap<GroupId, Option<String>> = BTreeMap::new();
+    if let Some(cluster) = cluster {
+        let topics = match &args.topic {
+            Some(name) => vec![existing_topic(cluster, name).await?],
+            None => cluster.topics().await?,
+        };
+        let names: Vec<_> = topics.iter().map(|it| it.name.as_str()).collect();
+        let tiered = cluster.setting_of_topics(&names, "remote.storage.enable").await?;
+        for topic in &topics {
+            if ids.remove(&topic.id) || tiered.get(&topic.name).is_some_and(|it| it == "true") {
+                let partitions = topic.partitions.iter();
+                groups.extend(partitions.map(|it| (GroupId::new(topic.id, it.index), Some(topic.name.clone()))));
+            }
+        }
+        found.unknown_topic_ids = ids.into_iter().filter(|_| args.topic.is_none()).map(topic_prefix).collect();
+    } else {
+        for id in ids {
+            let listed = bucket.list(&topic_prefix(id)).await?;
+            let indexes = listed.iter().filter_map(|it| it.name.split('/').nth(1)?.parse().ok());
+            groups.extend(indexes.map(|index| (GroupId::new(id, index), None)));
+        }
+    }
+    let checks = stream::iter(groups).map(|(group, topic)| check(args, (bucket, cluster), group, topic));
+    let checked: Vec<_> = checks.buffer_unordered(AT_ONCE).try_collect().await?;
+    found.partitions = checked.into_iter().flatten().collect();
+    found.partitions.sort_by_key(|it| (it.topic.clone(), it.partition, it.prefix.clone()));
+    match &args.topic {
+        Some(topic) if found.partitions.is_empty() => Err(ToolError::Failed(format!("the store has no topic {topic}"))),
+        _ => Ok(()),
+    }
+}
+
+/// `None` if the partition turns out to be of another topic than the one that is asked for.
+async fn check(
+    args: &VerifyArgs,
+    (bucket, cluster): (&Bucket, Option<&Cluster>),
+    group: GroupId,
+    topic: Option<String>,
+) -> Result<Option<Checked>, ToolError> {
+    let is_other = |name: &String| args.topic.as_ref().is_some_and(|wanted| wanted != name);
+    let mut inspector = Inspector::new(bucket, group, args.deep);
+    if topic.is_none()
+        && args.topic.is_some()
+        && let Some(id) = bucket.list_manifests(group).await?.pop()
+        && inspector.manifest(id).await?.is_ok_and(|it| is_other(&it.topic))
+    {
+        return Ok(None);
+    }
+    let newest = inspector.verify_newest().await?;
+    let mut problems: Vec<_> = newest.faults.iter().map(ToString::to_string).collect();
+    if let Some((cluster, topic)) = cluster.zip(topic.as_ref()) {
+        let committed = async || committed_manifest(cluster, topic, group.partition).await;
+        match inspector.verify(committed).await {
+            Ok(found) => problems.extend(found.faults.iter().filter(|it| !newest.faults.contains(it)).map(ToString::to_string)),
+            Err(error) => problems.push(format!("cannot check the committed manifest: {}", error.reason())),
+        }
+    }
+    let manifest = newest.manifest.as_ref();
+    let topic = topic.or_else(|| manifest.map(|it| it.topic.clone()));
+    let orphans = newest.unnamed.iter().filter(|(id, _)| id.kind != Kind::Manifest);
+    Ok((!topic.as_ref().is_some_and(is_other)).then(|| Checked {
+        topic,
+        partition: group.partition,
+        prefix: partition_prefix(group),
+        log_start: manifest.map(|it| it.log_start),
+        remote_end: manifest.map(|it| it.end),
+        segments: newest.segments.len(),
+        bytes: newest.segments.iter().map(|it| it.extent.bytes).sum(),
+        orphans: orphans.clone().count(),
+        orphan_bytes: orphans.map(|(_, size)| size).sum(),
+        problems,
+    }))
+}
+
+async fn committed_manifest(cluster: &Cluster, topic: &str, index: i32) -> Result<Option<ObjectId>, ToolError> {
+    match cluster.repair_remote(&Request::Pointer(topic.to_owned(), index)).await? {
+        Some(Reply::Pointer(pointer)) => Ok(pointer.and_then(|it| Pointer::decode(&it)).map(|it| it.manifest)),
+        Some(Reply::Failed(reason)) => Err(ToolError::Failed(reason)),
+        _ => Err(ToolError::failed("the broker is not a Weir release with tiered storage")),
+    }
+}

@@ -1,0 +1,61 @@
+//! Repairs of the remote store, which travel in a tagged field of an ElectLeaders request for no partitions. Kafka ignores that field.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::ElectLeadersRequest;
+use node::metadata::remote_repair::{Reply, Request, decode, encode};
+
+use crate::cluster::{Cluster, Effect};
+use crate::error::{ClientError, check_code};
+
+/// The tagged field with a [`Request`], and in the response with a [`Reply`].
+pub const REMOTE_REPAIR_TAG: i32 = 10_070;
+
+/// The pause between two questions about a running repair doubles from the first of these to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+
+impl Cluster {
+    /// Sends a request to the node that it is for, and waits until the repair has ended. `None` if that is Kafka, or an earlier release.
+    pub async fn repair_remote(&self, request: &Request) -> Result<Option<Reply>, ClientError> {
+        let message = ElectLeadersRequest::default()
+            .with_topic_partitions(Some(Vec::new()))
+            .with_unknown_tagged_field(REMOTE_REPAIR_TAG, encode(request).into());
+        let partition = match request {
+            Request::Partition(topic, index, _) | Request::Pointer(topic, index) => Some((topic.clone(), *index)),
+            _ => None,
+        };
+        let subject = || match &partition {
+            Some((topic, index)) => format!("{topic}-{index}"),
+            None => "the remote store".to_owned(),
+        };
+        let no_leader = || ClientError::NoLeader { subject: subject() };
+        // A repair is idempotent.
+        let ask = async || {
+            let broker = match &partition {
+                Some(partition) => {
+                    let leader = self.leaders(&[&partition.0]).await?.remove(partition);
+                    self.broker(leader.ok_or_else(no_leader)?).await?
+                }
+                None => self.controller().await?,
+            };
+            let answer = broker.call(&message).await?;
+            check_code(answer.error_code, subject)?;
+            match answer
+                .unknown_tagged_fields
+                .get(&REMOTE_REPAIR_TAG)
+                .and_then(|it| decode(it))
+            {
+                Some(Reply::NotLeader) => Err(no_leader()),
+                reply => Ok(reply),
+            }
+        };
+        let mut pause = PAUSES.0;
+        loop {
+            match self.retry(Effect::None, &ask).await? {
+                Some(Reply::Running) => tokio::time::sleep(pause).await,
+                reply => return Ok(reply),
+            }
+            pause = PAUSES.1.min(2 * pause);
+        }
+    }
+}

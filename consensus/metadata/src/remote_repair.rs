@@ -1,0 +1,61 @@
+//! The messages of `weir remote repair` and `weir remote verify`. They travel as JSON in a tagged field.
+
+use serde::{Deserialize, Serialize};
+
+pub use crate::rebalance::{decode, encode};
+
+/// A repair runs in the background: the same request is repeated until its reply is no longer [`Reply::Running`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Request {
+    /// To the controller: repairs what all partitions share.
+    Store(Options),
+    /// To the leader: repairs the remote log of this topic and partition.
+    Partition(String, i32, Options),
+    /// To the leader: the committed pointer of this topic and partition.
+    Pointer(String, i32),
+}
+
+/// What the operator has asked for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Random; tells one run of the command from another.
+    pub run: u64,
+    /// `--accept-loss`.
+    pub accepts_loss: bool,
+    /// `--deep`.
+    pub is_deep: bool,
+    /// `--confirm-recovery`.
+    pub confirms_recovery: bool,
+}
+
+/// The reply to a [`Request`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Reply {
+    /// Ask again.
+    Running,
+    /// Ask the node that leads now.
+    NotLeader,
+    /// Why the repair has failed. It can be repeated.
+    Failed(String),
+    /// The repair has ended.
+    Ended(Report),
+    /// The encoded pointer, if there is one.
+    Pointer(Option<Vec<u8>>),
+}
+
+/// What a repair has found and done, in words for the operator.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Report {
+    /// What was wrong.
+    pub problems: Vec<String>,
+    /// What the repair discards.
+    pub losses: Vec<String>,
+    /// Whether the problems were repaired. If there are some and this is false, the repair lacked the operator's consent.
+    pub repaired: bool,
+}

@@ -1,0 +1,279 @@
+//! The leader's part of `weir remote repair`: one round that replaces a manifest whose objects are lost, or of another history.
+//!
+//! Invariant: the remote end never moves back, because replicas have removed local segments up to it. Offsets that the store lacks are
+//! uploaded again from the local log. Only if that lacks them too, and the operator accepts it, does the log start after them.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use remote::{
+    Garbage, Inspector, Kind, LastBatch, Manifest, ObjectId, OpenTransaction, Pointer, Reader, RemoteError, Segment,
+    Writer, gaps,
+};
+use storage::journal::GroupId;
+use storage::leader_epochs::LeaderEpochs;
+
+use super::leader::Task;
+use super::reconcile::mismatch;
+use super::recovery::first_markers;
+use super::upload::Uploadable;
+use super::{LOG_TARGET, TaskError};
+use crate::base::log;
+use crate::metadata::remote_repair::{Options, Report};
+
+/// A report names at most so many objects, and so many gaps.
+const MAX_REPORTED: usize = 20;
+
+/// How the remote log is put together again.
+#[derive(Debug, PartialEq, Eq)]
+struct Plan {
+    /// The offsets that neither tier has.
+    lost: Vec<Range<i64>>,
+    /// The offsets that the store keeps. The log starts at the first, and the rest is uploaded again.
+    kept: Range<i64>,
+}
+
+impl Task<'_> {
+    /// Runs the repair that was requested, if any.
+    pub(super) async fn repair_if_asked(&mut self) {
+        let (subject, epoch) = (Some(self.partition.id), self.leader.epoch);
+        if let Some(options) = self.tiering.start_repair(subject, epoch) {
+            let outcome = self.repair(options).await;
+            if let Some(report) = outcome.as_ref().ok().filter(|it| it.repaired) {
+                log::warn!(partition = %self.partition, problems = ?report.problems, losses = ?report.losses, "repaired the remote log");
+                self.leader.progress.lock().error = None;
+                self.tiering.read_failures.lock().remove(&self.partition.id);
+            }
+            self.tiering.end_repair(subject, epoch, outcome);
+        }
+    }
+
+    async fn repair(&mut self, options: Options) -> Result<Report, TaskError> {
+        let _round = self.tiering.rounds.acquire().await;
+        let reader = self.checked_store().await?;
+        let (group, pointer) = (self.partition.id, self.partition.last_pointer());
+        let (mut inspector, mut report) = (
+            Inspector::new(reader.bucket(), group, options.is_deep),
+            Report::default(),
+        );
+        let (base, foreign) = self.choose_base(reader, &inspector, &mut report).await?;
+        let found = inspector.inspect(base.map(|it| it.manifest)).await?;
+        let faults = found.faults.iter().filter(|_| base.is_some()).map(ToString::to_string);
+        report.problems.extend(abridged(faults.collect()));
+        if base.map(|it| it.manifest) != pointer.map(|it| it.manifest) {
+            report
+                .problems
+                .push("the store has a newer manifest than the partition".to_owned());
+        }
+        if report.problems.is_empty() {
+            return Ok(report);
+        }
+        let offsets = base.map_or(0..0, |it| self.committed_start().max(it.log_start)..it.end());
+        if offsets.end > self.partition.reader().committed() {
+            let reason = format!(
+                "the local log ends before offset {}: use `weir restore --from-remote`",
+                offsets.end
+            );
+            return Err(RemoteError::Misconfigured(reason).into());
+        }
+        let is_own = |id: &ObjectId| !foreign || base.is_some_and(|it| id.round <= it.manifest.round);
+        let mut segments = inspector.salvage(&found, offsets.clone(), is_own).await?;
+        // Parts that were compacted differently could keep a value and lack its tombstone.
+        let prefers_local = self.partition.settings().log.compact && !found.faults.is_empty();
+        let plan = Plan::new(
+            &segments,
+            offsets.clone(),
+            self.partition.first_local_read(),
+            prefers_local,
+        );
+        report.problems.extend(abridged(
+            plan.lost
+                .iter()
+                .map(|it| format!("neither the store nor the leader has {}", named(it)))
+                .collect(),
+        ));
+        if !plan.lost.is_empty() {
+            let discarded = named(&(offsets.start..plan.kept.start));
+            report
+                .losses
+                .push(format!("{discarded}: the log will start at offset {}", plan.kept.start));
+        }
+        if !report.losses.is_empty() && !options.accepts_loss {
+            return Ok(report);
+        }
+
+        // A deposed leader would take its successor's objects for those of another history.
+        let confirmed = self.partition.confirm_lead_in(self.leader.epoch).await;
+        confirmed.map_err(|_| TaskError::Deposed)?;
+        segments.retain(|it| it.extent.end > plan.kept.start && it.extent.end <= plan.kept.end);
+        let kept: BTreeSet<_> = segments.iter().map(|it| it.id).collect();
+        let unnamed = found.unnamed.keys().filter(|id| !is_own(id) && !kept.contains(id));
+        delete_in_order(reader, group, unnamed.copied().collect()).await?;
+        report.repaired = true;
+        let Some(base) = base else { return Ok(report) };
+
+        let writer = self.writer(reader);
+        // Some of what waits for its deletion may be named again. A sweep follows the commit.
+        self.leader.deletes.clear();
+        (self.leader.has_orphans, self.leader.compaction) = (true, None);
+        let mut manifest = match &found.manifest {
+            Some(manifest) => manifest.clone(),
+            None => self.manifest_of(&base, inspector.epochs(&segments).await?)?,
+        };
+        self.fill(&writer, &mut manifest, segments, &plan).await?;
+        self.commit_start(plan.kept.start).await?;
+        let id = manifest.id;
+        self.commit(reader, manifest, Garbage::default()).await?;
+        // An old copy of the data directories repeats epochs, so the manifest that it has adopted may have the greater name.
+        let mut greater = reader.bucket().list_manifests(group).await?;
+        greater
+            .retain(|it| *it != id && it.round >= id.round && (found.unnamed.contains_key(it) || *it == base.manifest));
+        self.leader.is_reconciled &= greater.is_empty();
+        delete_in_order(reader, group, greater).await?;
+        self.leader.is_reconciled = true;
+        Ok(report)
+    }
+
+    /// The newest state that is of this log, and whether the store has later ones that are not.
+    async fn choose_base(
+        &self,
+        reader: &Reader,
+        inspector: &Inspector<'_>,
+        report: &mut Report,
+    ) -> Result<(Option<Pointer>, bool), TaskError> {
+        let (group, own, log) = (
+            self.partition.id,
+            self.partition.last_pointer(),
+            self.partition.reader(),
+        );
+        let mut newer = reader.bucket().list_manifests(group).await?;
+        newer.retain(|id| own.is_none_or(|own| id.round >= own.manifest.round && *id != own.manifest));
+        let (mut base, mut foreign_end) = (own, None);
+        for &id in newer.iter().rev() {
+            let (problem, end) = match inspector.manifest(id).await?.map(|it| it.pointer()) {
+                Err(fault) => (fault.to_string(), None),
+                Ok(pointer) => match mismatch(log, log.committed(), &pointer)? {
+                    Some(reason) => (
+                        format!("the remote log does not match this partition's log: {reason}"),
+                        Some(pointer.end()),
+                    ),
+                    None => {
+                        base = Some(pointer);
+                        break;
+                    }
+                },
+            };
+            if foreign_end.is_none() {
+                report.problems.push(problem);
+            }
+            foreign_end = foreign_end.max(Some(end));
+        }
+        if let Some(end) = foreign_end {
+            let from = base.map_or(log.start_offset(), |it| it.end());
+            let offsets = end
+                .filter(|end| *end > from)
+                .map_or(format!("offsets from {from} on"), |end| named(&(from..end)));
+            report.losses.push(format!(
+                "the store's records at {offsets}, where this cluster's log differs or ends; to keep those instead, use `weir restore \
+                 --from-remote`"
+            ));
+        }
+        Ok((base, foreign_end.is_some()))
+    }
+
+    /// What a lost manifest said about its end.
+    fn manifest_of(&self, base: &Pointer, epochs: LeaderEpochs) -> Result<Manifest, TaskError> {
+        // The first marker of each producer may also end a transaction that began later, which is harmless.
+        let log = self.partition.reader();
+        let open = first_markers(log, base.end(), log.committed())?.into_values();
+        let open = open.map(|it| OpenTransaction {
+            producer_id: it.producer_id,
+            producer_epoch: it.producer_epoch,
+            commits: it.commits,
+        });
+        Ok(Manifest {
+            is_enabled: base.is_enabled,
+            has_uploaded: base.has_uploaded,
+            last_batch: base.last_batch,
+            open_transactions: open.collect(),
+            epochs,
+            ..Manifest::empty(base.manifest, &self.partition.topic, base.end())
+        })
+    }
+
+    /// Makes a manifest that of this round: with the segments that are kept, and new ones up to its end.
+    async fn fill(
+        &self,
+        writer: &Writer,
+        manifest: &mut Manifest,
+        kept: Vec<Segment>,
+        plan: &Plan,
+    ) -> Result<(), TaskError> {
+        let end = manifest.end.max(plan.kept.start);
+        if end > manifest.end {
+            manifest.last_batch = LastBatch::NONE;
+        }
+        let open_transactions = std::mem::take(&mut manifest.open_transactions);
+        manifest.id = writer.new_id(Kind::Manifest, 0);
+        (manifest.log_start, manifest.clean_end, manifest.end) = (plan.kept.start, plan.kept.start, plan.kept.end);
+        (manifest.pages, manifest.tail) = (Vec::new(), kept);
+        if manifest.end < end {
+            let log = self.partition.reader();
+            let lacking = Uploadable {
+                end,
+                committed: log.committed(),
+                is_indivisible: true,
+                segments: log.segments(),
+            };
+            self.upload(writer, manifest, &lacking).await?;
+        }
+        assert_eq!(manifest.end, end, "a repair keeps the remote end");
+        manifest.epochs.truncate_from_start(manifest.log_start);
+        manifest.open_transactions = open_transactions;
+        Ok(manifest.spill(writer).await?)
+    }
+}
+
+impl Plan {
+    /// The local log has the offsets from `local` on. With `prefers_local` it replaces the remote log if it has all of that.
+    fn new(segments: &[Segment], offsets: Range<i64>, local: i64, prefers_local: bool) -> Self {
+        let gaps = gaps(segments, offsets.clone());
+        let lost = gaps.iter().filter(|gap| gap.start < local);
+        let lost: Vec<_> = lost.map(|gap| gap.start..gap.end.min(local)).collect();
+        let start = lost.last().map_or(offsets.start, |it| it.end);
+        let end = match gaps.iter().find(|gap| gap.end > start) {
+            _ if prefers_local && local <= start => start,
+            Some(gap) => gap.start,
+            None => offsets.end,
+        };
+        Plan {
+            lost,
+            kept: start..end.max(start),
+        }
+    }
+}
+
+/// The newest manifest goes last: while it is there, no leader adopts an older one whose segments are gone.
+async fn delete_in_order(reader: &Reader, group: GroupId, mut objects: Vec<ObjectId>) -> Result<(), RemoteError> {
+    let newest = objects.iter().rposition(|id| id.kind == Kind::Manifest);
+    let newest = Vec::from_iter(newest.map(|place| objects.remove(place)));
+    for objects in [objects, newest] {
+        let garbage = Garbage {
+            objects,
+            needs_sweep: false,
+        };
+        garbage.delete(reader.bucket(), group).await?;
+    }
+    Ok(())
+}
+
+fn named(offsets: &Range<i64>) -> String {
+    format!("offsets {} to {}", offsets.start, offsets.end - 1)
+}
+
+fn abridged(mut lines: Vec<String>) -> Vec<String> {
+    let more = lines.len().saturating_sub(MAX_REPORTED);
+    lines.truncate(MAX_REPORTED);
+    lines.extend((more > 0).then(|| format!("and {more} more")));
+    lines
+}

@@ -1,0 +1,107 @@
+//! The controller's part of `weir remote repair`: a lost `owner` object, and metadata that was recovered from one node.
+//!
+//! Recovered metadata may have older topic settings, such as a shorter retention. So the metadata records its own leader epoch, which a
+//! recovery makes jump. From then on no setting deletes remote records, until an operator has confirmed the settings.
+
+use remote::RemoteError;
+use storage::leader_epochs::{FIRST_RECOVERY_EPOCH, RECOVERY_GAP};
+
+use super::ownership::SECTION;
+use super::{LOG_TARGET, TaskError, Tiering, owner_of, owner_records};
+use crate::base::log;
+use crate::metadata::record::Record;
+use crate::metadata::remote_repair::{Options, Report};
+use crate::node::Node;
+
+const EPOCH: &str = "epoch";
+const UNCONFIRMED: &str = "the cluster metadata was recovered and may have older topic settings, so no remote records are expired, \
+    compacted or deleted: check the settings of the tiered topics, then run `weir remote repair --confirm-recovery`";
+
+/// Whether the topics' settings may be older than those by which the store was written.
+pub(super) fn are_settings_in_doubt(node: &Node) -> bool {
+    let is_claimed = matches!(owner_of(&node.image()), Ok(Some((_, true))));
+    let epoch = node.hosted.metadata().known_leader().map(|(_, epoch)| epoch);
+    !is_claimed || recorded_epoch(node).is_some_and(|recorded| epoch.is_none_or(|it| it - recorded >= RECOVERY_GAP))
+}
+
+fn recorded_epoch(node: &Node) -> Option<i32> {
+    node.image().state(SECTION, EPOCH)?.parse().ok()
+}
+
+fn epoch_record(epoch: i32) -> Record {
+    Record::state(SECTION, EPOCH, Some(&epoch.to_string()))
+}
+
+impl Tiering {
+    /// Keeps the recorded epoch within reach of ordinary elections. An error after a recovery that is not confirmed.
+    pub(super) async fn follow_metadata_epoch(&self, node: &Node) -> Result<(), TaskError> {
+        let epoch = node.hosted.metadata().established_epoch().ok_or(TaskError::Deposed)?;
+        match recorded_epoch(node).map(|recorded| epoch - recorded) {
+            Some(RECOVERY_GAP..) => Err(RemoteError::Misconfigured(UNCONFIRMED.to_owned()).into()),
+            Some(elections) if (0..RECOVERY_GAP / 10).contains(&elections) => Ok(()),
+            _ => {
+                let known = owner_of(&node.image())?;
+                self.record(node, &known, vec![epoch_record(epoch)]).await
+            }
+        }
+    }
+
+    pub(super) async fn repair_store(&self, node: &Node, options: Options) -> Result<Report, TaskError> {
+        let epoch = node.hosted.metadata().established_epoch().ok_or(TaskError::Deposed)?;
+        let (known, mut report) = (owner_of(&node.image())?, Report::default());
+        let found = match self.bucket.get_owner().await {
+            Err(RemoteError::Corrupt { .. }) => None,
+            found => found?,
+        };
+        let (mut records, mut lost) = (Vec::new(), None);
+        match (&known, found) {
+            (Some((owner, true)), None) => {
+                report
+                    .problems
+                    .push("the `owner` object is missing or corrupt".to_owned());
+                report.losses.extend(self.why_not_own_store(node).await?);
+                lost = Some(owner);
+            }
+            (Some((owner, true)), found) => owner.check(found.as_ref())?,
+            // The metadata is from before the cluster claimed the store.
+            (_, Some(found)) if found.cluster_id == node.meta.cluster_id && epoch >= FIRST_RECOVERY_EPOCH => {
+                records = owner_records(&found, true);
+            }
+            (Some((owner, false)), Some(found)) => owner.check(Some(&found))?,
+            _ => {}
+        }
+        if !records.is_empty() || recorded_epoch(node).is_some_and(|it| epoch - it >= RECOVERY_GAP) {
+            report.problems.push(match options.confirms_recovery {
+                true => "the cluster metadata was recovered; its topic settings now apply to the store".to_owned(),
+                false => UNCONFIRMED.to_owned(),
+            });
+            records.push(epoch_record(epoch));
+        }
+        let is_refused =
+            (!report.losses.is_empty() && !options.accepts_loss) || (!records.is_empty() && !options.confirms_recovery);
+        if report.problems.is_empty() || is_refused {
+            return Ok(report);
+        }
+        if let Some(owner) = lost {
+            self.bucket.put_owner(owner).await?;
+        }
+        if !records.is_empty() {
+            self.record(node, &known, records).await?;
+        }
+        log::warn!(problems = ?report.problems, "repaired the remote store");
+        self.controller.lock().due_ms = 0;
+        report.repaired = true;
+        Ok(report)
+    }
+
+    /// A store without an owner may also be a wrong one, or a folder that is not mounted.
+    async fn why_not_own_store(&self, node: &Node) -> Result<Option<String>, RemoteError> {
+        let (names, image) = (self.bucket.list_root().await?, node.image());
+        let is_own = names
+            .iter()
+            .any(|name| name.parse().is_ok_and(|id| image.topic_by_id(id).is_some()));
+        let loss = "the store has none of this cluster's topics, so all remote records would count as lost: first check weir.remote.store, \
+            and that a folder is mounted";
+        Ok((!is_own).then(|| loss.to_owned()))
+    }
+}

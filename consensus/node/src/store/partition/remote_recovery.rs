@@ -1,0 +1,195 @@
+//! Unclean recovery of a tiered partition. The survivor's pointer may be old, absent, or ahead of its log, so the store decides.
+//!
+//! Order: the survivor is read, and stays out of service; a task asks the store, and prepares a new log if the survivor's lacks the
+//! remote end; one write of the journal then founds the group with the new pointer. Until that write a start begins again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use consensus::{RemoteState, ReplicaError, sole_voter};
+use parking_lot::Mutex;
+use storage::journal::{CleanedSegment, EpochStart, GroupId, GroupState};
+use storage::log::{LogReader, StopKind};
+use storage::planted::Defect;
+use storage::record_batch::Marker;
+
+use super::finish_install;
+use super::open::OpenPartition;
+use crate::base::log;
+use crate::config::RemoteRules;
+use crate::data_dir::partition_dir::keep_left_out;
+use crate::store::dirs::LogDir;
+use crate::transport::Manifest;
+
+const LOG_TARGET: &str = "broker::node::partition::succession";
+
+/// The recoveries on this node that wait for the store.
+pub(crate) type RemoteRecoveries = Mutex<BTreeMap<GroupId, RemoteRecovery>>;
+
+/// One of them.
+pub(crate) struct RemoteRecovery {
+    pub(crate) survivor: Arc<Survivor>,
+    /// When the next task may start; `None` while one runs, and after one has succeeded.
+    pub(crate) due_ms: Option<u64>,
+    pub(crate) failures: u32,
+    /// Of the last task.
+    pub(crate) outcome: Option<Result<Resolution, String>>,
+}
+
+/// The replica from which a group restarts. Nothing writes its log meanwhile.
+pub(crate) struct Survivor {
+    pub(crate) member: u64,
+    pub(crate) reader: Arc<LogReader>,
+    pub(crate) dir: Arc<LogDir>,
+    pub(crate) state: Option<RemoteState>,
+    /// The lowest term in which the group may restart.
+    pub(crate) term: u64,
+    pub(crate) is_table: bool,
+}
+
+/// How a group restarts.
+pub(crate) struct Resolution {
+    pub(crate) term: u64,
+    pub(crate) state: Option<RemoteState>,
+    pub(crate) log: RestartLog,
+}
+
+/// The log with which it does.
+pub(crate) enum RestartLog {
+    /// The survivor's, followed by these markers.
+    Own(Vec<Marker>),
+    /// A new one, which is durable in the install directory.
+    Prepared(PreparedLog),
+}
+
+/// What the journal must know of a new log.
+pub(crate) struct PreparedLog {
+    pub(crate) start: i64,
+    pub(crate) end: i64,
+    pub(crate) epochs: Vec<EpochStart>,
+    pub(crate) segments: Vec<CleanedSegment>,
+}
+
+impl OpenPartition<'_> {
+    /// As [`OpenPartition::refound`], but a tiered partition fails as unavailable until the store has answered.
+    pub(super) fn refound_with_store(
+        &mut self,
+        term: u64,
+        (recoveries, rules): (&RemoteRecoveries, RemoteRules),
+    ) -> Result<(), ReplicaError> {
+        let mut all = recoveries.lock();
+        let is_own =
+            |it: &&mut RemoteRecovery| it.survivor.member == self.member && Arc::ptr_eq(&it.survivor.dir, &self.dir);
+        if let Some(recovery) = all.get_mut(&self.id).filter(is_own) {
+            let Some(Ok(resolution)) = recovery.outcome.take_if(|it| it.is_ok()) else {
+                return Err(waiting(recovery.outcome.as_ref().and_then(|it| it.as_ref().err())));
+            };
+            all.remove(&self.id);
+            drop(all);
+            return self.restart(resolution);
+        }
+        drop(all);
+        let replica = self.open()?;
+        let state = replica.leadership().remote().get();
+        let is_tiered = (rules.is_enabled || state.is_some()) && !Defect::RemoteRecoveryKeepsPointer.is_planted();
+        // A corrupt survivor comes here again after its repair.
+        let Some(reach) = replica.reach().filter(|_| is_tiered) else {
+            return self.refound_from(replica, term);
+        };
+        let survivor = Survivor {
+            member: self.member,
+            reader: replica.reader().clone(),
+            dir: self.dir.clone(),
+            state,
+            term: term.max(reach.term + 1),
+            is_table: rules.is_table,
+        };
+        // A task of an earlier recovery may still write to the install directory.
+        let mut all = recoveries.lock();
+        if all.get(&self.id).is_none_or(|it| !it.is_running()) {
+            let recovery = RemoteRecovery {
+                survivor: Arc::new(survivor),
+                due_ms: Some(0),
+                failures: 0,
+                outcome: None,
+            };
+            all.insert(self.id, recovery);
+        }
+        Err(waiting(None))
+    }
+
+    fn restart(&mut self, Resolution { term, state, log }: Resolution) -> Result<(), ReplicaError> {
+        // The log was read in this life.
+        self.stop = StopKind::Killed;
+        match log {
+            RestartLog::Own(markers) => {
+                self.append_markers(&markers)?;
+                let mut replica = self.open()?;
+                if let Some(state) = state.filter(|_| replica.damage().is_none()) {
+                    replica.learn_remote_state(state)?;
+                }
+                self.refound_from(replica, term)
+            }
+            RestartLog::Prepared(log) => self.replace_log(term, state, log),
+        }
+    }
+
+    /// Appends in the log's last term, as its leader would have. The next opening syncs them.
+    fn append_markers(&mut self, markers: &[Marker]) -> Result<(), ReplicaError> {
+        if markers.is_empty() {
+            return Ok(());
+        }
+        let mut replica = self.open()?;
+        let epoch = replica.reach().map_or(0, |it| it.last_term as i32);
+        self.journal.sync()?;
+        for marker in markers {
+            let batch = marker.batch(self.now_ms);
+            let appended = replica.with_log(|log| log.append(&batch.header, &batch.bytes, epoch, self.now_ms))?;
+            appended.map_err(|error| ReplicaError::Unavailable(error.to_string()))?;
+        }
+        self.state = self.journal.group(self.id).unwrap_or_default();
+        self.is_filesystem_synced = false;
+        Ok(())
+    }
+
+    fn replace_log(&mut self, term: u64, state: Option<RemoteState>, log: PreparedLog) -> Result<(), ReplicaError> {
+        let (index, alone) = (1, sole_voter(self.member));
+        let manifest = Manifest {
+            needed: (index, term),
+            end: log.end,
+            index,
+            term,
+            members: state.map_or(alone.clone(), |it| it.with_membership(&alone)).into(),
+            members_index: index,
+            epochs: log.epochs,
+            start_offset: log.start,
+            segments: Vec::new(),
+            producers: Bytes::new(),
+            producers_from: log.end,
+        };
+        let known = GroupState {
+            member: Some(self.member),
+            ..self.state.clone()
+        };
+        self.note(finish_install::records(&known, &manifest, log.segments).collect())?;
+        let dir = &self.files.dir;
+        log::warn!(dir = %dir.display(), end = log.end, "unclean recovery: the partition restarts from the end of its remote log");
+        // Otherwise the next opening deletes it, which loses no committed record that the store lacks.
+        if let Err(error) = keep_left_out(&*self.files.disk, dir, dir, self.id.topic_id) {
+            log::warn!(dir = %dir.display(), %error, "cannot keep the replaced log");
+        }
+        Ok(())
+    }
+}
+
+impl RemoteRecovery {
+    pub(crate) fn is_running(&self) -> bool {
+        self.due_ms.is_none() && !matches!(self.outcome, Some(Ok(_)))
+    }
+}
+
+fn waiting(error: Option<&String>) -> ReplicaError {
+    let cause = error.map_or(String::new(), |error| format!(": {error}"));
+    ReplicaError::Unavailable(format!("its recovery waits for the remote store{cause}"))
+}
