@@ -6,6 +6,7 @@ mod metadata;
 mod releases;
 mod snapshots;
 mod syncs;
+mod tiered;
 
 use consensus::Append;
 

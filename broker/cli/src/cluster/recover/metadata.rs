@@ -29,7 +29,8 @@ impl Report for MetadataReport {
         ]);
         page.line(Cell::plain(match self.done {
             true => "this node's metadata is now authoritative: start it and the other surviving nodes, then run `weir cluster \
-                recover`. Never start the lost nodes with their old data",
+                recover`. Never start the lost nodes with their old data. If topics are tiered, check their settings and run `weir \
+                remote repair --confirm-recovery`",
             false => "nothing was changed: choose the surviving node with the highest epoch and, among equals, the most entries. Run \
                 this with --accept-loss on that node only",
         }));

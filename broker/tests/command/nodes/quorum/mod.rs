@@ -12,7 +12,7 @@ pub(crate) use nodes::Nodes;
 const BOTH: &str = "broker,controller";
 
 /// The tests that take long run only in `./test all`.
-fn is_full_size() -> bool {
+pub(crate) fn is_full_size() -> bool {
     std::env::var("WEIR_TEST_SIZE").is_ok_and(|size| size == "full")
 }
 

@@ -1,0 +1,153 @@
+//! Unclean recovery of a tiered partition, and of the metadata.
+
+use consensus::{FOUNDER, member_of};
+use remote::simulated::SimulatedStore;
+use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
+use storage::planted::Defect;
+
+use super::*;
+use crate::RecoverMetadata;
+use crate::fixture::catches;
+use crate::metadata::decide::renew;
+use crate::metadata::record::Renewal;
+use crate::metadata::remote_repair::{Options, Request};
+
+/// A survivor that has only these entries, with the store of the whole history.
+fn survivor(configs: &[(&str, &str)], entries: &[Entry]) -> Rig {
+    let store = Rig::with(configs, &HISTORY).store.clone();
+    Rig::with(configs, entries).restart_with(store)
+}
+
+/// Does nothing if it was decided before.
+fn recover(rig: &Rig) {
+    let renewal = Renewal::Group {
+        node: NODE_ID,
+        term: FIRST_RECOVERY_EPOCH as u64,
+    };
+    rig.decide(|image| Vec::from_iter(renew(image, GROUP, member_of(NODE_ID, FOUNDER), renewal)));
+    rig.run_for(4_000);
+}
+
+fn is_recovered(configs: &[(&str, &str)], entries: &[Entry]) -> bool {
+    let rig = survivor(configs, entries);
+    recover(&rig);
+    assert_eq!(rig.read().1, [2], "the first offset of the aborted transaction");
+    rig.assert_continues(&HISTORY);
+    configs != TABLE || rig.partition().start_offset() == 0
+}
+
+#[test]
+fn every_survivor_continues_after_the_remote_log_with_its_transactions_ended() {
+    let deposed = [0, 1, 20, 21, 22, 23, 24, 25].map(Entry::Record);
+    for configs in [STREAM, TABLE] {
+        assert!((0..=HISTORY.len()).all(|len| is_recovered(configs, &HISTORY[..len])));
+    }
+    // A leader that was cut off has records which were never committed, so never uploaded.
+    let (rig, store) = (
+        Rig::with(&[("remote.log.copy.disable", "true")], &deposed),
+        Rig::with(STREAM, &HISTORY).store.clone(),
+    );
+    let rig = rig.restart_with(store);
+    recover(&rig);
+    assert_eq!(rig.read().0, HISTORY);
+    let names = rig.disk.look_at_names(Path::new("/data")).unwrap();
+    assert!(names.iter().any(|it| it.ends_with("-stray")), "{names:?}");
+}
+
+#[test]
+fn planted_defects_of_recovery_are_caught() {
+    catches(Defect::RemoteRecoveryKeepsPointer, || {
+        is_recovered(STREAM, &HISTORY[..2])
+    });
+    for len in [2, 5] {
+        catches(Defect::RemoteRecoveryLeavesTransactions, || {
+            is_recovered(STREAM, &HISTORY[..len])
+        });
+    }
+}
+
+#[test]
+fn a_power_cut_at_any_step_of_a_recovery_loses_nothing() {
+    for (configs, len) in [(STREAM, 2), (STREAM, 5), (TABLE, 2)] {
+        let whole = Rig::with(configs, &HISTORY).store.clone();
+        let begin = || Rig::with(configs, &HISTORY[..len]).restart_with(copy_of(&whole));
+        let rig = begin();
+        let before = rig.disk.operations();
+        recover(&rig);
+        for operation in before + 1..=rig.disk.operations() {
+            let rig = begin();
+            rig.disk.halt_at(operation);
+            recover(&rig);
+            let store = rig.store.clone();
+            let rig = rig.restart_with(store);
+            recover(&rig);
+            assert_eq!(
+                rig.read(),
+                (HISTORY.to_vec(), vec![2]),
+                "{configs:?}, {len}, at {operation}"
+            );
+            assert_eq!(rig.inspect().faults, []);
+        }
+    }
+}
+
+fn copy_of(store: &SimulatedStore) -> SimulatedStore {
+    let copy = SimulatedStore::new(SimulatedRuntime::new(0)).direct();
+    store
+        .names("")
+        .iter()
+        .for_each(|name| copy.set_object(name, store.object(name)));
+    copy
+}
+
+#[test]
+fn a_survivor_takes_no_write_until_the_store_has_answered() {
+    let rig = survivor(STREAM, &HISTORY[..2]);
+    let owner = rig.store.object("owner");
+    rig.store.set_object("owner", None);
+    recover(&rig);
+    let reason = rig.partition().trouble().unwrap().reason;
+    assert!(
+        reason.starts_with("its recovery waits for the remote store: the remote store has no `owner`"),
+        "{reason}"
+    );
+    assert!(!rig.partition().is_writable());
+    rig.store.set_object("owner", owner);
+    rig.run_for(20_000);
+    rig.assert_continues(&HISTORY);
+}
+
+#[test]
+fn recovered_metadata_expires_nothing_until_its_settings_are_confirmed() {
+    let rig = Rig::with(STREAM, &HISTORY);
+    let (disk, store, meta) = (rig.disk.clone(), rig.store.clone(), rig.node.meta().clone());
+    drop(rig);
+    disk.kill(false);
+    RecoverMetadata {
+        disk: Arc::new(disk.clone()),
+        data_dir: "/data".into(),
+        meta,
+    }
+    .run(true)
+    .unwrap();
+    let rig = Rig::start(disk, store, 2);
+    rig.decide(|_| vec![Record::config(ResourceType::Topic, "t", "retention.ms", Some("1"))]);
+    rig.run_for(10_000);
+    assert_eq!(rig.read().0, HISTORY);
+    assert!(
+        rig.node
+            .store_status()
+            .unwrap()
+            .error
+            .unwrap()
+            .contains("--confirm-recovery")
+    );
+
+    let mut options = Options::default();
+    assert!(!rig.request(&Request::Store(options)).repaired);
+    options.confirms_recovery = true;
+    assert!(rig.request(&Request::Store(options)).repaired);
+    rig.run_for(5_000);
+    assert_eq!(rig.node.store_status().unwrap().error, None);
+    assert_eq!(rig.partition().log_start_offset(), 7);
+}

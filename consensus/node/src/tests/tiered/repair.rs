@@ -1,0 +1,168 @@
+//! The leader's repair of a remote log.
+
+use remote::Manifest;
+
+use super::*;
+use crate::metadata::remote_repair::{Options, Reply, Report, Request};
+
+impl Rig {
+    pub(super) fn request(&self, request: &Request) -> Report {
+        for _ in 0..100 {
+            match self.node.repair_remote(request) {
+                Reply::Running | Reply::NotLeader => self.run_for(STEP_MS),
+                Reply::Ended(report) => return report,
+                other => panic!("{other:?}"),
+            }
+        }
+        panic!("the repair does not end");
+    }
+
+    fn repair(&self, accepts_loss: bool) -> Report {
+        let mut options = Options::default();
+        (options.accepts_loss, options.is_deep) = (accepts_loss, true);
+        self.request(&Request::Partition("t".to_owned(), 0, options))
+    }
+
+    /// Removes the objects whose names have this part.
+    fn lose(&self, part: &str) {
+        let mut names = self.store.names("");
+        names.retain(|it| it.contains(part));
+        assert!(!names.is_empty());
+        names.iter().for_each(|name| self.store.set_object(name, None));
+    }
+
+    /// Without a cache.
+    fn restart(self) -> Self {
+        let store = self.store.clone();
+        let rig = self.restart_with(store);
+        rig.run_for(500);
+        rig
+    }
+}
+
+fn segment_at(offset: i64) -> String {
+    format!("-{offset:020}-")
+}
+
+#[test]
+fn lost_manifests_and_pages_are_rebuilt_as_they_were() {
+    for parts in [&["/manifest/"][..], &[".page"], &["/manifest/", ".page"]] {
+        let rig = Rig::with(STREAM, &HISTORY[..1]).restart();
+        HISTORY[1..].iter().for_each(|entry| rig.append(*entry));
+        assert_eq!(rig.repair(false), Report::default());
+        let before = rig.inspect();
+        parts.iter().for_each(|part| rig.lose(part));
+        assert!(!rig.inspect().faults.is_empty());
+        let rig = rig.restart();
+        let report = rig.repair(false);
+        assert!(report.repaired && report.losses.is_empty(), "{report:?}");
+        let after = rig.inspect();
+        assert_eq!(after.segments, before.segments);
+        let end = |it: Manifest| (it.log_start, it.end, it.last_batch, it.epochs, it.open_transactions);
+        assert_eq!(after.manifest.map(end), before.manifest.map(end));
+        rig.assert_continues(&HISTORY);
+    }
+}
+
+#[test]
+fn a_segment_that_the_leader_still_has_is_uploaded_again() {
+    for configs in [&[][..], TABLE] {
+        let rig = Rig::with(configs, &HISTORY);
+        let name = rig.inspect().segments[2].id.name(GROUP);
+        let mut bytes = rig.store.object(&name).unwrap().to_vec();
+        bytes[100] ^= 1;
+        rig.store.set_object(&name, Some(bytes.into()));
+        let report = rig.repair(false);
+        assert_eq!(
+            report.problems,
+            [format!(
+                "{name} in the remote store is corrupt: block 0 fails its checksum"
+            )]
+        );
+        assert!(report.repaired && report.losses.is_empty());
+        assert_eq!(rig.inspect().manifest.unwrap().open_transactions.len(), 2);
+        rig.assert_continues(&HISTORY);
+    }
+}
+
+#[test]
+fn a_gap_is_named_and_skipped_only_with_consent() {
+    let rig = Rig::with(STREAM, &HISTORY);
+    rig.lose(&segment_at(1));
+    let (names, report) = (rig.store.names(""), rig.repair(false));
+    assert_eq!(
+        report.problems.last().unwrap(),
+        "neither the store nor the leader has offsets 1 to 1"
+    );
+    assert_eq!(report.losses, ["offsets 0 to 1: the log will start at offset 2"]);
+    assert_eq!((report.repaired, rig.store.names("")), (false, names));
+    assert!(rig.repair(true).repaired);
+    rig.restart().assert_continues(&HISTORY[2..]);
+}
+
+#[test]
+fn an_old_copy_keeps_its_own_log_only_with_consent() {
+    // The other history has had more elections than the copy.
+    let other = Rig::with(STREAM, &HISTORY[..2]).restart().restart().restart();
+    HISTORY[2..].iter().for_each(|entry| other.append(*entry));
+    let rig = Rig::with(STREAM, &HISTORY[..2]).restart_with(other.store.clone());
+    rig.run_for(500);
+    rig.append(Entry::Record(20));
+    let error = rig.node.remote_status(&rig.partition()).unwrap().upload_error.unwrap();
+    assert!(error.contains("does not match"), "{error}");
+    let (names, report) = (rig.store.names(""), rig.repair(false));
+    assert!(
+        report.losses[0].starts_with("the store's records at offsets 1 to 4,"),
+        "{report:?}"
+    );
+    assert_eq!((report.repaired, rig.store.names("")), (false, names));
+    assert!(rig.repair(true).repaired);
+    rig.restart().assert_continues(&[0, 1, 20].map(Entry::Record));
+}
+
+#[test]
+fn an_old_copy_that_has_every_record_loses_none() {
+    let other = Rig::with(STREAM, &HISTORY).restart().restart().restart();
+    other.lose("/manifest/");
+    assert!(other.repair(false).repaired);
+    let rig = Rig::with(STREAM, &HISTORY).restart_with(other.store.clone());
+    let report = rig.repair(false);
+    assert!(report.repaired && report.losses.is_empty(), "{report:?}");
+    rig.restart().assert_continues(&HISTORY);
+}
+
+#[test]
+fn an_owner_is_written_to_an_empty_store_only_with_consent() {
+    let (rig, mut options) = (Rig::with(STREAM, &HISTORY), Options::default());
+    let owner = rig.store.object("owner");
+    rig.lose("");
+    assert!(!rig.request(&Request::Store(options)).repaired);
+    assert!(rig.store.names("").is_empty());
+    options.accepts_loss = true;
+    assert!(rig.request(&Request::Store(options)).repaired);
+    assert_eq!(rig.store.object("owner"), owner);
+    assert_eq!(
+        rig.repair(true).losses,
+        ["offsets 0 to 4: the log will start at offset 5"]
+    );
+    rig.assert_continues(&HISTORY[5..]);
+}
+
+#[test]
+fn verify_ignores_what_a_newer_manifest_has_dropped() {
+    let rig = Rig::with(STREAM, &HISTORY);
+    let old = rig.inspect().manifest.unwrap().id;
+    rig.lose(&segment_at(1));
+    let bucket = Bucket::new(Arc::new(rig.store.direct()));
+    let verify = |ids: [remote::ObjectId; 2]| {
+        let ids = std::cell::RefCell::new(ids.into_iter());
+        let current = async || Ok::<_, remote::RemoteError>(ids.borrow_mut().next());
+        ready(Inspector::new(&bucket, GROUP, false).verify(current))
+            .unwrap()
+            .faults
+            .len()
+    };
+    assert_eq!(verify([old, old]), 1);
+    rig.repair(true);
+    assert_eq!(verify([old, rig.inspect().manifest.unwrap().id]), 0);
+}
