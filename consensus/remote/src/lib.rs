@@ -33,6 +33,7 @@ mod reader;
 mod rebuild;
 mod retention;
 mod segment;
+pub mod simulated;
 mod store;
 mod throttle;
 mod verify;
