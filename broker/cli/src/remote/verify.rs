@@ -98,10 +98,19 @@ impl Report for Verification {
                 .column(">problems", |it| Cell::problems(it.problems.len() as u64))
                 .draw(page);
         }
-        let named = |it: &Checked| Vec::from_iter(it.problems.iter().map(|problem| format!("{}: {problem}", it.name())));
-        let problems = self.problems.iter().cloned().chain(self.partitions.iter().flat_map(named));
+        let named =
+            |it: &Checked| Vec::from_iter(it.problems.iter().map(|problem| format!("{}: {problem}", it.name())));
+        let problems = self
+            .problems
+            .iter()
+            .cloned()
+            .chain(self.partitions.iter().flat_map(named));
         page.section("Problems", &problems.collect::<Vec<_>>(), Cell::bad);
-        page.section("Not checked: no topic of the cluster has these ids", &self.unknown_topic_ids, Cell::plain);
+        page.section(
+            "Not checked: no topic of the cluster has these ids",
+            &self.unknown_topic_ids,
+            Cell::plain,
+        );
         page.line(match self.consistent {
             true => Cell::good(format!("no problems in {}", counted(self.partitions.len() as u64, "partition"))),
             false => Cell::bad("restore these objects from a copy, or run `weir remote repair TOPIC` (with --deep if this check had it)"),
@@ -126,7 +135,11 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), ToolError> {
         Err(problem) => found.problems.push(problem),
     }
     found.consistent = found.problems.is_empty() && found.partitions.iter().all(|it| it.problems.is_empty());
-    let output = if args.json { OutputArgs::of(Format::Json) } else { args.output };
+    let output = if args.json {
+        OutputArgs::of(Format::Json)
+    } else {
+        args.output
+    };
     output.show(&found)?;
     ToolError::reported_if(!found.consistent)
 }
@@ -138,12 +151,15 @@ async fn open(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Result<Buc
         let info = cluster.describe().await?;
         if let (None, Some(broker)) = (&location, info.nodes.first()) {
             let mut settings = cluster.configs(&Resource::broker(broker.id), false).await?.into_iter();
-            location = settings.find(|it| it.name == "weir.remote.store").and_then(|it| it.value);
+            location = settings
+                .find(|it| it.name == "weir.remote.store")
+                .and_then(|it| it.value);
         }
         cluster_id = info.id;
     }
     let location = location.filter(|it| !it.is_empty());
-    let location = location.ok_or_else(|| ToolError::failed("the cluster does not show a weir.remote.store: name one with --store"))?;
+    let location = location
+        .ok_or_else(|| ToolError::failed("the cluster does not show a weir.remote.store: name one with --store"))?;
     let options = Options {
         retry_for: args.cluster.timeout(),
         ..Options::default()
@@ -152,22 +168,33 @@ async fn open(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Result<Buc
     let bucket = Bucket::new(Arc::new(RemoteStore::new(opened, tokio::runtime::Handle::current)));
     let owner = match bucket.get_owner().await {
         Ok(Some(owner)) => owner,
-        Ok(None) => return Ok(Err(format!("{location} has no `{OWNER}` object: no cluster has used it, or that object is lost"))),
+        Ok(None) => {
+            return Ok(Err(format!(
+                "{location} has no `{OWNER}` object: no cluster has used it, or that object is lost"
+            )));
+        }
         Err(fault @ RemoteError::Corrupt { .. }) => return Ok(Err(fault.to_string())),
         Err(error) => return Err(error.into()),
     };
     if cluster_id.is_some_and(|id| id != owner.cluster_id) {
-        return Ok(Err(format!("{location} belongs to another cluster, {}", owner.cluster_id)));
+        return Ok(Err(format!(
+            "{location} belongs to another cluster, {}",
+            owner.cluster_id
+        )));
     }
     let source = args.key_file.clone().map(KeySource::File);
     let source = source.or_else(|| args.key_command.clone().map(KeySource::Command));
     if source.is_none() && owner.sealed_key.is_some() {
-        return Err(ToolError::usage("the store is encrypted: give its key with --key-file or --key-command"));
+        return Err(ToolError::usage(
+            "the store is encrypted: give its key with --key-file or --key-command",
+        ));
     }
     let keys = source.as_ref().map(weir_config::encryption::read_keys).transpose();
     let keys = keys.map_err(ToolError::failed)?;
     let keys = keys.map(|mut keys| MasterKeys::new(keys.remove(0), keys, Entropy::of_the_system()));
-    Ok(Ok(bucket.with_cipher(owner.cipher(keys.as_ref().map(|it| it as &dyn Keys))?)))
+    Ok(Ok(
+        bucket.with_cipher(owner.cipher(keys.as_ref().map(|it| it as &dyn Keys))?)
+    ))
 }
 
 async fn check_all(
@@ -191,7 +218,11 @@ async fn check_all(
                 groups.extend(partitions.map(|it| (GroupId::new(topic.id, it.index), Some(topic.name.clone()))));
             }
         }
-        found.unknown_topic_ids = ids.into_iter().filter(|_| args.topic.is_none()).map(topic_prefix).collect();
+        found.unknown_topic_ids = ids
+            .into_iter()
+            .filter(|_| args.topic.is_none())
+            .map(topic_prefix)
+            .collect();
     } else {
         for id in ids {
             let listed = bucket.list(&topic_prefix(id)).await?;
@@ -202,14 +233,16 @@ async fn check_all(
     let checks = stream::iter(groups).map(|(group, topic)| check(args, (bucket, cluster), group, topic));
     let checked: Vec<_> = checks.buffer_unordered(AT_ONCE).try_collect().await?;
     found.partitions = checked.into_iter().flatten().collect();
-    found.partitions.sort_by_key(|it| (it.topic.clone(), it.partition, it.prefix.clone()));
+    found
+        .partitions
+        .sort_by_key(|it| (it.topic.clone(), it.partition, it.prefix.clone()));
     match &args.topic {
         Some(topic) if found.partitions.is_empty() => Err(ToolError::Failed(format!("the store has no topic {topic}"))),
         _ => Ok(()),
     }
 }
 
-/// `None` if the partition turns out to be of another topic than the one that is asked for.
+/// `None` if the partition turns out to be of another topic than the one that is asked for, or of a deleted one.
 async fn check(
     args: &VerifyArgs,
     (bucket, cluster): (&Bucket, Option<&Cluster>),
@@ -230,9 +263,18 @@ async fn check(
     if let Some((cluster, topic)) = cluster.zip(topic.as_ref()) {
         let committed = async || committed_manifest(cluster, topic, group.partition).await;
         match inspector.verify(committed).await {
-            Ok(found) => problems.extend(found.faults.iter().filter(|it| !newest.faults.contains(it)).map(ToString::to_string)),
+            Ok(found) => problems.extend(
+                found
+                    .faults
+                    .iter()
+                    .filter(|it| !newest.faults.contains(it))
+                    .map(ToString::to_string),
+            ),
             Err(error) => problems.push(format!("cannot check the committed manifest: {}", error.reason())),
         }
+    }
+    if !problems.is_empty() && cluster.is_none() && is_deleted(bucket, group.topic_id).await? {
+        return Ok(None);
     }
     let manifest = newest.manifest.as_ref();
     let topic = topic.or_else(|| manifest.map(|it| it.topic.clone()));
@@ -251,10 +293,21 @@ async fn check(
     }))
 }
 
+/// The controller marks a topic's directory before it empties it.
+async fn is_deleted(bucket: &Bucket, topic_id: Uuid) -> Result<bool, RemoteError> {
+    let listed = bucket.list(&topic_prefix(topic_id)).await?;
+    Ok(listed.is_empty() || listed.iter().any(|it| it.name.ends_with("/deleted")))
+}
+
 async fn committed_manifest(cluster: &Cluster, topic: &str, index: i32) -> Result<Option<ObjectId>, ToolError> {
-    match cluster.repair_remote(&Request::Pointer(topic.to_owned(), index)).await? {
+    match cluster
+        .repair_remote(&Request::Pointer(topic.to_owned(), index))
+        .await?
+    {
         Some(Reply::Pointer(pointer)) => Ok(pointer.and_then(|it| Pointer::decode(&it)).map(|it| it.manifest)),
         Some(Reply::Failed(reason)) => Err(ToolError::Failed(reason)),
-        _ => Err(ToolError::failed("the broker is not a Weir release with tiered storage")),
+        _ => Err(ToolError::failed(
+            "the broker is not a Weir release with tiered storage",
+        )),
     }
 }

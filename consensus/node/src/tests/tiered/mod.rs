@@ -100,7 +100,8 @@ impl Rig {
         let configs = [("remote.storage.enable", "true"), ("segment.bytes", "400")]
             .iter()
             .chain(configs);
-        let configs = configs.map(|(name, value)| Record::config(ResourceType::Topic, "t", name, Some(value)));
+        let configs =
+            configs.map(|(name, value)| Record::config(ResourceType::Topic, "t", name, Some(&(*value).to_owned())));
         let partition = Record::Partition(image::Partition::created(&[NODE_ID], &[NODE_ID]).record(GROUP.topic_id, 0));
         rig.decide(|_| [topic].into_iter().chain(configs).chain([partition]).collect());
         rig.run_for(2_000);

@@ -50,8 +50,8 @@ fn every_survivor_continues_after_the_remote_log_with_its_transactions_ended() {
     let rig = rig.restart_with(store);
     recover(&rig);
     assert_eq!(rig.read().0, HISTORY);
-    let names = rig.disk.look_at_names(Path::new("/data")).unwrap();
-    assert!(names.iter().any(|it| it.ends_with("-stray")), "{names:?}");
+    let names = rig.disk.list(Path::new("/data")).unwrap();
+    assert!(names.iter().any(|it| it.name.ends_with("-stray")), "{names:?}");
 }
 
 #[test]
@@ -68,13 +68,15 @@ fn planted_defects_of_recovery_are_caught() {
 
 #[test]
 fn a_power_cut_at_any_step_of_a_recovery_loses_nothing() {
+    let is_full_size = std::env::var("WEIR_TEST_SIZE").is_ok_and(|size| size == "full");
+    let stride = if is_full_size { 1 } else { 7 };
     for (configs, len) in [(STREAM, 2), (STREAM, 5), (TABLE, 2)] {
         let whole = Rig::with(configs, &HISTORY).store.clone();
         let begin = || Rig::with(configs, &HISTORY[..len]).restart_with(copy_of(&whole));
         let rig = begin();
         let before = rig.disk.operations();
         recover(&rig);
-        for operation in before + 1..=rig.disk.operations() {
+        for operation in (before + 1..=rig.disk.operations()).step_by(stride) {
             let rig = begin();
             rig.disk.halt_at(operation);
             recover(&rig);
@@ -131,7 +133,14 @@ fn recovered_metadata_expires_nothing_until_its_settings_are_confirmed() {
     .run(true)
     .unwrap();
     let rig = Rig::start(disk, store, 2);
-    rig.decide(|_| vec![Record::config(ResourceType::Topic, "t", "retention.ms", Some("1"))]);
+    rig.decide(|_| {
+        vec![Record::config(
+            ResourceType::Topic,
+            "t",
+            "retention.ms",
+            Some(&"1".to_owned()),
+        )]
+    });
     rig.run_for(10_000);
     assert_eq!(rig.read().0, HISTORY);
     assert!(

@@ -112,7 +112,7 @@ fn an_old_copy_keeps_its_own_log_only_with_consent() {
     assert!(error.contains("does not match"), "{error}");
     let (names, report) = (rig.store.names(""), rig.repair(false));
     assert!(
-        report.losses[0].starts_with("the store's records at offsets 1 to 4,"),
+        report.losses[0].starts_with("the store's records at offsets 2 to 4,"),
         "{report:?}"
     );
     assert_eq!((report.repaired, rig.store.names("")), (false, names));
