@@ -45,6 +45,7 @@ mod profile;
 mod progress;
 mod quota;
 mod record_json;
+mod remote;
 mod seed_nodes;
 mod serve;
 mod shell;
@@ -75,6 +76,7 @@ pub use self::adopt::AdoptArgs;
 pub use self::backup::{BackupArgs, RestoreArgs};
 pub use self::iceberg::IcebergArgs;
 pub use self::link::LinkArgs;
+pub use self::remote::RemoteArgs;
 pub use acl::AclArgs;
 #[cfg(target_os = "linux")]
 pub use bench::BenchArgs;
@@ -166,6 +168,8 @@ pub enum Command {
     Adopt(AdoptArgs),
     /// Mirror topics from another Kafka or Weir cluster with identical offsets, and cut over to them
     Link(LinkArgs),
+    /// Inspect and maintain tiered storage
+    Remote(RemoteArgs),
     /// Check the cluster and this host for problems, most severe first
     ///
     /// Run it on a broker's host, as the broker's user, to also check disk, limits, memory and clock. The exit status is 1 if there is
@@ -245,6 +249,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Restore(args) => backup::restore(args),
         Command::Adopt(args) => adopt::run(args),
         Command::Link(args) => block_on(link::run(args)),
+        Command::Remote(args) => remote::run(args),
         Command::Doctor(args) => block_on(doctor::run(args)),
         Command::Debug(args) => debug::run(args),
         #[cfg(target_os = "linux")]

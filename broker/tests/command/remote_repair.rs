@@ -139,10 +139,7 @@ fn a_repair_loses_only_the_local_segments_that_are_not_uploaded() {
     create_tiered(&weir, "events", &[]);
     weir.ok(&["config", "set", "--topic", "events", "local.retention.bytes=-2"], "");
     produce_lines(&weir, "events", 0..200);
-    eventually("the closed segments are uploaded", || {
-        let report = weir.json(&["remote", "status", "events"]).to_string();
-        report.contains("\"remote_end\":150")
-    });
+    eventually("the closed segments are uploaded", || remote_end(store.path()) == 150);
     weir.ok(
         &["config", "set", "--topic", "events", "remote.log.copy.disable=true"],
         "",
