@@ -56,15 +56,21 @@ impl Report for Repairs {
     fn draw(&self, page: &mut Page) {
         for it in [&self.store].into_iter().chain(&self.partitions) {
             let name = &it.name;
-            it.problems.iter().for_each(|problem| page.line(Cell::plain(format!("{name}: {problem}"))));
+            it.problems
+                .iter()
+                .for_each(|problem| page.line(Cell::plain(format!("{name}: {problem}"))));
             let verb = if it.repaired { "discarded" } else { "would discard" };
-            it.losses.iter().for_each(|loss| page.line(Cell::bad(format!("{name}: {verb}: {loss}"))));
+            it.losses
+                .iter()
+                .for_each(|loss| page.line(Cell::bad(format!("{name}: {verb}: {loss}"))));
             page.line(match &it.error {
                 Some(error) => Cell::bad(format!("{name}: {error}")),
                 None if it.repaired => Cell::good(format!("{name}: repaired")),
                 None if it.problems.is_empty() => Cell::good(format!("{name}: nothing to repair")),
                 None if it.losses.is_empty() => Cell::bad(format!("{name}: nothing was changed")),
-                None => Cell::bad(format!("{name}: nothing was changed; to repair it with this loss, add --accept-loss")),
+                None => Cell::bad(format!(
+                    "{name}: nothing was changed; to repair it with this loss, add --accept-loss"
+                )),
             });
         }
     }
@@ -91,9 +97,14 @@ pub(super) async fn run(args: &RepairArgs) -> Result<(), ToolError> {
 }
 
 async fn repair(cluster: &Cluster, name: String, request: Request) -> Repair {
-    let mut repair = Repair { name, ..Repair::default() };
+    let mut repair = Repair {
+        name,
+        ..Repair::default()
+    };
     match cluster.repair_remote(&request).await {
-        Ok(Some(Reply::Ended(it))) => (repair.problems, repair.losses, repair.repaired) = (it.problems, it.losses, it.repaired),
+        Ok(Some(Reply::Ended(it))) => {
+            (repair.problems, repair.losses, repair.repaired) = (it.problems, it.losses, it.repaired)
+        }
         Ok(Some(Reply::Failed(reason))) => repair.error = Some(reason),
         Ok(_) => repair.error = Some("the broker is not a Weir release with tiered storage".to_owned()),
         Err(problem) => repair.error = Some(explain(&problem)),
