@@ -57,6 +57,8 @@ fn unwanted(
         Some("it is specific to Kafka's host; set it in the configuration file")
     } else if name.contains("replication.throttled") {
         Some("it belongs to a finished reassignment")
+    } else if name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {
+        Some("each of Kafka's plugins stores the objects in its own format")
     } else if name == "min.insync.replicas" && value.trim() != "1" && nodes.is_none() {
         Some("there is only one replica; set it again after adding more")
     } else {

@@ -96,7 +96,7 @@ fn of_refusal(subject: &str, code: ErrorCode, message: Option<&str>) -> Option<S
             "this broker cannot reach a controller, so nothing was changed; run `weir cluster health`, or try another broker"
         }
         ErrorCode::KAFKA_STORAGE_ERROR => {
-            "the broker cannot read or write the partition's log; see `weir cluster health` and the broker's log"
+            "the broker cannot read or write the partition's log, or its remote store; see `weir cluster health` and the broker's log"
         }
         _ => return None,
     };

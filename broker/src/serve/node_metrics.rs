@@ -110,7 +110,7 @@ impl Collector for NodeCollector {
             p.reader().size() as f64
         });
         family("weir_log_start_offset", "Log start offset of a partition.", &|p| {
-            p.reader().start_offset() as f64
+            p.log_start_offset() as f64
         });
         let help = "Log end offset of a partition: the offset of its next record.";
         family("weir_log_end_offset", help, &|p| p.reader().end_offset() as f64);

@@ -195,7 +195,10 @@ impl Task {
 
     fn apply_next(&mut self, limit: storage::log::LogPosition) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let partition = &self.replica.partition;
-        let from = self.applied.max(partition.reader().start_offset());
+        let from = self.applied.max(partition.log_start_offset());
+        if from < partition.start_offset() {
+            return Err(format!("offset {from} is only in the remote store: recreate the view").into());
+        }
         let Some(fetched) = partition.fetch(from, limit, READ_BYTES)? else {
             partition.reader().check_damage(limit.offset - 1)?;
             self.applied = limit.offset;

@@ -2,9 +2,11 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::task::{Poll, Wake, Waker};
 
 use bytes::Bytes;
-use node::{Isolation, Partition, Visible};
+use node::tiering::TieredRead;
+use node::{Isolation, Node, Partition, Visible};
 use storage::compression::{Codec, decompress};
 use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords, verify_crc};
 use storage::txn_index::AbortedSet;
@@ -26,6 +28,15 @@ const PULL_BYTES: usize = 4 << 20;
 /// Bytes of a cache entry beyond its changes.
 const ENTRY_BYTES: usize = 256;
 
+/// Ends the wait of a pull when a download from the remote store ends.
+struct Downloaded(Arc<Notify>);
+
+impl Wake for Downloaded {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
+
 impl Views {
     pub(super) async fn pull(
         &self,
@@ -34,9 +45,7 @@ impl Views {
         positions: &[(i32, Position)],
         may_wait: bool,
     ) -> Vec<Result<Share, String>> {
-        if may_wait {
-            self.await_records(view, positions).await;
-        }
+        self.await_records(view, positions, may_wait).await;
         let mut sources = Vec::with_capacity(positions.len());
         for (index, from) in positions {
             sources.push(self.source_at(view, *index, *from).await);
@@ -67,18 +76,32 @@ impl Views {
         led.ok_or_else(|| format!("broker {} is not its leader", self.node.meta().node_id))
     }
 
-    async fn await_records(&self, view: &View, positions: &[(i32, Position)]) {
-        let woken = Arc::new(Notify::new());
+    /// Waits until some partition can be read: for a download in any case, and for new records if it may.
+    async fn await_records(&self, view: &View, positions: &[(i32, Position)], may_wait: bool) {
+        let (woken, mut waits) = (Arc::new(Notify::new()), may_wait);
+        let waker = Waker::from(Arc::new(Downloaded(woken.clone())));
         for (index, from) in positions {
             let Ok(partition) = self.led_source(view, *index) else {
                 return;
             };
-            partition.watch(woken.clone());
-            if Visible::of(partition.reader()).stable.offset != from.next {
+            if may_wait {
+                partition.watch(woken.clone());
+            }
+            let stable = Visible::of(partition.reader()).stable;
+            let next = from.next.max(partition.log_start_offset());
+            let probe = || {
+                self.node
+                    .fetch_tiered(&partition, next, (stable, Isolation::Committed), 0, &waker)
+            };
+            if next < partition.first_local_read() && matches!(probe(), Ok(TieredRead::Pending)) {
+                waits = true;
+            } else if stable.offset != from.next {
                 return;
             }
         }
-        let _ = timeout(MAX_WAIT, woken.notified()).await;
+        if waits {
+            let _ = timeout(MAX_WAIT, woken.notified()).await;
+        }
     }
 
     async fn source_at(
@@ -88,15 +111,15 @@ impl Views {
         from: Position,
     ) -> Result<(Arc<Partition>, Visible, SourceBounds), String> {
         let partition = self.led_source(view, index)?;
-        if let Some((Loss::Diverged, _)) = bounds(&partition, from).1.loss(from) {
+        if let Some((Loss::Diverged, _)) = bounds(&self.node, &partition, from).1.loss(from) {
             // A deposed leader also lacks records that the view has read. That must not stop the view.
             confirm(&partition).await?;
         }
-        let (visible, bounds) = bounds(&partition, from);
+        let (visible, bounds) = bounds(&self.node, &partition, from);
         Ok((partition, visible, bounds))
     }
 
-    /// Adds the next piece of the log to a share. Returns the bytes read.
+    /// Adds the next piece of the log to a share. Returns the bytes read: none while they are being downloaded.
     fn read(
         &self,
         view: &View,
@@ -105,15 +128,26 @@ impl Views {
         share: &mut ShareBuilder,
     ) -> Result<usize, String> {
         let Some(from) = share.wanted() else { return Ok(0) };
-        let fetched = partition.fetch_isolated(from, (visible.stable, Isolation::Committed), PARTITION_BYTES as u64);
-        let Some(fetched) = fetched.map_err(|it| it.to_string())? else {
-            let damage = partition.reader().check_damage(visible.stable.offset - 1);
-            damage.map_err(|it| it.to_string())?;
-            share.skip_to_end();
-            return Ok(0);
+        let limit = (visible.stable, Isolation::Committed);
+        let read = self
+            .node
+            .fetch_tiered(partition, from, limit, PARTITION_BYTES as u64, Waker::noop());
+        let (bytes, aborted) = match read.map_err(|it| it.to_string())? {
+            TieredRead::Local(Some(fetched)) => (fetched.slice.read().map_err(|it| it.to_string())?, fetched.aborted),
+            TieredRead::Remote(batches) => (batches.parts.concat(), batches.aborted),
+            // The view stays paused while a failed download is repeated.
+            TieredRead::Pending => {
+                let failure = self.node.remote_status(partition).and_then(|status| status.read_error);
+                return failure.map_or(Ok(0), Err);
+            }
+            TieredRead::Local(None) => {
+                let damage = partition.reader().check_damage(visible.stable.offset - 1);
+                damage.map_err(|it| it.to_string())?;
+                share.skip_to_end();
+                return Ok(0);
+            }
         };
-        let bytes = fetched.slice.read().map_err(|it| it.to_string())?;
-        let (aborted, mut rest) = (AbortedSet::new(fetched.aborted), &bytes[..]);
+        let (aborted, mut rest) = (AbortedSet::new(aborted), &bytes[..]);
         let _one_reader = self.cache.lock_source(view.id, partition.id.partition);
         while let Some(from) = share
             .wanted()
@@ -146,7 +180,10 @@ impl Views {
             return Ok(cached);
         }
         let corrupt = |error| format!("cannot read the batch at offset {}: {error}", header.base_offset);
-        let epoch = partition.reader().epoch_of(header.base_offset).unwrap_or(-1);
+        let epoch = match header.base_offset < partition.start_offset() {
+            true => header.leader_epoch,
+            false => partition.reader().epoch_of(header.base_offset).unwrap_or(-1),
+        };
         let has_gaps = !is_hidden && header.record_count <= header.last_offset_delta && !header.is_skipping();
         let mut mapped = MappedBatch::new(header.base_offset..header.next_offset(), epoch, has_gaps);
         if is_hidden {
@@ -210,10 +247,14 @@ pub(super) fn checked_records<'b>(
     })
 }
 
-fn bounds(partition: &Partition, from: Position) -> (Visible, SourceBounds) {
+fn bounds(node: &Node, partition: &Partition, from: Position) -> (Visible, SourceBounds) {
     let reader = partition.reader();
-    let (start, visible) = (reader.start_offset(), Visible::of(reader));
-    let (_, epoch_end) = reader.end_offset_for_epoch(from.epoch);
+    let (start, visible) = (partition.log_start_offset(), Visible::of(reader));
+    let ((_, local_epoch_end), local_start) = (reader.end_offset_for_epoch(from.epoch), reader.start_offset());
+    let epoch_end = match start < from.next && from.next <= local_start {
+        true => remote_epoch_end(node, partition, from).unwrap_or(local_start),
+        false => local_epoch_end,
+    };
     let bounds = SourceBounds {
         start,
         last_stable: visible.stable.offset,
@@ -222,6 +263,22 @@ fn bounds(partition: &Partition, from: Position) -> (Visible, SourceBounds) {
         epoch_end: (epoch_end >= 0).then_some(epoch_end),
     };
     (visible, bounds)
+}
+
+/// Where the epoch of a position inside the remote log ends. No record there can be read before the manifest is loaded.
+fn remote_epoch_end(node: &Node, partition: &Partition, from: Position) -> Option<i64> {
+    let pointer = partition
+        .remote_pointer()
+        .filter(|_| from.next < partition.start_offset())?;
+    let Poll::Ready(Ok(manifest)) = node
+        .remote_reader()
+        .ok()?
+        .poll_manifest(partition.id, &pointer, Waker::noop())
+    else {
+        return None;
+    };
+    let (_, end) = manifest.epochs.end_offset_for(from.epoch, manifest.end);
+    (end >= 0).then_some(end)
 }
 
 /// Waits until the replica has everything that any leader has committed.

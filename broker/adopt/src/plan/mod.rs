@@ -107,7 +107,7 @@ impl Plan {
             let (kept, left) = sift(&resource, image.overrides(kind, name), (node_id, nodes.as_ref()), judge);
             for (setting, reason) in left {
                 match setting.as_str() {
-                    "remote.storage.enable" => notes.lose("records in tiered storage are not adopted", name),
+                    "remote.storage.enable" => notes.lose("records in tiered storage are not adopted (`weir link` copies them from the running Kafka cluster)", name),
                     _ => notes.note(format!("{setting} is not adopted ({reason})"), &resource),
                 }
             }

@@ -95,6 +95,16 @@ fn a_directory_of_an_earlier_topic_is_not_this_ones() {
 }
 
 #[test]
+fn a_tiered_topic_is_a_loss_and_is_not_tiered_afterwards() {
+    let metadata = [topic(&[1], &[1]), vec![setting("remote.storage.enable", "true")]].concat();
+    let all = nodes(&metadata, &[(0, 3)]);
+    let plan = plan(&[all[0].path()]).unwrap();
+    let loss = "records in tiered storage are not adopted (`weir link` copies them from the running Kafka cluster): t";
+    assert_eq!(plan.found.losses, [loss]);
+    assert!(plan.topics[0].settings.is_empty());
+}
+
+#[test]
 fn settings_are_those_of_the_newest_metadata() {
     let (begin, end, abort) = (bare(23), bare(24), bare(25));
     let (old, new) = (Kafka::new(1, &topic(&[1], &[1])), Kafka::new(2, &[bare(20)]));

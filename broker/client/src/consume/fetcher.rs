@@ -1,6 +1,7 @@
 //! One task for each leader fetches all its partitions, over and over; decoding is on threads of its own.
 //!
-//! A partition that nobody answers for ends the reading after [`Cluster::timeout`], whatever the others do.
+//! A partition that nobody answers for ends the reading after [`Cluster::timeout`], whatever the others do. An empty answer
+//! ends nothing: the broker may be downloading the records from its remote store.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -398,14 +399,18 @@ impl Fetcher {
                 let Some(position) = positions.get_mut(&partition) else {
                     continue;
                 };
+                let is_waiting = self.is_waiting(position, &data);
                 let taken = match self.take(&partition, position, data).await {
                     Ok(()) => Ok(()),
-                    Err(problem) => Err(self.cluster.diagnosed(problem).await),
+                    Err(problem) => Err(with_storage_hint(self.cluster.diagnosed(problem).await, position.next)),
                 };
                 match taken {
                     Ok(()) => {
                         has_read = true;
-                        self.unanswered.lock().remove(&partition);
+                        // A failing remote store gives errors and empty answers in turn.
+                        if !is_waiting {
+                            self.unanswered.lock().remove(&partition);
+                        }
                     }
                     Err(problem) if problem.may_pass() && !self.is_given_up(&partition, &problem) => {
                         moved = Some(problem)
@@ -421,6 +426,15 @@ impl Fetcher {
                 return moved_on(positions, problem, has_read);
             }
         }
+    }
+
+    /// Whether an answer is empty although the partition has records at the position.
+    fn is_waiting(&self, position: &Position, data: &PartitionData) -> bool {
+        let end = match self.options.committed {
+            true => data.last_stable_offset,
+            false => data.high_watermark,
+        };
+        data.error_code == 0 && data.records.as_ref().is_none_or(Bytes::is_empty) && position.next < end
     }
 
     /// Whether a partition that has no answer once more has had none for too long.
@@ -535,6 +549,21 @@ impl Fetcher {
         }
         Ok(data)
     }
+}
+
+/// A Fetch response has no error message, and this code is the same for both tiers.
+fn with_storage_hint(mut problem: ClientError, offset: i64) -> ClientError {
+    if let ClientError::Refused {
+        code: ErrorCode::KAFKA_STORAGE_ERROR,
+        message,
+        ..
+    } = &mut problem
+    {
+        *message = Some(format!(
+            "cannot read offset {offset} from the disk or, if the topic is tiered, from the remote store"
+        ));
+    }
+    problem
 }
 
 fn unreadable(partition: &TopicPartition, problem: DecodeFailure) -> ClientError {

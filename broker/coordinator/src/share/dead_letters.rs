@@ -1,12 +1,15 @@
 //! Builds dead letters (KIP-1191): one record for each that a share group has given up on, with headers for its origin and the cause.
 
+use std::task::Waker;
+
 use bytes::Bytes;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchError, Record, Records, verify_crc};
 
 use super::queue::{Cause, DeadRecords};
-use super::read::ReadError;
-use node::Partition;
+use super::read::{self, ReadError};
+use node::tiering::TieredRead;
+use node::{Isolation, Node, Partition};
 
 /// How dead letters are built.
 #[derive(Debug, Clone, Copy)]
@@ -33,14 +36,16 @@ pub struct DeadLetterBatch {
 }
 
 /// Makes the letters of the first of these dead, which are in order. One whose record was deleted meanwhile has headers only.
+/// `None` while the first record is being downloaded; the waker is woken when that ends.
 ///
 /// # Errors
 /// The log cannot be read.
 pub fn write(
-    partition: &Partition,
+    (node, partition): (&Node, &Partition),
     dead: &[DeadRecords],
     options: DeadLetterOptions<'_>,
-) -> Result<DeadLetterBatch, ReadError> {
+    waker: &Waker,
+) -> Result<Option<DeadLetterBatch>, ReadError> {
     let mut batch = BatchBuilder::new(Codec::None);
     let (mut records, mut read_to) = (Vec::new().into_iter().peekable(), i64::MIN);
     let mut end = i64::MIN;
@@ -51,9 +56,14 @@ pub fn write(
         if batch.size() > options.max_bytes {
             break;
         }
-        let is_deleted = offset < partition.start_offset();
+        let is_deleted = offset < read::log_start(partition);
         if offset >= read_to && !is_deleted {
-            let (read, next) = read_batch(partition, offset, options)?;
+            let Some((read, next)) = read_batch((node, partition), offset, options, waker)? else {
+                if end == i64::MIN {
+                    return Ok(None);
+                }
+                break;
+            };
             (records, read_to) = (read.into_iter().peekable(), next);
         }
         while records.next_if(|record: &Record| record.offset < offset).is_some() {}
@@ -70,23 +80,26 @@ pub fn write(
         end = offset + 1;
     }
     let batch = batch.try_build().ok();
-    Ok(DeadLetterBatch { batch, end })
+    Ok(Some(DeadLetterBatch { batch, end }))
 }
 
 /// So many offsets are looked at for one batch.
 const MAX_OFFSETS: usize = 20_000;
 
-/// The records for consumers of the first batch that ends behind an offset, and its end.
+/// The records for consumers of the first batch that ends behind an offset, and its end. `None` while it is being downloaded.
 fn read_batch(
-    partition: &Partition,
+    (node, partition): (&Node, &Partition),
     offset: i64,
     options: DeadLetterOptions<'_>,
-) -> Result<(Vec<Record>, i64), ReadError> {
-    let reader = partition.reader();
-    let Some(slice) = reader.read(offset, reader.high_watermark(), 0)? else {
-        return Ok((Vec::new(), i64::MAX));
+    waker: &Waker,
+) -> Result<Option<(Vec<Record>, i64)>, ReadError> {
+    let limit = (partition.reader().high_watermark(), Isolation::Uncommitted);
+    let bytes = match read::fetch((node, partition), offset, limit, 0, waker)? {
+        TieredRead::Pending => return Ok(None),
+        TieredRead::Local(None) => return Ok(Some((Vec::new(), i64::MAX))),
+        TieredRead::Local(Some(fetched)) => Bytes::from(fetched.slice.read()?),
+        TieredRead::Remote(batches) => batches.parts.into_iter().next().unwrap_or_default(),
     };
-    let bytes = Bytes::from(slice.read()?);
     let parse = || -> Result<_, BatchError> {
         let records = Records::new(&bytes, options.max_decompressed_bytes)?;
         let header = *records.header();
@@ -94,7 +107,7 @@ fn read_batch(
         let records = records.filter(|_| !header.attributes.is_control());
         Ok((records.collect::<Result<_, _>>()?, header.next_offset()))
     };
-    parse().map_err(|_| ReadError::Damaged(offset))
+    parse().map(Some).map_err(|_| ReadError::Damaged(offset))
 }
 
 fn push(

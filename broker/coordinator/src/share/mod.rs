@@ -4,7 +4,7 @@
 //! released or rejected. What is settled goes to the coordinator of `__share_group_state` ([`state`]), where the next leader finds it.
 //! Locks are not stored: a new leader delivers again whatever was held. Who is in a group is the affair of [`crate::group`].
 //!
-//! All decisions are pure. [`read`] and [`dead_letters`] look into a log, and wait for nothing but the disk.
+//! All decisions are pure. [`read`] and [`dead_letters`] look into both tiers of a log, and wait for nothing but the disk.
 
 mod config;
 pub mod dead_letters;

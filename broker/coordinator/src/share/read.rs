@@ -1,15 +1,22 @@
-//! Finds in a log the batches that a queue wants to deliver. Only their headers are read: they go to the socket from the file.
+//! Finds in a log the batches that a queue wants to deliver. Only their headers are read: they go to the socket from the file,
+//! or from the cache of the remote store.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
+use std::task::Waker;
 
 use storage::disk::read_exact_at;
-use storage::log::{Fetched, LogError, Slice};
-use storage::planted::{Bug, is_planted};
+use storage::log::{Fetched, LogError, LogPosition};
+use storage::planted::{Bug, Defect, is_planted};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
+use storage::txn_index::Aborted;
+use weir_wire::Part;
 
 use super::queue::{Acquired, Batch};
-use node::{Isolation, Partition, Visible};
+use node::tiering::remote::Batches;
+use node::tiering::{self, TieredRead};
+use node::{Isolation, Node, Partition, Visible};
 
 /// The log is asked for so many bytes at first, then for twice as many each time: in a cluster it verifies all that it gives.
 const FIRST_STEP: u64 = 32 << 10;
@@ -28,6 +35,9 @@ pub enum ReadError {
     /// What stands there is no batch, or not the one that was to come.
     #[error("the batch at offset {0} is corrupt")]
     Damaged(i64),
+    /// The remote store cannot be read now.
+    #[error("{0}")]
+    Remote(String),
 }
 
 /// Batches that follow each other.
@@ -36,13 +46,13 @@ pub struct Found {
     /// For the queue.
     pub batches: Vec<Batch>,
     /// Where each lies.
-    places: Vec<Slice>,
+    places: Vec<Part>,
 }
 
 impl Found {
     /// Those of the batches that have these offsets, in as few pieces as can be.
-    pub fn slices(self, acquired: &[Acquired]) -> Vec<Slice> {
-        let mut slices: Vec<Slice> = Vec::new();
+    pub fn slices(self, acquired: &[Acquired]) -> Vec<Part> {
+        let mut slices: Vec<Part> = Vec::new();
         for (batch, place) in self.batches.into_iter().zip(self.places) {
             let next = acquired.partition_point(|it| it.offsets.end <= batch.offsets.start);
             if acquired
@@ -51,17 +61,48 @@ impl Found {
             {
                 continue;
             }
-            match slices.last_mut() {
-                Some(last)
-                    if std::sync::Arc::ptr_eq(&last.file, &place.file)
-                        && last.position + last.len == place.position =>
-                {
-                    last.len += place.len;
+            match (slices.last_mut(), &place) {
+                (
+                    Some(Part::File { file, position, len }),
+                    Part::File {
+                        file: next,
+                        position: at,
+                        ..
+                    },
+                ) if Arc::ptr_eq(file, next) && *position + *len == *at => {
+                    *len += place.len();
                 }
                 _ => slices.push(place),
             }
         }
         slices
+    }
+}
+
+/// The first offset that a queue can deliver, from either tier.
+pub(crate) fn log_start(partition: &Partition) -> i64 {
+    match Defect::RemoteRecordsSkippedByQueue.is_planted() {
+        true => partition.start_offset(),
+        false => partition.log_start_offset(),
+    }
+}
+
+/// [`Node::fetch_tiered`]. While a failed download is repeated, the result is that failure, so that it does not come and go.
+pub(super) fn fetch(
+    (node, partition): (&Node, &Partition),
+    from: i64,
+    limit: (LogPosition, Isolation),
+    max_bytes: u64,
+    waker: &Waker,
+) -> Result<TieredRead, ReadError> {
+    match node.fetch_tiered(partition, from, limit, max_bytes, waker) {
+        Ok(TieredRead::Pending) => {
+            let failure = node.remote_status(partition).and_then(|status| status.read_error);
+            failure.map_or(Ok(TieredRead::Pending), |failure| Err(ReadError::Remote(failure)))
+        }
+        Ok(read) => Ok(read),
+        Err(tiering::ReadError::Log(error)) => Err(error.into()),
+        Err(tiering::ReadError::Remote(error)) => Err(ReadError::Remote(error.to_string())),
     }
 }
 
@@ -81,14 +122,16 @@ pub fn bytes_from(partition: &Partition, from: i64, isolation: Isolation) -> u64
 }
 
 /// The batches that hold the offsets that are `wanted`, as far as a reader sees them and they fit into `max_bytes`; the first in any case.
+/// They end before a remote batch that is not downloaded yet. The waker is woken when that download ends.
 ///
 /// # Errors
 /// Not even the first can be read.
 pub fn find(
-    partition: &Partition,
+    (node, partition): (&Node, &Partition),
     wanted: Range<i64>,
     isolation: Isolation,
     max_bytes: u64,
+    waker: &Waker,
 ) -> Result<Found, ReadError> {
     let visible = Visible::of(partition.reader());
     let limit = if is_planted(Bug::OpenRecordShared) {
@@ -103,11 +146,12 @@ pub fn find(
     };
     let mut step = FIRST_STEP;
     while !search.wanted.is_empty() {
-        let fetched = partition.fetch_isolated(search.wanted.start, (limit, isolation), step.min(search.bytes_left));
-        let taken = match fetched {
-            Ok(None) => break,
-            Ok(Some(fetched)) => search.take(partition, &fetched),
-            Err(error) => Err(error.into()),
+        let (from, bytes) = (search.wanted.start, step.min(search.bytes_left));
+        let taken = match fetch((node, partition), from, (limit, isolation), bytes, waker) {
+            Ok(TieredRead::Local(None) | TieredRead::Pending) => break,
+            Ok(TieredRead::Local(Some(fetched))) => search.take(partition, &fetched),
+            Ok(TieredRead::Remote(batches)) => search.take_remote(&batches, isolation),
+            Err(error) => Err(error),
         };
         match taken {
             Ok(()) => step = step.saturating_mul(2),
@@ -125,13 +169,17 @@ struct Search {
     bytes_left: u64,
 }
 
+/// By producer and marker: where an aborted transaction began.
+type AbortedByMarker = BTreeMap<(i64, i64), i64>;
+
+fn by_marker(aborted: &[Aborted]) -> AbortedByMarker {
+    let entry = |it: &Aborted| ((it.producer_id, it.last_offset), it.first_offset);
+    aborted.iter().map(entry).collect()
+}
+
 impl Search {
     fn take(&mut self, partition: &Partition, Fetched { slice, aborted, .. }: &Fetched) -> Result<(), ReadError> {
-        // By producer and marker: where the transaction began.
-        let aborted = aborted
-            .iter()
-            .map(|it| ((it.producer_id, it.last_offset), it.first_offset));
-        let aborted: BTreeMap<_, _> = aborted.collect();
+        let aborted = by_marker(aborted);
         let file = partition.reader().watched(slice.file.clone());
         let (mut position, end) = (slice.position, slice.position + slice.len);
         let (mut block, mut block_at, mut last_size) = (Vec::new(), position, BLOCK);
@@ -150,36 +198,59 @@ impl Search {
             };
             last_size = header.size();
             let len = last_size as u64;
-            if len > self.bytes_left && !self.found.batches.is_empty() {
-                self.wanted.end = self.wanted.start;
-                break;
-            }
-            let (producer, base) = (header.producer_id, header.base_offset);
-            let next_abort = aborted.range((producer, base)..=(producer, i64::MAX)).next();
-            let is_data = header.attributes.is_transactional() && !header.attributes.is_control();
-            let is_aborted = is_data
-                && !is_planted(Bug::AbortedRecordShared)
-                && next_abort.is_some_and(|(_, first)| *first <= header.last_offset());
-            self.found.batches.push(Batch {
-                offsets: base..header.next_offset(),
-                // Millions of skipped offsets would be handed out a lot at a time.
-                is_aborted: is_aborted || header.is_skipping(),
-            });
             let file = file.clone();
-            self.found.places.push(Slice { file, position, len });
-            self.bytes_left = self.bytes_left.saturating_sub(len);
-            self.wanted.start = header.next_offset();
+            self.push(&header, Part::File { file, position, len }, &aborted);
             position += len;
         }
         Ok(())
     }
 
+    /// The checksums of remote blocks cover the offsets too.
+    fn take_remote(&mut self, batches: &Batches, isolation: Isolation) -> Result<(), ReadError> {
+        let aborted = match isolation {
+            Isolation::Committed => by_marker(&batches.aborted),
+            Isolation::Uncommitted => AbortedByMarker::new(),
+        };
+        for mut rest in batches.parts.iter().cloned() {
+            while !rest.is_empty() && !self.wanted.is_empty() {
+                let header = BatchHeader::parse(&rest).ok().filter(|it| it.size() <= rest.len());
+                let header = header.ok_or(ReadError::Damaged(self.wanted.start))?;
+                self.push(&header, Part::Bytes(rest.split_to(header.size())), &aborted);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the next batch, or ends the search if it does not fit.
+    fn push(&mut self, header: &BatchHeader, place: Part, aborted: &AbortedByMarker) {
+        if place.len() > self.bytes_left && !self.found.batches.is_empty() {
+            self.wanted.end = self.wanted.start;
+            return;
+        }
+        let (producer, base) = (header.producer_id, header.base_offset);
+        let next_abort = aborted.range((producer, base)..=(producer, i64::MAX)).next();
+        let is_data = header.attributes.is_transactional() && !header.attributes.is_control();
+        let is_aborted = is_data
+            && !is_planted(Bug::AbortedRecordShared)
+            && next_abort.is_some_and(|(_, first)| *first <= header.last_offset());
+        self.found.batches.push(Batch {
+            offsets: base..header.next_offset(),
+            // Millions of skipped offsets would be handed out a lot at a time.
+            is_aborted: is_aborted || header.is_skipping(),
+        });
+        self.bytes_left = self.bytes_left.saturating_sub(place.len());
+        self.found.places.push(place);
+        self.wanted.start = header.next_offset();
+    }
+
     /// Whether a batch can be the next. What it leaves out is given up for good, and no checksum covers its offset.
     fn follows(&self, partition: &Partition, header: &BatchHeader) -> bool {
         let (reader, next) = (partition.reader(), self.wanted.start);
+        // Compaction may have emptied the end of the remote log.
+        let compacted_end = reader.first_uncleaned().max(partition.first_local_read());
         let is_behind_last = self.found.batches.is_empty() || header.base_offset >= next;
         is_behind_last
-            && (0..=next.max(reader.first_uncleaned())).contains(&header.base_offset)
+            && (0..=next.max(compacted_end)).contains(&header.base_offset)
             && (next + 1..=reader.end_offset()).contains(&header.next_offset())
     }
 }

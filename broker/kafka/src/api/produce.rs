@@ -434,7 +434,7 @@ impl Work {
                 let mut response = refused(produced.index, error, message);
                 response.record_errors = records;
                 if !of_request && tells_log_start(error) {
-                    response.log_start_offset = partition.reader().start_offset();
+                    response.log_start_offset = partition.log_start_offset();
                 }
                 Ok(response)
             }
@@ -550,7 +550,7 @@ impl Work {
             .with_index(produced.index)
             .with_base_offset(base_offset)
             .with_log_append_time_ms(log_append_time)
-            .with_log_start_offset(partition.reader().start_offset());
+            .with_log_start_offset(partition.log_start_offset());
         let commit = || Commit::new(partition.clone(), appended.end());
         Ok((response, waits.then(commit)))
     }

@@ -36,7 +36,7 @@ pub(crate) struct Cursor {
     /// Of the log here, with all that was given out.
     end: i64,
     /// The batch that ends there, until it is compared.
-    last: Option<BatchHeader>,
+    last: Option<LastBatch>,
     is_compared: bool,
     /// Only that batch shows that the log is the source's at all.
     must_match: bool,
@@ -44,15 +44,33 @@ pub(crate) struct Cursor {
     source_start: i64,
 }
 
+/// What is known of the last batch here.
+#[derive(Debug, Clone, Copy)]
+enum LastBatch {
+    Local(BatchHeader),
+    /// It is only in the remote store. The pointer has its CRC, unless the topic is compacted.
+    Remote(Option<u32>),
+}
+
 impl Cursor {
     /// At the end of a log, whose last batch may be gone.
     pub(crate) fn new(end: i64, last: Option<BatchHeader>) -> Self {
         Cursor {
             end,
-            last: last.filter(|_| !is_planted(Bug::LinkResumesUnseen)),
+            last: last
+                .map(LastBatch::Local)
+                .filter(|_| !is_planted(Bug::LinkResumesUnseen)),
             is_compared: false,
             must_match: false,
             source_start: 0,
+        }
+    }
+
+    /// The same if the last batch is only in the remote store.
+    pub(crate) fn after_remote(end: i64, crc: Option<u32>) -> Self {
+        Cursor {
+            last: Some(LastBatch::Remote(crc)),
+            ..Cursor::new(end, None)
         }
     }
 
@@ -110,7 +128,7 @@ impl Cursor {
                 Ok(None) | Err(_) => break,
             };
             let header = batch.header;
-            if std::mem::take(&mut self.must_match) && !self.last.is_some_and(|last| is_same(&last, &header)) {
+            if std::mem::take(&mut self.must_match) && !self.ends_with(&header) {
                 return Err(Fault::Diverged(self.end));
             }
             if header.base_offset >= self.end {
@@ -122,7 +140,7 @@ impl Cursor {
                 self.fill(header.next_offset(), &mut aborts, &mut taken)?;
             } else if has_seen {
                 return Err(Fault::Unreadable(self.end, "its offsets decrease".to_owned()));
-            } else if !self.last.is_some_and(|last| is_same(&last, &header)) {
+            } else if !self.ends_with(&header) {
                 return Err(Fault::Diverged(self.end));
             }
             has_seen = true;
@@ -138,6 +156,17 @@ impl Cursor {
             (self.last, self.is_compared) = (None, true);
         }
         Ok(taken)
+    }
+
+    /// Whether this batch of the source is the last one here.
+    fn ends_with(&self, theirs: &BatchHeader) -> bool {
+        match self.last {
+            None => false,
+            Some(LastBatch::Local(ours)) => is_same(&ours, theirs),
+            Some(LastBatch::Remote(crc)) => {
+                theirs.next_offset() == self.end && (is_cleaned(theirs) || crc.is_none_or(|crc| crc == theirs.crc))
+            }
+        }
     }
 
     /// Gives the offsets up to `until` to these markers, and the rest to nothing.
@@ -190,6 +219,10 @@ fn next_batch(records: &mut Bytes) -> Result<Option<ProducedBatch>, String> {
     Ok(Some(ProducedBatch::new(header, records.split_to(header.size()))))
 }
 
+fn is_cleaned(batch: &BatchHeader) -> bool {
+    batch.record_count <= batch.last_offset_delta || batch.attributes.has_delete_horizon()
+}
+
 /// Whether both are one batch, of which either side's cleaner may have taken records.
 fn is_same(ours: &BatchHeader, theirs: &BatchHeader) -> bool {
     let lasting = |it: &BatchHeader| {
@@ -201,7 +234,6 @@ fn is_same(ours: &BatchHeader, theirs: &BatchHeader) -> bool {
             it.attributes.is_control(),
         )
     };
-    let is_cleaned = |it: &BatchHeader| it.record_count <= it.last_offset_delta || it.attributes.has_delete_horizon();
     lasting(ours) == lasting(theirs)
         && match (is_cleaned(ours), is_cleaned(theirs)) {
             (false, false) => ours.crc == theirs.crc,

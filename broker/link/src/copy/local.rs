@@ -1,9 +1,11 @@
 //! The log here: how it ends, and what is appended to it.
 
 use std::sync::Arc;
+use std::task::Waker;
 
 use consensus::AppendError;
-use node::{Commit, Node, Partition};
+use node::tiering::TieredRead;
+use node::{Commit, Isolation, Node, Partition};
 use storage::record_batch::{Admitted, BatchHeader, Marker, ProducedBatch};
 
 use super::cursor::Cursor;
@@ -20,16 +22,41 @@ impl LocalPartition {
         Arc::ptr_eq(&self.partition, &other.partition) && self.epoch == other.epoch
     }
 
-    /// A cursor at its end. It reads from the disk.
-    pub(super) fn cursor(&self) -> Result<Cursor, String> {
+    /// A cursor at its end. It reads from the disk. It needs the remote store only to prove a log whose pointer has no CRC.
+    pub(super) fn cursor(&self, node: &Node, is_unproven: bool) -> Result<Cursor, String> {
         let reader = self.partition.reader();
         let end = reader.end();
-        if end.offset <= reader.start_offset() {
+        if end.offset <= self.partition.log_start_offset() {
             return Ok(Cursor::new(end.offset, None));
         }
         let unread = |problem: &dyn std::fmt::Display| format!("cannot read the mirror's last batch: {problem}");
-        let slice = reader.read(end.offset - 1, end, 1).map_err(|it| unread(&it))?;
-        let bytes = slice.map(|it| it.read()).transpose().map_err(|it| unread(&it))?;
+        let bytes = match self
+            .partition
+            .remote_pointer()
+            .filter(|_| end.offset <= reader.start_offset())
+        {
+            None => {
+                let slice = reader.read(end.offset - 1, end, 1).map_err(|it| unread(&it))?;
+                slice.map(|it| it.read()).transpose().map_err(|it| unread(&it))?
+            }
+            Some(pointer) if pointer.last_batch.crc.is_some() || !is_unproven => {
+                return Ok(Cursor::after_remote(end.offset, pointer.last_batch.crc));
+            }
+            Some(_) => {
+                let read = node.fetch_tiered(
+                    &self.partition,
+                    end.offset - 1,
+                    (end, Isolation::Uncommitted),
+                    1,
+                    Waker::noop(),
+                );
+                match read.map_err(|it| unread(&it))? {
+                    TieredRead::Remote(batches) => Some(batches.parts.concat()),
+                    TieredRead::Local(_) => None,
+                    TieredRead::Pending => return Err(unread(&"it is being downloaded from the remote store")),
+                }
+            }
+        };
         let last = bytes.map(|bytes| BatchHeader::parse(&bytes));
         Ok(Cursor::new(end.offset, last.transpose().map_err(|it| unread(&it))?))
     }

@@ -184,7 +184,8 @@ impl Copier {
                 Some(Ok(Some(route))) => {
                     let is_unproven =
                         topic_settings::is_unproven(self.link.node.image().overrides(ResourceType::Topic, &key.0));
-                    followed.begin(*route, self.cursors.replace(self.cursors.get() + 1), is_unproven);
+                    let number = self.cursors.replace(self.cursors.get() + 1);
+                    followed.begin(&self.link.node, *route, number, is_unproven);
                 }
                 Some(Err(problem)) => followed.fail(problem.clone()),
                 _ => followed.fail("no leader at the source".to_owned()),
@@ -242,9 +243,9 @@ impl Copier {
     /// Deletes here what the source has deleted. What cannot be yet is for the next time.
     async fn follow_starts(&self) {
         let target = |it: &MirroredPartition| {
-            let reader = it.led.partition.reader();
-            let start = it.source.start.min(reader.committed());
-            (it.is_compared() && start > reader.start_offset()).then(|| (it.led.partition.clone(), start))
+            let partition = &it.led.partition;
+            let start = it.source.start.min(partition.reader().committed());
+            (it.is_compared() && start > partition.log_start_offset()).then(|| (partition.clone(), start))
         };
         let targets: Vec<_> = self.followed.borrow().values().filter_map(target).collect();
         if !targets.is_empty() {

@@ -68,10 +68,10 @@ impl MirroredPartition {
     }
 
     /// It is fetched from there, by a new cursor with this number.
-    pub(super) fn begin(&mut self, route: Route, number: u64, is_unproven: bool) {
+    pub(super) fn begin(&mut self, node: &Node, route: Route, number: u64, is_unproven: bool) {
         match self
             .led
-            .cursor()
+            .cursor(node, is_unproven)
             .map(|cursor| if is_unproven { cursor.unproven() } else { cursor })
         {
             Ok(cursor) => (self.way, self.lacks_start) = (Some((route, cursor, number)), false),
@@ -117,6 +117,9 @@ impl MirroredPartition {
     /// Appends what the source has answered to [`MirroredPartition::asked`]; says how many bytes.
     pub(super) fn take(&mut self, node: &Node, answer: PartitionData) -> u64 {
         let Some((_, cursor, _)) = &mut self.way else { return 0 };
+        // The source is still downloading the records from its remote store, or the response was full.
+        let is_waiting =
+            answer.records.as_ref().is_none_or(|it| it.is_empty()) && cursor.offset() < answer.high_watermark;
         let taken = match ErrorCode(answer.error_code) {
             ErrorCode(0) => {
                 let records = answer.records.unwrap_or_default();
@@ -124,6 +127,12 @@ impl MirroredPartition {
             }
             ErrorCode::OFFSET_OUT_OF_RANGE => {
                 self.lacks_start = true;
+                return 0;
+            }
+            code @ ErrorCode::KAFKA_STORAGE_ERROR => {
+                self.fail(format!(
+                    "the source responded with {code}: it cannot read its disk or its remote store"
+                ));
                 return 0;
             }
             code => {
@@ -140,6 +149,7 @@ impl MirroredPartition {
         };
         self.source = answer.log_start_offset..answer.high_watermark;
         match appended {
+            Ok(()) if is_waiting => {}
             Ok(()) => (self.problem, self.pause) = (None, FIRST_PAUSE),
             Err(AppendError::Backlog { .. } | AppendError::NotReady) => {
                 cursor.back_to(self.led.partition.reader().end_offset());

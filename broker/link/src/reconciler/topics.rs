@@ -23,12 +23,13 @@ const DECISIVE: [&str; 11] = [
     "retention.ms",
 ];
 /// Settings with one of these in their names are about a cluster's own replicas, disks and writers.
-const OWN: [&str; 8] = [
+const OWN: [&str; 9] = [
     "min.insync.replicas",
     "unclean.leader.election",
     "replication.throttled",
     "write.caching",
     "local.retention.",
+    "remote.",
     "weir.link",
     "weir.schema.registry",
     // A view is copied as a plain table.

@@ -87,6 +87,9 @@ fn plan_on(
         ("segment.ms", "5000", true),
         ("segment.bytes", "5000000", false),
         ("min.insync.replicas", "2", true),
+        ("remote.storage.enable", "true", true),
+        ("remote.log.copy.disable", "false", false),
+        ("local.retention.ms", "1000", true),
         ("weir.link", "before", true),
         ("confluent.placement", "x", true),
     ];
@@ -128,6 +131,7 @@ fn a_copy_keeps_its_records_as_long_as_the_sources_brokers_say() {
         ("segment.bytes", "9999999"),
         ("kv.enable", "true"),
         ("min.insync.replicas", "1"),
+        ("remote.log.copy.disable", "true"),
     ];
     let changed = plan(&link(&[]).unwrap(), Some((3, &[&marked[..], &own].concat()))).unwrap();
     let set = ConfigChange::Set("retention.ms".into(), "-1".into());

@@ -207,6 +207,28 @@ fn a_log_that_is_taken_over_goes_on_only_behind_a_batch_of_the_sources() {
 }
 
 #[test]
+fn a_last_batch_in_the_remote_store_is_compared_by_its_crc_and_its_end() {
+    let (last, other) = (placed(&records(1, 2, None), 0, 2), placed(&records(2, 2, None), 0, 2));
+    let mut cursor = Cursor::after_remote(2, Some(last.header.crc));
+    assert_eq!(
+        cursor.clone().take(other.bytes, 2, Vec::new).unwrap_err(),
+        Fault::Diverged(2)
+    );
+    // A source that is still downloading proves nothing.
+    assert!(cursor.take(Vec::new().into(), 9, Vec::new).unwrap().is_empty());
+    assert_eq!((cursor.is_compared(), cursor.offset()), (false, 1));
+    assert!(cursor.take(last.bytes.clone(), 2, Vec::new).unwrap().is_empty());
+    assert_eq!((cursor.is_compared(), cursor.offset()), (true, 2));
+
+    let longer = placed(&records(1, 3, None), 0, 3).bytes;
+    assert_eq!(
+        Cursor::after_remote(2, None).take(longer, 3, Vec::new).unwrap_err(),
+        Fault::Diverged(2)
+    );
+    assert!(Cursor::after_remote(2, None).take(last.bytes, 2, Vec::new).is_ok());
+}
+
+#[test]
 fn what_is_no_log_is_not_copied_and_what_comes_before_it_is() {
     let good = placed(&records(1, 2, None), 0, 2).bytes.to_vec();
     let changed = |at: usize, byte: u8| {

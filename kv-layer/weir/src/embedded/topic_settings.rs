@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use node::config::ConfiguredTopics;
+use node::config::RemoteRules;
 use node::metadata::decide::says_table;
 use node::metadata::image::Overrides;
 use node::{PartitionSettings, TopicSettings};
@@ -34,6 +35,14 @@ impl TopicSettings for EmbeddedSettings {
             ..PartitionSettings::clone(&settings)
         })
     }
+
+    /// An application has no remote store, so it removes no local segment of a tiered topic.
+    fn remote_rules(&self, settings: &PartitionSettings, overrides: &Overrides, broker: &Overrides) -> RemoteRules {
+        match says_table(overrides) {
+            true => self.0.remote_rules(settings, overrides, broker),
+            false => RemoteRules::DISABLED,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -41,6 +50,21 @@ mod tests {
     use node::config::{NodeConfig, Settings};
 
     use super::*;
+
+    #[test]
+    fn a_tiered_topic_has_no_local_retention() {
+        let settings = EmbeddedSettings(ConfiguredTopics::new(NodeConfig::new(Settings::default()).unwrap()));
+        let tiered = [("remote.storage.enable", "true"), ("local.retention.ms", "1")];
+        let (tiered, none) = (
+            tiered
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+            Overrides::new(),
+        );
+        let rules = settings.remote_rules(&settings.partition_settings("t", &tiered, &none), &tiered, &none);
+        assert!(!rules.limits_local_log());
+    }
 
     #[test]
     fn only_tables_are_cleaned() {

@@ -13,9 +13,10 @@ use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::SharePartition;
+use super::download::Downloads;
 use crate::service::peer_request::call_leader;
 use crate::service::planted::ServiceBug;
-use crate::service::{Broker, PeerRequest};
+use crate::service::{Broker, PeerRequest, timeout};
 use crate::share::dead_letters::{self, DeadLetterOptions};
 use crate::share::queue::DeadRecords;
 use crate::share::{DEAD_LETTER_TOPIC, Refused};
@@ -28,6 +29,8 @@ const PRODUCE_VERSION: i16 = 9;
 const PRODUCE_TIMEOUT_MS: i32 = 5_000;
 /// What is tried in turn while the topic finds a batch too large: its bytes, and whether records may be copied.
 const SIZES: [(usize, bool); 3] = [(256 << 10, true), (0, true), (0, false)];
+/// The result of [`write_some`] while the first record is not downloaded from the remote store.
+const DOWNLOADING: i64 = i64::MIN;
 const TOO_LARGE: [ResponseError; 2] = [ResponseError::MessageTooLarge, ResponseError::RecordListTooLarge];
 
 /// Writes dead letters until no record waits for one.
@@ -37,6 +40,7 @@ pub(super) async fn write_all<B: Broker>(share: Arc<SharePartition<B>>) {
     {
         let dead: Arc<[DeadRecords]> = dead.into();
         match write_some(&broker, &share, &dead).await {
+            Ok(DOWNLOADING) => {}
             Ok(end) => _ = share.change(|queue| queue.buried(&dead, end)),
             Err(_) if ServiceBug::FailedDeadLetterIgnored.is_planted() => {
                 _ = share.change(|queue| queue.buried(&dead, i64::MAX))
@@ -68,7 +72,8 @@ async fn write_some<B: Broker>(
     let max_decompressed_bytes = broker.max_decompressed_batch_bytes();
     let now_ms = broker.node().clock().wall_ms();
     for (max_bytes, may_copy) in SIZES {
-        let (of, dead) = (share.clone(), dead.clone());
+        let downloads = Arc::new(Downloads::default());
+        let (of, dead, reader, waker) = (share.clone(), dead.clone(), broker.clone(), downloads.waker());
         let written = broker.run_blocking(move || {
             let options = DeadLetterOptions {
                 group: &of.key.group,
@@ -77,10 +82,15 @@ async fn write_some<B: Broker>(
                 max_decompressed_bytes,
                 now_ms,
             };
-            dead_letters::write(&of.partition, &dead, options).map_err(|error| error.to_string())
+            dead_letters::write((reader.node(), &of.partition), &dead, options, &waker)
+                .map_err(|error| error.to_string())
         });
         let written = written.await.flatten();
         let letters = written.map_err(|why| Refused::new(ResponseError::KafkaStorageError, why))?;
+        let Some(letters) = letters else {
+            timeout(broker.sleep(RETRY_BACKOFF), downloads.ended()).await;
+            return Ok(DOWNLOADING);
+        };
         let Some(batch) = letters.batch else {
             return Ok(letters.end);
         };

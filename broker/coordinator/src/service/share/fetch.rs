@@ -1,6 +1,10 @@
 //! Acquires records for a ShareFetch from its session's share-partitions, and waits if there are none.
+//!
+//! A remote record is acquired only after it is downloaded. A failure of the remote store changes no record's state, and is reported at
+//! the end of the wait, so that consumers do not retry in a tight loop.
 
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
@@ -9,6 +13,7 @@ use tokio::sync::Notify;
 use weir_wire::Part;
 
 use super::SharePartition;
+use super::download::{Downloads, store_failed};
 use crate::codec::share_fetch::PartitionResponse;
 use crate::error_codes::{of_log, unless_deleted};
 use crate::service::Broker;
@@ -45,15 +50,28 @@ struct Budget {
     bytes: u64,
 }
 
+/// Why a partition has no records for this fetch.
+enum Failure {
+    Refused(Refused),
+    RemoteStore,
+}
+
+impl From<Refused> for Failure {
+    fn from(refused: Refused) -> Self {
+        Failure::Refused(refused)
+    }
+}
+
 impl<B: Broker> ShareFetch<B> {
     /// Returns a result for each share-partition as soon as one has records or fails, the deadline passes, or `cancelled` completes.
     pub async fn run(self, deadline: Instant, cancelled: impl Future<Output = ()>) -> Vec<PartitionResponse> {
         let (loaded_by, mut cancelled) = (self.broker.now() + LOAD_TIMEOUT, std::pin::pin!(cancelled));
         let fetch = Arc::new(self);
-        let mut is_last = false;
+        let downloads = Arc::new(Downloads::default());
+        let (waker, mut is_last) = (downloads.waker(), false);
         loop {
             // Most fetches of a busy queue find records at once, and need no watch.
-            if let Some(answers) = fetch.poll_maybe_blocking(is_last).await {
+            if let Some(answers) = fetch.poll_maybe_blocking(is_last, &waker).await {
                 return answers;
             }
             let moved = Arc::new(Notify::new());
@@ -62,7 +80,7 @@ impl<B: Broker> ShareFetch<B> {
                 share.watch(&moved);
             }
             let was_loaded = fetch.is_loaded();
-            if let Some(answers) = fetch.poll_maybe_blocking(false).await {
+            if let Some(answers) = fetch.poll_maybe_blocking(false, &waker).await {
                 return answers;
             }
             let until = if was_loaded { deadline } else { deadline.max(loaded_by) };
@@ -72,34 +90,35 @@ impl<B: Broker> ShareFetch<B> {
                     biased;
                     () = &mut cancelled => true,
                     () = moved.notified() => false,
+                    () = downloads.ended() => false,
                     () = fetch.broker.sleep(left) => true,
                 };
         }
     }
 
     /// Looks, on a thread that may wait for the disk where that may be needed.
-    async fn poll_maybe_blocking(self: &Arc<Self>, is_last: bool) -> Option<Vec<PartitionResponse>> {
+    async fn poll_maybe_blocking(self: &Arc<Self>, is_last: bool, waker: &Waker) -> Option<Vec<PartitionResponse>> {
         let may_wait = |share: &Arc<SharePartition<B>>| {
             let from = self.next_offset(share);
             from.is_some_and(|from| read::may_wait(&share.partition, from, self.rules.isolation))
         };
         if !self.partitions.iter().any(may_wait) {
-            return self.poll(is_last);
+            return self.poll(is_last, waker);
         }
-        let fetch = self.clone();
-        let looked = self.broker.run_blocking(move || fetch.poll(is_last)).await;
-        looked.unwrap_or_else(|_| self.poll(is_last))
+        let (fetch, its_waker) = (self.clone(), waker.clone());
+        let looked = self.broker.run_blocking(move || fetch.poll(is_last, &its_waker)).await;
+        looked.unwrap_or_else(|_| self.poll(is_last, waker))
     }
 
     /// Where a queue would be read, if the log has something there.
     fn next_offset(&self, share: &SharePartition<B>) -> Option<i64> {
         let wanted = share.look(|queue| queue.wanted(1, &self.rules)).ok()???;
-        let from = wanted.start.max(share.partition.start_offset());
+        let from = wanted.start.max(read::log_start(&share.partition));
         (from < share.partition.reader().committed()).then_some(from)
     }
 
     /// Acquires what there is. `None`: nothing, or too little, and it is not the last look.
-    fn poll(&self, is_last: bool) -> Option<Vec<PartitionResponse>> {
+    fn poll(&self, is_last: bool, waker: &Waker) -> Option<Vec<PartitionResponse>> {
         if self.min_bytes > 1 && !is_last {
             let there = self.partitions.iter().filter_map(|share| {
                 let from = self.next_offset(share)?;
@@ -115,18 +134,24 @@ impl<B: Broker> ShareFetch<B> {
             request: self.request.clone(),
             bytes: self.max_bytes,
         };
-        let answers = self.partitions.iter().map(|share| {
-            self.acquire(share, &mut budget)
-                .unwrap_or_else(|refused| PartitionResponse {
-                    not_fetched: Some(refused),
-                    ..PartitionResponse::default()
-                })
-        });
-        let answers: Vec<PartitionResponse> = answers.collect();
-        let has_news = answers
+        let results = self
+            .partitions
             .iter()
-            .any(|it| !it.acquired.is_empty() || it.not_fetched.is_some());
-        (has_news || is_last || takes_nothing).then_some(answers)
+            .map(|share| self.acquire(share, &mut budget, waker));
+        let results: Vec<_> = results.collect();
+        let has_news = results.iter().any(|result| match result {
+            Ok(answer) => !answer.acquired.is_empty(),
+            Err(failure) => matches!(failure, Failure::Refused(_)),
+        });
+        let failed = |failure| PartitionResponse {
+            not_fetched: Some(match failure {
+                Failure::Refused(refused) => refused,
+                Failure::RemoteStore => store_failed(),
+            }),
+            ..PartitionResponse::default()
+        };
+        (has_news || is_last || takes_nothing)
+            .then(|| results.into_iter().map(|it| it.unwrap_or_else(failed)).collect())
     }
 
     fn is_loaded(&self) -> bool {
@@ -134,7 +159,12 @@ impl<B: Broker> ShareFetch<B> {
         self.partitions.iter().all(is_loaded)
     }
 
-    fn acquire(&self, share: &Arc<SharePartition<B>>, budget: &mut Budget) -> Result<PartitionResponse, Refused> {
+    fn acquire(
+        &self,
+        share: &Arc<SharePartition<B>>,
+        budget: &mut Budget,
+        waker: &Waker,
+    ) -> Result<PartitionResponse, Failure> {
         let (partition, rules) = (&share.partition, &self.rules);
         for _ in 0..MAX_TRIES {
             let wanted = share
@@ -147,36 +177,38 @@ impl<B: Broker> ShareFetch<B> {
             if has_others && share.look(|queue| queue.is_next_suspect(rules))? == Some(true) {
                 break;
             }
-            let (from, log_start) = (wanted.start, partition.start_offset());
+            let (from, log_start) = (wanted.start, read::log_start(partition));
             if from < log_start {
                 share.change(|queue| queue.pass_over(from..log_start))?;
                 continue;
             }
-            let found = match read::find(partition, wanted, rules.isolation, budget.bytes) {
+            let found = match read::find(
+                (self.broker.node(), partition),
+                wanted,
+                rules.isolation,
+                budget.bytes,
+                waker,
+            ) {
                 Ok(found) if found.batches.is_empty() => break,
                 Ok(found) => found,
                 // It was deleted just now.
                 Err(ReadError::Log(LogError::OutOfRange { .. })) => continue,
-                Err(error) => return Err(self.unreadable(share, &error)),
+                Err(ReadError::Remote(_)) => return Err(Failure::RemoteStore),
+                Err(error) => return Err(self.unreadable(share, &error).into()),
             };
             let now_ms = self.broker.node().clock().monotonic_ms();
             let acquired = share.change(|queue| queue.acquire(&budget.request, from, &found.batches, rules, now_ms))?;
             let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) else {
                 continue;
             };
-            let slices = found.slices(&acquired);
+            let records = found.slices(&acquired);
             budget.request.max_records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
-            budget.bytes = budget.bytes.saturating_sub(slices.iter().map(|slice| slice.len).sum());
+            budget.bytes = budget.bytes.saturating_sub(records.iter().map(Part::len).sum());
             if acquired.iter().any(|it| it.deliveries > rules.suspect_from()) {
                 budget.request.max_records = 0;
             }
-            let records = slices.into_iter().map(|slice| Part::File {
-                file: slice.file,
-                position: slice.position,
-                len: slice.len,
-            });
             return Ok(PartitionResponse {
-                records: records.collect(),
+                records,
                 acquired,
                 ..PartitionResponse::default()
             });

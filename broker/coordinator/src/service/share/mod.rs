@@ -5,6 +5,7 @@
 //! and writes its `dead_letters`. `state_changes` initializes and deletes states for the group coordinators.
 
 mod dead_letters;
+mod download;
 mod fetch;
 pub mod manager;
 mod partition;

@@ -7,6 +7,7 @@
 //! - Every change wakes all waiters.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use consensus::BatchEnd;
 use kafka_protocol::ResponseError;
@@ -15,16 +16,20 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::dead_letters;
+use super::download::store_failed;
 use super::persister::{self, MAX_BACKOFF};
 use crate::error_codes::of_log;
-use crate::service::Broker;
 use crate::service::planted::ServiceBug;
 use crate::service::sync::until_synced;
+use crate::service::{Broker, timeout};
 use crate::share::queue::{DeadRecords, Version};
 use crate::share::state::{StateRequest, Stored, is_final};
-use crate::share::{Key, OffsetReset, Queue, Refused, Rules};
+use crate::share::{Key, OffsetReset, Queue, Refused, Rules, read};
 
 const LOG_TARGET: &str = "broker::api::share::served";
+
+/// The limit of a search by time in the remote store.
+const REMOTE_SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One group's delivery state for one partition, during one leader epoch.
 pub struct SharePartition<B> {
@@ -183,15 +188,22 @@ impl<B: Broker> SharePartition<B> {
         let reader = self.partition.reader().clone();
         let end = reader.high_watermark();
         let first_offset = match rules.offset_reset {
-            OffsetReset::Earliest => self.partition.start_offset(),
+            OffsetReset::Earliest => read::log_start(&self.partition),
             OffsetReset::Since(age_ms) if stored.summary.start_offset < 0 => {
                 let since = broker.node().clock().wall_ms().saturating_sub(age_ms).max(0);
                 let bound = broker.max_decompressed_batch_bytes();
                 let found = broker.run_blocking(move || reader.offset_for_timestamp(since, end, bound));
                 let found = found.await.map_err(|_| ResponseError::NotLeaderOrFollower)?;
-                found
-                    .map_err(|error| of_log(&error))?
-                    .map_or(end.offset, |found| found.offset)
+                let local = found.map_err(|error| of_log(&error))?;
+                let search = broker
+                    .node()
+                    .remote_offset_for_timestamp(&self.partition, since, end, bound);
+                let Some(Ok(remote)) = timeout(broker.sleep(REMOTE_SEARCH_TIMEOUT), search).await else {
+                    // Consumers retry at once, and each retry loads the state again.
+                    broker.sleep(MAX_BACKOFF).await;
+                    return Err(store_failed());
+                };
+                remote.or(local).map_or(end.offset, |found| found.offset)
             }
             _ => end.offset,
         };

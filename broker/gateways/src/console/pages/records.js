@@ -94,7 +94,7 @@ export function view(name, signal, onlySkipped = false) {
     const made = page.records.map((/** @type {any} */ it) => row(name, it, search, signal))
     const lacks =
       page.missing.length > 0 &&
-      `no leader is available for ${counted(page.missing.length, 'partition')} (${page.missing.slice(0, 10).join(', ')}); their records are not shown`
+      `no leader is available for ${counted(page.missing.length, 'partition')} (${page.missing.slice(0, 10).join(', ')}), or the remote store did not respond; their records are not shown`
     return { ...page, made, lacks }
   }
   const settle = (/** @type {HTMLElement | false} */ instead) => {

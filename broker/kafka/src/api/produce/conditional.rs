@@ -50,7 +50,7 @@ pub(super) fn handle(context: Arc<Context>, header: RequestHeader, mut request: 
             Ok::<_, ProduceError>(
                 PartitionProduceResponse::default()
                     .with_base_offset(partition.reader().high_watermark().offset)
-                    .with_log_start_offset(partition.reader().start_offset()),
+                    .with_log_start_offset(partition.log_start_offset()),
             )
         };
         let told = timeout(patience, told)

@@ -1,3 +1,5 @@
+mod tiered;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,0 +1,233 @@
+//! Share groups on a topic whose older records are only in the remote store.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use bytes::Bytes;
+use node::tiering::remote::{BoxFuture, Lane, Listed, Reply, Runtime, Store, StoreError};
+use node::tiering::{RemoteSettings, RemoteStorage};
+use parking_lot::Mutex;
+use storage::compression::Codec;
+use storage::planted::Defect;
+use storage::record_batch::{BatchBuilder, BatchHeader};
+use tokio::runtime::Handle;
+use tokio::time::sleep;
+
+use super::*;
+
+const HOUR_MS: i64 = 3_600_000;
+/// Each job is a batch and a remote block of its own. Job `n` is `JOBS - n` hours old.
+const JOBS: i64 = 6;
+
+#[derive(Default)]
+struct MemoryStore {
+    objects: Mutex<BTreeMap<String, Bytes>>,
+    is_down: AtomicBool,
+}
+
+fn reply<T: Send + 'static>(result: Result<T, StoreError>) -> Reply<T> {
+    Box::pin(async {
+        sleep(Duration::from_millis(2)).await;
+        result
+    })
+}
+
+impl Store for MemoryStore {
+    fn put(&self, name: &str, bytes: Bytes) -> Reply<()> {
+        self.objects.lock().insert(name.to_owned(), bytes);
+        reply(Ok(()))
+    }
+
+    fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+        let Range { start, end } = range.unwrap_or(0..u64::MAX);
+        reply(match self.objects.lock().get(name) {
+            _ if self.is_down.load(Ordering::SeqCst) => Err(StoreError::Failed("it is down".to_owned())),
+            Some(bytes) => Ok(bytes.slice(start as usize..end.min(bytes.len() as u64) as usize)),
+            None => Err(StoreError::NotFound),
+        })
+    }
+
+    fn list(&self, directory: &str) -> Reply<Vec<Listed>> {
+        let objects = self.objects.lock();
+        let below = objects.iter().filter(|(name, _)| name.starts_with(directory));
+        let listed = below.map(|(name, bytes)| Listed {
+            name: name.clone(),
+            size: bytes.len() as u64,
+        });
+        reply(Ok(listed.collect()))
+    }
+
+    fn list_root(&self) -> Reply<Vec<String>> {
+        reply(Ok(Vec::new()))
+    }
+
+    fn delete(&self, names: Vec<String>) -> Reply<()> {
+        self.objects.lock().retain(|name, _| !names.contains(name));
+        reply(Ok(()))
+    }
+}
+
+struct Tasks(Handle, Instant);
+
+impl Runtime for Tasks {
+    fn spawn(&self, _: Lane, task: BoxFuture<()>) {
+        self.0.spawn(task);
+    }
+
+    fn sleep(&self, ms: u64) -> BoxFuture<()> {
+        Box::pin(sleep(Duration::from_millis(ms)))
+    }
+
+    fn monotonic_ms(&self) -> u64 {
+        self.1.elapsed().as_millis() as u64
+    }
+
+    fn random(&self) -> u64 {
+        uuid::Uuid::new_v4().as_u64_pair().1
+    }
+}
+
+/// The topic `jobs` with [`JOBS`] remote records, for a group that has read none.
+async fn tiered(start_offset: i64) -> (Scene, Arc<MemoryStore>) {
+    let properties = [
+        ONE_PARTITION[0],
+        ("remote.log.storage.system.enable", "true"),
+        ("weir.remote.store", "/unused"),
+    ];
+    let (node, store) = (TestNode::start(&properties), Arc::new(MemoryStore::default()));
+    let mut settings = RemoteSettings::default();
+    (settings.interval_ms, settings.block_bytes, settings.segment_bytes) = (20, 1, 200);
+    let inner = node.context.node.clone();
+    inner.start_tiering(RemoteStorage {
+        store: store.clone(),
+        runtime: Arc::new(Tasks(Handle::current(), Instant::now())),
+        keys: None,
+        settings,
+    });
+    let config = [("remote.storage.enable", "true"), ("local.retention.ms", "60000")];
+    node.create_topic("jobs", 1, &config).await;
+    let partition = inner.topics().partition("jobs", 0).unwrap();
+    for job in 0..JOBS {
+        let mut builder = BatchBuilder::new(Codec::None);
+        let written_ms = inner.clock().wall_ms() - (JOBS - job) * HOUR_MS;
+        builder.push(written_ms, None, Some(format!("job {job}").as_bytes()), &[]);
+        let bytes = builder.build();
+        let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+        let end = inner.append(&partition, &batch).unwrap().end();
+        assert_eq!(Commit::new(partition.clone(), end).done().await, Committed::Yes);
+    }
+    let begun = Instant::now();
+    while partition.start_offset() < JOBS {
+        assert!(begun.elapsed().as_secs() < 120, "{:?}", inner.remote_status(&partition));
+        inner.run_retention();
+        sleep(Duration::from_millis(20)).await;
+    }
+    let key = Key {
+        group: GROUP.into(),
+        topic_id: partition.id.topic_id,
+        partition: 0,
+    };
+    persister::initialize(&node.context, &key, None, 1, start_offset)
+        .await
+        .unwrap();
+    (Scene { node, key }, store)
+}
+
+/// The offsets that a consumer gets, each for the first time, up to a new local record.
+async fn delivered(scene: &Scene, by: &mut Consumer) -> Vec<i64> {
+    scene.produce("local").await;
+    let mut offsets = Vec::new();
+    while offsets.last() != Some(&JOBS) {
+        for (offset, deliveries) in scene.take(by, 100).await {
+            assert_eq!(deliveries, 1);
+            offsets.push(offset);
+        }
+    }
+    offsets
+}
+
+async fn delivered_from(reset: &str) -> Vec<i64> {
+    let (scene, _) = tiered(-1).await;
+    assert_eq!(scene.configure("share.auto.offset.reset", reset).await, 0);
+    delivered(&scene, &mut consumer("one")).await
+}
+
+#[tokio::test]
+async fn a_new_group_starts_at_the_log_start_offset() {
+    assert_eq!(delivered_from("earliest").await, [0, 1, 2, 3, 4, 5, 6]);
+}
+
+#[tokio::test]
+async fn a_queue_that_skips_remote_records_is_caught() {
+    Defect::plant(Some(Defect::RemoteRecordsSkippedByQueue));
+    let offsets = delivered_from("earliest").await;
+    Defect::plant(None);
+    assert_eq!(offsets, [6]);
+}
+
+#[tokio::test]
+async fn a_new_group_starts_at_a_time_in_the_remote_log() {
+    assert_eq!(delivered_from("by_duration:PT3H30M").await, [3, 4, 5, 6]);
+}
+
+#[tokio::test]
+async fn a_store_that_is_down_is_a_retriable_error_and_costs_no_record() {
+    for (start_offset, expected) in [(0, 0..=JOBS), (-1, 3..=JOBS)] {
+        let ((scene, store), mut one) = (tiered(start_offset).await, consumer("one"));
+        assert_eq!(
+            scene.configure("share.auto.offset.reset", "by_duration:PT3H30M").await,
+            0
+        );
+        store.is_down.store(true, Ordering::SeqCst);
+        let mut errors = 0;
+        while errors < 3 {
+            let answer = scene.ask(&mut one, &[], 100, 50).await;
+            for partition in answer.responses.iter().flat_map(|it| &it.partitions) {
+                assert!(
+                    partition.acquired_records.is_empty() && [0, 56].contains(&partition.error_code),
+                    "{partition:?}"
+                );
+                errors += usize::from(partition.error_code == 56);
+            }
+        }
+        let stored = persister::summary(&scene.node.context, &scene.key).await.unwrap();
+        assert_eq!(stored.start_offset, start_offset);
+        store.is_down.store(false, Ordering::SeqCst);
+        // A failure is cached for a second.
+        sleep(Duration::from_millis(1_300)).await;
+        scene.ask(&mut one, &[], 0, 0).await;
+        assert_eq!(delivered(&scene, &mut one).await, Vec::from_iter(expected));
+    }
+}
+
+#[tokio::test]
+async fn a_dead_letter_has_its_remote_record() {
+    let ((scene, _), mut one) = (tiered(0).await, consumer("one"));
+    for (name, value) in [
+        ("errors.deadletterqueue.topic.name", "dead"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ] {
+        assert_eq!(scene.configure(name, value).await, 0);
+    }
+    scene.node.create_topic("dead", 1, &[]).await;
+    delivered(&scene, &mut one).await;
+    assert_eq!(
+        scene
+            .say(&mut one, &[ACCEPT, REJECT, ACCEPT, ACCEPT, ACCEPT, REJECT, REJECT])
+            .await,
+        0
+    );
+    scene.until_start_is(JOBS + 1).await;
+    let dead = scene.node.context.node.topics().partition("dead", 0).unwrap();
+    let slice = dead
+        .reader()
+        .read(0, dead.reader().high_watermark(), 1 << 20)
+        .unwrap()
+        .unwrap();
+    let values = records(slice.read().unwrap().into())
+        .into_iter()
+        .map(|it| it.value.unwrap());
+    assert_eq!(values.collect::<Vec<_>>(), ["job 1", "job 5", "local"]);
+}
