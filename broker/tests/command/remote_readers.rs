@@ -49,6 +49,7 @@ fn call<R: Request>(weir: &Weir, request: &R) -> R::Response {
     let options = client::Options {
         bootstrap: vec![weir.kafka.parse().unwrap()],
         timeout: std::time::Duration::from_secs(60),
+        client_id: "test".to_owned(),
         security: Default::default(),
         on_delay: None,
     };

@@ -11,7 +11,7 @@ use node::tiering::{RemoteSettings, RemoteStorage};
 use parking_lot::Mutex;
 use storage::compression::Codec;
 use storage::planted::Defect;
-use storage::record_batch::{BatchBuilder, BatchHeader};
+use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -91,6 +91,19 @@ impl Runtime for Tasks {
 
 /// The topic `jobs` with [`JOBS`] remote records, for a group that has read none.
 async fn tiered(start_offset: i64) -> (Scene, Arc<MemoryStore>) {
+    tiered_with(start_offset, |job, ms| built(BatchBuilder::new(Codec::None), job, ms)).await
+}
+
+fn built(mut builder: BatchBuilder, job: i64, written_ms: i64) -> ProducedBatch {
+    let bytes = builder
+        .push(written_ms, None, Some(format!("job {job}").as_bytes()), &[])
+        .build();
+    let mut batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+    batch.admitted = Admitted::Unchecked;
+    batch
+}
+
+async fn tiered_with(start_offset: i64, batch_of: fn(i64, i64) -> ProducedBatch) -> (Scene, Arc<MemoryStore>) {
     let properties = [
         ONE_PARTITION[0],
         ("remote.log.storage.system.enable", "true"),
@@ -110,11 +123,7 @@ async fn tiered(start_offset: i64) -> (Scene, Arc<MemoryStore>) {
     node.create_topic("jobs", 1, &config).await;
     let partition = inner.topics().partition("jobs", 0).unwrap();
     for job in 0..JOBS {
-        let mut builder = BatchBuilder::new(Codec::None);
-        let written_ms = inner.clock().wall_ms() - (JOBS - job) * HOUR_MS;
-        builder.push(written_ms, None, Some(format!("job {job}").as_bytes()), &[]);
-        let bytes = builder.build();
-        let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+        let batch = batch_of(job, inner.clock().wall_ms() - (JOBS - job) * HOUR_MS);
         let end = inner.append(&partition, &batch).unwrap().end();
         assert_eq!(Commit::new(partition.clone(), end).done().await, Committed::Yes);
     }
@@ -170,6 +179,34 @@ async fn a_queue_that_skips_remote_records_is_caught() {
 #[tokio::test]
 async fn a_new_group_starts_at_a_time_in_the_remote_log() {
     assert_eq!(delivered_from("by_duration:PT3H30M").await, [3, 4, 5, 6]);
+}
+
+#[tokio::test]
+async fn an_aborted_remote_record_is_delivered_only_with_read_uncommitted() {
+    const ABORT: Marker = Marker {
+        producer_id: 7,
+        producer_epoch: 0,
+        coordinator_epoch: 0,
+        commits: false,
+    };
+    for (isolation, is_delivered) in [("read_committed", false), ("read_uncommitted", true)] {
+        let (scene, _) = tiered_with(0, |job, ms| match job {
+            1 => built(
+                BatchBuilder::new(Codec::None).producer(7, 0, 0).transactional(),
+                job,
+                ms,
+            ),
+            5 => ABORT.batch(ms),
+            _ => built(BatchBuilder::new(Codec::None), job, ms),
+        })
+        .await;
+        assert_eq!(scene.configure("share.isolation.level", isolation).await, 0);
+        let offsets = delivered(&scene, &mut consumer("one")).await;
+        assert_eq!(
+            offsets,
+            Vec::from_iter((0..=JOBS).filter(|job| *job != 1 || is_delivered))
+        );
+    }
 }
 
 #[tokio::test]
