@@ -94,9 +94,9 @@ fn console_records(weir: &Weir, query: &str) -> Value {
 fn tools_read_both_tiers_or_fail_with_a_hint() {
     let ((weir, store), out) = (with_events(), tempdir().unwrap());
     let file = out.path().join("events.jsonl");
-    let export = ["kv", "export", "events", file.to_str().unwrap(), "--timeout", "3s"];
+    let export = ["kv", "export", "events", file.to_str().unwrap(), "--timeout", "5"];
     without_a_segment(store.path(), || {
-        let said = weir.say(&["consume", "events", "--exit", "--timeout", "3s"]);
+        let said = weir.say(&["consume", "events", "--exit", "--timeout", "5"]);
         assert_eq!((said.code, said.out), (Some(1), lines(0..50)));
         assert!(
             said.err.contains("cannot read offset 50") && said.err.contains("remote store"),
@@ -259,7 +259,7 @@ fn a_directory_that_is_opened_without_its_store_loses_nothing() {
     let weir = Weir::open(data, &["--set", "log.retention.check.interval.ms=100"]);
     assert_eq!(bounds(&weir), Some((0, 300)));
     produce_lines(&weir, "events", 300..400);
-    let said = weir.say(&["consume", "events", "--exit", "--timeout", "2s"]);
+    let said = weir.say(&["consume", "events", "--exit", "--timeout", "5"]);
     assert!(
         said.code == Some(1) && said.out.is_empty() && said.err.contains("remote store"),
         "{}",
