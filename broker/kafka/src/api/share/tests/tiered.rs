@@ -129,7 +129,8 @@ async fn tiered_with(start_offset: i64, batch_of: fn(i64, i64) -> ProducedBatch)
     }
     let begun = Instant::now();
     while partition.start_offset() < JOBS {
-        assert!(begun.elapsed().as_secs() < 120, "{:?}", inner.remote_status(&partition));
+        assert!(begun.elapsed().as_secs() < 60, "{:?}", inner.remote_status(&partition));
+        inner.housekeep();
         inner.run_retention();
         sleep(Duration::from_millis(20)).await;
     }
