@@ -233,10 +233,18 @@ async fn a_store_that_is_down_is_a_retriable_error_and_costs_no_record() {
         let stored = persister::summary(&scene.node.context, &scene.key).await.unwrap();
         assert_eq!(stored.start_offset, start_offset);
         store.is_down.store(false, Ordering::SeqCst);
-        // A failure is cached for a second.
-        sleep(Duration::from_millis(1_300)).await;
-        scene.ask(&mut one, &[], 0, 0).await;
-        assert_eq!(delivered(&scene, &mut one).await, Vec::from_iter(expected));
+        scene.produce("local").await;
+        // The failure stays cached for a while.
+        let mut offsets = Vec::new();
+        while offsets.last() != Some(&JOBS) {
+            let answer = scene.ask(&mut one, &[], 100, 50).await;
+            let partitions = answer.responses.iter().flat_map(|it| &it.partitions);
+            for acquired in partitions.flat_map(|it| &it.acquired_records) {
+                assert_eq!(acquired.delivery_count, 1);
+                offsets.extend(acquired.first_offset..=acquired.last_offset);
+            }
+        }
+        assert_eq!(offsets, Vec::from_iter(expected));
     }
 }
 
