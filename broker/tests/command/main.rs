@@ -32,6 +32,7 @@ mod remote;
 mod remote_cluster;
 mod remote_repair;
 mod remote_status;
+mod remote_readers;
 mod restored;
 mod secured;
 mod serve;
