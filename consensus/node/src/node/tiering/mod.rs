@@ -15,6 +15,8 @@ mod status;
 mod upload;
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -243,7 +245,7 @@ impl Tiering {
     async fn lead(self: Arc<Self>, node: Arc<Node>, mut leader: Box<Leader>) {
         let (partition, progress) = (leader.partition.clone(), leader.progress.clone());
         let outcome = loop {
-            match leader.run(&node, &self).await {
+            match self.polled_regularly(leader.run(&node, &self)).await {
                 Ok(true) => progress.lock().error = None,
                 outcome => break outcome,
             }
@@ -267,6 +269,18 @@ impl Tiering {
             log::warn!(%partition, error, repeated, "tiered storage failed for a partition; will retry");
         }
         progress.lock().error = error;
+    }
+
+    /// An overloaded cache does not wake all who wait for it. A fetch times out, but a leader would wait for ever.
+    async fn polled_regularly<T>(&self, future: impl Future<Output = T>) -> T {
+        let (mut future, mut timer) = (pin!(future), self.runtime.sleep(SCAN_MS));
+        poll_fn(|context| {
+            while timer.as_mut().poll(context).is_ready() {
+                timer = self.runtime.sleep(SCAN_MS);
+            }
+            future.as_mut().poll(context)
+        })
+        .await
     }
 
     /// Exponential, with jitter so that partitions do not retry together.
