@@ -139,7 +139,7 @@ impl Indexes {
             |entry: &Entry| now_ms < entry.used_ms + if entry.is_unread { PINNED_MS } else { PINNED_MS / 2 };
         while state.bytes + bytes > self.capacity
             && let Some((_, &oldest)) = state.by_use.first_key_value()
-            && (!is_in_use(&state.entries[&oldest]) || state.bytes > 2 * self.capacity.max(MIN_BYTES))
+            && (!is_in_use(&state.entries[&oldest]) || state.bytes + bytes > MIN_BYTES)
         {
             state.remove(oldest);
         }
@@ -152,7 +152,7 @@ impl Indexes {
 }
 
 /// Room for a manifest of a million segments, a page and many footers.
-const MIN_BYTES: usize = 1 << 20;
+const MIN_BYTES: usize = 2 << 20;
 
 impl State {
     fn touch(&mut self, key: Key, now_ms: u64) -> &mut Entry {
