@@ -51,6 +51,7 @@ part_simulations() {
     size WEIR_TIE_BREAKERS_SEEDS 6 100
     size WEIR_SNAPSHOTS_SEEDS 10 100
     size WEIR_REBALANCING_SEEDS 3 60
+    size WEIR_TIERING_SEEDS 32 320
     cargo_test --test simulations
 }
 

@@ -83,6 +83,7 @@ pub(super) struct Member {
     pub(super) lost_caches: u64,
     /// What the cleaner is at.
     cleaning: Option<CleanRound>,
+    pub(super) is_cleaner_paused: bool,
 }
 
 impl Member {
@@ -111,6 +112,7 @@ impl Member {
             lost_disks: 0,
             lost_caches: 0,
             cleaning: None,
+            is_cleaner_paused: false,
         }
     }
 
@@ -273,7 +275,7 @@ impl Member {
             node.scrubber().run(random.between(1, 2_000), 0);
         }
         // A tombstone goes only in the second round over it, which has to race with uploads.
-        if is_due || (self.is_tiered && random.percent(50)) {
+        if (is_due || (self.is_tiered && random.percent(50))) && !self.is_cleaner_paused {
             let round = self.cleaning.take().or_else(|| node.cleaner().begin(&CLEANER));
             self.cleaning = round.and_then(|round| node.cleaner().step(round, random.between(500, 20_000)).0);
         }

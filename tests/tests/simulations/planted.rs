@@ -92,7 +92,7 @@ fn with_snapshots(bug: impl Plantable, seed: u64) {
     catch(bug, candidates(seed), "WEIR_SNAPSHOTS", run);
 }
 
-/// The same, of the runs with tiered topics.
+/// The same, of the runs with tiered topics. Defects of the sweep and the reader have tests in `consensus/remote/tests/remote`.
 fn with_tiering(defect: Defect, seed: u64) {
     let run = run_from(weir_tests::cluster::FIRST_TIERED);
     catch(defect, candidates(seed), "WEIR_TIERING", run);
@@ -252,38 +252,34 @@ caught! {
 
 caught! {
     with_tiering, Defect:
-    remote_round_before_established: RemoteRoundBeforeEstablished in 0,
+    remote_round_before_established: RemoteRoundBeforeEstablished in 59,
     remote_upload_above_watermark: RemoteUploadAboveWatermark in 0,
     remote_upload_of_open_transaction: RemoteUploadOfOpenTransaction in 0,
-    remote_upload_unsynced: RemoteUploadUnsynced in 0,
-    remote_failed_put_counts: RemoteFailedPutCounts in 0,
+    remote_upload_unsynced: RemoteUploadUnsynced in 7,
+    remote_failed_put_counts: RemoteFailedPutCounts in 2,
     remote_manifest_before_segments: RemoteManifestBeforeSegments in 0,
     remote_name_without_round: RemoteNameWithoutRound in 0,
     remote_aborts_by_marker_only: RemoteAbortsByMarkerOnly in 0,
-    remote_pointer_in_later_epoch: RemotePointerInLaterEpoch in 0,
-    remote_proposal_times_out: RemoteProposalTimesOut in 0,
-    remote_uncommitted_manifest_ignored: RemoteUncommittedManifestIgnored in 31,
-    remote_disabled_on_unconfirmed_settings: RemoteDisabledOnUnconfirmedSettings in 29,
-    remote_owner_unchecked: RemoteOwnerUnchecked in 0,
+    remote_pointer_in_later_epoch: RemotePointerInLaterEpoch in 60,
+    remote_proposal_times_out: RemoteProposalTimesOut in 59,
+    remote_uncommitted_manifest_ignored: RemoteUncommittedManifestIgnored in 63,
+    remote_disabled_on_unconfirmed_settings: RemoteDisabledOnUnconfirmedSettings in 61,
+    remote_owner_unchecked: RemoteOwnerUnchecked in 5,
     remote_delete_before_commit: RemoteDeleteBeforeCommit in 0,
-    remote_sweep_of_later_rounds: RemoteSweepOfLaterRounds in 0,
-    remote_sweep_without_page: RemoteSweepWithoutPage in 0,
     remote_unknown_topic_swept: RemoteUnknownTopicSwept in 0,
-    remote_removal_by_uncommitted_pointer: RemoteRemovalByUncommittedPointer in 0,
-    remote_removal_by_base_offset: RemoteRemovalByBaseOffset in 0,
-    remote_retention_by_config: RemoteRetentionByConfig in 0,
-    remote_size_counted_twice: RemoteSizeCountedTwice in 0,
-    remote_pointer_not_journaled: RemotePointerNotJournaled in 0,
+    remote_removal_by_uncommitted_pointer: RemoteRemovalByUncommittedPointer in 60,
+    remote_removal_by_base_offset: RemoteRemovalByBaseOffset in 1,
+    remote_retention_by_config: RemoteRetentionByConfig in 7,
+    remote_size_counted_twice: RemoteSizeCountedTwice in 2,
+    remote_pointer_not_journaled: RemotePointerNotJournaled in 5,
     remote_install_without_pointer: RemoteInstallWithoutPointer in 0,
-    remote_gap_ignored: RemoteGapIgnored in 0,
-    remote_full_follower_not_told: RemoteFullFollowerNotTold in 30,
+    remote_gap_ignored: RemoteGapIgnored in 15,
+    remote_full_follower_not_told: RemoteFullFollowerNotTold in 62,
     remote_error_as_out_of_range: RemoteErrorAsOutOfRange in 0,
-    remote_checksum_ignored: RemoteChecksumIgnored in 0,
-    remote_time_lookup_below_start: RemoteTimeLookupBelowStart in 0,
-    remote_cleaner_above_end: RemoteCleanerAboveEnd in 0,
-    remote_first_upload_partial: RemoteFirstUploadPartial in 0,
-    remote_cleaned_read_locally: RemoteCleanedReadLocally in 0,
-    remote_compaction_skips_front: RemoteCompactionSkipsFront in 0,
+    remote_cleaner_above_end: RemoteCleanerAboveEnd in 1,
+    remote_first_upload_partial: RemoteFirstUploadPartial in 58,
+    remote_cleaned_read_locally: RemoteCleanedReadLocally in 249,
+    remote_compaction_skips_front: RemoteCompactionSkipsFront in 56,
 }
 
 caught! {

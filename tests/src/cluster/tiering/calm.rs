@@ -36,7 +36,7 @@ impl World {
         self.settle_until(|world| world.has_setting(is_enabled))?;
         // A round makes garbage of what failed rounds have left.
         let before = self.main_pointer();
-        self.settle_until(|world| require(!is_enabled || world.main_pointer() > before, "no round ends"))?;
+        self.settle_until(|world| require(!is_enabled || world.main_pointer() != before, "no round ends"))?;
         self.tiering().is_producing = false;
         self.settle_until(|world| world.has_caught_up(is_enabled))?;
         let processes = self.members.iter_mut().flat_map(|it| &mut it.tiering);
@@ -53,8 +53,12 @@ impl World {
     }
 
     fn settle_until(&mut self, mut check: impl FnMut(&mut World) -> Waiting) -> Result<(), Broken> {
-        let deadline = self.now + CALM_MS;
+        let (mut deadline, mut least_dirty) = (self.now + CALM_MS, u64::MAX);
         while let Err(what) = check(self) {
+            // With tiny pages and frequent sweeps, compaction may need minutes.
+            if let Some(pointer) = self.main_pointer().filter(|it| it.all.dirty_bytes < least_dirty) {
+                (deadline, least_dirty) = (self.now + CALM_MS, pointer.all.dirty_bytes);
+            }
             if self.now >= deadline {
                 let replicas = self.replicas_of(self.plan().topic);
                 let statuses = replicas
@@ -85,9 +89,9 @@ impl World {
         Err("the setting is not committed".to_owned())
     }
 
-    fn main_pointer(&self) -> Option<ObjectId> {
+    fn main_pointer(&self) -> Option<Pointer> {
         let tiering = self.tiering.as_ref()?;
-        Some(tiering.logs.values().next()?.objects.pointer?.manifest)
+        tiering.logs.values().next()?.objects.pointer
     }
 
     fn replicas_of(&self, topic: &str) -> Vec<(Arc<Node>, Arc<Partition>)> {

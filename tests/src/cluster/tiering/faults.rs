@@ -144,7 +144,7 @@ impl World {
     }
 
     /// It goes on with its work in the store, while the others elect a successor.
-    fn isolate_leader(&mut self) {
+    pub(super) fn isolate_leader(&mut self) {
         let Some((id, _)) = self.main_leader() else { return };
         for other in (1..=self.options.nodes).filter(|other| *other != id) {
             self.link((id, other)).is_silent = true;
@@ -168,7 +168,7 @@ impl World {
         self.configure(ENABLE, Some(is_enabled.to_string()));
     }
 
-    fn configure(&mut self, name: &str, value: Option<String>) {
+    pub(super) fn configure(&mut self, name: &str, value: Option<String>) {
         let Some(controller) = self.controller() else { return };
         self.note_fault(&format!("{name} is set to {value:?}"), &format!("{name} changed"));
         let record = config(self.plan().topic, name, value);

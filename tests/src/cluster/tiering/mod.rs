@@ -62,8 +62,10 @@ pub(super) struct Tiering {
 struct Log {
     model: Model,
     objects: Objects,
-    /// The lowest log start offset that a leader may show from now on, and the highest that any replica may.
+    /// The lowest log start offset that the current leader may show, and that the next one may.
+    leader_start: i64,
     min_start: i64,
+    /// The highest that any replica may show.
     max_start: i64,
     /// The highest epoch in which a leader was established.
     established: i32,

@@ -183,6 +183,11 @@ impl Model {
         required.map(|(_, record)| record)
     }
 
+    /// Whether an offset lies in a batch that begins before it.
+    pub(super) fn is_inside_batch(&self, offset: i64) -> bool {
+        self.batches(offset..offset).next().is_some()
+    }
+
     /// The timestamp and the leader epoch of a record.
     pub(super) fn stamp_of(&self, offset: i64) -> Option<(i64, i32)> {
         let (batch, record) = self.records(offset..offset + 1).next()?;

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use remote::simulated::{Change, SimulatedStore, ready};
-use remote::{Bucket, Kind, Manifest, OWNER, ObjectId, Owner, Pointer, RemoteError, Segment, partition_prefix};
+use remote::{
+    Bucket, Kind, Manifest, OWNER, ObjectId, Owner, Pointer, RemoteError, Segment, partition_prefix, topic_prefix,
+};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
@@ -18,7 +20,8 @@ use crate::simulation::Broken;
 pub(super) const MANIFESTS: &str =
     "the committed and the newest manifest name objects that exist, with the stable records";
 const IMMUTABLE: &str = "no name is used for other bytes";
-const FOREIGN: &str = "objects of unknown topics and other clusters are never deleted";
+const FOREIGN: &str = "objects of unknown topics are never deleted";
+const ESTABLISHED: &str = "only an established leader writes";
 const CONSENT: &str = "a remote log is deleted only if the topic's configuration says so";
 const SYNCED: &str = "a leader uploads only what it has synced";
 
@@ -137,7 +140,11 @@ impl World {
             match (&change, object) {
                 _ if name == OWNER => {}
                 (Change::Overwritten(_), _) => return Err(Broken::new(IMMUTABLE, name)),
-                (Change::Deleted(_), None) => return Err(Broken::new(FOREIGN, name)),
+                _ if name.starts_with(&topic_prefix(UNKNOWN_TOPIC)) => return Err(Broken::new(FOREIGN, name)),
+                (_, None) => {}
+                (_, Some((group, id))) if id.round.epoch > self.tiering().logs[&group].established => {
+                    return Err(Broken::new(ESTABLISHED, name));
+                }
                 (Change::Deleted(_), Some((group, id))) => {
                     self.report.outcome("objects deleted");
                     let Log { objects, is_doomed, .. } = &self.tiering().logs[&group];
@@ -147,7 +154,7 @@ impl World {
                     }
                 }
                 (Change::Created(_), Some((group, id))) if id.kind == Kind::Manifest => self.see_manifest(group, id)?,
-                (Change::Created(_), _) => self.report.outcome("segments and pages written"),
+                (Change::Created(_), Some(_)) => self.report.outcome("segments and pages written"),
             }
         }
         Ok(())

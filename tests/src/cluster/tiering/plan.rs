@@ -61,6 +61,7 @@ pub(in crate::cluster) fn options(seed: u64) -> Options {
     use Workload::{Cached, Compacted, Plain};
     let turn = (seed - FIRST_TIERED) as usize;
     let (workload, nodes) = match Plot::of(seed) {
+        Some(Plot::CleanedDifferently | Plot::CleanedLocally) => (Compacted, 3),
         Some(_) => (Plain, 3),
         None => (
             [Plain, Compacted, Cached, Plain, Compacted][turn % 5],
@@ -88,7 +89,11 @@ impl Plan {
             retention_ms: (expires && random.percent(50)).then(|| random.between(1_000, 5_000) as i64),
         };
         let mut configs = vec![
-            (ENABLE, (plot.is_some() || random.percent(55)).to_string()),
+            (
+                ENABLE,
+                plot.map_or(random.percent(55), |it| it != Plot::CleanedDifferently)
+                    .to_string(),
+            ),
             ("remote.log.delete.on.disable", true.to_string()),
             ("write.caching", policy.is_cached.to_string()),
             ("segment.bytes", random.between(600, 2_000).to_string()),
@@ -99,7 +104,8 @@ impl Plan {
         if is_compacted {
             let policy = if expires { "compact,delete" } else { "compact" };
             configs.push(("cleanup.policy", policy.to_owned()));
-            configs.push(("min.cleanable.dirty.ratio", format!("0.{}", random.between(1, 6))));
+            let tenths = random.between(1, if plot.is_some() { 1 } else { 6 });
+            configs.push(("min.cleanable.dirty.ratio", format!("0.{tenths}")));
         }
         match random.weighted(&[4, 3, if is_compacted { 7 } else { 1 }]) {
             _ if plot.is_some() => configs.push((LOCAL_BYTES, 0.to_string())),
@@ -133,7 +139,7 @@ fn settings(random: &mut Random) -> RemoteSettings {
     settings.reader.cache_bytes = [1_000, 8_000, 100_000][random.below(3) as usize];
     settings.reader.max_requests = random.between(1, 8) as usize;
     settings.skips_uploaded_segments = random.percent(60);
-    settings.compaction_map_bytes = 24 * [16, 64, 1_024][random.below(3) as usize];
+    settings.compaction_map_bytes = 24 * [48, 128, 1_024][random.below(3) as usize];
     settings.segment_bytes = random.between(300, 2_500) as usize;
     settings.block_bytes = random.between(100, 700) as usize;
     settings.page_segments = random.between(2, 4) as usize;

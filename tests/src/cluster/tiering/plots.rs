@@ -1,19 +1,21 @@
-//! Scripted faults that are rare by chance. Their runs have three nodes, and a plain topic that keeps nothing uploaded on the disks.
+//! Scripted faults that are rare by chance. Their runs have three nodes, and a topic that keeps nothing uploaded on the disks.
 
 use std::sync::Arc;
 
 use node::Partition;
-use remote::simulated::ready;
+use node::tiering::RemoteSettings;
+use remote::simulated::{Faults, ready};
 use remote::{Manifest, Round};
 
 use super::faults::{HEALTHY, OUTAGE};
+use super::plan::LOCAL_BYTES;
 use crate::cluster::FIRST_TIERED;
 use crate::cluster::world::World;
 use crate::simulation::Broken;
 
 const AHEAD: &str = "a leader does not change a store that is ahead of its log";
 /// Of so many seeds, the last ones play the plots.
-const PERIOD: u64 = 32;
+const PERIOD: u64 = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Plot {
@@ -23,12 +25,28 @@ pub(super) enum Plot {
     FullFollower,
     /// Another copy of the cluster has written a manifest.
     StoreAhead,
+    /// A leader is deposed and elected again while a slow store holds up its round. Then it is isolated in another.
+    Reelected,
+    /// Commits take longer than a round, and then a new leader is slow to be established.
+    SlowSyncs,
+    /// A leader that has not compacted its log begins the first upload, and one that has takes over.
+    CleanedDifferently,
+    /// Replicas that lack the front of the log compact the rest sooner than the leader compacts the remote log.
+    CleanedLocally,
 }
 
 impl Plot {
     pub(super) fn of(seed: u64) -> Option<Self> {
         let from_end = PERIOD - 1 - (seed - FIRST_TIERED) % PERIOD;
-        let all = [Plot::StoreAhead, Plot::FullFollower, Plot::StaleDisable];
+        let all = [
+            Plot::StoreAhead,
+            Plot::FullFollower,
+            Plot::StaleDisable,
+            Plot::Reelected,
+            Plot::SlowSyncs,
+            Plot::CleanedDifferently,
+            Plot::CleanedLocally,
+        ];
         all.get(from_end as usize).copied()
     }
 }
@@ -40,14 +58,27 @@ impl World {
             return Ok(false);
         };
         self.is_faulty = false;
+        self.step_until("the cluster is founded", World::all_know_the_voters)?;
+        if plot == Plot::CleanedLocally {
+            self.change_settings(|it| it.compaction_map_bytes = 24 * 3);
+        }
         self.step_until("records are only in the store", |world| {
-            world.all_know_the_voters() && world.main_leader().is_some_and(|(_, it)| it.start_offset() > 0)
+            plot == Plot::CleanedDifferently || world.main_leader().is_some_and(|(_, it)| it.start_offset() > 0)
         })?;
         match plot {
             Plot::StaleDisable => self.enable_again_unheard()?,
             Plot::FullFollower => self.fill_a_follower()?,
             Plot::StoreAhead => self.write_as_another_copy()?,
+            Plot::Reelected => self.reelect_within_rounds()?,
+            Plot::SlowSyncs => self.slow_down_commits()?,
+            Plot::CleanedDifferently => self.interrupt_the_first_upload()?,
+            Plot::CleanedLocally => {
+                self.run_until(self.now + 1_000)?;
+                self.configure(LOCAL_BYTES, None);
+                self.run_until(self.now + 4_000)?;
+            }
         }
+        self.change_settings(|_| ());
         self.heal_all();
         self.is_faulty = true;
         Ok(true)
@@ -115,6 +146,62 @@ impl World {
         }
         self.tiering().store.set_object(&id.name(group), None);
         Ok(())
+    }
+
+    fn reelect_within_rounds(&mut self) -> Result<(), Broken> {
+        let (leader, _) = self.main_leader().expect("it was just seen");
+        self.tiering().store.set_faults(Faults {
+            latency_ms: 250,
+            ..HEALTHY
+        });
+        self.run_until(self.now + 800)?;
+        self.make_leader(leader % 3 + 1)?;
+        self.make_leader(leader)?;
+        self.run_until(self.now + 1_500)?;
+        self.tiering().store.set_faults(HEALTHY);
+        self.run_until(self.now + 500)?;
+        self.tiering().store.set_faults(Faults {
+            latency_ms: 100,
+            ..HEALTHY
+        });
+        self.run_until(self.now + 500)?;
+        self.isolate_leader();
+        self.run_until(self.now + 3_000)
+    }
+
+    fn slow_down_commits(&mut self) -> Result<(), Broken> {
+        let (leader, _) = self.main_leader().expect("it was just seen");
+        self.members.iter_mut().for_each(|it| it.sync_ms = 900);
+        self.run_until(self.now + 4_000)?;
+        self.members.iter_mut().for_each(|it| it.sync_ms = 250);
+        for to in [leader % 3 + 1, leader] {
+            self.run_until(self.now + 1_000)?;
+            self.hand_over_to(to);
+            self.run_until(self.now + 1_000)?;
+        }
+        Ok(())
+    }
+
+    fn interrupt_the_first_upload(&mut self) -> Result<(), Broken> {
+        let (leader, partition) = self.main_leader().expect("it was just seen");
+        self.member_mut(leader).is_cleaner_paused = true;
+        self.change_settings(|it| it.round_bytes = 1);
+        self.run_until(self.now + 5_000)?;
+        self.set_tiered(true);
+        self.step_until("the upload has begun", |_| {
+            partition.remote_pointer().is_some_and(|it| it.end() > 60)
+        })?;
+        self.make_leader(leader % 3 + 1)?;
+        self.member_mut(leader).is_cleaner_paused = false;
+        self.run_until(self.now + 1_000)
+    }
+
+    /// Gives the running nodes the plan's settings with a change.
+    fn change_settings(&self, change: impl FnOnce(&mut RemoteSettings)) {
+        let mut settings = self.plan().settings;
+        change(&mut settings);
+        let nodes = self.members.iter().flat_map(|it| &it.node);
+        nodes.for_each(|it| it.set_remote_settings(settings));
     }
 
     fn make_leader(&mut self, id: i32) -> Result<Arc<Partition>, Broken> {

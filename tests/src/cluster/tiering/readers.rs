@@ -79,8 +79,10 @@ impl World {
             }
             tiering.check_both_tiers(partition).map_err(in_context)?;
         }
+        // The drain of a ring may have moved the high watermark since the last look.
+        let is_known = |model: &Model| partition.reader().high_watermark().offset <= model.end();
         let model = tiering.logs.get(&partition.id).map(|it| &it.model);
-        let Some(model) = model.filter(|it| it.has_history_of(partition.reader())) else {
+        let Some(model) = model.filter(|it| is_known(it) && it.has_history_of(partition.reader())) else {
             return Ok(());
         };
         let (replica, readers) = (Replica { node, partition, model }, &mut process.readers);
@@ -196,6 +198,8 @@ impl Lookup {
         let timestamp = timestamp.map(|(timestamp, _)| timestamp + random.below(2) as i64);
         let local = match timestamp {
             Some(timestamp) => reader.offset_for_timestamp(timestamp, limit, MAX_DECOMPRESSED),
+            // The local search finds nothing if the largest timestamp is that of a deleted record in the first batch.
+            None if replica.model.is_inside_batch(reader.start_offset()) => return None,
             None => reader.max_timestamp(limit, MAX_DECOMPRESSED),
         };
         let local = local.ok()?;

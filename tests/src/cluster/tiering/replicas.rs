@@ -12,7 +12,7 @@ const COMMITTED: &str = "only appended batches are committed";
 const UPLOADED_STAYS: &str = "a power cut takes nothing that was uploaded";
 const START_MOVES: &str = "the log start offset moves only by retention, DeleteRecords or disabling";
 const START_STAYS: &str = "the log start offset never goes back";
-const POINTER_STAYS: &str = "an established leader has every pointer that a replica has shown";
+const POINTER_STAYS: &str = "a new leader has every pointer that a replica has shown";
 const IN_ITS_EPOCH: &str = "a pointer is committed before a later leader is established, or never";
 const ONE_ROUND: &str = "a leader begins no round while its last pointer may still be committed";
 
@@ -79,18 +79,22 @@ impl Tiering {
         if start > log.max_start && log.model.has_history_of(reader) {
             return Err(Broken::new(START_MOVES, format!("{start} > {}", log.max_start)));
         }
-        if start < partition.start_offset() {
-            // Only what the group has committed lies below the local log.
-            log.min_start = log.min_start.max(start);
-        }
+        // Only what the group has committed lies below the local log.
+        let committed_start = if start < partition.start_offset() { start } else { 0 };
+        log.min_start = log.min_start.max(committed_start);
         if let Some(epoch) = partition.established_epoch().filter(|it| *it >= log.established) {
-            log.established = epoch;
-            if start < log.min_start {
-                return Err(Broken::new(START_STAYS, format!("{start} < {}", log.min_start)));
+            // Within its epoch, a leader with a slow disk applies an entry later than its followers.
+            if std::mem::replace(&mut log.established, epoch) < epoch {
+                log.leader_start = log.min_start;
+                if pointer != log.objects.pointer {
+                    let [own, known] = [pointer, known].map(|it| it.map(|it| it.manifest.round));
+                    return Err(Broken::new(POINTER_STAYS, format!("{own:?}, not {known:?}")));
+                }
             }
-            if pointer != log.objects.pointer {
-                return Err(Broken::new(POINTER_STAYS, format!("{pointer:?}, not {known:?}")));
+            if start < log.leader_start {
+                return Err(Broken::new(START_STAYS, format!("{start} < {}", log.leader_start)));
             }
+            log.leader_start = log.leader_start.max(committed_start);
         }
         Ok(new)
     }
