@@ -279,7 +279,7 @@ caught! {
     remote_cleaner_above_end: RemoteCleanerAboveEnd in 1,
     remote_first_upload_partial: RemoteFirstUploadPartial in 58,
     remote_cleaned_read_locally: RemoteCleanedReadLocally in 249,
-    remote_compaction_skips_front: RemoteCompactionSkipsFront in 56,
+    remote_compaction_skips_front: RemoteCompactionSkipsFront in 1,
 }
 
 caught! {

@@ -260,6 +260,19 @@ impl Model {
         Ok(())
     }
 
+    /// An error if a record among `present` was overwritten or deleted below `clean_end`.
+    pub(super) fn check_compacted(&self, present: &[i64], clean_end: i64) -> Result<(), String> {
+        let clean = present.iter().take_while(|at| **at < clean_end);
+        for (batch, record) in clean.flat_map(|at| self.records(*at..at + 1)) {
+            if batch.is_aborted == Some(false) && self.successor(record).is_some_and(|later| later < clean_end) {
+                return Err(format!(
+                    "{record:?} is left, although the log is clean up to {clean_end}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// How far retention may have moved a log start offset that was at `start`.
     pub(super) fn expired_below(&self, mut start: i64, wall_ms: i64) -> i64 {
         let stamp_bytes = if self.policy.is_compacted { STAMP_BYTES } else { 0 };

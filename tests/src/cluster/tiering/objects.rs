@@ -95,6 +95,7 @@ impl Objects {
             }
         }
         model.check_keys(&present, end)?;
+        model.check_compacted(&present, manifest.clean_end)?;
         Ok(Checked {
             manifest,
             needs,
