@@ -183,6 +183,11 @@ impl Model {
         required.map(|(_, record)| record)
     }
 
+    /// Whether an offset lies in a batch that begins before it.
+    pub(super) fn is_inside_batch(&self, offset: i64) -> bool {
+        self.batches(offset..offset).next().is_some()
+    }
+
     /// The timestamp and the leader epoch of a record.
     pub(super) fn stamp_of(&self, offset: i64) -> Option<(i64, i32)> {
         let (batch, record) = self.records(offset..offset + 1).next()?;
@@ -250,6 +255,19 @@ impl Model {
                 && let Some(later) = self.successor(record).filter(|later| *later < end)
             {
                 return Err(format!("{record:?} is back: the record at {later} is gone"));
+            }
+        }
+        Ok(())
+    }
+
+    /// An error if a record among `present` was overwritten or deleted below `clean_end`.
+    pub(super) fn check_compacted(&self, present: &[i64], clean_end: i64) -> Result<(), String> {
+        let clean = present.iter().take_while(|at| **at < clean_end);
+        for (batch, record) in clean.flat_map(|at| self.records(*at..at + 1)) {
+            if batch.is_aborted == Some(false) && self.successor(record).is_some_and(|later| later < clean_end) {
+                return Err(format!(
+                    "{record:?} is left, although the log is clean up to {clean_end}"
+                ));
             }
         }
         Ok(())
