@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod links;
+mod remote_state;
 pub mod serve;
 mod views;
 pub mod wire;

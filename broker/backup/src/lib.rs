@@ -4,7 +4,9 @@
 //! [`Manifest`] names all that the backup consists of, files of earlier ones included. [`restore()`] makes a node's directory of one,
 //! or of two and a moment between them.
 //!
-//! Invariants:
+//! With tiered storage, a [`StateSaver`] keeps a backup without records in the remote store, for [`restore_from_remote`].
+//!
+//! Invariants of a backup:
 //! - a backup exists once its manifest does, which is written when all that it names is durable; no file that one names changes;
 //! - what is restored of a compacted partition says of each key what the source said at that offset;
 //! - a transaction, Kafka's or of tables, is restored in all its partitions or in none;
@@ -20,6 +22,7 @@ mod restore;
 mod source;
 mod store;
 mod take;
+mod tiered;
 mod verify;
 
 #[cfg(test)]
@@ -28,16 +31,22 @@ mod tests;
 pub use error::Error;
 pub use manifest::{Manifest, Summary};
 pub use prune::{Pruned, prune};
+pub use restore::remote::{RemoteRestoreError, RestoredFromRemote, TopicEnd, restore_from_remote};
 pub use restore::{Restore, Restored, UnsealUsers, Wanted, restore};
 pub use source::{ClusterSource, Offsets, Source};
 pub use store::Store;
 pub use take::{Taken, take};
+pub use tiered::{SaveError, SealUsers, StateSaver};
 pub use verify::{Verified, verify};
 
 /// Partitions that are copied side by side. Each has up to two files in memory.
 const SIDE_BY_SIDE: usize = 8;
 /// `retention.ms` if nothing sets it.
 const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;
+/// The topic of the schema registry.
+const REGISTRY: &str = "_schemas";
+/// The setting of a tiered topic.
+const TIERED: &str = "remote.storage.enable";
 
 /// Is told of so many more records, of so many bytes, that are done.
 pub type Progress<'a> = &'a dyn Fn(u64, u64);

@@ -243,7 +243,7 @@ impl Manifest {
 
 impl Topic {
     /// Names become paths, and offsets are counted with.
-    fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self) -> bool {
         let is_sound = |chain: &Chain| {
             (0..=chain.end).contains(&chain.start)
                 && chain.leader_epoch < i32::MAX / 2

@@ -158,7 +158,8 @@ pub enum Command {
     Backup(BackupArgs),
     /// Restore a backup into a new data directory, optionally to a point in time
     ///
-    /// With --key-file or --key-command, the directory is encrypted.
+    /// With --from-remote, restore a lost cluster from its tiered storage instead. With --key-file or --key-command, the
+    /// directory is encrypted.
     Restore(RestoreArgs),
     /// Create a data directory from those of a stopped Apache Kafka, preserving all offsets
     ///

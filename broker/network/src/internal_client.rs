@@ -26,6 +26,9 @@ pub struct InternalClient {
     door: Box<dyn Fn(std::net::TcpStream) + Send + Sync>,
 }
 
+#[derive(Debug)]
+struct BootstrapAt(Arc<InternalClient>, i32);
+
 impl InternalClient {
     /// `door` takes a connection as one of a node.
     pub fn new(
@@ -39,18 +42,18 @@ impl InternalClient {
 
     /// A Kafka client of its own, which has `timeout` for each question.
     pub async fn kafka(self: &Arc<Self>, name: &str, timeout: Duration) -> Result<Arc<client::Cluster>, ClientError> {
-        let here = HostPort {
-            host: "localhost".to_owned(),
-            port: 0,
-        };
-        let options = Options {
-            bootstrap: vec![here],
-            timeout,
-            client_id: name.to_owned(),
-            security: Settings::default(),
-            on_delay: None,
-        };
-        client::Cluster::connect_by(options, Some(self.clone())).await
+        client::Cluster::connect_by(options(name, timeout), Some(self.clone())).await
+    }
+
+    /// The same, but what any broker can answer is asked of this one, not of this node.
+    pub async fn kafka_at(
+        self: &Arc<Self>,
+        broker: i32,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<Arc<client::Cluster>, ClientError> {
+        let way = Arc::new(BootstrapAt(self.clone(), broker));
+        client::Cluster::connect_by(options(name, timeout), Some(way)).await
     }
 
     /// A connection to this node.
@@ -79,6 +82,26 @@ impl Way for InternalClient {
                 _ => self.here().await,
             }
         })
+    }
+}
+
+impl Way for BootstrapAt {
+    fn reach(&self, id: Option<i32>) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + '_>> {
+        self.0.reach(id.or(Some(self.1)))
+    }
+}
+
+fn options(name: &str, timeout: Duration) -> Options {
+    let here = HostPort {
+        host: "localhost".to_owned(),
+        port: 0,
+    };
+    Options {
+        bootstrap: vec![here],
+        timeout,
+        client_id: name.to_owned(),
+        security: Settings::default(),
+        on_delay: None,
     }
 }
 

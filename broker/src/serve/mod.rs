@@ -50,8 +50,8 @@ use weir_network::traces::Traces;
 use self::ephemeral::Folder;
 use self::gateways::Doors;
 use self::maintenance::Maintenance;
-use crate::links;
 use crate::views::Views;
+use crate::{links, remote_state};
 use advertised_check::Environment;
 pub use error::ServeError;
 use node::{Node, NodeThreads, TopicObserver};
@@ -252,6 +252,7 @@ async fn serve(
     };
     let admin_paths = doors.open();
     let links = links::Running::start(&context, doors.inside(), &metrics);
+    let remote_state = remote_state::Running::start(&context, doors.inside());
     let views = Views::start(&context, &tables, &metrics);
     for listener in listeners {
         listener.serve(&server, &entrances);
@@ -290,6 +291,9 @@ async fn serve(
         tracing::warn!("stopping immediately");
         std::process::exit(1);
     });
+    if let Some(remote_state) = remote_state {
+        remote_state.end().await;
+    }
     links.end().await;
     views.end().await;
     if cluster.is_some() {

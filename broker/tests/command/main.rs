@@ -30,6 +30,7 @@ mod released;
 mod released_clusters;
 mod remote;
 mod remote_cluster;
+mod remote_restore;
 mod restored;
 mod secured;
 mod serve;

@@ -215,12 +215,12 @@ impl Bucket {
         Ok(())
     }
 
-    async fn put_index(&self, name: &str, index: &impl Coded) -> Result<(), RemoteError> {
+    pub(crate) async fn put_index(&self, name: &str, index: &impl Coded) -> Result<(), RemoteError> {
         self.put(name, seal_index(self.cipher.as_deref(), name, index).into())
             .await
     }
 
-    async fn get_index<T: Coded>(&self, name: &str, range: Option<Range<u64>>) -> Result<T, RemoteError> {
+    pub(crate) async fn get_index<T: Coded>(&self, name: &str, range: Option<Range<u64>>) -> Result<T, RemoteError> {
         let stored = self.get(name, range).await?;
         open_index(self.cipher.as_deref(), name, &stored).map_err(|reason| RemoteError::corrupt(name, reason))
     }

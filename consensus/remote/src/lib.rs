@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! owner                                                       which cluster uses the store
+//! state/STORE_ID/EPOCH-COUNTER-NONCE                          the cluster's state, for a restore
 //! TOPIC_ID/PARTITION/manifest/EPOCH-COUNTER-NONCE             the greatest name is the newest
 //! TOPIC_ID/PARTITION/data/EPOCH-COUNTER-OFFSET-NONCE.segment  batches and a footer
 //! TOPIC_ID/PARTITION/data/EPOCH-COUNTER-OFFSET-NONCE.page     a part of a manifest's list
@@ -31,6 +32,7 @@ mod owner;
 mod pointer;
 mod reader;
 mod retention;
+mod saved_state;
 mod segment;
 mod store;
 mod throttle;
@@ -48,6 +50,7 @@ pub use owner::{OWNER, Owner};
 pub use pointer::Pointer;
 pub use reader::{Batches, ReadRequest, Reader, ReaderSettings};
 pub use retention::Retention;
+pub use saved_state::{StateId, deletion_marker};
 pub use segment::{Block, Footer, Segment, SegmentBuilder};
 pub use store::{BoxFuture, Lane, Listed, Reply, Runtime, Store, StoreError};
 pub use throttle::Throttle;

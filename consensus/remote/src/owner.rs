@@ -16,7 +16,7 @@ const FORMAT: &str = "1";
 /// The owner of a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owner {
-    /// Random. A cluster that is restored from the store draws a new one, which locks the old cluster out.
+    /// Random. A cluster that is restored from the store takes the next number, which locks the old cluster out.
     pub store_id: Uuid,
     /// The cluster, for messages.
     pub cluster_id: String,

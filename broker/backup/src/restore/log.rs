@@ -50,13 +50,13 @@ struct OpenTransaction {
 }
 
 /// `None` where it `is_to_stop` before the end. The next file is read while one is written.
-pub(super) async fn write<'a>(
+pub(super) async fn write(
     store: &Store,
     seed: &Seed,
-    stretch: &'a RestoreRange,
+    stretch: &RestoreRange,
     progress: Progress<'_>,
     is_to_stop: impl Fn() -> bool,
-) -> Result<Option<(&'a RestoreRange, Written)>, Error> {
+) -> Result<Option<Written>, Error> {
     let mut writer = Writer {
         log: seed.log(&stretch.topic, stretch.group, stretch.start),
         epoch: recovery_epoch(stretch.leader_epoch.max(0) as u64, Timestamp::now().as_millisecond()) as i32,
@@ -81,11 +81,10 @@ pub(super) async fn write<'a>(
     let owed = stretch.owed.iter().map(|rows| Batch::of(rows.clone()));
     let owed: Result<Vec<_>, _> = owed.collect();
     let owed = owed.map_err(|reason| stretch.senseless(stretch.end, reason))?;
-    let written = blocking(move || writer.finish(&owed)).await?;
-    Ok(Some((stretch, written)))
+    Ok(Some(blocking(move || writer.finish(&owed)).await?))
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }

@@ -3,26 +3,29 @@
 //! [`plan`] says which topics there will be, [`point_in_time`] where each partition ends, and [`table_transactions`] mends these ends for the
 //! transactions of tables, as [`unique`] does for their unique indexes. Then the logs are written side by side ([`log`]), then the groups' [`offsets`] and [`share_groups`], then the [`metadata`]; and
 //! only then the directory becomes one that starts. With a [`layout`], a node writes only its share of the logs.
+//!
+//! A restore from the [`remote`] store has its own plan and logs, and shares the rest.
 
 mod layout;
 mod log;
 mod metadata;
 mod offsets;
+mod origin;
 mod plan;
 mod point_in_time;
 mod range;
+pub(crate) mod remote;
 mod retention;
 mod share_groups;
 mod table_transactions;
 mod unique;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use node::metadata::decide::seeding::SeedNodes;
+use node::metadata::decide::seeding::{SeedLayout, SeedNodes};
 use node::metadata::features::finalize;
 use node::metadata::record::Record;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
@@ -34,6 +37,7 @@ use uuid::Uuid;
 use crate::manifest::SEALED_USERS;
 use crate::{Error, Progress, SIDE_BY_SIDE, Store, some_of};
 use offsets::Ends;
+use origin::Origin;
 use plan::{ONE_REPLICA, Plan};
 use range::RestoreRange;
 use share_groups::ShareRecords;
@@ -107,16 +111,21 @@ pub struct Restored {
 
 /// Makes a data directory. After an error it is as it was.
 pub async fn restore(store: &Store, restore: Restore<'_>) -> Result<Restored, Error> {
-    NewDir::check_empty(restore.data_dir)?;
-    if restore.nodes.as_ref().is_some_and(|it| !it.contains(restore.node_id)) {
-        return Err(Error::NotListed(restore.node_id));
-    }
+    check_target(&restore)?;
     let mut plan = Plan::of(store, &restore.wanted).await?;
     let users = users(&mut plan, &restore)?;
     let directory = NewDir::begin(restore.data_dir)?;
-    let restored = write(store, plan, users, &directory, &restore).await?;
+    let restored = write(store, begin_seed(&directory, &restore)?, plan, users, &restore).await?;
     directory.finish()?;
     Ok(restored)
+}
+
+fn check_target(restore: &Restore<'_>) -> Result<(), Error> {
+    NewDir::check_empty(restore.data_dir)?;
+    match restore.nodes.as_ref().is_none_or(|it| it.contains(restore.node_id)) {
+        true => Ok(()),
+        false => Err(Error::NotListed(restore.node_id)),
+    }
 }
 
 /// The records of the users that this node restores. Corrects the notes about them.
@@ -140,39 +149,65 @@ fn users(plan: &mut Plan, restore: &Restore<'_>) -> Result<Vec<Record>, Error> {
     unseal(&sealed).map_err(Error::Users)
 }
 
-async fn write(
-    store: &Store,
-    mut plan: Plan,
-    users: Vec<Record>,
-    directory: &NewDir,
-    restore: &Restore<'_>,
-) -> Result<Restored, Error> {
+fn begin_seed(directory: &NewDir, restore: &Restore<'_>) -> Result<Seed, Error> {
     let inner = directory.inner();
     let disk = (restore.disk)(&inner).map_err(|source| Error::Directory {
         path: restore.data_dir.to_owned(),
         source,
     })?;
-    let seed = Seed::begin(disk, inner, restore.node_id, &topic_id::encode(Uuid::new_v4()))?;
-    // All nodes of a cluster need the same id for `__share_group_state`, which is not in the backup.
+    Ok(Seed::begin(
+        disk,
+        inner,
+        restore.node_id,
+        &topic_id::encode(Uuid::new_v4()),
+    )?)
+}
+
+/// All nodes of a cluster need the same id for `__share_group_state`, which is not in the backup.
+fn share_states_id(plan: &Plan) -> Uuid {
     let offsets_topic = plan.topics.iter().find(|topic| topic.name == CONSUMER_OFFSETS_TOPIC);
-    let share_states = Uuid::from_u128(!offsets_topic.map_or(1, |topic| topic.id.as_u128()));
-    let layout = (restore.nodes.as_ref()).map(|nodes| layout::of(&plan, nodes, share_states));
-    plan.notes
-        .retain(|note| layout.is_none() || !note.ends_with(ONE_REPLICA));
+    Uuid::from_u128(!offsets_topic.map_or(1, |topic| topic.id.as_u128()))
+}
+
+/// The layout, if a cluster is restored broker by broker. Corrects the notes about replicas.
+fn layout_of(plan: &mut Plan, restore: &Restore<'_>) -> Option<SeedLayout> {
+    let layout = layout::of(plan, restore.nodes.as_ref()?, share_states_id(plan));
+    plan.notes.retain(|note| !note.ends_with(ONE_REPLICA));
+    Some(layout)
+}
+
+/// `more_records` go into the metadata, and include the users.
+async fn write<O: Origin>(
+    origin: &O,
+    seed: Seed,
+    mut plan: Plan,
+    more_records: Vec<Record>,
+    restore: &Restore<'_>,
+) -> Result<Restored, O::Error> {
+    let (layout, share_states) = (layout_of(&mut plan, restore), share_states_id(&plan));
+    let mut restored = plan.summary(&more_records, layout.as_ref());
     let is_here =
         |it: &&RestoreRange| (layout.as_ref()).is_none_or(|layout| layout.source(it.group) == restore.node_id);
     let is_offsets = |topic: &&plan::Topic| topic.name == CONSUMER_OFFSETS_TOPIC;
-    let of_users = || plan.topics.iter().filter(|topic| !is_offsets(topic));
-    let (stretches, elsewhere): (Vec<_>, Vec<_>) = of_users().flat_map(|topic| &topic.stretches).partition(is_here);
+    let (stretches, elsewhere): (Vec<_>, Vec<_>) = plan
+        .topics_of_users()
+        .flat_map(|topic| &topic.stretches)
+        .partition(is_here);
     // Nobody is cut off at an error, for a thread may be writing for it: each ends by itself, with its next file.
     let failure = RefCell::new(None);
-    let (mut restored, mut ends, mut in_doubt) = (Restored::default(), Ends::new(), Vec::new());
+    let (mut ends, mut in_doubt) = (Ends::new(), Vec::new());
     let mut writing = stream::iter(stretches)
-        .map(|stretch| log::write(store, &seed, stretch, restore.progress, || failure.borrow().is_some()))
+        .map(async |stretch| {
+            let is_to_stop = || failure.borrow().is_some();
+            (
+                stretch,
+                origin.write_log(&seed, stretch, restore.progress, is_to_stop).await,
+            )
+        })
         .buffer_unordered(SIDE_BY_SIDE);
-    while let Some(written) = writing.next().await {
+    while let Some((stretch, written)) = writing.next().await {
         match written {
-            Ok(Some((stretch, written))) => {
+            Ok(Some(written)) => {
                 ends.insert(
                     (stretch.topic.clone(), stretch.group.partition),
                     (stretch.group.topic_id, written.end),
@@ -192,12 +227,12 @@ async fn write(
     let of_groups = plan.topics.iter().find(is_offsets).map_or(&[][..], |it| &it.stretches);
     restored.partitions = ends.len();
     let has_groups = (restore.nodes.as_ref()).is_none_or(|nodes| layout::coordinator(nodes) == restore.node_id);
-    ends.extend(ends_of(store, elsewhere, has_groups && !of_groups.is_empty()).await?);
+    ends.extend(ends_of(origin, elsewhere, has_groups && !of_groups.is_empty()).await?);
     let mut shares = ShareRecords::new(&plan.others.shares, &ends, of_groups.len() as i32);
     if has_groups {
         for stretch in of_groups {
             let records = shares.of_groups.remove(&stretch.group.partition).unwrap_or_default();
-            restored.groups += offsets::write(store, &seed, stretch, &ends, records).await?;
+            restored.groups += origin.write_offsets(&seed, stretch, &ends, records).await?;
         }
         restored.groups += shares.groups;
         shares.write_states(&seed, share_states)?;
@@ -219,46 +254,24 @@ async fn write(
     if !has_view && all.any(|topic| tables::check_partitions(&topic.settings, topic.stretches.len()).is_err()) {
         records.push(finalize());
     }
-    let names = users.iter().filter_map(|record| match record {
-        Record::UserScramCredential(credential) => Some(&credential.name),
-        _ => None,
-    });
-    restored.users = names.collect::<BTreeSet<_>>().len();
-    records.extend(users);
+    records.extend(more_records);
     let topics: Vec<_> = topics.chain(shares.states_topic(share_states)).collect();
     match &layout {
         Some(layout) => seed.finish_share(&topics, records, layout)?,
         None => seed.finish(&topics, records)?,
     }
-    let topics = of_users().count();
     in_doubt.sort_unstable();
     let in_doubt = (!in_doubt.is_empty()).then(|| format!("{}: {UNKNOWN_ENDS}", some_of(&in_doubt)));
-    Ok(Restored {
-        backups: plan.backups,
-        as_of_ms: plan.as_of_ms,
-        topics,
-        fingerprint: layout.map(|it| format!("{:08x}", it.fingerprint())),
-        rules: plan.others.rules.len(),
-        quotas: plan.others.quotas.len(),
-        notes: plan
-            .notes
-            .into_iter()
-            .chain(in_doubt)
-            .chain(plan.others.left_out)
-            .collect(),
-        ..restored
-    })
+    restored.notes.extend(in_doubt);
+    Ok(restored)
 }
 
 /// The ends of partitions that other brokers restore. Unless they have to be exact, nothing is read.
-async fn ends_of(store: &Store, stretches: Vec<&RestoreRange>, are_exact: bool) -> Result<Ends, Error> {
+async fn ends_of<O: Origin>(origin: &O, stretches: Vec<&RestoreRange>, are_exact: bool) -> Result<Ends, O::Error> {
     let ends = stream::iter(stretches).map(|stretch| async move {
-        let end = match are_exact {
-            true => stretch.end_of_batches(store).await?,
-            false => stretch.end,
-        };
+        let end = origin.end_of(stretch, are_exact).await?;
         let group = stretch.group;
-        Ok::<_, Error>(((stretch.topic.clone(), group.partition), (group.topic_id, end)))
+        Ok::<_, O::Error>(((stretch.topic.clone(), group.partition), (group.topic_id, end)))
     });
     ends.buffer_unordered(SIDE_BY_SIDE).try_collect().await
 }

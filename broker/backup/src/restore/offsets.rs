@@ -131,17 +131,36 @@ fn anew(mut key: Bytes, mut value: Bytes, ends: &Ends, now_ms: i64) -> Result<Op
     let Some((_, end)) = ends.get(&(topic.to_string(), index)).filter(is_same) else {
         return Ok(None);
     };
-    let metadata = restarting(&metadata).unwrap_or_else(|| metadata.to_string());
+    Ok(Some((
+        group.to_string(),
+        self::value(offset.min(*end), &metadata, now_ms),
+    )))
+}
+
+/// The key of a group's offset. The names were in such a key before, so they fit.
+pub(super) fn key(group: &str, topic: &str, partition: i32) -> Bytes {
+    let mut key = vec![0, 1];
+    for name in [group, topic] {
+        key.put_i16(name.len() as i16);
+        key.put_slice(name.as_bytes());
+    }
+    key.put_i32(partition);
+    key.into()
+}
+
+/// The value of a restored offset.
+pub(super) fn value(offset: i64, metadata: &str, now_ms: i64) -> Vec<u8> {
+    let metadata = restarting(metadata).unwrap_or_else(|| metadata.to_owned());
     let metadata = Some(metadata.as_bytes()).filter(|text| text.len() <= i16::MAX as usize);
     let metadata = metadata.unwrap_or_default();
     let mut value = Vec::new();
     value.put_i16(VERSION);
-    value.put_i64(offset.min(*end));
+    value.put_i64(offset);
     value.put_i32(-1);
     value.put_i16(metadata.len() as i16);
     value.put_slice(metadata);
     value.put_i64(now_ms);
-    Ok(Some((group.to_string(), value)))
+    value
 }
 
 /// If this is the metadata of a table watcher's offset, one that makes the watcher restart: it may have seen rows after the backup.

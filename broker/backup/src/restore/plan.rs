@@ -6,18 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use node::config::says_tiered;
 use node::metadata::decide::says_table;
+use node::metadata::decide::seeding::SeedLayout;
+use node::metadata::record::Record;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, is_internal_topic};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::range::RestoreRange;
-use super::{Wanted, retention, table_transactions, unique};
+use super::{Restored, Wanted, retention, table_transactions, unique};
 use crate::manifest::{self, Chain, ClusterState, Settings, began_after};
-use crate::{Error, Manifest, SIDE_BY_SIDE, Store, some_of};
-
-/// The topic of the schema registry.
-const REGISTRY: &str = "_schemas";
+use crate::{Error, Manifest, REGISTRY, SIDE_BY_SIDE, Store, TIERED, some_of};
 
 const EARLIER: &str = "records from before that time may be missing: they were deleted before they were backed up";
 const ENDS_EARLY: &str =
@@ -31,6 +31,8 @@ const EXPIRED: &str = "has records older than its retention, which the broker de
     log.retention.check.interval.ms=86400000 and raise retention.ms on the topic";
 const SHARED_VALUES: &str =
     "two rows have the same value in a unique index; find them with `weir kv stats` and change one";
+const UNTIERED: &str = "was tiered, and is restored with all records on the local disk and tiering off; the old remote store \
+    belongs to the old cluster, so set a new weir.remote.store, then remote.storage.enable=true on the topic";
 pub(super) const ONE_REPLICA: &str =
     "restored with one replica; in a cluster, add the others with `weir cluster replicate`";
 
@@ -55,7 +57,7 @@ pub(super) struct Topic {
     pub(super) replicas: usize,
     pub(super) stretches: Vec<RestoreRange>,
     /// What is to be told, each with the partition or topic that it is true of.
-    notes: Vec<(&'static str, String)>,
+    pub(super) notes: Vec<(&'static str, String)>,
 }
 
 /// The backups before and after a point in time; at least one.
@@ -94,6 +96,11 @@ impl Plan {
                 id: first.id.clone(),
                 topic: (*topic).to_owned(),
             });
+        }
+        for topic in topics.iter_mut().filter(|it| says_tiered(&it.settings)) {
+            topic.settings.remove(TIERED);
+            topic.settings.remove("remote.log.copy.disable");
+            topic.notes.push((UNTIERED, topic.name.clone()));
         }
         let decisions = topics.extract_if(.., |it| it.name == TABLE_COMMITS_TOPIC).next();
         let decisions = decisions.filter(|_| topics.iter().any(|topic| says_table(&topic.settings)));
@@ -149,6 +156,30 @@ impl Plan {
             producer_id: both().map(|manifest| manifest.producer_id).max().unwrap_or(0),
             notes,
         })
+    }
+
+    /// Its topics without `__consumer_offsets`.
+    pub(super) fn topics_of_users(&self) -> impl Iterator<Item = &Topic> {
+        self.topics.iter().filter(|topic| topic.name != CONSUMER_OFFSETS_TOPIC)
+    }
+
+    /// What is known of the result before any log is written. `records` has the users.
+    pub(super) fn summary(&self, records: &[Record], layout: Option<&SeedLayout>) -> Restored {
+        let users = records.iter().filter_map(|record| match record {
+            Record::UserScramCredential(credential) => Some(&credential.name),
+            _ => None,
+        });
+        Restored {
+            backups: self.backups.clone(),
+            as_of_ms: self.as_of_ms,
+            topics: self.topics_of_users().count(),
+            fingerprint: layout.map(|it| format!("{:08x}", it.fingerprint())),
+            rules: self.others.rules.len(),
+            quotas: self.others.quotas.len(),
+            users: users.collect::<BTreeSet<_>>().len(),
+            notes: self.notes.iter().chain(&self.others.left_out).cloned().collect(),
+            ..Restored::default()
+        }
     }
 }
 
@@ -257,7 +288,7 @@ impl AdjacentBackups {
 
 impl Topic {
     /// As one backup has it.
-    fn of(topic: &manifest::Topic) -> Self {
+    pub(super) fn of(topic: &manifest::Topic) -> Self {
         let (name, topic_id) = (&topic.name, topic.id);
         let chains = topic.partitions.iter().zip(0..);
         let stretches = chains.map(|(chain, partition)| RestoreRange::of(name, GroupId { topic_id, partition }, chain));

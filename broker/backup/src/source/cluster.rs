@@ -10,6 +10,7 @@ use client::{ClientError, Cluster, Effect, ErrorCode};
 use jiff::Timestamp;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
+use node::config::says_tiered;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use super::{Fetched, ListedTopic, Offsets, Source, TopicSettings, cluster_state, transactions};
@@ -80,6 +81,10 @@ impl ClusterSource {
         }
     }
 
+    async fn is_tiered(&self, topic: &ListedTopic) -> bool {
+        matches!(self.describe(topic).await, Ok(Some(it)) if says_tiered(&it.settings))
+    }
+
     /// One try. The leader is looked up anew after any that fails.
     async fn fetch_once(&self, partition: &TopicPartition, request: &FetchRequest) -> Result<Fetched, ClientError> {
         let subject = || format!("{}-{}", partition.0, partition.1);
@@ -111,7 +116,7 @@ impl ClusterSource {
                 None if answer.throttle_time_ms > 0 => {
                     tokio::time::sleep(Duration::from_millis(answer.throttle_time_ms.unsigned_abs().into())).await;
                 }
-                // A new leader learns only by and by what is committed.
+                // Not yet: a new leader is learning what is committed, or the records are being downloaded.
                 None => return Err(ClientError::NoLeader { subject: subject() }),
             }
         }
@@ -223,7 +228,26 @@ impl Source for ClusterSource {
             let once = async || self.fetch_once(&partition, &request).await;
             self.cluster.retry(Effect::None, once).await
         };
-        Ok(self.unless_gone(topic, ask).await?.unwrap_or(Fetched::Nothing))
+        let began = Instant::now();
+        loop {
+            match self.unless_gone(topic, &ask).await {
+                // The client gives up early on a storage error, because a disk does not come back. A remote store does.
+                Err(Error::Cluster(error)) if may_be_remote(&error) && self.is_tiered(topic).await => {
+                    if began.elapsed() >= self.cluster.timeout() {
+                        return Err(Error::Cluster(ClientError::Unreadable {
+                            subject: format!("{}-{index}", topic.name),
+                            offset,
+                            reason: format!(
+                                "the broker did not deliver them within --timeout; the topic is tiered, so check its remote store with \
+                                 `weir cluster health` (last error: {error})"
+                            ),
+                        }));
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                }
+                fetched => return Ok(fetched?.unwrap_or(Fetched::Nothing)),
+            }
+        }
     }
 
     async fn others(&self) -> Result<ClusterState, Error> {
@@ -237,6 +261,14 @@ fn is_inherited(entry: &ConfigEntry) -> bool {
     let is_converted = (entry.name.as_str(), entry.source) == ("retention.ms", ConfigSource::DEFAULT)
         && entry.value != Some(DEFAULT_RETENTION_MS.to_string());
     is_converted || OF_ONE_BROKER.contains(&entry.source) && OF_RECORDS.contains(&entry.name.as_str())
+}
+
+/// Whether a fetch fails like this if the remote store is down or slow.
+fn may_be_remote(error: &ClientError) -> bool {
+    match error {
+        ClientError::Refused { code, .. } => *code == ErrorCode::KAFKA_STORAGE_ERROR,
+        error => matches!(error, ClientError::NoLeader { .. }),
+    }
 }
 
 fn is_unknown(error: &ClientError) -> bool {

@@ -21,6 +21,35 @@ const OF_ALL_BROKERS: ConfigSource = ConfigSource(3);
 const OF_MACHINES: [&str; 4] = ["listener", "ssl.", "sasl.", "cordoned."];
 
 pub(super) async fn read(cluster: &Cluster, includes_users: bool) -> Result<ClusterState, ClientError> {
+    let mut others = settings_and_rules(cluster).await?;
+    let users: Vec<String> = cluster.users().await?.into_iter().map(|user| user.name).collect();
+    if includes_users {
+        let sealed = cluster.sealed_users().await?;
+        others.users = Some(sealed.iter().map(|byte| format!("{byte:02x}")).collect());
+        others.left_out.extend((!users.is_empty()).then(|| {
+            format!(
+                "{SEALED_USERS}: restore them with --users-key-file, or add {} again (`weir user add`)",
+                some_of(&users)
+            )
+        }));
+    } else if !users.is_empty() {
+        others.left_out.push(format!(
+            "users are not backed up without --users: after a restore, add {} again (`weir user add`)",
+            some_of(&users)
+        ));
+    }
+    match shares(cluster).await {
+        Ok(shares) => others.shares = shares,
+        // The records are worth a backup without them.
+        Err(error) => others.left_out.push(format!(
+            "share group offsets are not in this backup ({error}): after a restore, set them with `weir group reset --share`"
+        )),
+    }
+    Ok(others)
+}
+
+/// The state without users and share groups.
+pub(crate) async fn settings_and_rules(cluster: &Cluster) -> Result<ClusterState, ClientError> {
     let quotas = cluster.quotas().await?.into_iter();
     let mut others = ClusterState {
         rules: rules(cluster).await?,
@@ -47,39 +76,16 @@ pub(super) async fn read(cluster: &Cluster, includes_users: bool) -> Result<Clus
             others.settings.push((resource.kind as i8, resource.name, settings));
         }
     }
-    let users: Vec<String> = cluster.users().await?.into_iter().map(|user| user.name).collect();
-    if includes_users {
-        let sealed = cluster.sealed_users().await?;
-        others.users = Some(sealed.iter().map(|byte| format!("{byte:02x}")).collect());
-        others.left_out.extend((!users.is_empty()).then(|| {
-            format!(
-                "{SEALED_USERS}: restore them with --users-key-file, or add {} again (`weir user add`)",
-                some_of(&users)
-            )
-        }));
-    } else if !users.is_empty() {
-        others.left_out.push(format!(
-            "users are not backed up without --users: after a restore, add {} again (`weir user add`)",
-            some_of(&users)
-        ));
-    }
     if !unread.is_empty() {
         let names = some_of(&unread);
         others.left_out.push(format!(
             "secrets and listener settings are not backed up: after a restore, set {names} again"
         ));
     }
-    match shares(cluster).await {
-        Ok(shares) => others.shares = shares,
-        // The records are worth a backup without them.
-        Err(error) => others.left_out.push(format!(
-            "share group offsets are not in this backup ({error}): after a restore, set them with `weir group reset --share`"
-        )),
-    }
     Ok(others)
 }
 
-async fn shares(cluster: &Cluster) -> Result<Shares, ClientError> {
+pub(crate) async fn shares(cluster: &Cluster) -> Result<Shares, ClientError> {
     let (topics, mut shares) = (cluster.topics().await?, Shares::default());
     let topics: BTreeMap<_, _> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
     let Some(states) = topics.get(SHARE_GROUP_STATE_TOPIC) else {

@@ -1,7 +1,7 @@
 //! What a backup asks of a cluster. Each answer is of its own moment: the cluster goes on between them.
 
 mod cluster;
-mod cluster_state;
+pub(crate) mod cluster_state;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::Error;
 use crate::manifest::{ClusterState, Settings};
 pub use cluster::ClusterSource;
+pub(crate) use transactions::leaders_of;
 
 /// Offsets by their partitions.
 pub type Offsets = BTreeMap<TopicPartition, i64>;

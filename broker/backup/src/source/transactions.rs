@@ -35,7 +35,7 @@ pub(super) async fn await_markers(cluster: &Cluster) -> Result<(), Error> {
 /// The transactional ids for which markers are owed.
 async fn decided(cluster: &Cluster) -> Result<BTreeSet<String>, ClientError> {
     let request = ListTransactionsRequest::default().with_state_filters(DECIDED.map(Into::into).to_vec());
-    let before = coordinators(cluster).await?;
+    let before = leaders_of(cluster, TRANSACTION_STATE_TOPIC).await?;
     let mut ids = BTreeSet::new();
     for broker in before.iter().map(|(_, broker, _)| *broker).collect::<BTreeSet<_>>() {
         let answer = cluster.broker(broker).await?.call(&request).await?;
@@ -48,7 +48,7 @@ async fn decided(cluster: &Cluster) -> Result<BTreeSet<String>, ClientError> {
         );
     }
     // A coordinator that has moved meanwhile may have been asked of neither broker.
-    match coordinators(cluster).await? == before {
+    match leaders_of(cluster, TRANSACTION_STATE_TOPIC).await? == before {
         true => Ok(ids),
         false => Err(ClientError::NoLeader {
             subject: TRANSACTION_STATE_TOPIC.to_owned(),
@@ -56,14 +56,14 @@ async fn decided(cluster: &Cluster) -> Result<BTreeSet<String>, ClientError> {
     }
 }
 
-/// Index, leader and epoch of each coordinator; none before a cluster's first transaction.
-async fn coordinators(cluster: &Cluster) -> Result<BTreeSet<(i32, i32, i32)>, ClientError> {
-    let answer = cluster.metadata(Some(&[TRANSACTION_STATE_TOPIC]), false).await?;
+/// Index, leader and epoch of each partition of a topic; none if it does not exist.
+pub(crate) async fn leaders_of(cluster: &Cluster, topic: &str) -> Result<BTreeSet<(i32, i32, i32)>, ClientError> {
+    let answer = cluster.metadata(Some(&[topic]), false).await?;
     let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
     let led = partitions.map(|it| match it.leader_id.0 {
         leader @ 0.. => Ok((it.partition_index, leader, it.leader_epoch)),
         _ => Err(ClientError::NoLeader {
-            subject: format!("{TRANSACTION_STATE_TOPIC}-{}", it.partition_index),
+            subject: format!("{topic}-{}", it.partition_index),
         }),
     });
     led.collect()

@@ -1,5 +1,6 @@
 //! `weir backup`: takes one, and lists, verifies and prunes those of a place. `weir restore` is beside it.
 
+mod from_remote;
 mod report;
 mod restore;
 

@@ -1,6 +1,6 @@
 //! What the commands of backups print.
 
-use backup::{Pruned, Restored, Summary, Taken, Verified};
+use backup::{Pruned, Restored, RestoredFromRemote, Summary, Taken, Verified};
 use serde::Serialize;
 
 use crate::output::{Cell, Page, Report, Table, human_bytes};
@@ -80,19 +80,51 @@ impl Report for Pruned {
 
 impl Report for Restored {
     fn draw(&self, page: &mut Page) {
-        let facts = [
-            ("as of", Cell::strong(show_time(self.as_of_ms))),
-            ("from", Cell::plain(self.backups.join(", "))),
-            ("topics", Cell::plain(self.topics)),
-            ("partitions", Cell::plain(self.partitions)),
-            ("size", Cell::plain(human_bytes(self.bytes))),
-            ("groups", Cell::plain(self.groups)),
-            ("ACLs", Cell::plain(self.rules)),
-            ("quotas", Cell::plain(self.quotas)),
-            ("users", Cell::plain(self.users)),
-        ];
-        let fingerprint = self.fingerprint.iter().map(|it| ("fingerprint", Cell::strong(it)));
-        page.facts(facts.into_iter().chain(fingerprint));
+        draw_restored(self, "as of", "size", page);
         page.section("Notes", &self.notes, Cell::plain);
     }
+}
+
+impl Report for RestoredFromRemote {
+    fn draw(&self, page: &mut Page) {
+        draw_restored(&self.restored, "state as of", "downloaded", page);
+        let time = |ms: Option<&i64>| Cell::some(ms.copied().map(show_time));
+        if !self.tiered_topics.is_empty() {
+            page.heading("Tiered topics");
+        }
+        Table::of(&self.tiered_topics)
+            .column("topic", |it| Cell::strong(&it.topic))
+            .column(">partitions", |it| Cell::plain(it.end_offsets.len()))
+            .column(">size", |it| Cell::plain(human_bytes(it.bytes)))
+            .column("ends at", |it| time(it.end_times_ms.iter().flatten().max()))
+            .column("earliest partition ends at", |it| {
+                time(it.end_times_ms.iter().flatten().min())
+            })
+            .draw(page);
+        page.section(
+            "Topics without a remote log, restored empty",
+            &self.empty_topics,
+            Cell::plain,
+        );
+        page.section("Notes", &self.restored.notes, Cell::plain);
+        if self.dry_run {
+            page.line(Cell::strong("dry run: nothing was changed"));
+        }
+    }
+}
+
+fn draw_restored(it: &Restored, as_of: &'static str, size: &'static str, page: &mut Page) {
+    let facts = [
+        (as_of, Cell::strong(show_time(it.as_of_ms))),
+        ("from", Cell::plain(it.backups.join(", "))),
+        ("topics", Cell::plain(it.topics)),
+        ("partitions", Cell::plain(it.partitions)),
+        (size, Cell::plain(human_bytes(it.bytes))),
+        ("groups", Cell::plain(it.groups)),
+        ("ACLs", Cell::plain(it.rules)),
+        ("quotas", Cell::plain(it.quotas)),
+        ("users", Cell::plain(it.users)),
+    ];
+    let fingerprint = it.fingerprint.iter().map(|it| ("fingerprint", Cell::strong(it)));
+    page.facts(facts.into_iter().chain(fingerprint));
 }

@@ -6,6 +6,7 @@ use backup::{Restore, UnsealUsers, Wanted};
 use clap::Args;
 use weir_config::encryption::users;
 
+use super::from_remote::FromRemoteArgs;
 use super::{LocationArgs, open, with_progress};
 use crate::cluster_args::block_on;
 use crate::error::ToolError;
@@ -40,6 +41,8 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "FILE")]
     users_key_file: Option<PathBuf>,
     #[command(flatten)]
+    remote: FromRemoteArgs,
+    #[command(flatten)]
     nodes: SeedNodesArgs,
     #[command(flatten)]
     key: KeyArgs,
@@ -50,29 +53,42 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
     let disk = |dir: &Path| args.key.new_disk(dir);
     let unseal = (args.users_key_file.as_deref())
         .map(|key_file| move |sealed: &[u8]| users::unseal(sealed, key_file).map_err(|error| error.to_string()));
-    let restoring = with_progress(async |progress| {
-        let restore = Restore {
-            wanted: Wanted {
-                backup: args.backup.clone(),
-                until_ms: args.until,
-                topics: args.topics.clone(),
-                accepts_loss: args.accept_loss,
-            },
-            data_dir: &args.data_dir,
-            node_id: args.node_id,
-            nodes: args.nodes.nodes(),
-            unseal_users: unseal.as_ref().map(|unseal| unseal as UnsealUsers<'_>),
-            disk: &disk,
-            progress,
-        };
-        Ok(backup::restore(&store, restore).await?)
-    });
-    let restored = block_on(restoring)?;
-    give_to_owner(&args.data_dir).map_err(|error| {
-        let dir = args.data_dir.display();
+    let restore = Restore {
+        wanted: Wanted {
+            backup: args.backup.clone(),
+            until_ms: args.until,
+            topics: args.topics.clone(),
+            accepts_loss: args.accept_loss,
+        },
+        data_dir: &args.data_dir,
+        node_id: args.node_id,
+        nodes: args.nodes.nodes(),
+        unseal_users: unseal.as_ref().map(|unseal| unseal as UnsealUsers<'_>),
+        disk: &disk,
+        progress: &|_, _| (),
+    };
+    if !args.remote.from_remote {
+        let restoring =
+            with_progress(async |progress| Ok(backup::restore(&store, Restore { progress, ..restore }).await?));
+        let restored = block_on(restoring)?;
+        hand_over(&args.data_dir)?;
+        return args.at.output.show(&restored);
+    }
+    let place = &args.at.place;
+    let restored = block_on(with_progress(async |progress| {
+        args.remote.restore(place, Restore { progress, ..restore }).await
+    }))?;
+    if !restored.dry_run {
+        hand_over(&args.data_dir)?;
+    }
+    args.at.output.show(&restored)
+}
+
+fn hand_over(data_dir: &Path) -> Result<(), ToolError> {
+    give_to_owner(data_dir).map_err(|error| {
+        let dir = data_dir.display();
         ToolError::Failed(format!(
             "restored {dir}, but its files are still owned by root: {error}"
         ))
-    })?;
-    args.at.output.show(&restored)
+    })
 }

@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::{FOUNDER, TERMS_SKIPPED, member_of, sole_voter};
+use consensus::{FOUNDER, RemoteState, TERMS_SKIPPED, member_of, sole_voter};
+use remote::Pointer;
 use storage::disk::Disk;
 use storage::journal::{EpochStart, GroupId, GroupState, HardState, JournalError, Record as JournalRecord};
 use storage::leader_epochs::LeaderEpochs;
@@ -108,6 +109,7 @@ pub struct SeedLog {
     producers: (Vec<u8>, i64, i64),
     epochs: Vec<EpochStart>,
     unwritten: Vec<u8>,
+    remote: Option<RemoteState>,
 }
 
 impl Seed {
@@ -160,6 +162,7 @@ impl Seed {
             producers: (ProducerStates::new(0).encode_snapshot(), i64::MAX, 0),
             epochs: Vec::new(),
             unwritten: Vec::new(),
+            remote: None,
         }
     }
 
@@ -303,6 +306,22 @@ impl SeedLog {
         Ok(self.incoming()?.add_unread(offsets, size, aborted_from)?)
     }
 
+    /// The partition has this remote log, which clients can read from `log_start` on. It requires [`Seed::upgrade`].
+    ///
+    /// A log that ends at offset 0 keeps no pointer: its first leader adopts the manifest.
+    pub fn set_remote_log(&mut self, pointer: &Pointer, log_start: i64) {
+        assert!(
+            has_level_2(&self.seed.node.image()),
+            "an earlier release knows no pointer"
+        );
+        assert!(
+            self.start <= pointer.end() && pointer.end() <= self.end,
+            "the logs have a gap"
+        );
+        let pointer = pointer.encode().into();
+        self.remote = Some(RemoteState { pointer, log_start });
+    }
+
     /// No batch has the offsets from the last one up to this.
     pub fn skip_to(&mut self, end: i64) {
         self.end = self.end.max(end);
@@ -360,12 +379,14 @@ impl SeedLog {
             self.end_segment(self.end)?;
         }
         let segments = self.take_incoming()?.finish(self.end)?;
+        let members = sole_voter(member_of(node.meta.node_id, FOUNDER));
+        let with_remote = self.remote.map(|remote| remote.with_membership(&members));
         let manifest = Manifest {
             needed: (LAST_INDEX, term),
             end: self.end,
             index: LAST_INDEX,
             term,
-            members: sole_voter(member_of(node.meta.node_id, FOUNDER)).into(),
+            members: with_remote.unwrap_or(members).into(),
             members_index: LAST_INDEX,
             epochs: self.epochs,
             start_offset: self.start,

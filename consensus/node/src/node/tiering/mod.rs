@@ -10,6 +10,7 @@ mod ownership;
 mod purge;
 mod read;
 mod reconcile;
+mod saved_state;
 mod settings;
 mod status;
 mod upload;

@@ -31,6 +31,7 @@ pub(super) struct Controller {
     /// The metadata offset at which no topic was tiered.
     untiered_at: Option<i64>,
     pub(super) error: Option<String>,
+    pub(super) saving_error: Option<String>,
     pub(super) purges: Purges,
 }
 

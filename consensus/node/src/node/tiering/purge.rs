@@ -3,7 +3,7 @@
 //! Invariant: only topic ids that the metadata records as deleted are purged. An unknown id is reported: it may be another cluster's,
 //! or the metadata may have been rolled back.
 
-use remote::topic_prefix;
+use remote::{deletion_marker, topic_prefix};
 use storage::planted::Defect;
 use uuid::Uuid;
 
@@ -47,8 +47,13 @@ impl Tiering {
             let is_unknown = !node.is_deleted(id) && node.image().topic_by_id(id).is_none();
             if deleted.contains(&id) || (is_unknown && Defect::RemoteUnknownTopicSwept.is_planted()) {
                 let _only_sweep = self.sweep.acquire().await;
-                let names: Vec<_> = self.bucket.list(&name).await?.into_iter().map(|it| it.name).collect();
+                // The marker outlasts the other objects, so a restore never takes a half-purged topic for a damaged one.
+                let marker = deletion_marker(id);
+                self.bucket.put(&marker, bytes::Bytes::new()).await?;
+                let listed = self.bucket.list(&name).await?.into_iter().map(|it| it.name);
+                let names: Vec<_> = listed.filter(|it| *it != marker).collect();
                 self.bucket.delete(&names).await?;
+                self.bucket.delete(&[marker]).await?;
                 log::info!(
                     topic_id = name,
                     objects = names.len(),

@@ -128,7 +128,7 @@ impl Node {
         Some(StoreStatus {
             bucket: tiering.bucket.clone(),
             cached_bytes: tiering.reader.get().map_or(0, remote::Reader::cached_bytes),
-            error: controller.error.clone(),
+            error: controller.error.clone().or_else(|| controller.saving_error.clone()),
             unknown_topics: controller.purges.unknown.clone(),
         })
     }

@@ -1,0 +1,230 @@
+//! Seeds partitions from their remote logs.
+//!
+//! A local log begins at the remote end, with the markers of the transactions that are open there. A table's has the whole remote log
+//! before those. Its leaders have higher epochs than any object in the store, so their rounds are the newest.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use node::metadata::decide::says_table;
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
+use node::tiering::remote::{Bucket, RemoteError};
+use node::{Seed, SeedError, SeedLog};
+use storage::journal::GroupId;
+use storage::leader_epochs::recovery_epoch;
+use storage::record_batch::{BatchHeader, Marker};
+use uuid::Uuid;
+
+use super::RemoteRestoreError;
+use super::survey::{RemoteLog, segments};
+use crate::batches::{Batch, split};
+use crate::restore::log::{Written, blocking};
+use crate::restore::offsets::{self, Ends};
+use crate::restore::origin::Origin;
+use crate::restore::plan::Plan;
+use crate::restore::range::RestoreRange;
+use crate::tiered::{GroupOffset, SavedState};
+use crate::{Progress, REGISTRY};
+
+/// The remote logs and the saved state as the source of a restore.
+pub(super) struct RemoteOrigin<'a> {
+    bucket: &'a Bucket,
+    logs: HashMap<GroupId, RemoteLog>,
+    topics: HashMap<Uuid, (String, Kind)>,
+    /// The groups of each partition of `__consumer_offsets`.
+    groups: BTreeMap<i32, Vec<(&'a str, &'a [GroupOffset])>>,
+    schemas: &'a Bytes,
+}
+
+/// What a topic's local logs have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// Nothing below the remote end.
+    Log,
+    /// All records.
+    Table,
+    /// Nothing, and the remote log is dropped: it may be ahead of the view's source.
+    View,
+}
+
+impl<'a> RemoteOrigin<'a> {
+    pub(super) fn new(
+        bucket: &'a Bucket,
+        plan: &Plan,
+        logs: HashMap<GroupId, RemoteLog>,
+        state: &'a SavedState,
+    ) -> Self {
+        let topics = plan.topics.iter().map(|topic| {
+            let kind = match topic.settings.contains_key(tables::VIEW_SETTING) {
+                true => Kind::View,
+                false if says_table(&topic.settings) => Kind::Table,
+                false => Kind::Log,
+            };
+            (topic.id, (topic.name.clone(), kind))
+        });
+        let topics: HashMap<_, _> = topics.collect();
+        let offsets_topic = plan.topics.iter().find(|it| it.name == CONSUMER_OFFSETS_TOPIC);
+        let partitions = offsets_topic.map_or(0, |it| it.stretches.len() as i32);
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for (group, offsets) in &state.groups {
+            if offsets.iter().any(|it| topics.contains_key(&it.topic_id)) {
+                let of_partition = groups.entry(offsets_partition(group, partitions)).or_default();
+                of_partition.push((group.as_str(), offsets.as_slice()));
+            }
+        }
+        RemoteOrigin {
+            bucket,
+            logs,
+            topics,
+            groups,
+            schemas: &state.schemas,
+        }
+    }
+
+    /// How many groups have offsets of the restored topics.
+    pub(super) fn groups(&self) -> usize {
+        self.groups.values().map(Vec::len).sum()
+    }
+
+    /// Appends a remote log, one segment at a time. Returns `None` if it `is_to_stop`.
+    async fn download(
+        &self,
+        (group, remote): (GroupId, &RemoteLog),
+        mut log: SeedLog,
+        progress: Progress<'_>,
+        is_to_stop: impl Fn() -> bool,
+    ) -> Result<Option<SeedLog>, RemoteRestoreError> {
+        let failed = |error| RemoteRestoreError::Topic(remote.topic.clone(), error);
+        let manifest = self.bucket.get_manifest(group, remote.pointer.manifest).await;
+        let segments = segments(self.bucket, group, &manifest.map_err(failed)?).await;
+        for segment in segments.map_err(failed)? {
+            if is_to_stop() {
+                return Ok(None);
+            }
+            let read = async {
+                let footer = self.bucket.get_footer(group, &segment).await?;
+                let blocks = footer.block_from(segment.extent.start)..footer.blocks.len();
+                let bytes = self.bucket.get_blocks(group, segment.id, &footer, blocks).await?;
+                batches(bytes, &segment.id.name(group))
+            };
+            let batches = read.await.map_err(failed)?;
+            let records = batches.iter().map(|it| it.header.record_count as u64).sum();
+            log = append(log, batches, segment.extent.start).await?;
+            progress(records, segment.extent.bytes);
+        }
+        Ok(Some(log))
+    }
+}
+
+impl Origin for RemoteOrigin<'_> {
+    type Error = RemoteRestoreError;
+
+    async fn write_log(
+        &self,
+        seed: &Seed,
+        range: &RestoreRange,
+        progress: Progress<'_>,
+        is_to_stop: impl Fn() -> bool,
+    ) -> Result<Option<Written>, RemoteRestoreError> {
+        let (group, remote) = (range.group, self.logs.get(&range.group));
+        let known = range.leader_epoch.max(remote.map_or(0, |it| it.epoch)).max(0);
+        let epoch = recovery_epoch(known as u64, Timestamp::now().as_millisecond()) as i32;
+        let (kind, mut written) = (self.topics[&group.topic_id].1, Written::default());
+        let start = remote.map_or(range.start, |remote| match kind {
+            Kind::Table => remote.pointer.log_start,
+            Kind::Log | Kind::View => remote.pointer.end(),
+        });
+        let mut log = seed.log(&range.topic, group, start);
+        if let Some(remote @ RemoteLog { pointer, .. }) = remote {
+            if self.bucket.list_manifests(group).await?.last() != Some(&pointer.manifest) {
+                return Err(RemoteRestoreError::InUse(range.name()));
+            }
+            if kind == Kind::Table {
+                let Some(downloaded) = self.download((group, remote), log, progress, is_to_stop).await? else {
+                    return Ok(None);
+                };
+                (log, written.bytes) = (downloaded, pointer.all.bytes);
+            }
+            log.skip_to(pointer.end());
+            log.set_remote_log(pointer, if kind == Kind::View { start } else { pointer.log_start });
+        }
+        if range.topic == REGISTRY && group.partition == 0 {
+            let batches = batches(self.schemas.clone(), "the saved schemas")?;
+            log = append(log, batches, 0).await?;
+            written.bytes += self.schemas.len() as u64;
+        }
+        written.end = log.end();
+        for (marker, timestamp) in remote.iter().flat_map(|it| markers(it)) {
+            let batch = marker.batch(timestamp);
+            let header = BatchHeader {
+                base_offset: log.end(),
+                leader_epoch: epoch,
+                ..batch.header
+            };
+            log.append(&header, &batch.bytes)?;
+            written.aborted += usize::from(!marker.commits);
+        }
+        blocking(move || log.finish(epoch)).await?;
+        Ok(Some(written))
+    }
+
+    async fn end_of(&self, range: &RestoreRange, _: bool) -> Result<i64, RemoteRestoreError> {
+        let remote_end = self.logs.get(&range.group).map_or(0, |log| log.pointer.end());
+        Ok(remote_end.max(range.end))
+    }
+
+    async fn write_offsets(
+        &self,
+        seed: &Seed,
+        range: &RestoreRange,
+        ends: &Ends,
+        mut records: Vec<(Bytes, Bytes)>,
+    ) -> Result<usize, RemoteRestoreError> {
+        let (mut groups, now_ms) = (BTreeSet::new(), Timestamp::now().as_millisecond());
+        for (group, offsets) in self.groups.get(&range.group.partition).into_iter().flatten() {
+            for it in *offsets {
+                if let Some((topic, _)) = self.topics.get(&it.topic_id)
+                    && let Some((_, end)) = ends.get(&(topic.clone(), it.partition))
+                {
+                    let value = offsets::value(it.offset.min(*end), &it.metadata, now_ms);
+                    records.push((offsets::key(group, topic, it.partition), value.into()));
+                    groups.insert(group);
+                }
+            }
+        }
+        offsets::write_records(seed.log(&range.topic, range.group, 0), records, range.leader_epoch)?;
+        Ok(groups.len())
+    }
+}
+
+/// The markers that end the open transactions as they ended in the lost log, each with its timestamp.
+fn markers(log: &RemoteLog) -> impl Iterator<Item = (Marker, i64)> {
+    log.open_transactions.iter().map(|open| {
+        let marker = Marker {
+            producer_id: open.producer_id,
+            producer_epoch: open.producer_epoch,
+            coordinator_epoch: 0,
+            commits: open.commits,
+        };
+        (marker, log.pointer.all.newest_ms.max(0))
+    })
+}
+
+fn batches(bytes: Bytes, name: &str) -> Result<Vec<Batch>, RemoteError> {
+    let batches: Result<_, _> = split(bytes).collect();
+    batches.map_err(|reason| RemoteError::Corrupt {
+        name: name.to_owned(),
+        reason,
+    })
+}
+
+/// Appends the batches that end after `from` and after the log.
+async fn append(mut log: SeedLog, batches: Vec<Batch>, from: i64) -> Result<SeedLog, SeedError> {
+    blocking(move || {
+        let from = from.max(log.end());
+        let mut new = batches.iter().filter(|it| it.header.next_offset() > from);
+        new.try_for_each(|it| log.append(&it.header, &it.bytes)).map(|()| log)
+    })
+    .await
+}

@@ -1,0 +1,182 @@
+//! Makes a node's data directory of the remote store alone: the state that the controller saved, and each partition's newest manifest.
+//!
+//! Order: everything is [verified](survey) and [planned](plan); the directory is begun; the store gets a new id, which locks the old
+//! cluster out; the [logs](log) and the metadata are written.
+//!
+//! The new id is the state's plus one. So all nodes of a cluster get the same, and a restore that was interrupted can be repeated.
+
+mod log;
+mod plan;
+mod survey;
+
+use node::metadata::record::Record;
+use node::tiering::owner_records;
+use node::tiering::remote::{Bucket, Keys, Owner, RemoteError, StateId};
+use node::{NewDir, NewDirError, SeedError};
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::{Restore, Restored, begin_seed, check_target, layout_of, users, write};
+use crate::Error;
+use crate::tiered::SavedState;
+use log::RemoteOrigin;
+use plan::RemotePlan;
+
+const WARNINGS: [&str; 3] = [
+    "the old cluster must be off: a restore locks it out of the store, but it would still accept writes from clients",
+    "records that were not uploaded are lost, and their offsets will be used again",
+    "partitions end at different times, so a transaction may be restored in part, and a unique index may have duplicates",
+];
+
+/// Why a cluster is not restored from its remote store.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RemoteRestoreError {
+    /// What any restore can fail with.
+    #[error(transparent)]
+    Restore(#[from] Error),
+    /// The store.
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    /// The objects of a topic.
+    #[error("cannot restore {0}: {1}; to restore the other topics, name them with --topic")]
+    Topic(String, RemoteError),
+    /// No cluster has claimed the store.
+    #[error("this is not a remote store, because it has no `owner` object: give the old cluster's weir.remote.store")]
+    NoOwner,
+    /// The key was not given.
+    #[error("the remote store is encrypted: pass its key with --remote-key-file or --remote-key-command")]
+    NoKey,
+    /// The controller has saved nothing.
+    #[error("the remote store has no state of its cluster under `state/`, so topics and settings are unknown")]
+    NoState,
+    /// A topic that was asked for.
+    #[error("the remote store has no topic {0}")]
+    NoSuchTopic(String),
+    /// The store changed during the restore.
+    #[error("{0} has a new manifest, so a cluster is still using the store: stop it, then restore again")]
+    InUse(String),
+}
+
+/// What was restored from a remote store, or would be.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct RestoredFromRemote {
+    /// Its `backups` name the saved state, and `bytes` counts what was downloaded.
+    #[serde(flatten)]
+    pub restored: Restored,
+    /// If so, nothing was changed.
+    pub dry_run: bool,
+    /// The topics with a remote log.
+    pub tiered_topics: Vec<TopicEnd>,
+    /// The topics without one, which have no records.
+    pub empty_topics: Vec<String>,
+}
+
+/// Where a tiered topic ends.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct TopicEnd {
+    /// Its name.
+    pub topic: String,
+    /// The bytes of its batches in the store.
+    pub bytes: u64,
+    /// For each partition, the offset after its last restored record.
+    pub end_offsets: Vec<i64>,
+    /// For each partition, its largest timestamp, if it has records.
+    pub end_times_ms: Vec<Option<i64>>,
+}
+
+/// Makes a data directory and takes over the store. Of `restore.wanted`, only the topics count. After an error the directory is as it was.
+pub async fn restore_from_remote(
+    bucket: &Bucket,
+    keys: Option<&dyn Keys>,
+    restore: Restore<'_>,
+    dry_run: bool,
+) -> Result<RestoredFromRemote, RemoteRestoreError> {
+    check_target(&restore)?;
+    let found = bucket.get_owner().await?.ok_or(RemoteRestoreError::NoOwner)?;
+    if found.sealed_key.is_some() && keys.is_none() {
+        return Err(RemoteRestoreError::NoKey);
+    }
+    let bucket = bucket.with_cipher(found.cipher(keys)?);
+    let id = newest_state(&bucket.list_states().await?, found.store_id).ok_or(RemoteRestoreError::NoState)?;
+    let state = SavedState::read(&bucket, id).await?;
+    let RemotePlan {
+        mut plan,
+        logs,
+        tiered_topics,
+        empty_topics,
+    } = RemotePlan::of(&bucket, (id, &state), &restore.wanted.topics).await?;
+    if restore.unseal_users.is_some() && plan.others.users.is_none() {
+        let problem =
+            "the remote store has no users that are encrypted with such a key: restore without --users-key-file";
+        return Err(Error::Users(problem.to_owned()).into());
+    }
+    let mut records = users(&mut plan, &restore)?;
+    records.extend(plain_users(id, &state)?);
+    plan.notes.splice(..0, WARNINGS.map(str::to_owned));
+    let origin = RemoteOrigin::new(&bucket, &plan, logs, &state);
+    let restored = if dry_run {
+        let layout = layout_of(&mut plan, &restore);
+        Restored {
+            partitions: plan.topics_of_users().map(|it| it.stretches.len()).sum(),
+            groups: origin.groups() + plan.others.shares.groups.len(),
+            ..plan.summary(&records, layout.as_ref())
+        }
+    } else {
+        let directory = NewDir::begin(restore.data_dir)?;
+        let seed = begin_seed(&directory, &restore)?;
+        seed.upgrade()?;
+        let owner = Owner {
+            store_id: successor(id.store_id),
+            ..found.clone()
+        };
+        if owner != found {
+            bucket.put_owner(&owner).await?;
+        }
+        records.extend(owner_records(&owner, true));
+        let restored = write(&origin, seed, plan, records, &restore).await?;
+        directory.finish()?;
+        restored
+    };
+    Ok(RestoredFromRemote {
+        restored,
+        dry_run,
+        tiered_topics,
+        empty_topics,
+    })
+}
+
+/// The newest state of the store's owner or, if that was restored and has saved none, of its predecessor.
+fn newest_state(states: &[StateId], store_id: Uuid) -> Option<StateId> {
+    let is_usable = |id: &&StateId| id.store_id == store_id || successor(id.store_id) == store_id;
+    states.iter().rfind(is_usable).copied()
+}
+
+fn successor(store_id: Uuid) -> Uuid {
+    Uuid::from_u128(store_id.as_u128().wrapping_add(1))
+}
+
+fn plain_users(id: StateId, state: &SavedState) -> Result<Vec<Record>, RemoteError> {
+    let decode = |bytes: &Vec<u8>| match Record::decode(bytes) {
+        Ok(record @ Record::UserScramCredential(_)) => Ok(record),
+        _ => Err(RemoteError::Corrupt {
+            name: id.name(),
+            reason: "it has an invalid user".to_owned(),
+        }),
+    };
+    state.users.iter().map(decode).collect()
+}
+
+impl From<SeedError> for RemoteRestoreError {
+    fn from(error: SeedError) -> Self {
+        Error::from(error).into()
+    }
+}
+
+impl From<NewDirError> for RemoteRestoreError {
+    fn from(error: NewDirError) -> Self {
+        Error::from(error).into()
+    }
+}

@@ -1,0 +1,194 @@
+//! Which topics are restored. The remote logs may be newer than the saved state, so they add topics and partitions, and remove
+//! deleted topics.
+
+use std::collections::{BTreeMap, HashMap};
+
+use futures_util::{StreamExt, stream};
+use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
+use node::tiering::remote::{Bucket, RemoteError, StateId, topic_prefix};
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use super::survey::{RemoteLog, RemoteLogs, survey};
+use super::{RemoteRestoreError, TopicEnd};
+use crate::manifest::{self, Chain};
+use crate::restore::plan::{Plan, Topic};
+use crate::tiered::SavedState;
+use crate::{REGISTRY, SIDE_BY_SIDE, TIERED, some_of};
+
+const DELETED: &str = "not restored, because it was deleted";
+const NO_OBJECTS: &str =
+    "tiered, but restored empty, because the store has no object of it: it was new, or had just been deleted";
+const UNKNOWN: &str =
+    "not in the saved state, so it is restored with unlimited retention, one replica and no other settings";
+const VIEW: &str = "views are rebuilt from what their sources have";
+
+/// What a restore from the store writes.
+pub(super) struct RemotePlan {
+    pub(super) plan: Plan,
+    pub(super) logs: HashMap<GroupId, RemoteLog>,
+    pub(super) tiered_topics: Vec<TopicEnd>,
+    pub(super) empty_topics: Vec<String>,
+}
+
+/// The topics by name, and what is to be said of which.
+#[derive(Default)]
+struct Found {
+    topics: BTreeMap<String, (manifest::Topic, RemoteLogs)>,
+    notes: BTreeMap<String, Vec<String>>,
+}
+
+impl RemotePlan {
+    /// Verifies the remote logs of the topics that are `asked` for; all if none is.
+    pub(super) async fn of(
+        bucket: &Bucket,
+        (id, state): (StateId, &SavedState),
+        asked: &[String],
+    ) -> Result<Self, RemoteRestoreError> {
+        let is_wanted = |name: &str| {
+            asked.is_empty() || asked.iter().any(|it| it == name) || is_internal_topic(name) || name == REGISTRY
+        };
+        let mut found = Found::survey(bucket, state, is_wanted).await?;
+        if let Some(name) = asked.iter().find(|name| !found.topics.contains_key(*name)) {
+            return Err(RemoteRestoreError::NoSuchTopic(name.clone()));
+        }
+        let mut remote = RemotePlan {
+            plan: Plan {
+                backups: vec![id.name()],
+                as_of_ms: state.backup.taken_ms,
+                others: state.backup.others.clone(),
+                producer_id: state.backup.producer_id,
+                ..Plan::default()
+            },
+            logs: HashMap::new(),
+            tiered_topics: Vec::new(),
+            empty_topics: Vec::new(),
+        };
+        for (topic, logs) in std::mem::take(&mut found.topics).into_values() {
+            remote.add(topic, logs, &mut found);
+        }
+        let notes = found.notes.iter().map(|(what, it)| format!("{}: {what}", some_of(it)));
+        remote.plan.notes = notes.collect();
+        remote.plan.others.left_out.extend(state.notes.iter().cloned());
+        Ok(remote)
+    }
+
+    fn add(&mut self, mut topic: manifest::Topic, logs: RemoteLogs, found: &mut Found) {
+        let (name, count) = (topic.name.clone(), logs.keys().next_back().map_or(0, |last| last + 1));
+        let count = topic.partitions.len().max(count as usize);
+        topic.partitions.resize_with(count, Chain::default);
+        let has_remote_log = logs.values().any(|log| log.pointer.is_enabled);
+        if has_remote_log {
+            // It may have been enabled after the state was saved.
+            topic.settings.insert(TIERED.to_owned(), "true".to_owned());
+        }
+        let is_view = topic.settings.contains_key(tables::VIEW_SETTING);
+        if is_view {
+            found.note(VIEW, &name);
+        } else if has_remote_log {
+            self.tiered_topics.push(end_of(&name, count, &logs));
+        } else if !is_internal_topic(&name) && name != REGISTRY {
+            self.empty_topics.push(name.clone());
+        }
+        if node::config::says_tiered(&topic.settings) && !is_view {
+            let lacking = (0..count as i32).filter(|partition| !logs.contains_key(partition));
+            lacking.for_each(|partition| found.note(NO_OBJECTS, &format!("{name}-{partition}")));
+        }
+        let logs = logs.into_iter();
+        self.logs
+            .extend(logs.map(|(partition, log)| (GroupId::new(topic.id, partition), log)));
+        let topic = Topic::of(&topic);
+        topic.notes.iter().for_each(|(what, name)| found.note(what, name));
+        self.plan.topics.push(topic);
+    }
+}
+
+impl Found {
+    async fn survey(
+        bucket: &Bucket,
+        state: &SavedState,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Self, RemoteRestoreError> {
+        let known: HashMap<Uuid, &str> = state.backup.topics.iter().map(|it| (it.id, &*it.name)).collect();
+        let mut ids = bucket.list_topics().await?;
+        ids.retain(|id| !state.deleted.contains(id) && known.get(id).is_none_or(|name| is_wanted(name)));
+        let surveys = stream::iter(ids).map(|id| async move { (id, survey(bucket, id).await) });
+        let mut surveys: BTreeMap<Uuid, _> = surveys.buffered(SIDE_BY_SIDE).collect().await;
+        let mut found = Found::default();
+        for topic in state.backup.topics.iter().filter(|it| is_wanted(&it.name)) {
+            match surveys.remove(&topic.id).unwrap_or(Ok(Some(RemoteLogs::new()))) {
+                Ok(Some(logs)) => _ = found.topics.insert(topic.name.clone(), (topic.clone(), logs)),
+                Ok(None) => found.note(DELETED, &topic.name),
+                Err(error @ RemoteError::Unavailable { .. }) => return Err(error.into()),
+                Err(error) => return Err(RemoteRestoreError::Topic(topic.name.clone(), error)),
+            }
+        }
+        let mut unknown = BTreeMap::<String, Vec<(Uuid, RemoteLogs)>>::new();
+        for (id, logs) in surveys {
+            match logs {
+                Ok(None) => {}
+                Ok(Some(logs)) => match logs.values().find(|log| log.pointer.is_enabled) {
+                    Some(log) => unknown.entry(log.topic.clone()).or_default().push((id, logs)),
+                    None => found.skip(id, "it has no remote log"),
+                },
+                Err(error @ RemoteError::Unavailable { .. }) => return Err(error.into()),
+                Err(error) => found.skip(id, &error.to_string()),
+            }
+        }
+        for (name, topics) in unknown.into_iter().filter(|(name, _)| is_wanted(name)) {
+            found.add_unknown(name, topics);
+        }
+        Ok(found)
+    }
+
+    /// Takes the topics that only the manifests know by this name.
+    fn add_unknown(&mut self, name: String, mut topics: Vec<(Uuid, RemoteLogs)>) {
+        // A tiered topic without objects was purged, and this one has taken its name.
+        let is_free = (self.topics.get(&name))
+            .is_none_or(|(known, logs)| node::config::says_tiered(&known.settings) && logs.is_empty());
+        let is_valid = validate_topic_name(&name).is_ok() && !is_internal_topic(&name);
+        if !is_free || !is_valid || topics.len() > 1 {
+            let reason = format!("its name {name:?} is not available");
+            return topics.iter().for_each(|(id, _)| self.skip(*id, &reason));
+        }
+        let (id, logs) = topics.remove(0);
+        let topic = manifest::Topic {
+            name: name.clone(),
+            id,
+            replicas: 1,
+            is_compacted: false,
+            settings: [
+                ("retention.ms", "-1"),
+                ("retention.bytes", "-1"),
+                ("cleanup.policy", "delete"),
+            ]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
+            inherited: BTreeMap::new(),
+            partitions: Vec::new(),
+        };
+        self.note(UNKNOWN, &name);
+        self.topics.insert(name, (topic, logs));
+    }
+
+    fn skip(&mut self, id: Uuid, reason: &str) {
+        let what = format!("not in the saved state and not restored, because {reason}; its objects are kept");
+        self.note(&what, &format!("{}/", topic_prefix(id)));
+    }
+
+    fn note(&mut self, what: &str, name: &str) {
+        self.notes.entry(what.to_owned()).or_default().push(name.to_owned());
+    }
+}
+
+fn end_of(topic: &str, partitions: usize, logs: &RemoteLogs) -> TopicEnd {
+    let pointers = || (0..partitions as i32).map(|partition| logs.get(&partition).map(|log| log.pointer));
+    TopicEnd {
+        topic: topic.to_owned(),
+        bytes: pointers().flatten().map(|it| it.all.bytes).sum(),
+        end_offsets: pointers().map(|it| it.map_or(0, |it| it.end())).collect(),
+        end_times_ms: pointers()
+            .map(|it| Some(it?.all.max_timestamp).filter(|ms| *ms >= 0))
+            .collect(),
+    }
+}

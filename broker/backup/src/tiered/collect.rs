@@ -1,0 +1,175 @@
+//! Reads the cluster's state: topics from the controller's metadata, and the rest as a client.
+//!
+//! Invariant: a part that cannot be read keeps its previous value, so a partition without a leader neither erases offsets or schemas
+//! nor holds up the other parts.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use client::admin::OffsetSpec;
+use client::{ClientError, Cluster, Effect, ErrorCode};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use node::metadata::image::{self, Image, ResourceType};
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, is_internal_topic};
+use uuid::Uuid;
+
+use super::{GroupOffset, SavedState};
+use crate::batches::split;
+use crate::manifest::{Chain, Shares, Topic};
+use crate::source::{Fetched, ListedTopic, cluster_state, leaders_of};
+use crate::{ClusterSource, Error, REGISTRY, SIDE_BY_SIDE, Source};
+
+/// The registry's topic is held in memory, and uploaded with each state.
+const MAX_SCHEMA_BYTES: usize = 256 << 20;
+const FETCH_BYTES: i32 = 4 << 20;
+
+/// The state, and the parts that could not be read. Unless it `rereads_defaults`, an unchanged topic keeps its inherited settings.
+pub(super) async fn collect(
+    cluster: &Arc<Cluster>,
+    image: &Image,
+    previous: &SavedState,
+    rereads_defaults: bool,
+) -> (SavedState, Vec<(&'static str, Error)>) {
+    let source = ClusterSource::new(cluster.clone());
+    let before: HashMap<Uuid, &Topic> = previous.backup.topics.iter().map(|it| (it.id, it)).collect();
+    let (mut state, mut failures) = (SavedState::default(), Vec::new());
+    let is_saved = |name: &str| !is_internal_topic(name) || name == CONSUMER_OFFSETS_TOPIC;
+    for topic in image.topics().filter(|it| is_saved(&it.name)) {
+        let (mut topic, before) = (topic_of(image, topic), before.get(&topic.id));
+        let is_known = before.is_some_and(|it| it.settings == topic.settings) && !rereads_defaults;
+        topic.inherited = before.map(|it| it.inherited.clone()).unwrap_or_default();
+        // After one failure the others would each wait for the timeout too.
+        if !is_known && failures.is_empty() {
+            match source.describe(&listed(&topic)).await {
+                Ok(described) => topic.inherited = described.map(|it| it.inherited).unwrap_or_default(),
+                Err(error) => failures.push(("the brokers' default settings", error)),
+            }
+        }
+        topic.inherited.retain(|name, _| !topic.settings.contains_key(name));
+        state.backup.topics.push(topic);
+    }
+    state.backup.producer_id = image.next_producer_id();
+    state.backup.others = cluster_state::settings_and_rules(cluster)
+        .await
+        .unwrap_or_else(|error| {
+            failures.push(("ACLs, quotas and cluster settings", error.into()));
+            previous.backup.others.clone()
+        });
+    state.backup.others.users = None;
+    (state.groups, state.backup.others.shares) = groups(cluster, image).await.unwrap_or_else(|error| {
+        failures.push(("group offsets", error.into()));
+        (previous.groups.clone(), previous.backup.others.shares.clone())
+    });
+    if let Some(topic) = state.backup.topics.iter_mut().find(|it| it.name == REGISTRY) {
+        if let Some(Chain { start, end, .. }) = before.get(&topic.id).map(|it| &it.partitions[0]) {
+            (topic.partitions[0].start, topic.partitions[0].end) = (*start, *end);
+            state.schemas = previous.schemas.clone();
+        }
+        if let Err(error) = update_schemas(&source, topic, &mut state.schemas).await {
+            failures.push(("schemas", error));
+        }
+    }
+    (state, failures)
+}
+
+fn topic_of(image: &Image, topic: &image::Topic) -> Topic {
+    let mut settings = image.overrides(ResourceType::Topic, &topic.name).clone();
+    // As in a backup, a linked topic becomes an ordinary one.
+    settings.retain(|name, _| !name.starts_with("weir.link"));
+    let partitions = topic.partitions.iter().map(|partition| Chain {
+        leader_epoch: partition.leader_epoch,
+        replicas: partition.target().collect(),
+        ..Chain::default()
+    });
+    Topic {
+        name: topic.name.to_string(),
+        id: topic.id,
+        replicas: topic.partitions.first().map_or(1, |it| it.target().count()),
+        is_compacted: false,
+        settings,
+        inherited: BTreeMap::new(),
+        partitions: partitions.collect(),
+    }
+}
+
+/// The topic with only its first partition.
+fn listed(topic: &Topic) -> ListedTopic {
+    ListedTopic {
+        name: topic.name.clone(),
+        id: topic.id,
+        replicas: topic.replicas,
+        leader_epochs: vec![0],
+        assignment: Vec::new(),
+    }
+}
+
+async fn groups(cluster: &Cluster, image: &Image) -> Result<(BTreeMap<String, Vec<GroupOffset>>, Shares), ClientError> {
+    if image.topic(CONSUMER_OFFSETS_TOPIC).is_none() {
+        return Ok(Default::default());
+    }
+    // No broker lists the groups of a partition that has no leader, or is changing it.
+    let leaders = async || leaders_of(cluster, CONSUMER_OFFSETS_TOPIC).await;
+    let before = cluster.retry(Effect::None, leaders).await?;
+    let (mut listed, shares) = (cluster.groups().await?, cluster_state::shares(cluster).await?);
+    if leaders_of(cluster, CONSUMER_OFFSETS_TOPIC).await? != before {
+        let subject = CONSUMER_OFFSETS_TOPIC.to_owned();
+        return Err(ClientError::NoLeader { subject });
+    }
+    listed.retain(|group| !group.kind.as_ref().is_some_and(|it| it.eq_ignore_ascii_case("share")));
+    let offsets = stream::iter(listed).map(|group| async move {
+        let committed = match cluster.committed(&group.name).await {
+            Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => BTreeMap::new(),
+            committed => committed?,
+        };
+        let offsets = committed.into_iter().filter_map(|((topic, partition), it)| {
+            Some(GroupOffset {
+                topic_id: image.topic(&topic)?.id,
+                partition,
+                offset: it.offset,
+                metadata: it.metadata,
+            })
+        });
+        Ok::<_, ClientError>((group.name, offsets.collect()))
+    });
+    Ok((offsets.buffer_unordered(SIDE_BY_SIDE).try_collect().await?, shares))
+}
+
+/// Reads the whole log again if its end has moved. After an error nothing is changed.
+async fn update_schemas(source: &ClusterSource, topic: &mut Topic, schemas: &mut Bytes) -> Result<(), Error> {
+    let listed = [listed(topic)];
+    let unreadable = |offset, reason: &str| ClientError::Unreadable {
+        subject: format!("{REGISTRY}-0"),
+        offset,
+        reason: reason.to_owned(),
+    };
+    let offset = async |which| -> Result<i64, Error> {
+        let offset = source.offsets(&listed, which).await?.into_values().next();
+        Ok(offset.ok_or_else(|| unreadable(0, "the topic was deleted"))?)
+    };
+    if offset(OffsetSpec::Latest).await? == topic.partitions[0].end {
+        return Ok(());
+    }
+    let start = offset(OffsetSpec::Earliest).await?;
+    let (mut position, mut bytes) = (start, Vec::new());
+    // The end is read anew each time: compaction may have removed a record because of one after an earlier end.
+    while position < offset(OffsetSpec::Latest).await? {
+        let asked = position;
+        if let Fetched::Batches(batches, _) = source.fetch((&listed[0], 0), asked, FETCH_BYTES).await? {
+            for batch in split(batches) {
+                let batch = batch.map_err(|reason| unreadable(position, &reason))?;
+                position = batch.header.next_offset();
+                bytes.extend_from_slice(&batch.bytes);
+            }
+        }
+        if position <= asked {
+            return Err(unreadable(asked, "the log has changed").into());
+        }
+        if bytes.len() > MAX_SCHEMA_BYTES {
+            return Err(unreadable(asked, &format!("the topic has more than {MAX_SCHEMA_BYTES} bytes")).into());
+        }
+    }
+    (topic.partitions[0].start, topic.partitions[0].end) = (start, position);
+    *schemas = bytes.into();
+    Ok(())
+}

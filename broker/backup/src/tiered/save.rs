@@ -1,0 +1,164 @@
+//! The controller writes the state to the store if it has changed.
+//!
+//! Order: check the owner, PUT the state under a new name, delete the older ones. Only smaller ids are deleted, so a deposed controller
+//! may finish at any time.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use client::Cluster;
+use jiff::Timestamp;
+use node::Node;
+use node::metadata::image::Image;
+use node::metadata::record::Record;
+use node::tiering::remote::{RemoteError, Round, StateId};
+use uuid::Uuid;
+
+use super::SavedState;
+use super::collect::collect;
+use crate::manifest::SEALED_USERS;
+use crate::{Error, some_of};
+
+/// This often an unchanged state is written too, with the brokers' current defaults and the current key for users.
+const REFRESH: Duration = Duration::from_secs(3_600);
+
+/// Encrypts the users with `weir.backup.users.key.file`.
+pub type SealUsers<'a> = &'a dyn Fn(&Image) -> Result<Vec<u8>, String>;
+
+/// Why the state in the store is not current.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SaveError {
+    /// The store.
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    /// A part of the state.
+    #[error("cannot read {0}: {1}")]
+    Unread(&'static str, Error),
+    /// Another controller has written a newer one.
+    #[error(
+        "{0} is from a later controller epoch: make sure that no other copy of this cluster is running, then delete that object"
+    )]
+    Ahead(String),
+}
+
+/// Saves the state during one epoch of a controller.
+pub struct StateSaver {
+    node: Arc<Node>,
+    epoch: i32,
+    /// The last state that was collected, or the store's; `None` until the store was asked.
+    previous: Option<SavedState>,
+    /// The store has a state that cannot fill gaps. Only a complete one may replace it.
+    has_unread_state: bool,
+    /// The last state that was written, as it was collected.
+    written: Vec<u8>,
+    refreshed: Option<Instant>,
+    /// The number of the last PUT. One that has failed may still arrive, so the next has a higher one.
+    counter: u64,
+}
+
+impl StateSaver {
+    /// For an epoch from [`Node::state_saving_epoch`].
+    pub fn new(node: Arc<Node>, epoch: i32) -> Self {
+        StateSaver {
+            node,
+            epoch,
+            previous: None,
+            has_unread_state: false,
+            written: Vec::new(),
+            refreshed: None,
+            counter: 0,
+        }
+    }
+
+    /// Collects the state and writes it if it has changed. `cluster` must have all permissions.
+    pub async fn save(&mut self, cluster: &Arc<Cluster>, seal_users: Option<SealUsers<'_>>) -> Result<(), SaveError> {
+        let (image, owner) = (Arc::clone(&self.node.image()), self.node.remote_owner()?);
+        let previous = match self.previous.take() {
+            Some(previous) => previous,
+            None => self.load(owner.store_id).await?,
+        };
+        let refreshes = self.refreshed.is_none_or(|it| it.elapsed() > REFRESH);
+        let (mut state, mut failures) = collect(cluster, &image, &previous, refreshes).await;
+        self.previous = Some(state.clone());
+        let credentials = image.credentials().iter().cloned().map(Record::UserScramCredential);
+        let encoded = credentials.map(|it| it.encode().expect("it was in the metadata log").to_vec());
+        state.users = encoded.collect();
+        let stale =
+            |(part, _): &(&str, Error)| format!("{part} could not be read at that time: they may be older, or missing");
+        state.notes = failures.iter().map(stale).collect();
+        let collected = state.encode();
+        if (refreshes || collected != self.written) && (failures.is_empty() || !self.has_unread_state) {
+            if owner.sealed_key.is_none() {
+                let sealed = protect_users(&mut state, &image, seal_users);
+                failures.extend(sealed.err().map(|reason| ("users", Error::Users(reason))));
+            }
+            self.write(owner.store_id, state).await?;
+            (self.written, self.has_unread_state) = (collected, false);
+            self.refreshed = self.refreshed.filter(|_| !refreshes).or_else(|| Some(Instant::now()));
+        }
+        let Some((part, error)) = failures.into_iter().next() else {
+            return Ok(());
+        };
+        self.refreshed = None;
+        Err(SaveError::Unread(part, error))
+    }
+
+    /// The state of the previous controller.
+    async fn load(&mut self, store_id: Uuid) -> Result<SavedState, RemoteError> {
+        let bucket = self.node.checked_bucket().await?;
+        let newest = bucket.list_states().await?.pop();
+        // The offsets in a state from before a restore may lie after the restored logs.
+        if let Some(id) = newest.filter(|id| id.store_id == store_id) {
+            match SavedState::read(bucket, id).await {
+                Err(RemoteError::Corrupt { .. }) => {}
+                read => return read,
+            }
+        }
+        self.has_unread_state = newest.is_some();
+        Ok(SavedState::default())
+    }
+
+    async fn write(&mut self, store_id: Uuid, mut state: SavedState) -> Result<(), SaveError> {
+        let bucket = self.node.checked_bucket().await?;
+        state.backup.taken_ms = Timestamp::now().as_millisecond();
+        state.deleted = bucket.list_topics().await?;
+        state.deleted.retain(|id| self.node.is_deleted(*id));
+        let older = bucket.list_states().await?;
+        let newest = older.last().filter(|id| id.store_id == store_id);
+        if let Some(newer) = newest.filter(|id| id.round.epoch > self.epoch) {
+            return Err(SaveError::Ahead(newer.name()));
+        }
+        self.counter = self.counter.max(newest.map_or(0, |id| id.round.counter)) + 1;
+        let id = StateId {
+            store_id,
+            round: Round {
+                epoch: self.epoch,
+                counter: self.counter,
+            },
+            nonce: Uuid::new_v4().as_u64_pair().1,
+        };
+        bucket.put_state(id, state.encode()).await?;
+        let older: Vec<_> = older.iter().filter(|it| **it < id).map(StateId::name).collect();
+        Ok(bucket.delete(&older).await?)
+    }
+}
+
+/// For a store that is not encrypted: seals the users as in a backup, or leaves them out.
+fn protect_users(state: &mut SavedState, image: &Image, seal: Option<SealUsers<'_>>) -> Result<(), String> {
+    if std::mem::take(&mut state.users).is_empty() {
+        return Ok(());
+    }
+    let names = some_of(&Vec::from_iter(image.credentials().users().map(str::to_owned)));
+    let sealed = seal.map(|seal| seal(image)).transpose();
+    state.notes.push(match &sealed {
+        Ok(Some(sealed)) => {
+            state.backup.others.users = Some(sealed.iter().map(|byte| format!("{byte:02x}")).collect());
+            format!("{SEALED_USERS}: restore them with --users-key-file, or add {names} again (`weir user add`)")
+        }
+        _ => format!(
+            "users are saved only with a remote key or weir.backup.users.key.file: add {names} again (`weir user add`)"
+        ),
+    });
+    sealed.map(drop)
+}
