@@ -69,7 +69,7 @@ async fn save_during(epoch: i32, context: &Context, inside: &Arc<InternalClient>
     let mut saved: Option<(Instant, Arc<Image>)> = None;
     while node.state_saving_epoch() == Some(epoch) {
         let (began, image) = (Instant::now(), Arc::clone(&node.image()));
-        if !(saved.as_ref()).is_some_and(|(at, then)| at.elapsed() < interval && image.is_configured_as(then)) {
+        if (saved.as_ref()).is_none_or(|(at, then)| at.elapsed() >= interval || !image.is_configured_as(then)) {
             let error = save(&mut saver, context, inside).await.err();
             saved = error.is_none().then_some((began, image));
             // One failure is normal while leaders change.

@@ -19,7 +19,8 @@ const KAFKA_META: &str = "meta.properties";
 pub(super) fn has_standalone_data(config: &BrokerConfig) -> bool {
     // The file is plain text in an encrypted directory too.
     let text = fs::read_to_string(config.data_dir.join(META));
-    text.is_ok_and(|text| !text.lines().any(|line| line.starts_with("metadata.own=")))
+    let is_of_cluster = |line: &str| line.starts_with("metadata.own=") || line.starts_with("joining=");
+    text.is_ok_and(|text| !text.lines().any(is_of_cluster))
 }
 
 /// Serves admin clients on the peer port, if the node has a controller listener.

@@ -177,11 +177,15 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
     let downloaded = files_in(&data.path().join("events-0"), ".log");
     assert!(downloaded.iter().all(|it| it.metadata().unwrap().len() == 0));
 
-    let (objects, old) = (files_in(store, ""), open_tiered(old, store, &[]));
+    let (objects, log) = (files_in(store, ""), tempfile::NamedTempFile::new().unwrap());
+    let old = Weir::start_as(old, |command| {
+        command.args(tiering_options(store)).stderr(log.reopen().unwrap());
+    });
     produce_lines(&old, "events", 1_000..1_100);
     eventually("the old broker is refused", || {
-        let health = old.say(&["remote", "status", "--output=json"]).out + &old.say(&["cluster", "health"]).out;
-        health.contains("restored copy")
+        let log = fs::read_to_string(log.path()).unwrap();
+        let is_refused = |what| log.lines().any(|it| it.contains(what) && it.contains("restored copy"));
+        is_refused("for a partition") && is_refused("cannot save")
     });
     drop(old);
     assert_eq!(files_in(store, ""), objects);
@@ -235,21 +239,28 @@ async fn transactions_whose_markers_were_lost_end_as_they_did_in_an_encrypted_st
         &format!("kv create rows -p 1 -c {TIERED} -c internal.segment.bytes=8192"),
     );
     let both = ["events", "rows"];
+    let padding = json!({"padding": "x".repeat(5_000)});
+    let begin_segment = |key: &str| {
+        for topic in both {
+            old.ok(&["produce", topic, "-K", "="], &format!("{key}={padding}\n"));
+        }
+    };
+    // A table's first upload includes its active segment.
+    begin_segment("first");
+    begin_segment("kept");
+    let with_key = ["--remote-key-file", &key];
+    await_restorable(store, &with_key, &[("/tiered_topics/1/end_offsets", json!([2]))]);
     Transaction::begin(&old, "early", &both).await.end(false).await;
     let committed = Transaction::begin(&old, "committed", &both).await;
     let aborted = Transaction::begin(&old, "aborted", &both).await;
-    // The second row begins a new segment, which gets the markers and is never uploaded.
-    let padding = json!({"padding": "x".repeat(5_000)});
-    for (topic, key) in both.iter().flat_map(|topic| [(topic, "kept"), (topic, "lost")]) {
-        old.ok(&["produce", topic, "-K", "="], &format!("{key}={padding}\n"));
-    }
+    // This segment gets the markers, and is never uploaded.
+    begin_segment("lost");
     committed.end(true).await;
     aborted.end(false).await;
     old.ok(&["user", "add", "alice"], "secret\n");
-    let with_key = ["--remote-key-file", &key];
     let wanted = [
-        ("/tiered_topics/0/end_offsets", json!([5])),
-        ("/tiered_topics/1/end_offsets", json!([5])),
+        ("/tiered_topics/0/end_offsets", json!([6])),
+        ("/tiered_topics/1/end_offsets", json!([6])),
         ("/users", json!(1)),
     ];
     await_restorable(store, &with_key, &wanted);
@@ -267,7 +278,7 @@ async fn transactions_whose_markers_were_lost_end_as_they_did_in_an_encrypted_st
         new.ok(&["produce", topic, "-K", "="], "new={}\n");
         assert_eq!(
             new.ok(&["consume", topic, "-e", "-f", "%k "], ""),
-            "committed kept new "
+            "first kept committed new "
         );
     }
     let statuses = ["early", "aborted", "committed", "kept", "lost"]

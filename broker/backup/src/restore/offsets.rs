@@ -139,7 +139,7 @@ fn anew(mut key: Bytes, mut value: Bytes, ends: &Ends, now_ms: i64) -> Result<Op
 
 /// The key of a group's offset. The names were in such a key before, so they fit.
 pub(super) fn key(group: &str, topic: &str, partition: i32) -> Bytes {
-    let mut key = vec![0, 1];
+    let mut key = vec![0u8, 1];
     for name in [group, topic] {
         key.put_i16(name.len() as i16);
         key.put_slice(name.as_bytes());

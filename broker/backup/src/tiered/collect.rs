@@ -20,6 +20,8 @@ use crate::manifest::{Chain, Shares, Topic};
 use crate::source::{Fetched, ListedTopic, cluster_state, leaders_of};
 use crate::{ClusterSource, Error, REGISTRY, SIDE_BY_SIDE, Source};
 
+/// The part that is not read each time.
+pub(super) const DEFAULTS: &str = "the brokers' default settings";
 /// The registry's topic is held in memory, and uploaded with each state.
 const MAX_SCHEMA_BYTES: usize = 256 << 20;
 const FETCH_BYTES: i32 = 4 << 20;
@@ -43,7 +45,7 @@ pub(super) async fn collect(
         if !is_known && failures.is_empty() {
             match source.describe(&listed(&topic)).await {
                 Ok(described) => topic.inherited = described.map(|it| it.inherited).unwrap_or_default(),
-                Err(error) => failures.push(("the brokers' default settings", error)),
+                Err(error) => failures.push((DEFAULTS, error)),
             }
         }
         topic.inherited.retain(|name, _| !topic.settings.contains_key(name));
@@ -130,7 +132,7 @@ async fn groups(cluster: &Cluster, image: &Image) -> Result<(BTreeMap<String, Ve
                 metadata: it.metadata,
             })
         });
-        Ok::<_, ClientError>((group.name, offsets.collect()))
+        Ok::<_, ClientError>((group.name, Vec::from_iter(offsets)))
     });
     Ok((offsets.buffer_unordered(SIDE_BY_SIDE).try_collect().await?, shares))
 }

@@ -15,12 +15,13 @@ use node::tiering::remote::{RemoteError, Round, StateId};
 use uuid::Uuid;
 
 use super::SavedState;
-use super::collect::collect;
+use super::collect::{DEFAULTS, collect};
 use crate::manifest::SEALED_USERS;
 use crate::{Error, some_of};
 
 /// This often an unchanged state is written too, with the brokers' current defaults and the current key for users.
 const REFRESH: Duration = Duration::from_secs(3_600);
+const USERS: &str = "users";
 
 /// Encrypts the users with `weir.backup.users.key.file`.
 pub type SealUsers<'a> = &'a dyn Fn(&Image) -> Result<Vec<u8>, String>;
@@ -34,7 +35,7 @@ pub enum SaveError {
     Remote(#[from] RemoteError),
     /// A part of the state.
     #[error("cannot read {0}: {1}")]
-    Unread(&'static str, Error),
+    Unread(&'static str, String),
     /// Another controller has written a newer one.
     #[error(
         "{0} is from a later controller epoch: make sure that no other copy of this cluster is running, then delete that object"
@@ -91,17 +92,17 @@ impl StateSaver {
         if (refreshes || collected != self.written) && (failures.is_empty() || !self.has_unread_state) {
             if owner.sealed_key.is_none() {
                 let sealed = protect_users(&mut state, &image, seal_users);
-                failures.extend(sealed.err().map(|reason| ("users", Error::Users(reason))));
+                failures.extend(sealed.err().map(|reason| (USERS, Error::Users(reason))));
             }
             self.write(owner.store_id, state).await?;
             (self.written, self.has_unread_state) = (collected, false);
             self.refreshed = self.refreshed.filter(|_| !refreshes).or_else(|| Some(Instant::now()));
         }
-        let Some((part, error)) = failures.into_iter().next() else {
-            return Ok(());
-        };
-        self.refreshed = None;
-        Err(SaveError::Unread(part, error))
+        if failures.iter().any(|(part, _)| [DEFAULTS, USERS].contains(part)) {
+            self.refreshed = None;
+        }
+        let first = failures.into_iter().next();
+        first.map_or(Ok(()), |(part, error)| Err(SaveError::Unread(part, error.to_string())))
     }
 
     /// The state of the previous controller.
