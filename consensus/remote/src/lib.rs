@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! owner                                                       which cluster uses the store
+//! state/STORE_ID/EPOCH-COUNTER-NONCE                          the cluster's state, for a restore
 //! TOPIC_ID/PARTITION/manifest/EPOCH-COUNTER-NONCE             the greatest name is the newest
 //! TOPIC_ID/PARTITION/data/EPOCH-COUNTER-OFFSET-NONCE.segment  batches and a footer
 //! TOPIC_ID/PARTITION/data/EPOCH-COUNTER-OFFSET-NONCE.page     a part of a manifest's list
@@ -32,6 +33,7 @@ mod pointer;
 mod reader;
 mod rebuild;
 mod retention;
+mod saved_state;
 mod segment;
 pub mod simulated;
 mod store;
@@ -52,6 +54,7 @@ pub use pointer::Pointer;
 pub use reader::{Batches, ReadRequest, Reader, ReaderSettings};
 pub use rebuild::gaps;
 pub use retention::Retention;
+pub use saved_state::{StateId, deletion_marker};
 pub use segment::{Block, Footer, Segment, SegmentBuilder};
 pub use store::{BoxFuture, Lane, Listed, Reply, Runtime, Store, StoreError};
 pub use throttle::Throttle;

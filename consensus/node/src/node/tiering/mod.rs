@@ -14,6 +14,7 @@ mod recovery;
 mod repair;
 mod repair_requests;
 mod repair_store;
+mod saved_state;
 mod settings;
 mod status;
 mod upload;
