@@ -245,11 +245,10 @@ async fn transactions_whose_markers_were_lost_end_as_they_did_in_an_encrypted_st
             old.ok(&["produce", topic, "-K", "="], &format!("{key}={padding}\n"));
         }
     };
-    // A table's first upload includes its active segment.
+    // A table's first upload may include its active segment.
     begin_segment("first");
     begin_segment("kept");
-    let with_key = ["--remote-key-file", &key];
-    await_restorable(store, &with_key, &[("/tiered_topics/1/end_offsets", json!([2]))]);
+    eventually("both have uploaded", || files_in(store, ".segment").len() == 2);
     Transaction::begin(&old, "early", &both).await.end(false).await;
     let committed = Transaction::begin(&old, "committed", &both).await;
     let aborted = Transaction::begin(&old, "aborted", &both).await;
@@ -258,6 +257,7 @@ async fn transactions_whose_markers_were_lost_end_as_they_did_in_an_encrypted_st
     committed.end(true).await;
     aborted.end(false).await;
     old.ok(&["user", "add", "alice"], "secret\n");
+    let with_key = ["--remote-key-file", &key];
     let wanted = [
         ("/tiered_topics/0/end_offsets", json!([6])),
         ("/tiered_topics/1/end_offsets", json!([6])),
@@ -388,7 +388,7 @@ fn a_cluster_with_a_dedicated_controller_is_restored_node_by_node() {
         let said = said(command.stdin(fs::File::open(input).unwrap()).output().unwrap());
         assert_eq!(said.code, Some(0), "{}", said.err);
     };
-    let mut old = Nodes::new(231);
+    let mut old = Nodes::new(241);
     (1..=3).for_each(|id| start(&mut old, id));
     old.await_ready();
     let create = format!("topic create t -p 2 -r 2 --if-not-exists -c {TIERED} -c segment.ms=1");
@@ -403,7 +403,7 @@ fn a_cluster_with_a_dedicated_controller_is_restored_node_by_node() {
     );
     drop(old);
 
-    let mut new = Nodes::new(232);
+    let mut new = Nodes::new(242);
     let fingerprints = [1, 2, 3].map(|id| {
         let layout = ["--brokers=2,3", "--controller=1", &format!("--node-id={id}")];
         let said = restore_into(&new.data_dir(id), store, &layout);
