@@ -53,11 +53,13 @@ impl World {
     }
 
     fn settle_until(&mut self, mut check: impl FnMut(&mut World) -> Waiting) -> Result<(), Broken> {
-        let (mut deadline, mut least_dirty) = (self.now + CALM_MS, u64::MAX);
+        let (mut deadline, mut dirty_bytes) = (self.now + CALM_MS, None);
+        let last_deadline = self.now + 10 * CALM_MS;
         while let Err(what) = check(self) {
-            // With tiny pages and frequent sweeps, compaction may need minutes.
-            if let Some(pointer) = self.main_pointer().filter(|it| it.all.dirty_bytes < least_dirty) {
-                (deadline, least_dirty) = (self.now + CALM_MS, pointer.all.dirty_bytes);
+            // With tiny pages and frequent sweeps, uploads and compaction may need minutes.
+            let now_dirty = self.main_pointer().map(|it| it.all.dirty_bytes);
+            if std::mem::replace(&mut dirty_bytes, now_dirty) != now_dirty {
+                deadline = last_deadline.min(self.now + CALM_MS);
             }
             if self.now >= deadline {
                 let replicas = self.replicas_of(self.plan().topic);
