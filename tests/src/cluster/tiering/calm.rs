@@ -53,12 +53,11 @@ impl World {
     }
 
     fn settle_until(&mut self, mut check: impl FnMut(&mut World) -> Waiting) -> Result<(), Broken> {
-        let (mut deadline, mut dirty_bytes) = (self.now + CALM_MS, None);
+        let (mut deadline, mut pointer) = (self.now + CALM_MS, None);
         let last_deadline = self.now + 10 * CALM_MS;
         while let Err(what) = check(self) {
             // With tiny pages and frequent sweeps, uploads and compaction may need minutes.
-            let now_dirty = self.main_pointer().map(|it| it.all.dirty_bytes);
-            if std::mem::replace(&mut dirty_bytes, now_dirty) != now_dirty {
+            if std::mem::replace(&mut pointer, self.main_pointer()) != pointer {
                 deadline = last_deadline.min(self.now + CALM_MS);
             }
             if self.now >= deadline {
