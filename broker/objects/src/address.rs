@@ -20,6 +20,10 @@ pub(crate) enum Cloud<'a> {
 impl<'a> Address<'a> {
     pub(crate) fn parse(name: &'a str) -> Result<Self, LocationError> {
         let (scheme, rest) = match name.split_once("://").filter(|(scheme, _)| !scheme.contains('/')) {
+            None if is_mistyped_url(name) => {
+                let reason = "a URL needs :// after its scheme, and a folder of this name needs ./ before it";
+                return Err(LocationError::unusable(name, reason));
+            }
             None => return Ok(Address::Folder(name)),
             Some(("file", path)) => return Ok(Address::Folder(path)),
             Some(url) => url,
@@ -65,6 +69,15 @@ impl<'a> Address<'a> {
         }
         Ok(Address::Bucket { cloud, bucket, path })
     }
+}
+
+/// As in `s3:/bucket`, `s3:bucket` or `s3//bucket`. Taken as a path, it would put data on the local disk unnoticed.
+fn is_mistyped_url(name: &str) -> bool {
+    let rests = ["s3", "s3a", "gs", "az", "abfs", "abfss"].map(|scheme| name.trim_start().strip_prefix(scheme));
+    rests
+        .into_iter()
+        .flatten()
+        .any(|rest| rest.starts_with(':') || rest.starts_with("//"))
 }
 
 /// Whether a bucket, account or region name can go into a URL as it is. Ceph writes `TENANT:BUCKET`.

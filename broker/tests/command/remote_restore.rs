@@ -206,6 +206,8 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
     let described = new.json(&["topic", "describe", "events"]).to_string();
     assert!(described.contains(r#""retention.ms":"-1""#), "{described}");
 
+    assert!(run(&new, "remote verify --deep").contains("no problems"));
+
     // It goes on uploading, and can be restored in turn.
     produce_lines(&new, "events", 250..400);
     run(&new, "group delete last --yes");

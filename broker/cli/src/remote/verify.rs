@@ -11,7 +11,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node::metadata::remote_repair::{Reply, Request};
 use objects::{Location, Options, RemoteStore};
 use remote::encryption::MasterKeys;
-use remote::{Bucket, Inspector, Keys, Kind, OWNER, ObjectId, Pointer, RemoteError, partition_prefix, topic_prefix};
+use remote::{
+    Bucket, Inspector, Keys, Kind, OWNER, ObjectId, Pointer, RemoteError, deletion_marker, partition_prefix,
+    topic_prefix,
+};
 use serde::Serialize;
 use storage::disk::encrypted::Entropy;
 use storage::journal::GroupId;
@@ -176,7 +179,9 @@ async fn open(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Result<Buc
         Err(fault @ RemoteError::Corrupt { .. }) => return Ok(Err(fault.to_string())),
         Err(error) => return Err(error.into()),
     };
-    if cluster_id.is_some_and(|id| id != owner.cluster_id) {
+    if let Some(cluster) = cluster.filter(|_| cluster_id.is_some_and(|id| id != owner.cluster_id))
+        && !has_topic_of(&bucket, cluster).await?
+    {
         return Ok(Err(format!(
             "{location} belongs to another cluster, {}",
             owner.cluster_id
@@ -195,6 +200,13 @@ async fn open(args: &VerifyArgs, cluster: Option<&Cluster>) -> Result<Result<Buc
     Ok(Ok(
         bucket.with_cipher(owner.cipher(keys.as_ref().map(|it| it as &dyn Keys))?)
     ))
+}
+
+/// A restored cluster has a new id, but the topics of the cluster that the owner names.
+async fn has_topic_of(bucket: &Bucket, cluster: &Cluster) -> Result<bool, ToolError> {
+    let directories = bucket.list_root().await?;
+    let ids: BTreeSet<_> = directories.iter().filter_map(|it| Uuid::try_parse(it).ok()).collect();
+    Ok(cluster.topics().await?.iter().any(|it| ids.contains(&it.id)))
 }
 
 async fn check_all(
@@ -295,8 +307,8 @@ async fn check(
 
 /// The controller marks a topic's directory before it empties it.
 async fn is_deleted(bucket: &Bucket, topic_id: Uuid) -> Result<bool, RemoteError> {
-    let listed = bucket.list(&topic_prefix(topic_id)).await?;
-    Ok(listed.is_empty() || listed.iter().any(|it| it.name.ends_with("/deleted")))
+    let (listed, marker) = (bucket.list(&topic_prefix(topic_id)).await?, deletion_marker(topic_id));
+    Ok(listed.is_empty() || listed.iter().any(|it| it.name == marker))
 }
 
 async fn committed_manifest(cluster: &Cluster, topic: &str, index: i32) -> Result<Option<ObjectId>, ToolError> {

@@ -108,8 +108,8 @@ fn of_faults(faults: &[&RemoteFault]) -> Finding {
         FaultKind::Damaged => of_topic(
             "remote_damaged",
             format!(
-                "run `weir remote verify {topic}`, then restore the objects or run `weir remote repair`; consumers wait at the \
-                 damaged offsets"
+                "run `weir remote verify {topic} --deep`, then restore the objects or run `weir remote repair {topic} --deep`; \
+                 consumers wait at the damaged offsets"
             ),
         ),
         FaultKind::Failed => of_topic("remote_upload_failed", "check that broker's log and disk".to_owned()),

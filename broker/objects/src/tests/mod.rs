@@ -39,6 +39,12 @@ fn a_bucket_needs_keys() {
     let place = named("s3://b/p/q/", &keys).unwrap();
     assert_eq!((place.below("r").as_ref(), place.local), ("p/q/r", None));
     assert!(matches!(named("s3:///p", &keys), Err(LocationError::Unusable { .. })));
+    for typo in ["s3:/b/p", "s3:b", "gs//b", "az:/c"] {
+        assert!(named(typo, &keys).unwrap_err().to_string().contains("needs ://"));
+    }
+    for folder in ["./s3:/b", "s3/b", "s3-copy:1"] {
+        assert!(named(folder, &keys).unwrap().local.is_some());
+    }
     assert!(matches!(named("ftp://b/p", &keys), Err(LocationError::Scheme(_))));
 }
 
