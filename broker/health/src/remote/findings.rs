@@ -101,7 +101,7 @@ fn of_faults(faults: &[&RemoteFault]) -> Finding {
         FaultKind::Diverged => of_topic(
             "remote_diverged",
             format!(
-                "stop any other copy of this cluster that uses the store, then run `weir remote verify {topic}`; see \
+                "stop any other copy of this cluster that uses the store, then run `weir remote repair {topic}`; see \
                  docs/operating/tiered-recovery.md"
             ),
         ),
