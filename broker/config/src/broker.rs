@@ -76,7 +76,7 @@ pub struct BrokerConfig {
     is_standalone: bool,
     reloadable: Reloadable,
     /// Warnings about the environment, which the settings do not hold.
-    environment_warnings: Vec<String>,
+    pub(super) environment_warnings: Vec<String>,
     has_vendor_settings: bool,
 }
 

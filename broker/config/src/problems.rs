@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::ConfigError;
 use super::broker::BrokerConfig;
 use super::settings::{Assignment, Settings};
+use super::{ConfigError, remote};
 
 /// What is wrong with a configuration: at least one thing.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,15 +48,22 @@ impl BrokerConfig {
         host_name: &str,
     ) -> Result<Self, Problems> {
         let (mut settings, found) = Settings::read(assignments);
+        let mut warnings = Vec::new();
         for (name, problem) in found {
             forget(&mut settings, &name);
-            problems.push(problem);
+            match remote::tolerates(&settings, &problem) {
+                true => warnings.push(format!("{problem}; the default applies")),
+                false => problems.push(problem),
+            }
         }
         // What does not fit together is found one by one. Each time the value is taken out that was found, for the rest to
         // be looked at.
         loop {
             let problem = match BrokerConfig::new(settings.clone(), host_name) {
-                Ok(config) if problems.is_empty() => return Ok(config),
+                Ok(mut config) if problems.is_empty() => {
+                    config.environment_warnings.extend(warnings);
+                    return Ok(config);
+                }
                 Ok(_) => break,
                 Err(problem) => problem,
             };

@@ -57,6 +57,22 @@ impl RemoteConfig {
     }
 }
 
+/// Whether an invalid value gives only a warning at startup. Kafka's tiering settings matter only if tiering is on, and Kafka 3.9 has -1
+/// for the default size of a pool.
+pub(super) fn tolerates(settings: &Settings, problem: &ConfigError) -> bool {
+    const PREFIXES: [&str; 4] = [
+        "remote.",
+        "log.remote.",
+        "log.local.retention.",
+        "follower.fetch.last.tiered.",
+    ];
+    let ConfigError::Invalid { name, value, .. } = problem else {
+        return false;
+    };
+    let is_of_tiering = name != ENABLE && PREFIXES.iter().any(|it| name.starts_with(it));
+    is_of_tiering && (!settings.bool(ENABLE) || (name.ends_with(".thread.pool.size") && value.trim() == "-1"))
+}
+
 fn check_defaults(settings: &Settings) -> Result<(), ConfigError> {
     let defaults = Effective {
         broker: settings,

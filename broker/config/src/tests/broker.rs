@@ -313,7 +313,7 @@ fn a_wrong_value_of_what_has_no_effect_stops_nobody() {
         ("num.io.threads", "x"),
         ("sasl.login.read.timeout.ms", "soon"),
         ("listener.name.x.num.network.threads", "many"),
-        ("remote.log.reader.threads", "0"),
+        ("remote.log.reader.max.pending.tasks", "0"),
     ]);
     assert_eq!(config.warnings().len(), 3, "{:?}", config.warnings());
     assert_eq!(config.settings().int("num.io.threads"), 8);
@@ -322,6 +322,21 @@ fn a_wrong_value_of_what_has_no_effect_stops_nobody() {
     // Who changes a running broker is there to hear of it.
     let change = overrides(&[("num.io.threads", "x")]);
     config.with_dynamic(&change, &overrides(&[])).unwrap_err();
+}
+
+#[test]
+fn an_invalid_tiering_setting_prevents_startup_only_if_it_matters() {
+    let threads = ("remote.log.reader.threads", "0");
+    let config = start(in_file(&[threads])).unwrap();
+    assert!(config.warnings().concat().contains(threads.0));
+    let enable = ("remote.log.storage.system.enable", "true");
+    let store = ("weir.remote.store", "s3://bucket");
+    let refused = start(in_file(&[enable, store, threads])).unwrap_err();
+    assert!(refused.to_string().contains(threads.0));
+    let pool = ("remote.log.manager.copier.thread.pool.size", "-1");
+    let config = start(in_file(&[enable, store, pool])).unwrap();
+    assert_eq!(config.settings().int(pool.0), 10);
+    start(in_file(&[(enable.0, "yes")])).unwrap_err();
 }
 
 /// Defaults that other releases of Kafka have than 4.3.
