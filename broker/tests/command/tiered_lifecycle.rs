@@ -152,3 +152,22 @@ fn a_compacted_topic_is_compacted_in_the_store() {
         );
     }
 }
+
+#[test]
+fn uploads_make_no_produce_request_fail() {
+    let store = tempfile::tempdir().unwrap();
+    let weir = with_events(store.path(), &[]);
+    let errors = || {
+        let metrics = weir.metrics();
+        let series = r#"weir_request_errors_total{api="Produce"}"#;
+        let line = metrics.lines().find(|it| it.starts_with(series));
+        line.expect(series).to_owned()
+    };
+    let before = errors();
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| produce_lines(&weir, "events", 0..2_000));
+        }
+    });
+    assert_eq!(errors(), before);
+}

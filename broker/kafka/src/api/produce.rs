@@ -9,6 +9,7 @@
 
 mod conditional;
 mod error;
+mod pointer_wait;
 mod row_validation;
 mod schema_validation;
 mod table_wait;
@@ -517,6 +518,10 @@ impl Work {
         let appended = match append() {
             Err(AppendError::Held) if place == ValidationSite::Connection => return Err(Stop::TooHeavy(records.len())),
             Err(AppendError::Held) => table_wait::when_released(&self.context, partition, append),
+            Err(AppendError::NotReady) if pointer_wait::applies(partition) => match place {
+                ValidationSite::Connection => return Err(Stop::TooHeavy(records.len())),
+                ValidationSite::Pool => pointer_wait::when_synced(append),
+            },
             appended => appended,
         };
         let appended = match appended {
