@@ -11,7 +11,7 @@ pub enum AppendError {
     /// This replica does not lead (NOT_LEADER_OR_FOLLOWER).
     #[error("this replica is not the partition's leader")]
     NotLeader,
-    /// It leads, but its term's first entry is not durable yet; it will be in a moment.
+    /// It leads, but its term's first entry, or a later entry in the journal, is not durable yet; it will be in a moment.
     #[error("the leader was just elected and is not ready yet")]
     NotReady,
     /// Too many bytes wait for their commit; there is room again when some are committed.

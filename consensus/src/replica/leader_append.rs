@@ -1,6 +1,7 @@
 //! The leader's append: write first, then propose.
 
 use raft::StateRole;
+use storage::journal::JournalPosition;
 use storage::log::{Appended, Log, LogError};
 use storage::planted::{Bug, is_planted};
 use storage::producer_state::{SequenceCheck, SequenceError};
@@ -79,6 +80,11 @@ impl Replica {
             Err(AppendError::Replica(error)) => Err(error),
             Err(error) => Ok(Err(error)),
         })?
+    }
+
+    /// Appends fail with [`AppendError::NotReady`] until the journal is synced up to this position.
+    pub fn append_barrier(&self) -> Option<JournalPosition> {
+        self.core().map(|core| core.barrier)
     }
 
     /// The batch in the log that this one repeats, if it does. Nothing is appended.

@@ -65,8 +65,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 
 pub use error::JournalError;
 pub use group_state::GroupState;
@@ -112,6 +113,8 @@ pub struct Journal {
     state: Mutex<State>,
     /// Held during a sync: one at a time, the next one finds its work done. Taken before `state`, never while it is held.
     syncing: Mutex<synced_position::Witness>,
+    /// Notified after each sync, also a failed one.
+    sync_ended: Condvar,
 }
 
 #[derive(Debug)]
@@ -233,7 +236,17 @@ impl Journal {
         if result.is_ok() {
             witness.tell(covers.generation, covers.len);
         }
-        self.state.lock().end_sync(covers, result)
+        let synced = self.state.lock().end_sync(covers, result);
+        self.sync_ended.notify_all();
+        synced
+    }
+
+    /// Blocks until another thread has synced the journal up to `position`. Returns false after a failed sync, or at the deadline.
+    pub fn wait_until_synced(&self, position: JournalPosition, deadline: Instant) -> bool {
+        let mut state = self.state.lock();
+        let is_pending = |state: &mut State| state.synced < position.0 && state.poisoned.is_none();
+        self.sync_ended.wait_while_until(&mut state, is_pending, deadline);
+        state.synced >= position.0
     }
 
     /// How far the journal is written.

@@ -75,6 +75,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, Rec
             dir,
             state: Mutex::new(state),
             syncing: Mutex::default(),
+            sync_ended: parking_lot::Condvar::new(),
         },
         recovered,
     ))

@@ -9,7 +9,6 @@
 
 mod conditional;
 mod error;
-mod pointer_wait;
 mod row_validation;
 mod schema_validation;
 mod table_wait;
@@ -515,13 +514,16 @@ impl Work {
                 _ => node.append(partition, &batch),
             }
         };
+        let append = || match append() {
+            Err(AppendError::NotReady) if partition.established_epoch().is_some() => match place {
+                ValidationSite::Connection => Err(AppendError::Held),
+                ValidationSite::Pool => node.append_after_journal_sync(partition, append),
+            },
+            appended => appended,
+        };
         let appended = match append() {
             Err(AppendError::Held) if place == ValidationSite::Connection => return Err(Stop::TooHeavy(records.len())),
             Err(AppendError::Held) => table_wait::when_released(&self.context, partition, append),
-            Err(AppendError::NotReady) if pointer_wait::applies(partition) => match place {
-                ValidationSite::Connection => return Err(Stop::TooHeavy(records.len())),
-                ValidationSite::Pool => pointer_wait::when_synced(append),
-            },
             appended => appended,
         };
         let appended = match appended {

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod dirs;
+mod journal_wait;
 pub(crate) mod metadata_log;
 pub(crate) mod tiering;
 
